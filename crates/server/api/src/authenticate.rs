@@ -63,17 +63,16 @@ pub(crate) async fn verify_head(
     if head.operation.has(Flag::Unsigned) {
         return Ok(None);
     }
+    let keys = || condition_keys(api, head, head.endpoint_region(api.cluster.region.as_str()));
     if let Some(session) = head.session.as_deref() {
-        let context = condition_keys(api, head, endpoint_region(&api.cluster, head));
-        let caller = Box::new(Caller { context, ..session.clone() });
+        let caller = Box::new(Caller { context: keys(), ..session.clone() });
         return Ok(Some(Authenticated { caller, signature: None }));
     }
     if head.operation.has(Flag::Bearer)
         && let Some(authorization) = joined_header(&head.parts, "authorization")
         && let Some(token) = bearer_token(&authorization)
     {
-        let context = condition_keys(api, head, endpoint_region(&api.cluster, head));
-        let caller = Box::new(verify_bearer(api, token, tidegate_authzen::AUDIENCE, context)?);
+        let caller = Box::new(verify_bearer(api, token, tidegate_authzen::AUDIENCE, keys())?);
         return Ok(Some(Authenticated { caller, signature: None }));
     }
     let (caller, signature) =
@@ -127,7 +126,8 @@ pub async fn verify_signature(
         Protocol::Browser => return Err(AuthnError::MissingAuthenticationToken.into()),
     };
     let is_aws = head.protocol == Protocol::Aws;
-    let region = if is_aws { &signature.region } else { endpoint_region(cluster, head) };
+    let region =
+        if is_aws { &signature.region } else { head.endpoint_region(cluster.region.as_str()) };
     let now = cluster.platform.wall();
     let look_up = || {
         let (view, context) = (cluster.views.load(), condition_keys(api, head, region));
@@ -176,10 +176,6 @@ fn as_signed<'a>(
     HttpRequest { method: parts.method.as_str(), path, query, header, body }
 }
 
-fn endpoint_region<'a>(cluster: &'a ClusterHandle, head: &'a RequestHead) -> &'a str {
-    head.source.forwarded.as_ref().map_or(cluster.region.as_str(), |from| &from.region)
-}
-
 /// IAM and Organizations are global services: their `aws:RequestedRegion` is [`GLOBAL_REGION`].
 fn condition_keys(api: &Api, head: &RequestHead, region: &str) -> tidegate_policy::Context {
     let is_global = head.operation.namespace == Service::Iam.name()
@@ -201,8 +197,8 @@ fn check_scope(
         return Err(AuthnError::IncompleteSignature("'X-Amz-Target' must be a 'SignedHeader'"));
     }
     if service != Service::CloudTrail && !is_relayed {
-        return signature
-            .check_scope(service.name(), &[endpoint_region(cluster, head), GLOBAL_REGION]);
+        let region = head.endpoint_region(cluster.region.as_str());
+        return signature.check_scope(service.name(), &[region, GLOBAL_REGION]);
     }
     // Any of the cluster's regions: `validate-logs` finds files by its client's region.
     let view = cluster.views.load();

@@ -11,7 +11,8 @@ use tidegate_service::default_context_keys;
 use crate::request::{Source, joined_header};
 
 /// Condition keys and the headers that supply them.
-const HEADERS: [(&str, &str); 2] = [("aws:UserAgent", "user-agent"), ("aws:Referer", "referer")];
+pub(crate) const HEADER_KEYS: [(&str, &str); 2] =
+    [("aws:UserAgent", "user-agent"), ("aws:Referer", "referer")];
 
 /// Caches the condition keys that change once per second.
 #[derive(Debug, Default)]
@@ -66,7 +67,7 @@ impl GlobalKeys {
         if source.is_plaintext {
             context.insert("aws:SecureTransport", false);
         }
-        for (key, name) in HEADERS {
+        for (key, name) in HEADER_KEYS {
             if let Some(value) = joined_header(parts, name) {
                 context.insert(key, value);
             }

@@ -252,7 +252,7 @@ pub(crate) async fn wait_for_all_nodes(
             .await;
         let coverage = response
             .await
-            .map_err(|_| ServiceError::new(Reason::Internal, "gossip has stopped on this node"))?;
+            .map_err(|_| ServiceError::internal("gossip has stopped on this node"))?;
         if coverage.covered {
             return Ok(());
         }

@@ -28,9 +28,10 @@ use tidegate_net::{blocking, fair_limiter::Permit, platform::random_id};
 use tidegate_replica::{Clock, GroupId, NodeId};
 use tidegate_service::{Caller, Reason, ServiceError, View};
 
+pub(crate) use self::commit::new_envelope;
 pub use self::{
     authorize::Authorized,
-    commit::{CommitResult, LogPosition, scoped_key},
+    commit::{CommitResult, LogPosition},
     resource::ResourceRef,
 };
 use crate::{
@@ -203,7 +204,7 @@ impl Context {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ServiceError> {
         let output = blocking::run(self.cluster()?.platform.as_ref(), work).await;
-        output.map_err(|error| ServiceError::new(Reason::Internal, error.to_string()))
+        output.map_err(ServiceError::internal)
     }
 
     /// Returns true if this node votes in `group`.
@@ -249,8 +250,7 @@ impl Context {
     /// Returns the region of the endpoint that the client called, which differs from this node's
     /// if the request was forwarded.
     pub(crate) fn endpoint_region(&self) -> &str {
-        let forwarded = self.head.source.forwarded.as_ref();
-        forwarded.map_or(self.node_region(), |forwarded| &forwarded.region)
+        self.head.endpoint_region(self.node_region())
     }
 
     /// Returns the request's condition keys, with `region` as `aws:RequestedRegion`.
@@ -279,6 +279,13 @@ impl Context {
         self.api.cluster.platform.entropy(bytes);
     }
 
+    /// Returns `N` random bytes.
+    pub(crate) fn random<const N: usize>(&self) -> [u8; N] {
+        let mut bytes = [0; N];
+        self.fill_random(&mut bytes);
+        bytes
+    }
+
     /// Returns 128 random bits.
     pub fn random_id(&self) -> [u8; 16] {
         random_id(self.api.cluster.platform.as_ref())
@@ -291,8 +298,7 @@ impl Context {
 
     /// Generates a secret access key, and returns it in plain text and sealed for `key_id`.
     pub fn generate_secret(&self, key_id: &str) -> Result<(String, Vec<u8>), ServiceError> {
-        let mut random = [0; SECRET_LENGTH * 3 / 4];
-        self.fill_random(&mut random);
+        let random: [u8; SECRET_LENGTH * 3 / 4] = self.random();
         let secret = STANDARD.encode(random);
         let sealed = self.seal_secret(key_id, secret.as_bytes())?;
         Ok((secret, sealed))
@@ -329,7 +335,7 @@ impl Context {
                     cluster.views.load().group_of(account).unwrap_or(GroupId::DIRECTORY),
                 )
             } else {
-                ServiceError::new(Reason::Internal, error.to_string())
+                ServiceError::internal(error)
             }
         })
     }

@@ -26,6 +26,10 @@ impl ApiError {
         AwsError::new(code, message).into()
     }
 
+    fn from_parts(aws: AwsError, service: ServiceError) -> Self {
+        Self(Box::new(Representations { aws, service, signature: None }))
+    }
+
     /// Creates a `ValidationError`.
     pub fn invalid(message: impl Into<String>) -> Self {
         ServiceError::new(Reason::ValidationError, message).into()
@@ -33,11 +37,10 @@ impl ApiError {
 
     /// Creates the error for a request that exceeds a concurrency limit.
     pub fn throttled() -> Self {
-        Self(Box::new(Representations {
-            aws: AwsError::new(Code::Throttling, "Rate exceeded"),
-            service: ServiceError::new(Reason::Overloaded, "too many requests are in progress"),
-            signature: None,
-        }))
+        Self::from_parts(
+            AwsError::new(Code::Throttling, "Rate exceeded"),
+            ServiceError::new(Reason::Overloaded, "too many requests are in progress"),
+        )
     }
 
     /// Logs a server-side bug and creates an error that does not reveal it.
@@ -85,6 +88,21 @@ impl ApiError {
         &self.0.service
     }
 
+    /// Returns true if the error says nothing about the client, so that another node may succeed.
+    pub(crate) fn is_node_failure(&self) -> bool {
+        matches!(
+            self.service().reason,
+            Reason::AccountFenced
+                | Reason::DiskFull
+                | Reason::Internal
+                | Reason::NoQuorum
+                | Reason::NotReady
+                | Reason::NotYetPropagated
+                | Reason::TooStale
+                | Reason::UnknownOutcome
+        )
+    }
+
     /// Returns the service-specific exception name, which errors of JSON protocols have.
     pub fn exception(&self) -> Option<&str> {
         self.detail("exception")
@@ -111,7 +129,7 @@ impl core::error::Error for ApiError {}
 
 impl From<ServiceError> for ApiError {
     fn from(service: ServiceError) -> Self {
-        Self(Box::new(Representations { aws: service.clone().into(), service, signature: None }))
+        Self::from_parts(service.clone().into(), service)
     }
 }
 
@@ -123,11 +141,7 @@ impl From<Rejection> for ApiError {
 
 impl From<AuthnError> for ApiError {
     fn from(error: AuthnError) -> Self {
-        Self(Box::new(Representations {
-            aws: error.clone().into(),
-            service: error.into(),
-            signature: None,
-        }))
+        Self::from_parts(error.clone().into(), error.into())
     }
 }
 
@@ -136,7 +150,7 @@ impl From<AwsError> for ApiError {
         let mut service = ServiceError::new(reason(aws.code), aws.message.clone());
         service.hint.clone_from(&aws.hint);
         service.denial.clone_from(&aws.denial);
-        Self(Box::new(Representations { aws, service, signature: None }))
+        Self::from_parts(aws, service)
     }
 }
 

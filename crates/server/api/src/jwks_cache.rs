@@ -18,6 +18,8 @@ use tidegate_net::{
     tls::{Reloader, TlsError},
 };
 
+use crate::text::before;
+
 /// Maximum cached issuers per node. Beyond it, the tenant with the most loses its oldest one.
 const ISSUERS_MAX: usize = 4_096;
 
@@ -41,7 +43,7 @@ type IssuerKey = (u64, String);
 /// loopback addresses in development mode.
 pub fn provider_name(issuer: &str, development: bool) -> Option<&str> {
     let (scheme, rest) = issuer.split_once("://")?;
-    let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    let host = before(rest, ['/', '?', '#']);
     let hostname = host.rsplit_once(':').map_or(host, |(hostname, _)| hostname);
     let allows_http = development && scheme == "http" && is_loopback(hostname);
     (scheme == "https" || allows_http).then_some(rest)
@@ -123,12 +125,8 @@ impl JwksCache {
             return Arc::clone(issuer);
         }
         let account_entries = entries.range((name.0, String::new())..(name.0 + 1, String::new()));
-        if account_entries.clone().count() >= ISSUERS_PER_ACCOUNT_MAX {
-            let oldest =
-                account_entries.min_by_key(|(_, issuer)| issuer.cache.lock().last_updated());
-            if let Some(oldest) = oldest.map(|(name, _)| name.clone()) {
-                entries.remove(&oldest);
-            }
+        let oldest = if account_entries.clone().count() >= ISSUERS_PER_ACCOUNT_MAX {
+            account_entries.min_by_key(|(_, issuer)| issuer.cache.lock().last_updated())
         } else if entries.len() >= ISSUERS_MAX {
             let mut counts = BTreeMap::<u64, usize>::new();
             for issuer in entries.values() {
@@ -136,10 +134,12 @@ impl JwksCache {
             }
             let most = counts.values().max();
             let largest = entries.iter().filter(|(_, issuer)| counts.get(&issuer.sponsor) == most);
-            let oldest = largest.min_by_key(|(_, issuer)| issuer.cache.lock().last_updated());
-            if let Some(oldest) = oldest.map(|(name, _)| name.clone()) {
-                entries.remove(&oldest);
-            }
+            largest.min_by_key(|(_, issuer)| issuer.cache.lock().last_updated())
+        } else {
+            None
+        };
+        if let Some(oldest) = oldest.map(|(name, _)| name.clone()) {
+            entries.remove(&oldest);
         }
         Arc::clone(entries.entry(name.clone()).or_insert(Arc::new(IssuerEntry::new(sponsor))))
     }

@@ -34,6 +34,7 @@ pub mod relay;
 pub mod request;
 pub mod sign_in;
 mod state;
+mod text;
 pub mod usage;
 
 pub use context::{ClusterContext, Context};

@@ -22,12 +22,12 @@ use tidegate_net::{
 };
 use tokio::sync::Semaphore;
 
-pub(crate) use self::searches::CachedSearch;
 pub use self::{
     attempts::AttemptLimiter,
     parser_pool::ParserPool,
     queues::{Cancellation, WorkQueues},
 };
+pub(crate) use self::{queues::cancelled, searches::CachedSearch};
 use self::{requests::RequestLimiter, searches::SearchCache, sign_in_queue::SignInQueue};
 use crate::error::ApiError;
 

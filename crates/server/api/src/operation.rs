@@ -64,7 +64,7 @@ pub enum Kind {
 }
 
 /// A queue for CPU-bound work. Each kind of work has its own, so that none starves another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Queue {
     /// Account-wide reports and listings.
     Reports,

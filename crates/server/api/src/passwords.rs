@@ -7,10 +7,6 @@ use tidegate_service::{Reason, ServiceError};
 
 use crate::context::Context;
 
-fn internal(error: impl core::fmt::Display) -> ServiceError {
-    ServiceError::new(Reason::Internal, error.to_string())
-}
-
 /// Runs `work` on a blocking thread once the account has a permit.
 async fn run_queued<T: Send + 'static>(
     cx: &Context,
@@ -94,5 +90,5 @@ pub(crate) async fn hash(
     }
     let salt = cx.random_id();
     let hashed = run_queued(cx, account, password, move |password| hash_password(password, &salt));
-    hashed.await?.map_err(internal)
+    hashed.await?.map_err(ServiceError::internal)
 }

@@ -271,7 +271,7 @@ async fn forward(
     let Some(response) = response else { return Ok(None) };
     cx.audit().discard();
     let response = forward::ForwardedResponse::decode(response)
-        .ok_or_else(|| ServiceError::new(Reason::Internal, "the voter's response is malformed"))?;
+        .ok_or_else(|| ServiceError::internal("the voter's response is malformed"))?;
     let must_wait = cx.options().read_your_writes
         || (cx.operation().kind == Kind::Write && cx.reads_own_writes());
     let token = response.headers.get(TOKEN_HEADER).and_then(|token| token.to_str().ok());

@@ -38,3 +38,17 @@ macro_rules! operation {
     };
 }
 use operation;
+
+/// Defines `ROUTES` from the rows of one service, whose `Handler` type must be in scope.
+macro_rules! routes {
+    ($service:ident;
+        $($name:ident => $handler:path, $kind:ident $(, $flag:ident $(($queue:ident))?)*;)*
+    ) => {
+        /// Every operation.
+        pub static ROUTES: &[Route<Handler>] = &[$(Route {
+            operation: operation!($service, $name, $kind $(, $flag $(($queue))?)*),
+            handler: |cx, input| Box::pin($handler(cx, input)),
+        },)*];
+    };
+}
+use routes;

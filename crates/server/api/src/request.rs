@@ -15,7 +15,7 @@ use tidegate_net::{connection::PeerIdentity, connection_limiter::Slot};
 use tidegate_proto::peer::v1::IngressInfo;
 use tidegate_service::Caller;
 
-use crate::operation::Operation;
+use crate::{operation::Operation, text::before};
 
 /// In a request, consistency tokens that the response must cover, separated by commas. In a
 /// response, the token that covers it.
@@ -109,6 +109,11 @@ impl RequestHead {
     pub fn is_forwarded(&self) -> bool {
         self.source.forwarded.is_some()
     }
+
+    /// Returns the region of the endpoint that the client called. `own` is this node's region.
+    pub(crate) fn endpoint_region<'a>(&'a self, own: &'a str) -> &'a str {
+        self.source.forwarded.as_ref().map_or(own, |from| &from.region)
+    }
 }
 
 /// The body of a request.
@@ -165,11 +170,11 @@ pub fn claimed_access_key(parts: &Parts) -> Cow<'_, str> {
     let usual = header.and_then(|text| text.strip_prefix("AWS4-HMAC-SHA256 Credential="));
     let other = || Some(header.or(parts.uri.query())?.split_once("Credential=")?.1);
     let credential = usual.or_else(other).unwrap_or_default();
-    let id = credential.split(['/', '&']).next().unwrap_or_default();
+    let id = before(credential, ['/', '&']);
     if !id.contains('%') {
         return id.into();
     }
     // A query encodes the slashes, and the `@` and `+` of an imported ID.
     let decoded = percent_decode(id).unwrap_or_default();
-    decoded.split('/').next().unwrap_or_default().to_owned().into()
+    before(&decoded, ['/']).to_owned().into()
 }

@@ -23,6 +23,7 @@ pub use self::{
     accesses::Accesses,
     writer::{run, shutdown},
 };
+use crate::text::before;
 
 /// Maximum number of access keys, users and roles buffered between flushes. Further uses are
 /// recorded only per account.
@@ -180,7 +181,7 @@ impl Usage {
         let mut last = ("", false);
         let cataloged = uses.clone().filter(|&(_, service)| {
             if service != last.0 {
-                let prefix = service.split(':').next().unwrap_or_default();
+                let prefix = before(service, [':']);
                 last = (service, catalog::service(prefix).is_some());
             }
             last.1

@@ -547,8 +547,7 @@ fn second_event(first: &Event, operation: &Operation) -> Event {
 fn new_event(api: &Api, head: &RequestHead) -> Event {
     let RequestHead { operation, parts, source, .. } = head;
     let bytes = |name| parts.headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
-    let forwarded = source.forwarded.as_ref();
-    let arrival = forwarded.and_then(|forwarded| forwarded.arrival.as_ref());
+    let arrival = source.forwarded.as_ref().and_then(|forwarded| forwarded.arrival.as_ref());
     // An unsigned operation's `Authorization` header is never verified.
     let signature = if operation.has(Flag::Unsigned) { &[] } else { bytes(AUTHORIZATION) };
     let id = match (arrival.map(|arrival| &arrival.event_id[..]), signature) {
@@ -570,7 +569,7 @@ fn new_event(api: &Api, head: &RequestHead) -> Event {
         read_only: operation.is_read_only(),
         is_status_read: operation.has(Flag::Status),
         permission_change: operation.permission_change().into(),
-        region: forwarded.map_or(api.cluster.region.as_str(), |from| &from.region).to_owned(),
+        region: head.endpoint_region(api.cluster.region.as_str()).to_owned(),
         address: source.address.to_string(),
         user_agent: truncate_text(&String::from_utf8_lossy(&agents.join(&b','))),
         request_id: head.request_id.clone(),

@@ -36,7 +36,7 @@ impl Context {
             return Ok(());
         }
         tracing::error!(operation = operation.name, "handler skipped its permission check");
-        Err(ServiceError::new(Reason::Internal, "the request was not authorized"))
+        Err(ServiceError::internal("the request was not authorized"))
     }
 
     /// Returns the caller as of `view`.

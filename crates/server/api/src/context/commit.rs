@@ -20,7 +20,10 @@ use tidegate_service::{
 use tracing::Instrument as _;
 
 use super::Context;
-use crate::consistency::{Consistency, ReadView, wait_for_all_nodes, wait_for_positions};
+use crate::{
+    consistency::{Consistency, ReadView, wait_for_all_nodes, wait_for_positions},
+    text::before,
+};
 
 /// Resources whose changes the `aws-like` model does not delay at the acknowledging node. AWS
 /// clients read them right after a write without retrying (Terraform's
@@ -97,13 +100,9 @@ impl Context {
         let idempotency_key = self.next_idempotency_key()?;
         let span = tracing::info_span!("write", node = %cluster.me, group = %caller.group);
         let mut envelope = Envelope {
-            request_id: scoped_key(&caller, &idempotency_key),
-            account: caller.account.as_u64(),
             request_context: encoded_condition_keys(&caller),
-            caller: Some(caller.reference.clone()),
             trace: trace::traceparent(&span).unwrap_or_default(),
-            command: Some(command),
-            ..Envelope::default()
+            ..new_envelope(&caller, &idempotency_key, command)
         };
         if self.state.lock().options.dry_run {
             let reply = self.dry_run(&view, caller.account, envelope)?;
@@ -163,9 +162,8 @@ impl Context {
         let mut unknown = find_unknown_principal(&view, command);
         if matches!(unknown, Some(UnknownPrincipal::Account(_))) {
             // The account may have been created after this node's view of the directory.
-            let (cluster, groups) = (&self.api.cluster, [GroupId::DIRECTORY]);
-            ReadView::for_groups(cluster, &Consistency::Strong, &groups, self.remaining()).await?;
-            view = cluster.views.load();
+            self.strong_view(&[GroupId::DIRECTORY]).await?;
+            view = self.api.cluster.views.load();
             unknown = find_unknown_principal(&view, command);
         }
         unknown.map_or(Ok(view), |principal| Err(Rejection::from(principal).into()))
@@ -202,14 +200,7 @@ impl Context {
         command: Command,
     ) -> Result<CommitResult, ServiceError> {
         let idempotency_key = self.next_idempotency_key()?;
-        let envelope = Envelope {
-            request_id: scoped_key(caller, &idempotency_key),
-            // Idempotency records are limited by account, so that a tenant evicts only its own.
-            account: caller.account.as_u64(),
-            caller: Some(caller.reference.clone()),
-            command: Some(command),
-            ..Envelope::default()
-        };
+        let envelope = new_envelope(caller, &idempotency_key, command);
         let submitted = self.submit(GroupId::DIRECTORY, &envelope).await;
         let (position, reply) =
             submitted.map_err(|error| with_client_key(error, &envelope, &idempotency_key))?;
@@ -232,12 +223,9 @@ impl Context {
         }
         let idempotency_key = self.next_idempotency_key()?;
         let mut envelope = Envelope {
-            request_id: scoped_key(caller, &idempotency_key),
             account: account.as_u64(),
             request_context: encoded_condition_keys(caller),
-            caller: Some(caller.reference.clone()),
-            command: Some(command),
-            ..Envelope::default()
+            ..new_envelope(caller, &idempotency_key, command)
         };
         let submitted = if is_guarded {
             Box::pin(self.submit_own(caller, &mut envelope)).await
@@ -493,14 +481,26 @@ impl Context {
     }
 }
 
+/// Returns the envelope of a caller's command. It names the caller's account even for the
+/// directory: idempotency records are limited by account, so that a tenant evicts only its own.
+pub(crate) fn new_envelope(caller: &Caller, idempotency_key: &str, command: Command) -> Envelope {
+    Envelope {
+        request_id: scoped_key(caller, idempotency_key),
+        account: caller.account.as_u64(),
+        caller: Some(caller.reference.clone()),
+        command: Some(command),
+        ..Envelope::default()
+    }
+}
+
 /// Returns the name of an idempotency record. Keys are scoped to the principal, so that one
 /// principal cannot consume another's; all sessions of a role share a scope.
-pub fn scoped_key(caller: &Caller, idempotency_key: &str) -> String {
+fn scoped_key(caller: &Caller, idempotency_key: &str) -> String {
     let principal = &caller.resolved.principal;
     // A federated user's ID begins with the account ID, which is also the root user's ID.
     let scope = match principal.kind {
         PrincipalKind::FederatedUser => &principal.user_id,
-        _ => principal.user_id.split(':').next().unwrap_or_default(),
+        _ => before(&principal.user_id, [':']),
     };
     payload_hash(format!("request v1\0{scope}\0{idempotency_key}").as_bytes())
 }

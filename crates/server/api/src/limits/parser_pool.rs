@@ -14,16 +14,11 @@ const QUEUED_MAX: usize = 64;
 const QUEUE_TIMEOUT: Timeout = Timeout::from_secs(2);
 
 /// A pool that parses documents from unauthenticated clients.
+#[derive(Debug)]
 pub struct ParserPool {
     platform: Arc<dyn Platform>,
     queue: Arc<ConnectionLimiter>,
     workers: Arc<Semaphore>,
-}
-
-impl core::fmt::Debug for ParserPool {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("ParserPool").finish_non_exhaustive()
-    }
 }
 
 impl ParserPool {

@@ -1,7 +1,8 @@
 //! Runs CPU-bound work off the serving threads.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
+use parking_lot::Mutex;
 use tidegate_base::Tenancy;
 use tidegate_net::{fair_limiter::FairQueue, platform::Platform};
 use tidegate_service::{Reason, ServiceError};
@@ -27,37 +28,15 @@ pub(crate) fn cancelled() -> ServiceError {
 
 /// One [`FairQueue`] for each [`Queue`]: a tenant runs one job of a kind at a time, and few jobs
 /// of a kind run concurrently.
+#[derive(Debug)]
 pub struct WorkQueues {
     platform: Arc<dyn Platform>,
-    reports: FairQueue,
-    simulations: FairQueue,
-    decisions: FairQueue,
-    anonymous_decisions: FairQueue,
-    analysis: FairQueue,
-    searches: FairQueue,
-    follower_updates: FairQueue,
-    follower_snapshots: FairQueue,
-}
-
-impl core::fmt::Debug for WorkQueues {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("WorkQueues").finish_non_exhaustive()
-    }
+    queues: Mutex<BTreeMap<Queue, Arc<FairQueue>>>,
 }
 
 impl WorkQueues {
     pub(crate) fn new(platform: Arc<dyn Platform>) -> Self {
-        Self {
-            platform,
-            reports: FairQueue::default(),
-            simulations: FairQueue::default(),
-            decisions: FairQueue::default(),
-            anonymous_decisions: FairQueue::default(),
-            analysis: FairQueue::default(),
-            searches: FairQueue::default(),
-            follower_updates: FairQueue::default(),
-            follower_snapshots: FairQueue::default(),
-        }
+        Self { platform, queues: Mutex::default() }
     }
 
     /// Waits for the tenant's permit, then polls the future that `work` returns on a blocking
@@ -79,16 +58,7 @@ impl WorkQueues {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        let queue = match queue {
-            Queue::Reports => &self.reports,
-            Queue::Simulations => &self.simulations,
-            Queue::Decisions => &self.decisions,
-            Queue::AnonymousDecisions => &self.anonymous_decisions,
-            Queue::Analysis => &self.analysis,
-            Queue::Searches => &self.searches,
-            Queue::FollowerUpdates => &self.follower_updates,
-            Queue::FollowerSnapshots => &self.follower_snapshots,
-        };
+        let queue = Arc::clone(self.queues.lock().entry(queue).or_default());
         let permit = queue.acquire(tenancy).await;
         let (_cancel_on_drop, mut receiver) = watch::channel(());
         let work = tracing::Instrument::in_current_span(work(Cancellation(receiver.clone())));
@@ -106,7 +76,7 @@ impl WorkQueues {
                 }
             })
         });
-        job.await.map_err(|error| ServiceError::new(Reason::Internal, error.to_string()))?
+        job.await.map_err(ServiceError::internal)?
     }
 }
 

@@ -24,7 +24,7 @@ use super::wire;
 use crate::context::Context;
 
 /// Authorizes an operator, and returns the caller as of a strong read.
-async fn confirm_operator(
+pub(super) async fn confirm_operator(
     cx: &Context,
     action: &str,
     resource: &str,
@@ -34,7 +34,7 @@ async fn confirm_operator(
 }
 
 /// Commits a command to the directory if the caller is an operator who is allowed `action` on `*`.
-async fn commit_as_operator(
+pub(super) async fn commit_as_operator(
     cx: &Context,
     action: &str,
     command: Command,

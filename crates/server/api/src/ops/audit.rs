@@ -16,12 +16,16 @@ use tidegate_base::UnixMillis;
 use tidegate_model::{
     Command, ResourceKind,
     command::ResumeSinks,
-    resource::{AuditSink, ChangeResource, Resource, ResourceBody, ResourceChange},
+    resource::{AuditSink, Resource, ResourceBody},
 };
 use tidegate_proto::audit::v1 as pb;
 use tidegate_service::{Reason, ServiceError};
 
-use super::wire::{self, MessageStream};
+use super::{
+    admin::commit_as_operator,
+    iam::support::{create_resource, delete_resource},
+    wire::{self, MessageStream},
+};
 use crate::{
     context::{ClusterContext, Context},
     error::ApiError,
@@ -172,8 +176,7 @@ pub(crate) async fn list_sinks(
         };
         let sink = sinks.entry((status.account != 0, status.name)).or_insert(operator_sink);
         (sink.node, sink.error) = (format!("n{node}"), status.error);
-        sink.last_delivery =
-            (status.delivered > 0).then(|| wire::timestamp(UnixMillis(status.delivered)));
+        sink.last_delivery = wire::optional_time(status.delivered);
     }
     Ok(pb::ListSinksResponse { sinks: sinks.into_values().collect() })
 }
@@ -193,7 +196,7 @@ pub(crate) async fn create_sink(
     };
     let id = hex::encode(cx.random_id());
     let mut resource = Resource { name: target.name.clone(), id, ..Resource::default() };
-    cx.authorize_command(&sink_command(&target.name, ResourceChange::Create(resource.clone())))?;
+    cx.authorize_command(&create_resource(ResourceKind::AuditSink, resource.clone()))?;
     // A sink reads the log on its creator's behalf.
     let (log, reader) = authorize(cx, "", LOOKUP_EVENTS)?;
     target.check(!target.secret.is_empty()).map_err(ApiError::invalid)?;
@@ -211,7 +214,7 @@ pub(crate) async fn create_sink(
     };
     let sink = Some(to_sink(&target.name, &stored));
     resource.body = Some(ResourceBody::AuditSink(stored));
-    let result = cx.commit(sink_command(&target.name, ResourceChange::Create(resource))).await?;
+    let result = cx.commit(create_resource(ResourceKind::AuditSink, resource)).await?;
     Ok(pb::CreateSinkResponse { sink, metadata: wire::write_metadata(cx, &result)? })
 }
 
@@ -219,7 +222,7 @@ pub(crate) async fn delete_sink(
     cx: &Context,
     request: pb::DeleteSinkRequest,
 ) -> Result<pb::DeleteSinkResponse, ApiError> {
-    let result = cx.commit(sink_command(&request.sink_name, ResourceChange::Delete(true))).await?;
+    let result = cx.commit(delete_resource(ResourceKind::AuditSink, request.sink_name)).await?;
     Ok(pb::DeleteSinkResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
@@ -227,15 +230,9 @@ pub(crate) async fn resume_sinks(
     cx: &Context,
     _request: pb::ResumeSinksRequest,
 ) -> Result<pb::ResumeSinksResponse, ApiError> {
-    let action = "tidegate:ResumeSinks";
-    cx.authorize_operator(action, "*")?;
-    let caller = cx.confirm(action, "*").await?;
-    let result = cx.commit_to_directory(&caller, Command::ResumeSinks(ResumeSinks {})).await?;
-    Ok(pb::ResumeSinksResponse { metadata: wire::write_metadata(cx, &result)? })
-}
-
-fn sink_command(name: &str, change: ResourceChange) -> Command {
-    Command::ChangeResource(ChangeResource::new(ResourceKind::AuditSink, name.to_owned(), change))
+    let command = Command::ResumeSinks(ResumeSinks {});
+    let metadata = commit_as_operator(cx, "tidegate:ResumeSinks", command).await?;
+    Ok(pb::ResumeSinksResponse { metadata })
 }
 
 /// Converts an optional timestamp, capped so that adding a duration to it cannot overflow.

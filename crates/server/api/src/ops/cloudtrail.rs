@@ -213,10 +213,11 @@ impl Trail {
         let mut statuses: Vec<_> = statuses.filter(|status| !status.bucket.is_empty()).collect();
         if statuses.is_empty() {
             let view = cx.current_view()?;
-            let region = view.directory.nodes().next().map(|node| node.region.clone());
+            let region =
+                view.directory.nodes().next().map_or(cx.node_region(), |node| &node.region);
             statuses.push(SinkStatus {
                 name: DEFAULT_TRAIL.to_owned(),
-                region: region.unwrap_or_default(),
+                region: region.to_owned(),
                 ..SinkStatus::default()
             });
         }

@@ -28,7 +28,7 @@ pub use crate::jwks_cache::provider_name;
 /// Returns the account in an ARN.
 fn account_of(arn: &str) -> Result<AccountId, ApiError> {
     let account = Arn::parse(arn).ok().and_then(|arn| arn.account_id());
-    account.ok_or_else(|| ApiError::new(Code::ValidationError, format!("{arn} is invalid")))
+    account.ok_or_else(|| ApiError::invalid(format!("{arn} is invalid")))
 }
 
 fn invalid_token(message: impl Into<String>) -> ApiError {

@@ -13,7 +13,7 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use tidegate_base::{AccountId, Timeout, UnixMillis};
 use tidegate_cluster::{Cluster, gossip::GossipInput};
 use tidegate_model::record::Placement;
-use tidegate_proto::propagation::v1::{self as pb, wait_for_propagation_response::Event};
+use tidegate_proto::propagation::v1 as pb;
 use tidegate_replica::{
     Clock, Coverage, CoverageScope, Dot, GroupId, NodeId, PropagationEvent, RegionName,
 };
@@ -21,9 +21,11 @@ use tidegate_service::{Reason, ServiceError, View, is_operator};
 use tokio::sync::oneshot;
 
 pub(super) use self::followers::Accounts;
-use self::followers::FollowerUpdate;
 pub use self::followers::read_followers;
-use super::wire::{self, MessageStream};
+use super::{
+    admin::accounts::parse_account_id,
+    wire::{self, MessageStream},
+};
 use crate::{
     consistency::{Consistency, ReadView, parse_tokens},
     context::{ClusterContext, Context},
@@ -71,15 +73,7 @@ pub(crate) async fn wait(
             track(cluster, positions, scope, timeout).boxed()
         }
     };
-    let responses = progress.map_ok(|progress| {
-        let event = match progress {
-            Progress::Follower(follower) => Event::Follower(follower),
-            Progress::Arrival(arrival) => Event::Arrival(arrival),
-            Progress::Finished(finished) => Event::Finished(finished),
-        };
-        pb::WaitForPropagationResponse { event: Some(event) }
-    });
-    Ok(responses.boxed())
+    Ok(progress.map_ok(|event| pb::WaitForPropagationResponse { event: Some(event) }).boxed())
 }
 
 pub(crate) async fn watch(
@@ -115,8 +109,7 @@ fn parse_account(cx: &Context, text: &str) -> Result<AccountId, ApiError> {
     if text.is_empty() {
         return Ok(caller.account);
     }
-    let account: AccountId =
-        text.parse().map_err(|_| ApiError::invalid("an account ID must have 12 digits"))?;
+    let account = parse_account_id(text)?;
     let managed = Accounts { includes_members: true, ..Accounts::only(caller.account) };
     if !managed.contains(&view, account) && !is_operator(&view, caller) {
         let message = "only a cluster operator can see the followers of another account, unless \
@@ -184,16 +177,8 @@ fn group_status(cluster: &Cluster, placement: &Placement) -> pb::GroupStatus {
     }
 }
 
-/// An update on the propagation of one change.
-#[derive(Debug)]
-pub(super) enum Progress {
-    /// The change became visible at another node.
-    Arrival(pb::NodeArrival),
-    /// A follower was found, or its progress changed.
-    Follower(pb::FollowerProgress),
-    /// The last item of the stream.
-    Finished(pb::Finished),
-}
+/// An update on the propagation of one change. `Finished` is the last item of a stream.
+pub(super) type Progress = pb::wait_for_propagation_response::Event;
 
 /// Reports each node as `positions` become visible there, until they cover `scope` or `timeout`
 /// expires.
@@ -203,9 +188,6 @@ pub(super) fn track(
     scope: CoverageScope,
     timeout: Duration,
 ) -> impl Stream<Item = Result<Progress, ApiError>> + Send {
-    let view = cluster.views.load();
-    let regions: BTreeMap<u64, String> =
-        view.directory.nodes().map(|node| (node.id, node.region.clone())).collect();
     let mut events = cluster.gossip().events.subscribe();
     let dots: BTreeSet<Dot> =
         positions.iter().map(|(origin, sequence)| Dot { origin, sequence }).collect();
@@ -234,7 +216,7 @@ pub(super) fn track(
             }
             for node in &coverage.reached {
                 if reported.insert(*node) {
-                    let region = regions.get(&node.0).cloned().unwrap_or_default();
+                    let region = region_of(&cluster.views.load(), *node);
                     yield Progress::Arrival(unmeasured_arrival(*node, region));
                 }
             }
@@ -270,10 +252,7 @@ pub(super) fn track_with_followers(
 ) -> MessageStream<Progress> {
     let nodes = track(Arc::clone(&api.cluster), positions.clone(), CoverageScope::All, timeout);
     let followers = followers::track(Arc::clone(api), accounts, required, positions, timeout);
-    let followers = followers.map(|update| match update {
-        FollowerUpdate::Progress(follower) => Ok(Progress::Follower(follower)),
-        FollowerUpdate::Finished(finished) => Ok(Progress::Finished(finished)),
-    });
+    let followers = followers.map(Ok);
     let mut first_result = None;
     let updates = futures::stream::select(nodes, followers).try_filter_map(move |progress| {
         futures::future::ready(Ok(match (progress, first_result.take()) {
@@ -357,11 +336,11 @@ async fn query_gossip<T>(
     let reply = tokio::time::timeout(timeout, reply).await.map_err(|_| {
         ServiceError::new(Reason::Overloaded, "timed out waiting for this node's gossip task")
     })?;
-    reply.map_err(|_| ServiceError::new(Reason::Internal, "gossip has stopped on this node"))
+    reply.map_err(|_| ServiceError::internal("gossip has stopped on this node"))
 }
 
 fn region_of(view: &View, node: NodeId) -> String {
-    view.directory.node(node.0).map(|node| node.region.clone()).unwrap_or_default()
+    view.directory.node(node.0).map_or("unknown", |node| &node.region).to_owned()
 }
 
 fn measured_arrival(event: &PropagationEvent) -> pb::NodeArrival {

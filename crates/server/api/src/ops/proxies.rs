@@ -6,7 +6,7 @@
 pub mod envoy;
 pub mod kubernetes;
 
-use tidegate_service::{AuthorizationResponse, Caller, Reason, ServiceError};
+use tidegate_service::{AuthorizationResponse, Caller, ServiceError};
 
 use crate::{
     consistency::{Consistency, ConsistencyMetadata},
@@ -32,21 +32,6 @@ async fn decide(
         api.decide(client, vec![request], consistency, cx.remaining()).await?;
     let outcome = results.pop().ok_or_else(|| ApiError::internal("a decision has no result"))??;
     Ok((outcome, metadata))
-}
-
-/// Returns true if `error` says nothing about the client, so that another node may succeed.
-fn is_node_failure(error: &ApiError) -> bool {
-    matches!(
-        error.service().reason,
-        Reason::AccountFenced
-            | Reason::DiskFull
-            | Reason::Internal
-            | Reason::NoQuorum
-            | Reason::NotReady
-            | Reason::NotYetPropagated
-            | Reason::TooStale
-            | Reason::UnknownOutcome
-    )
 }
 
 /// Counts an error that the pipeline does not see, because the protocol reports it as a result.

@@ -24,6 +24,7 @@ use tidegate_service::{
 };
 
 use super::{
+    admin::accounts::parse_account_id,
     propagation::{Accounts, Progress, parse_timeout, track, track_with_followers},
     wire::{self, MessageStream},
 };
@@ -180,7 +181,7 @@ pub(crate) async fn revoke_sessions_before(
 
 fn stored_in(quarantine: &Quarantine) -> Result<AccountId, ServiceError> {
     AccountId::from_u64(quarantine.account)
-        .map_err(|_| ServiceError::new(Reason::Internal, "invalid account in a quarantine"))
+        .map_err(|_| ServiceError::internal("invalid account in a quarantine"))
 }
 
 /// Gives `account` a copy of the audit record if the caller acts as its management account.
@@ -247,10 +248,7 @@ fn quarantine_id(
 }
 
 fn parse_account(text: &str) -> Result<Option<AccountId>, ApiError> {
-    if text.is_empty() {
-        return Ok(None);
-    }
-    text.parse().map(Some).map_err(|_| ApiError::invalid("an account ID must have 12 digits"))
+    (!text.is_empty()).then(|| parse_account_id(text)).transpose()
 }
 
 fn to_quarantine(quarantine: &Quarantine, imported: bool) -> pb::Quarantine {

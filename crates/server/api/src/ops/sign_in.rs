@@ -7,7 +7,7 @@ pub(crate) mod providers;
 
 use std::collections::BTreeMap;
 
-use tidegate_base::{AccountId, UnixMillis};
+use tidegate_base::AccountId;
 use tidegate_model::{
     AccountState, Command,
     node_local::ROOT_ENTITY,
@@ -18,7 +18,7 @@ use tidegate_model::{
 use tidegate_proto::{common::v1::ResponseMetadata, iam::v1 as pb};
 use tidegate_service::{Caller, ServiceError};
 
-use super::wire::{self, no_such};
+use super::wire::{self, no_such, optional_time};
 use crate::{
     context::{Context, ResourceRef},
     error::ApiError,
@@ -52,7 +52,7 @@ pub(crate) async fn get_profile(
     let recovery =
         account.sign_in_state(ROOT).map(|root| &root.recovery).filter(|r| r.is_open(now));
     Ok(pb::GetSignInProfileResponse {
-        root_recovery_due: recovery.and_then(|recovery| timestamp(recovery.due)),
+        root_recovery_due: recovery.and_then(|recovery| optional_time(recovery.due)),
         consistency_metadata: wire::read_metadata(cx)?,
         ..profile
     })
@@ -231,18 +231,13 @@ fn own_session<'cx>(
     }
 }
 
-/// Converts a stored time, in which 0 means never.
-fn timestamp(millis: u64) -> Option<prost_types::Timestamp> {
-    (millis > 0).then(|| wire::timestamp(UnixMillis(millis)))
-}
-
 fn profile(account: &AccountState, user: &str, now: u64) -> pb::GetSignInProfileResponse {
     let sign_in_state = account.sign_in_state(user).cloned().unwrap_or_default();
     let factor = |serial_number, kind: &str, label: &str, created| pb::MfaDevice {
         serial_number,
         kind: kind.to_owned(),
         label: label.to_owned(),
-        created: timestamp(created),
+        created: optional_time(created),
     };
     let passkeys = sign_in_state.passkeys.iter().map(|passkey| {
         factor(account.passkey_arn(user, passkey), "passkey", &passkey.label, passkey.created)
@@ -254,10 +249,10 @@ fn profile(account: &AccountState, user: &str, now: u64) -> pb::GetSignInProfile
     pb::GetSignInProfileResponse {
         has_password: account.password(user).is_some(),
         mfa_devices: passkeys.chain(devices).collect(),
-        recovery_codes: u32::try_from(sign_in_state.recovery_codes.len()).unwrap_or_default(),
+        recovery_codes: u32::try_from(sign_in_state.recovery_codes.len()).unwrap_or(u32::MAX),
         failed_attempts: lockout.failed_attempts(now),
-        locked_until: timestamp(lockout.shared.until).filter(|_| lockout.is_locked(false, now)),
-        last_sign_in: timestamp(sign_in_state.signed_in),
+        locked_until: optional_time(lockout.shared.until).filter(|_| lockout.is_locked(false, now)),
+        last_sign_in: optional_time(sign_in_state.signed_in),
         ..Default::default()
     }
 }
@@ -270,8 +265,8 @@ fn to_session(session: &SignInSession, caller: &Caller) -> pb::SignInSession {
         factor: session.factor.clone(),
         address: session.address.clone(),
         device: device_name(&session.user_agent),
-        signed_in: timestamp(session.authenticated),
-        expires: timestamp(session.expires),
+        signed_in: optional_time(session.authenticated),
+        expires: optional_time(session.expires),
         is_current: session.id == caller.reference.access_key,
     }
 }

@@ -103,7 +103,7 @@ pub(crate) fn packed_size(input: &Fields) -> Result<Option<i64>, ApiError> {
             "The limit of ARNs for the PolicyArns parameter was exceeded. {ARNS_MAX} ARNs can be \
              requested at most in an API request."
         );
-        return Err(ApiError::new(Code::ValidationError, message));
+        return Err(ApiError::invalid(message));
     }
     // The operations for federated identities have no `Tags`.
     if input.probe("Tags").is_some() {
@@ -187,12 +187,11 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
     let user = Fields::new()
         .with("AssumedRoleId", format!("{}:{}", session.role_id, session.name))
         .with("Arn", &*assumed.arn);
-    let output = Fields::new()
+    Ok(Fields::new()
         .with("Credentials", credentials(cx, session, &assumed.token)?)
         .with("AssumedRoleUser", user)
         .with_some("PackedPolicySize", packed_size)
-        .with_text("SourceIdentity", &session.attributes.source_identity);
-    Ok(output)
+        .with_text("SourceIdentity", &session.attributes.source_identity))
 }
 
 pub(crate) async fn get_session_token(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
@@ -201,17 +200,9 @@ pub(crate) async fn get_session_token(cx: &Context, input: &Fields) -> Result<Fi
     let view = cx.view().await?;
     let caller = cx.revalidate(&view)?;
     let mut entropy = |bytes: &mut [u8]| cx.fill_random(bytes);
-    let now = cx.now();
-    let key = cx.cluster_key();
-    let issued = service::get_session_token(
-        &view,
-        &caller,
-        duration_seconds(input),
-        mfa_at,
-        now,
-        &mut entropy,
-        key,
-    )?;
+    let (seconds, now, key) = (duration_seconds(input), cx.now(), cx.cluster_key());
+    let issued =
+        service::get_session_token(&view, &caller, seconds, mfa_at, now, &mut entropy, key)?;
     let fields = credentials(cx, &issued.session, &issued.token)?;
     Ok(Fields::new().with("Credentials", fields))
 }
@@ -239,11 +230,10 @@ pub(crate) async fn get_federation_token(cx: &Context, input: &Fields) -> Result
     let user = Fields::new()
         .with("FederatedUserId", format!("{account}:{name}"))
         .with("Arn", format!("arn:{partition}:sts::{account}:federated-user/{name}"));
-    let output = Fields::new()
+    Ok(Fields::new()
         .with("Credentials", credentials(cx, &issued.session, &issued.token)?)
         .with("FederatedUser", user)
-        .with_some("PackedPolicySize", packed_size);
-    Ok(output)
+        .with_some("PackedPolicySize", packed_size))
 }
 
 /// Decodes the details of an authorization failure in the caller's account.
@@ -262,9 +252,10 @@ pub(crate) async fn decode_message(cx: &Context, input: &Fields) -> Result<Field
 pub(crate) async fn get_access_key_info(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let id = input.required_text("AccessKeyId");
     let (view, _) = cx.read(ResourceRef::Account).await?;
-    let account = view.directory.account_of_key(&id).ok_or_else(|| {
-        ApiError::new(Code::ValidationError, format!("Invalid AccessKeyId: {id}"))
-    })?;
+    let account = view
+        .directory
+        .account_of_key(&id)
+        .ok_or_else(|| ApiError::invalid(format!("Invalid AccessKeyId: {id}")))?;
     Ok(Fields::new().with("Account", account.to_string()))
 }
 
@@ -279,7 +270,7 @@ pub(crate) async fn assume_root(cx: &Context, input: &Fields) -> Result<Fields, 
     let principal = input.required_text("TargetPrincipal");
     let target_account = parse_root_target(&principal).ok_or_else(|| {
         let message = format!("The target {principal} is not an account ID or a root user ARN.");
-        ApiError::new(Code::ValidationError, message)
+        ApiError::invalid(message)
     })?;
     let task = match input.get("TaskPolicyArn") {
         Some(Value::Structure(fields)) => fields.text_or_empty("arn"),
@@ -299,16 +290,13 @@ pub(crate) async fn assume_root(cx: &Context, input: &Fields) -> Result<Fields, 
     })?;
     let issued = credentials(cx, &assumed.session, &assumed.token)?;
     let source = &assumed.session.attributes.source_identity;
-    let output = Fields::new().with("Credentials", issued).with_text("SourceIdentity", source);
-    Ok(output)
+    Ok(Fields::new().with("Credentials", issued).with_text("SourceIdentity", source))
 }
 
 /// Returns the caller's sealed identity, which services pass on in authorization requests; `None`
 /// if it is too large.
 pub(crate) fn caller_token(cx: &Context) -> Result<Option<String>, ApiError> {
-    let mut nonce = [0; 12];
-    cx.fill_random(&mut nonce);
-    Ok(service::seal_caller_token(&cx.caller()?.reference, cx.cluster_key(), nonce))
+    Ok(service::seal_caller_token(&cx.caller()?.reference, cx.cluster_key(), cx.random()))
 }
 
 /// Needs no permission, as in AWS.

@@ -30,8 +30,13 @@ pub(crate) fn bucket_binding(record: &Registration) -> BucketBinding {
         account_id: format!("{:012}", record.owner),
         store_id: binding.store_id,
         store_creation_date: binding.creation_date,
-        restore_date: (record.restored_at > 0).then(|| timestamp(UnixMillis(record.restored_at))),
+        restore_date: optional_time(record.restored_at),
     }
+}
+
+/// Converts a stored time in milliseconds, in which 0 means never.
+pub(crate) fn optional_time(millis: u64) -> Option<prost_types::Timestamp> {
+    (millis > 0).then(|| timestamp(UnixMillis(millis)))
 }
 
 /// Converts a request's consistency option.

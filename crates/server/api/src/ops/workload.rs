@@ -4,16 +4,17 @@ use tidegate_audit::Identity;
 use tidegate_authn::InstanceSecret;
 use tidegate_base::UnixMillis;
 use tidegate_model::{
-    AccountState, Command, Reply, ResourceKind,
-    resource::{
-        ChangeResource, EC2, Instance, Resource, ResourceBody, ResourceChange, instance_role,
-    },
+    AccountState, ResourceKind,
+    resource::{EC2, Instance, Resource, ResourceBody, instance_role},
 };
 use tidegate_proto::{sts::v1::Credentials, workload::v1 as pb};
 use tidegate_replica::{GroupId, RegionName};
 use tidegate_service::{Reason, ServiceError, instance_credentials};
 
-use super::wire;
+use super::{
+    iam::support::{create_resource, delete_resource, reply},
+    wire,
+};
 use crate::{
     context::{Context, ResourceRef},
     error::ApiError,
@@ -29,9 +30,7 @@ pub(crate) async fn register_instance(
     let region = if request.region.is_empty() { cx.node_region() } else { &request.region };
     RegionName::new(region).map_err(|error| ApiError::invalid(error.to_string()))?;
     let id = format!("i-{:.INSTANCE_ID_DIGITS$}", hex::encode(cx.random_id()));
-    let mut entropy = [0; 32];
-    cx.fill_random(&mut entropy);
-    let secret = InstanceSecret::new(cx.caller()?.account, &id, entropy);
+    let secret = InstanceSecret::new(cx.caller()?.account, &id, cx.random());
     let instance = Resource {
         name: id.clone(),
         path: region.to_owned(),
@@ -43,13 +42,10 @@ pub(crate) async fn register_instance(
         })),
         ..Resource::default()
     };
-    let result = cx.commit(command(&id, ResourceChange::Create(instance))).await?;
-    let Some(Reply::Resource(created)) = &result.reply.reply else {
-        let message = "unexpected response from the Raft group: expected an instance";
-        return Err(ServiceError::new(Reason::Internal, message).into());
-    };
+    let result = cx.commit(create_resource(ResourceKind::Instance, instance)).await?;
+    let created = reply!(result, Resource)?;
     Ok(pb::RegisterInstanceResponse {
-        instance: Some(to_instance(&result.account, created)),
+        instance: Some(to_instance(&result.account, &created)),
         // A retry gets the first attempt's instance, whose secret this attempt does not have.
         instance_secret: if created.name == id { secret.expose() } else { String::new() },
         metadata: wire::write_metadata(cx, &result)?,
@@ -77,7 +73,7 @@ pub(crate) async fn deregister_instance(
     cx: &Context,
     request: pb::DeregisterInstanceRequest,
 ) -> Result<pb::DeregisterInstanceResponse, ApiError> {
-    let result = cx.commit(command(&request.instance_id, ResourceChange::Delete(true))).await?;
+    let result = cx.commit(delete_resource(ResourceKind::Instance, request.instance_id)).await?;
     Ok(pb::DeregisterInstanceResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
@@ -128,10 +124,6 @@ pub(crate) async fn get_role_credentials(
         }),
         consistency_metadata: wire::read_metadata(cx)?,
     })
-}
-
-fn command(id: &str, change: ResourceChange) -> Command {
-    Command::ChangeResource(ChangeResource::new(ResourceKind::Instance, id.to_owned(), change))
 }
 
 fn to_instance(account: &AccountState, resource: &Resource) -> pb::Instance {

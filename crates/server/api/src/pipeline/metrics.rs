@@ -49,7 +49,9 @@ impl<'a> Measurement<'a> {
     pub(super) fn finish<T>(mut self, response: &Response<T>) {
         self.outcome = response.redirect.is_none().then(|| match &response.outcome {
             Outcome::Success(_) => "success",
-            Outcome::Error(error) => error_outcome(error.service().reason),
+            Outcome::Error(error) if error.is_node_failure() => "server_error",
+            Outcome::Error(error) if error.service().reason == Reason::Overloaded => "throttled",
+            Outcome::Error(_) => "client_error",
             Outcome::Forwarded(_) => "forwarded",
         });
     }
@@ -86,20 +88,5 @@ fn kind(operation: &Operation) -> &'static str {
         Kind::Read => "read",
         Kind::Write => "write",
         Kind::Session => "session",
-    }
-}
-
-fn error_outcome(reason: Reason) -> &'static str {
-    match reason {
-        Reason::Overloaded => "throttled",
-        Reason::NoQuorum
-        | Reason::UnknownOutcome
-        | Reason::DiskFull
-        | Reason::Internal
-        | Reason::NotReady
-        | Reason::NotYetPropagated
-        | Reason::TooStale
-        | Reason::AccountFenced => "server_error",
-        _ => "client_error",
     }
 }

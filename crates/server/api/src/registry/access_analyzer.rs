@@ -4,7 +4,7 @@ use futures::future::BoxFuture;
 use serde_json::Value;
 use tidegate_aws_protocol::Fields;
 
-use super::{Route, operation};
+use super::{Route, operation, routes};
 use crate::{context::Context, error::ApiError, ops::access_analyzer};
 
 /// A handler that takes the validated input and returns the response's JSON object.
@@ -15,17 +15,8 @@ pub fn find(name: &str) -> Option<&'static Route<Handler>> {
     ROUTES.iter().find(|route| route.operation.name == name)
 }
 
-macro_rules! operations {
-    ($($name:ident => $handler:path, $kind:ident, $flag:ident($queue:ident);)*) => {
-        /// Every operation.
-        pub static ROUTES: &[Route<Handler>] = &[$(Route {
-            operation: operation!(AccessAnalyzer, $name, $kind, $flag($queue)),
-            handler: |cx, input| Box::pin($handler(cx, input)),
-        },)*];
-    };
-}
-
-operations! {
+routes! {
+    AccessAnalyzer;
     ValidatePolicy => access_analyzer::validate_policy, Read, Expensive(Analysis);
     CheckNoNewAccess => access_analyzer::no_new_access, Read, Expensive(Analysis);
     CheckAccessNotGranted => access_analyzer::access_not_granted, Read, Expensive(Analysis);

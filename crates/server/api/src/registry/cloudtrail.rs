@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use serde_json::Value;
 
-use super::{Route, operation};
+use super::{Route, operation, routes};
 use crate::{context::Context, error::ApiError, ops::cloudtrail};
 
 /// A handler that takes the request's JSON object and returns that of the response.
@@ -14,18 +14,9 @@ pub fn find(name: &str) -> Option<&'static Route<Handler>> {
     ROUTES.iter().find(|route| route.operation.name == name)
 }
 
-macro_rules! operations {
-    ($($name:ident => $handler:path, $kind:ident $(, $flag:ident)*;)*) => {
-        /// Every operation.
-        pub static ROUTES: &[Route<Handler>] = &[$(Route {
-            operation: operation!(CloudTrail, $name, $kind $(, $flag)*),
-            handler: |cx, input| Box::pin($handler(cx, input)),
-        },)*];
-    };
-}
-
 // The audit log authorizes its readers itself, on the ARN of the trail that it finds.
-operations! {
+routes! {
+    CloudTrail;
     LookupEvents => cloudtrail::lookup_events, Read, CustomAuthorization;
     ListPublicKeys => cloudtrail::list_public_keys, Read, CustomAuthorization;
     DescribeTrails => cloudtrail::describe_trails, Read, CustomAuthorization;

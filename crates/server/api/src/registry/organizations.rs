@@ -1,6 +1,6 @@
 //! The AWS Organizations operations.
 
-use super::{Route, aws::Handler, operation};
+use super::{Route, aws::Handler, operation, routes};
 use crate::ops::organizations::{accounts, delegation, organization, policies, tags, units};
 
 /// Returns the route of an operation by its name, such as `ListRoots`.
@@ -8,17 +8,8 @@ pub fn find(name: &str) -> Option<&'static Route<Handler>> {
     ROUTES.iter().find(|route| route.operation.name == name)
 }
 
-macro_rules! operations {
-    ($($name:ident => $handler:path, $kind:ident $(, $flag:ident)*;)*) => {
-        /// Every operation.
-        pub static ROUTES: &[Route<Handler>] = &[$(Route {
-            operation: operation!(Organizations, $name, $kind $(, $flag)*),
-            handler: |cx, input| Box::pin($handler(cx, input)),
-        },)*];
-    };
-}
-
-operations! {
+routes! {
+    Organizations;
     CreateOrganization => organization::create, Write;
     DescribeOrganization => organization::describe, Read;
     DeleteOrganization => organization::delete, Write;

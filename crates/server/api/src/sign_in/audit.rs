@@ -142,6 +142,12 @@ pub(super) fn record_failure(req: &StepContext<'_>, failure: SignInFailure) {
     record_login(req, "Failure", "/", failure.has_mfa);
 }
 
+/// Like [`record_failure`], for an identity that a broker or an identity provider has presented.
+pub(super) fn record_rejection(req: &StepContext<'_>, account: u64, identity: Identity) {
+    let (account, identity) = (Some(account), Some(identity));
+    record_failure(req, SignInFailure { account, identity, ..SignInFailure::default() });
+}
+
 /// Describes a correct password that must be followed by an MFA device, or by its enrollment.
 pub(super) fn record_mfa_required(req: &StepContext<'_>, state: &AccountState, user: &str) {
     // No lockout bounds correct passwords, so a flood of them shares the budget of unknown names.

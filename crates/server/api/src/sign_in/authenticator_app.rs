@@ -12,7 +12,7 @@ use tidegate_model::{
 use tidegate_service::ServiceError;
 
 use super::{
-    reply::{HandlerResult, denied, internal, invalid, page_allowing, with_query},
+    reply::{HandlerResult, denied, invalid, page_allowing, with_query},
     request::{Cookie, hash},
     step::StepContext,
 };
@@ -56,7 +56,7 @@ impl NewApp {
             .or_else(|| open(req.cookie(Cookie::NEW_APP)?))
             .and_then(|text| Seed::from_base32(&Secret::new(text)));
         let generate = || Seed::new(hash(&[&req.random_secret()]).into_iter().take(20).collect());
-        let seed = submitted.map_or_else(generate, Ok).map_err(internal)?;
+        let seed = submitted.map_or_else(generate, Ok).map_err(ServiceError::internal)?;
         let label = format!("{}@{}", percent_encode(owner), state.id());
         Ok(Self { arn: kind.arn(state, "/", &name), name, label, seed, purpose })
     }
@@ -78,7 +78,7 @@ impl NewApp {
         &self,
         req: &StepContext<'_>,
         enrollment: Option<Enrollment<'_>>,
-        error_message: &str,
+        error: &str,
     ) -> HandlerResult {
         let secret = self.seed.base32();
         let parameters = [("secret", secret.expose()), ("issuer", "Tidegate")];
@@ -86,10 +86,10 @@ impl NewApp {
         let sealed = req.seal(&self.purpose, &(secret.expose(), req.now()))?;
         req.set_cookie(Cookie::NEW_APP, &sealed);
         let form = AddAuthenticatorApp {
-            error: error_message,
+            error,
             secret: secret.expose(),
             sealed: &sealed,
-            png: &STANDARD.encode(qr_code_png(&url).map_err(internal)?),
+            png: &STANDARD.encode(qr_code_png(&url).map_err(ServiceError::internal)?),
             enrollment,
         };
         page_allowing(&form, "img-src", "data:")

@@ -27,8 +27,7 @@ use tidegate_service::{Caller, Reason, ServiceError, sign_in};
 use url::Url;
 
 use super::{
-    audit::{self, SignInFailure},
-    derived, destination, input,
+    audit, derived, destination, input,
     reply::{
         self, HandlerError, HandlerResult, SignInReason, denied, invalid, page, redirect,
         with_query,
@@ -37,7 +36,7 @@ use super::{
     session::{self, NewSession},
     step::StepContext,
 };
-use crate::registry::browser;
+use crate::{registry::browser, text::before};
 
 const TOKEN_PURPOSE: &str = "sign-in token v1";
 /// The lifetime of a sign-in token in milliseconds, as at AWS.
@@ -120,9 +119,7 @@ async fn admit(
 ) -> Result<(Caller, SignInSession), ServiceError> {
     req.read_at_voter(account).await?.ok_or_else(|| denied(INVALID_CREDENTIALS))?;
     let (view, now) = (req.cluster.views.load(), req.now());
-    let cache = &req.api.signing_keys;
-    let credentials =
-        sign_in::open(&view, req.cluster.cluster_key(), cache, token).map_err(rejected)?;
+    let credentials = req.open_token(token).map_err(rejected)?;
     let caller = session::caller(req, &credentials).map_err(rejected)?;
     sign_in::check_brokered(&view, &caller, UnixMillis(now))?;
     let asserted_by = credentials.federation.as_ref().map(|federation| &federation.provider);
@@ -142,7 +139,7 @@ async fn admit(
         expires: credentials.expires.min(now.saturating_add(duration)),
         factor: if has_mfa { ASSUME_ROLE_FACTOR.to_owned() } else { String::new() },
         address: req.address.to_string(),
-        user_agent: tidegate_audit::elide(req.header("user-agent").unwrap_or_default(), 200),
+        user_agent: tidegate_audit::elide(req.user_agent(), 200),
         lineage: QuarantineSubject::from_caller(&caller.reference, &caller.resolved)
             .child_lineage(),
         ..SignInSession::default()
@@ -223,9 +220,7 @@ pub(super) async fn login(req: &StepContext<'_>) -> HandlerResult {
         decrypt_token(req, &token.session_token).ok_or_else(|| denied(INVALID_LINK))?;
     let outcome = redeem(req, &token, credentials.account).await;
     if outcome.is_err() {
-        let (account, identity) =
-            (Some(credentials.account), Some(presented_identity(&credentials)));
-        audit::record_failure(req, SignInFailure { account, identity, ..SignInFailure::default() });
+        audit::record_rejection(req, credentials.account, presented_identity(&credentials));
         req.cx.audit().note("signinTokenId", &token.id);
     }
     outcome
@@ -245,7 +240,7 @@ async fn redeem(req: &StepContext<'_>, token: &SignInToken, account: u64) -> Han
     if caller.state.resource(ResourceKind::UsedAssertion, &assertion).is_some() {
         return Err(denied(USED_LINK).into());
     }
-    let issuer = req.field("Issuer").split(['?', '#']).next().unwrap_or_default();
+    let issuer = before(req.field("Issuer"), ['?', '#']);
     audit::record_parameters(req, &[("issuer", &truncate_text(issuer))]);
     req.cx.audit().note("signinTokenId", &token.id);
     if req.parts.uri.path() != CONFIRM_PATH {

@@ -20,7 +20,7 @@ use super::{
     authenticator_app::NewApp,
     credentials::recovery_hash,
     passkeys,
-    reply::{HandlerError, HandlerResult, Reply, internal, page},
+    reply::{HandlerError, HandlerResult, Reply, page},
     request::{Cookie, Request, hash},
     session::NewSession,
     step::StepContext,
@@ -325,7 +325,7 @@ impl Candidate {
         for (resource, device) in state.mfa_devices_of(&self.user) {
             let seed =
                 req.cx.open_secret(state.id(), &state.mfa_arn(resource), &device.sealed_seed)?;
-            let seed = Seed::new(seed).map_err(internal)?;
+            let seed = Seed::new(seed).map_err(ServiceError::internal)?;
             if let Some(step) = seed.find_step(&code, device.valid_steps(req.now())) {
                 let used =
                     UseMfaCode { name: resource.name.clone(), id: resource.id.clone(), step };

@@ -14,7 +14,7 @@ use super::{
     passkeys,
     reply::{
         HandlerError, HandlerResult, Reply, SignInReason, denied, fail_with, invalid, page,
-        redirect,
+        redirect, retry,
     },
     request::hash,
     session::{self, SignedIn},
@@ -89,8 +89,7 @@ impl CurrentUser {
         if !matches!(error.reason, Reason::ValidationError | Reason::PasswordPolicyViolation) {
             return Err(error.into());
         }
-        let form = form(&error.message);
-        fail_with(error, form).map(Some)
+        retry(error, form).map(Some)
     }
 
     fn note_serial(&self, req: &StepContext<'_>, serial: &str) {
@@ -106,9 +105,9 @@ pub(super) async fn add_passkey(req: &StepContext<'_>) -> HandlerResult {
         current.note_serial(req, &current.state().passkey_arn(&current.user, &passkey));
         Ok(command(passkey))
     };
-    let form = |error_message: &str| {
+    let form = |error: &str| {
         let ceremony = passkeys::creation_options(req, current.state(), &current.user)?;
-        page(&AddPasskey { error: error_message, ceremony })
+        page(&AddPasskey { error, ceremony })
     };
     let form = current.change(req, command(Passkey::default()), complete, form).await?;
     Ok(form.unwrap_or_else(|| redirect("/")))
@@ -124,7 +123,7 @@ pub(super) async fn add_authenticator_app(req: &StepContext<'_>) -> HandlerResul
         app.verify(req).map(command)
     };
     let blank = command(NewDevice { name: app.name.clone(), ..NewDevice::default() });
-    let form = |error_message: &str| app.form(req, None, error_message);
+    let form = |error: &str| app.form(req, None, error);
     let form = current.change(req, blank, complete, form).await?;
     Ok(form.unwrap_or_else(|| redirect("/")))
 }
@@ -135,13 +134,13 @@ pub(super) async fn recovery_codes(req: &StepContext<'_>) -> HandlerResult {
     let codes: Vec<String> = (0..10).map(code).collect();
     let hashes = codes.iter().map(|code| recovery_hash(&current.entity, code)).collect();
     let command = current.command(SignInChange::SetRecoveryCodes(RecoveryCodes { hashes }));
-    let form = |error_message: &str| {
+    let form = |error: &str| {
         page(&Confirm {
             heading: "Generate new recovery codes?",
             text: "Each of the ten codes can be used once instead of your MFA device. Your \
                  existing codes will stop working.",
             button_label: "Generate codes",
-            error: error_message,
+            error,
         })
     };
     match current.change(req, command.clone(), async { Ok(command) }, form).await? {
@@ -196,9 +195,7 @@ pub(super) async fn remove_mfa_device(req: &StepContext<'_>) -> HandlerResult {
          and you will need to generate new recovery codes."
     };
     let heading = &format!("Remove “{label}”?");
-    let form = |error_message: &str| {
-        page(&Confirm { heading, text, button_label: "Remove", error: error_message })
-    };
+    let form = |error: &str| page(&Confirm { heading, text, button_label: "Remove", error });
     let form = current.change(req, command.clone(), async { Ok(command) }, form).await?;
     Ok(form.unwrap_or_else(|| redirect("/")))
 }

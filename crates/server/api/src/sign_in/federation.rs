@@ -13,7 +13,6 @@ use tidegate_authn::{
 };
 use tidegate_aws_protocol::percent_encode;
 use tidegate_base::UnixMillis;
-use tidegate_cluster::Cluster;
 use tidegate_console::sign_in::{Providers, Roles};
 use tidegate_model::{
     AccountState, EntityKind, ResourceKind,
@@ -27,15 +26,19 @@ use tidegate_service::{
 };
 
 use super::{
-    audit::{self, SignInFailure},
+    audit,
     reply::{HandlerResult, busy, denied, invalid, page, redirect, with_query},
     request::hash,
     session::NewSession,
     step::StepContext,
 };
-use crate::ops::{
-    federation::saml_metadata,
-    sign_in::providers::{find_in_iam, redirect_url},
+use crate::{
+    ops::{
+        federation::saml_metadata,
+        iam::support::name_in,
+        sign_in::providers::{find_in_iam, redirect_url},
+    },
+    text::before,
 };
 
 /// How long a user may spend at the identity provider, in milliseconds.
@@ -111,7 +114,7 @@ impl SelectedProvider {
     fn check_request(&self, req: &StepContext<'_>, id: &str) -> Result<(), ServiceError> {
         let time = id.split('_').nth(1).and_then(|time| time.parse::<u64>().ok());
         if let Some(time) = time
-            && req.cluster.platform.real_wall().0.abs_diff(time) < REQUEST_LIFETIME_MS
+            && req.real_now().abs_diff(time) < REQUEST_LIFETIME_MS
             && hash(&[id]) == hash(&[&self.request_id(req, time)])
         {
             return Ok(());
@@ -149,13 +152,8 @@ impl SelectedProvider {
 ><a:Issuer xmlns:a="urn:oasis:names:tc:SAML:2.0:assertion"
 >{redirect_url}</a:Issuer></p:AuthnRequest>"#
         );
-        with_query(
-            sign_in_url,
-            &[(
-                "SAMLRequest",
-                &STANDARD.encode(miniz_oxide::deflate::compress_to_vec(request.as_bytes(), 1)),
-            )],
-        )
+        let deflated = miniz_oxide::deflate::compress_to_vec(request.as_bytes(), 1);
+        with_query(sign_in_url, &[("SAMLRequest", &STANDARD.encode(deflated))])
     }
 
     /// Evaluates the role's trust policy, as STS does.
@@ -165,7 +163,7 @@ impl SelectedProvider {
         assertion: &Assertion<'_>,
         role_arn: &str,
     ) -> Option<AssumedRole> {
-        let (cluster, role) = (req.cluster, self.state.role(role_arn.rsplit('/').next()?)?);
+        let (cluster, role) = (req.cluster, self.state.role(name_in(role_arn))?);
         let request = AssumeFederated {
             role_arn,
             session_name: assertion.session_name,
@@ -222,8 +220,7 @@ impl SelectedProvider {
         asserted: &FederatedIdentity,
         error: ServiceError,
     ) -> HandlerResult {
-        let (account, identity) = (Some(self.state.id().as_u64()), Some(self.identity(asserted)));
-        audit::record_failure(req, SignInFailure { account, identity, ..SignInFailure::default() });
+        audit::record_rejection(req, self.state.id().as_u64(), self.identity(asserted));
         self.note_identity(req, asserted);
         Err(error.into())
     }
@@ -232,11 +229,7 @@ impl SelectedProvider {
     /// signed one. Anyone who has seen the response can replay it, so the caller remains unknown.
     fn reject_response(&self, req: &StepContext<'_>, rejection: &SamlRejection) -> ServiceError {
         if let Some(subject) = &rejection.subject {
-            let (account, identity) = (Some(self.state.id().as_u64()), Some(Identity::unknown()));
-            audit::record_failure(
-                req,
-                SignInFailure { account, identity, ..SignInFailure::default() },
-            );
+            audit::record_rejection(req, self.state.id().as_u64(), Identity::unknown());
             req.cx.audit().note("SamlProviderArn", &self.provider.arn);
             req.cx.audit().note("federatedSubject", subject);
         }
@@ -307,8 +300,7 @@ impl SelectedProvider {
         if req.field("code").is_empty() {
             return Err(denied("Your identity provider did not sign you in."));
         }
-        let (cluster, SignInProvider { client_id, sealed_secret, token_url, .. }) =
-            (req.cluster, &self.provider);
+        let SignInProvider { client_id, sealed_secret, token_url, .. } = &self.provider;
         let code_verifier = pkce_verifier(req, req.field("state"));
         let mut form = vec![
             ("grant_type", "authorization_code"),
@@ -321,26 +313,16 @@ impl SelectedProvider {
             None
         } else {
             let secret = req.cx.open_secret(self.state.id(), &self.id, sealed_secret)?;
-            Some(format!(
-                "Basic {}",
-                STANDARD.encode(
-                    [client_id, &*String::from_utf8_lossy(&secret)].map(percent_encode).join(":")
-                )
-            ))
+            let pair =
+                [client_id, &*String::from_utf8_lossy(&secret)].map(percent_encode).join(":");
+            Some(format!("Basic {}", STANDARD.encode(pair)))
         };
         let _permit = req.api.limits.sign_in_queue.code_exchange(req.address).ok_or_else(busy)?;
         let post = Post { form: with_query("", &form).split_off(1), authorization };
-        let response = req
-            .api
-            .jwks
-            .sign_in_request(
-                req.api.tenancy(self.state.id()),
-                token_url,
-                Some(post),
-                thumbprints,
-                Cluster::is_development(&cluster.views.load()),
-            )
-            .await;
+        let (jwks, tenancy) = (&req.api.jwks, req.api.tenancy(self.state.id()));
+        let development = req.cx.is_development();
+        let response =
+            jwks.sign_in_request(tenancy, token_url, Some(post), thumbprints, development).await;
         if response == Err(FetchError::Throttled) {
             return Err(busy());
         }
@@ -411,14 +393,8 @@ pub(super) async fn saml(req: &StepContext<'_>) -> HandlerResult {
         };
         verify_saml(&text, &saml_metadata::parse(&provider)?, &expected, now)
     };
-    let response = req
-        .cx
-        .limits()
-        .parsers
-        .run(req.address, verify)
-        .await
-        .ok_or_else(busy)?
-        .map_err(|rejection| selected.reject_response(req, &rejection))?;
+    let verified = req.cx.limits().parsers.run(req.address, verify).await.ok_or_else(busy)?;
+    let response = verified.map_err(|rejection| selected.reject_response(req, &rejection))?;
     let solicited = match &response.in_response_to {
         Some(id) => selected.check_request(req, id),
         None if selected.provider.allows_unsolicited => Ok(()),
@@ -479,12 +455,12 @@ pub(super) async fn oidc(req: &StepContext<'_>) -> HandlerResult {
         req.api.tenancy(state.id()),
         issuer,
         provider.thumbprints.clone(),
-        Cluster::is_development(&req.cluster.views.load()),
+        req.cx.is_development(),
         validated.jws(),
     );
     let keys = keys.await.map_err(rejected)?;
     let identity = validated.verify(&keys).map_err(rejected)?;
-    let host = resource.name.split('/').next().unwrap_or_default();
+    let host = before(&resource.name, ['/']);
     let roles =
         state.roles().map(|role| &role.value).filter(|role| role.trust_policy.contains(host));
     let assertion = Assertion {

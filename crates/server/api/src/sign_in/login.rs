@@ -16,8 +16,9 @@ use tokio::time::{Instant, sleep_until};
 use super::{
     audit::{self, SignInFailure},
     candidate::{Candidate, Progress, ticket_hash},
+    input::passkey_response,
     passkeys,
-    reply::{HandlerResult, busy, denied, fail_with, internal, invalid, page},
+    reply::{HandlerResult, busy, denied, fail_with, invalid, page, retry},
     request::{Cookie, Request},
     session,
     step::StepContext,
@@ -51,7 +52,7 @@ pub(super) fn form(req: &StepContext<'_>) -> impl Future<Output = HandlerResult>
     ready(first_page(req, ""))
 }
 
-fn first_page(req: &Request<'_>, error_message: &str) -> HandlerResult {
+fn first_page(req: &Request<'_>, error: &str) -> HandlerResult {
     session::remember_next(req)?;
     // A new sign-in must not enroll a seed that the browser's previous user has seen.
     if req.cookie(Cookie::NEW_APP).is_some() {
@@ -65,14 +66,14 @@ fn first_page(req: &Request<'_>, error_message: &str) -> HandlerResult {
         "changed" => "Your password has been changed and your sessions have ended.",
         _ => "",
     };
-    let mut submitted_name = submitted_name(req);
-    if submitted_name.account.is_empty() {
-        submitted_name.account = req.cookie(Cookie::ACCOUNT).unwrap_or_default();
+    let mut name = submitted_name(req);
+    if name.account.is_empty() {
+        name.account = req.cookie(Cookie::ACCOUNT).unwrap_or_default();
     }
     page(&PasswordStep {
-        name: submitted_name,
+        name,
         lead,
-        error: error_message,
+        error,
         ceremony: passkeys::request_options(req),
         next: req.next_page().unwrap_or_default(),
     })
@@ -80,17 +81,16 @@ fn first_page(req: &Request<'_>, error_message: &str) -> HandlerResult {
 
 /// Fails, and shows the first page with the error's message.
 fn start_over(req: &Request<'_>, error: ServiceError) -> HandlerResult {
-    let page = first_page(req, &error.message);
-    fail_with(error, page)
+    retry(error, |message| first_page(req, message))
 }
 
 /// Returns the account identifier entered in the form, and the account ID if it resolves.
 fn named_account<'r>(req: &'r Request<'_>) -> (&'r str, Option<u64>) {
-    let submitted_name = submitted_name(req);
-    if submitted_name.is_root {
-        (submitted_name.email, req.cluster.views.load().directory.email(submitted_name.email))
+    let name = submitted_name(req);
+    if name.is_root {
+        (name.email, req.cluster.views.load().directory.email(name.email))
     } else {
-        (submitted_name.account, req.resolve_account(submitted_name.account))
+        (name.account, req.resolve_account(name.account))
     }
 }
 
@@ -103,12 +103,9 @@ async fn look_up(req: &StepContext<'_>) -> Result<(Option<u64>, Option<Candidate
     let Some(state) = req.read_at_voter(routed).await?.filter(|_| account_id.is_some()) else {
         return Ok((None, None));
     };
-    let submitted_name = submitted_name(req);
-    let user = if submitted_name.is_root {
-        Some("")
-    } else {
-        Some(submitted_name.user).filter(|user| !user.is_empty())
-    };
+    let name = submitted_name(req);
+    let user =
+        if name.is_root { Some("") } else { Some(name.user).filter(|user| !user.is_empty()) };
     Ok((account_id, user.and_then(|user| Candidate::find(req, &state, state.user_id(user)?))))
 }
 
@@ -167,7 +164,8 @@ pub(super) async fn password(req: &StepContext<'_>) -> HandlerResult {
         .and_then(|candidate| candidate.state.password(&candidate.user))
         .map(|login| login.hash.clone());
     let checked = permit.check(&req.cluster.platform, req.field("password"), stored.clone()).await;
-    let (is_correct, checked_at) = checked.ok_or_else(|| internal("the password check failed"))?;
+    let (is_correct, checked_at) =
+        checked.ok_or_else(|| ServiceError::internal("the password check failed"))?;
     let (ticket, mut needs_mfa) = (req.random_secret(), false);
     if let Some((candidate, password)) = eligible.zip(stored) {
         let attempt = SignInAttempt { password, ..candidate.first_attempt() };
@@ -202,10 +200,10 @@ pub(super) async fn code(req: &StepContext<'_>) -> HandlerResult {
         .filter(|candidate| candidate.may_attempt(req) && candidate.pending(req).is_some());
     if let Some(candidate) = eligible {
         let attempt = candidate.next_attempt(req);
-        if let Some((factor, submitted_name)) = candidate.match_code(req)? {
+        if let Some((factor, name)) = candidate.match_code(req)? {
             let attempt = SignInAttempt { factor: Some(factor), ..attempt };
             if let Some(reply) =
-                candidate.complete(req, attempt, Progress::with_factor(submitted_name)).await?
+                candidate.complete(req, attempt, Progress::with_factor(name)).await?
             {
                 return Ok(reply);
             }
@@ -220,7 +218,7 @@ pub(super) async fn code(req: &StepContext<'_>) -> HandlerResult {
 
 /// A signature cannot be guessed, so an invalid one does not count towards the lockout.
 pub(super) async fn passkey(req: &StepContext<'_>) -> HandlerResult {
-    let Some((response, account, entity)) = passkeys::parse_response(req) else {
+    let Some((response, account, entity)) = passkey_response(req.field("credential")) else {
         return start_over(req, invalid(PAGE_EXPIRED));
     };
     if passkeys::challenge_time(req).is_none() {
@@ -285,8 +283,7 @@ pub(super) async fn enroll(req: &StepContext<'_>) -> HandlerResult {
     };
     let (factor, serial) = match verified {
         Err(error) if error.reason == Reason::ValidationError => {
-            let form = candidate.enrollment_form(req, &app, ticket, &error.message);
-            return fail_with(error, form);
+            return retry(error, |message| candidate.enrollment_form(req, &app, ticket, message));
         }
         verified => verified?,
     };
@@ -309,8 +306,7 @@ pub(super) async fn reason(req: &StepContext<'_>) -> HandlerResult {
     audit::record_ticket_holder(req, &root.state, &root.user);
     let reason = req.field("reason").trim();
     if let Err(error) = check_reason(reason) {
-        let form = root.reason_form(req.field("ticket"), reason, &error.message);
-        return fail_with(error, form);
+        return retry(error, |message| root.reason_form(req.field("ticket"), reason, message));
     }
     let progress = Progress { factor: pending.factor.clone(), reason: reason.to_owned() };
     root.complete(req, root.next_attempt(req), progress).await?.map_or_else(expired, Ok)
@@ -346,19 +342,16 @@ pub(super) async fn new_password(req: &StepContext<'_>) -> HandlerResult {
     let Some((candidate, pending)) = verified else { return expired() };
     // The ticket authenticates the user, so a rejected password is recorded under that name.
     audit::record_ticket_holder(req, &candidate.state, &candidate.user);
-    let retry_form = |error: ServiceError| {
-        let form = candidate.new_password_form(req.field("ticket"), &error.message);
-        fail_with(error, form)
-    };
+    let form = |message: &str| candidate.new_password_form(req.field("ticket"), message);
     if !passwords::is_confirmed(req.field("new"), req.field("again")) {
-        return retry_form(invalid("The passwords do not match"));
+        return retry(invalid("The passwords do not match"), form);
     }
     let remembered = candidate.state.password_history_len(&candidate.user).max(1);
     let hashed =
         passwords::hash(req.cx, &candidate.state, &candidate.user, req.field("new"), remembered)
             .await;
     let new_password = match hashed {
-        Err(error) if error.reason == Reason::PasswordPolicyViolation => return retry_form(error),
+        Err(error) if error.reason == Reason::PasswordPolicyViolation => return retry(error, form),
         hashed => hashed?,
     };
     let attempt = SignInAttempt { new_password, ..candidate.next_attempt(req) };

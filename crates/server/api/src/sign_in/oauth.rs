@@ -14,13 +14,12 @@ use tidegate_model::{
     resource::split_owned_name,
     sign_in::{AuthorizeCli, CliGrant, RotateGrant, SignInSession, SignInStep, TokenUse},
 };
-use tidegate_service::{Caller, ServiceError, check, sign_in};
+use tidegate_service::{Caller, ServiceError, check};
 
 use super::{
     audit,
     reply::{
-        self, HandlerResult, denied, fail_with, internal, invalid, page, page_allowing, redirect,
-        with_query,
+        self, HandlerResult, denied, fail_with, invalid, page, page_allowing, redirect, with_query,
     },
     request::{decrypt, hash},
     session::{self, Handle, SignedIn},
@@ -101,18 +100,14 @@ async fn grant(req: &StepContext<'_>, signed_in: SignedIn) -> Result<String, Ser
     let code = Handle::new(req, template.account, &session);
     session.grant = Some(CliGrant {
         client: req.field("client_id").to_owned(),
-        template: template.seal(req.cluster.cluster_key(), req.nonce()).map_err(internal)?,
+        template: req.seal_token(&template)?,
         challenge: hash(&[req.field("code_challenge"), req.field("redirect_uri")]),
         current: hash(&[&code.secret]),
         rotated: req.now(),
         ..CliGrant::default()
     });
-    req.commit(
-        caller.account,
-        SignInStep::AuthorizeCli(AuthorizeCli { browser: browser.name(), session }),
-    )
-    .await?
-    .ok_or_else(|| denied("Your session has ended."))?;
+    let step = SignInStep::AuthorizeCli(AuthorizeCli { browser: browser.name(), session });
+    req.commit(caller.account, step).await?.ok_or_else(|| denied("Your session has ended."))?;
     req.seal(CODE, &code)
 }
 
@@ -124,7 +119,7 @@ fn consent_page(
     let SignedIn { caller, session, .. } = signed_in;
     let denial = check_access(req, caller, AUTHORIZE_ACTION, req.field("client_id")).err();
     let arn = &*caller.resolved.principal.arn;
-    let device = device_name(req.header("user-agent").unwrap_or_default());
+    let device = device_name(req.user_agent());
     let current_url = req.parts.uri.path_and_query().map_or("", |current_url| current_url.as_str());
     let consent = Consent {
         name: arn.rsplit_once('/').map_or("the root user", |(_, name)| name),
@@ -220,9 +215,8 @@ impl TokenExchange {
     }
 
     /// Returns the response, or `None` if another request has rotated the token in the meantime.
-    #[expect(clippy::too_many_lines, reason = "a linear sequence of steps")]
     async fn run(&self, req: &StepContext<'_>) -> Result<Option<Value>, ServiceError> {
-        let (Self { request, handle, key }, cluster, now) = (self, req.cluster, req.now());
+        let (Self { request, handle, key }, now) = (self, req.now());
         let state = req
             .read_at_voter(handle.account)
             .await?
@@ -240,13 +234,7 @@ impl TokenExchange {
         };
         let grant =
             session.grant.as_ref().filter(is_holder).ok_or_else(|| self.rejection(&state))?;
-        let template = sign_in::open(
-            &cluster.views.load(),
-            cluster.cluster_key(),
-            &req.api.signing_keys,
-            &grant.template,
-        )
-        .map_err(|_| self.rejection(&state))?;
+        let template = req.open_token(&grant.template).map_err(|_| self.rejection(&state))?;
         // The issue time stays that of the sign-in, so a refresh cannot evade a revocation by date.
         let credentials = Credentials {
             secret: Secret::new(format!("{:.40}", req.random_secret())),
@@ -290,13 +278,8 @@ impl TokenExchange {
             last_response: stored,
             ..grant.clone()
         };
-        let rotated = req
-            .commit(
-                state.id(),
-                SignInStep::RotateGrant(RotateGrant { session: session.name(), from, grant }),
-            )
-            .await?;
-        Ok(rotated.map(|_| response))
+        let step = SignInStep::RotateGrant(RotateGrant { session: session.name(), from, grant });
+        Ok(req.commit(state.id(), step).await?.map(|_| response))
     }
 
     /// Ends a session whose code or refresh token was reused, and returns the error to report.
@@ -330,7 +313,7 @@ impl TokenExchange {
         // (OpenID Connect Core 3.1.3.7).
         let id_token = [json!({ "alg": "none" }), json!({ "iss": req.origin(), "sub": arn })]
             .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()) + ".");
-        let token = credentials.seal(req.cluster.cluster_key(), req.nonce()).map_err(internal)?;
+        let token = req.seal_token(credentials)?;
         Ok(json!({
             "accessToken": {
                 "accessKeyId": credentials.access_key_id,
@@ -357,11 +340,7 @@ pub(super) async fn token(req: &StepContext<'_>) -> HandlerResult {
     }?;
     req.note_account(handle.account);
     let url = format!("{}/v1/token", req.origin());
-    let key = verify_dpop(
-        req.header("dpop").unwrap_or_default(),
-        &url,
-        req.cluster.platform.real_wall().0 / 1_000,
-    );
+    let key = verify_dpop(req.header("dpop").unwrap_or_default(), &url, req.real_now() / 1_000);
     let key = key
         .ok_or_else(|| {
             invalid(format!(

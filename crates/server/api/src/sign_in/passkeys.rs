@@ -21,10 +21,7 @@ use webauthn_rs_core::{
     proto::{COSEAlgorithm, Credential, PublicKeyCredential, UserVerificationPolicy},
 };
 
-use super::{
-    reply::{internal, invalid},
-    request::Request,
-};
+use super::{reply::invalid, request::Request};
 
 /// How long a challenge is valid, in milliseconds.
 const CHALLENGE_LIFETIME_MS: u64 = 15 * 60_000;
@@ -60,7 +57,7 @@ pub fn check_console_name(config: &NodeConfig, view: &View) -> Result<(), String
 /// Uses the library's core, because its facade requires user verification and so rejects keys that
 /// are only used for MFA.
 fn verifier(req: &Request<'_>) -> Result<WebauthnCore, ServiceError> {
-    let origins = vec![req.origin().parse().map_err(internal)?];
+    let origins = vec![req.origin().parse().map_err(ServiceError::internal)?];
     Ok(WebauthnCore::new_unsafe_experts_only(
         "Tidegate",
         &req.cluster.config.console.host(),
@@ -80,7 +77,7 @@ pub(super) fn challenge_time(req: &Request<'_>) -> Option<u64> {
     req.field("challenged")
         .parse()
         .ok()
-        .filter(|time| req.cluster.platform.real_wall().0.abs_diff(*time) < CHALLENGE_LIFETIME_MS)
+        .filter(|time| req.real_now().abs_diff(*time) < CHALLENGE_LIFETIME_MS)
 }
 
 fn short_id(credential_id: &[u8]) -> String {
@@ -90,7 +87,7 @@ fn short_id(credential_id: &[u8]) -> String {
 /// Requests any passkey of this console. Listing a user's passkeys would reveal that it exists.
 pub(super) fn request_options(req: &Request<'_>) -> Ceremony {
     req.begin_flow();
-    let time = req.cluster.platform.real_wall().0;
+    let time = req.real_now();
     let options = json!({
         "challenge": challenge(req, time),
         "rpId": req.cluster.config.console.host(),
@@ -98,11 +95,6 @@ pub(super) fn request_options(req: &Request<'_>) -> Ceremony {
         "timeout": TIMEOUT.as_millis(),
     });
     Ceremony { options: options.to_string(), time }
-}
-
-/// Returns a passkey's unverified response, with the account and entity that it claims.
-pub(super) fn parse_response(req: &Request<'_>) -> Option<(PublicKeyCredential, u64, String)> {
-    super::input::passkey_response(req.field("credential"))
 }
 
 pub(super) fn verify<'p>(
@@ -125,15 +117,8 @@ pub(super) fn verify<'p>(
         verifier(req).ok()?.authenticate_single_credential(response, &state, &credential).ok()?;
     // A thief can set a PIN on a key that was registered without one.
     let is_user_verified = result.user_verified() && credential.user_verified;
-    Some((
-        passkey,
-        PasskeyAssertion {
-            id,
-            challenged_at: challenged,
-            counter: result.counter(),
-            is_user_verified,
-        },
-    ))
+    let counter = result.counter();
+    Some((passkey, PasskeyAssertion { id, challenged_at: challenged, counter, is_user_verified }))
 }
 
 /// Returns the browser's options and the library's state for registering a passkey.
@@ -143,7 +128,8 @@ fn registration(
     user: &str,
     time: u64,
 ) -> Result<[Value; 2], ServiceError> {
-    let entity = account.user_id(user).ok_or_else(|| internal("the user does not exist"))?;
+    let entity =
+        account.user_id(user).ok_or_else(|| ServiceError::internal("the user does not exist"))?;
     let handle = format!("{}/{entity}", account.id());
     let name =
         format!("{} in {}", if user.is_empty() { "The root user" } else { user }, account.id());
@@ -154,12 +140,13 @@ fn registration(
     let verifier = verifier(req)?;
     let builder = verifier
         .new_challenge_register_builder(handle.as_bytes(), &name, &name)
-        .map_err(internal)?
+        .map_err(ServiceError::internal)?
         .credential_algorithms(COSEAlgorithm::secure_algs())
         .user_verification_policy(UserVerificationPolicy::Preferred)
         .require_resident_key(true)
         .exclude_credentials(Some(existing.map(|credential| credential.cred_id).collect()));
-    let (options, state) = verifier.generate_challenge_register(builder).map_err(internal)?;
+    let (options, state) =
+        verifier.generate_challenge_register(builder).map_err(ServiceError::internal)?;
     let mut documents = [json!(options.public_key), json!(state)];
     for members in documents.iter_mut().filter_map(Value::as_object_mut) {
         members.insert("challenge".to_owned(), challenge(req, time));
@@ -173,7 +160,7 @@ pub(super) fn creation_options(
     user: &str,
 ) -> Result<Ceremony, ServiceError> {
     req.begin_flow();
-    let time = req.cluster.platform.real_wall().0;
+    let time = req.real_now();
     let [options, _] = registration(req, account, user, time)?;
     Ok(Ceremony { options: options.to_string(), time })
 }
@@ -185,16 +172,16 @@ pub(super) fn register(
 ) -> Result<Passkey, ServiceError> {
     let rejected =
         |reason: &dyn core::fmt::Display| invalid(format!("The passkey was not added: {reason}"));
-    let [_, state] = registration(
-        req,
-        account,
-        user,
-        challenge_time(req).ok_or_else(|| rejected(&"the page has expired"))?,
-    )?;
+    let time = challenge_time(req).ok_or_else(|| rejected(&"the page has expired"))?;
+    let [_, state] = registration(req, account, user, time)?;
     let response = serde_json::from_str(req.field("credential"))
         .map_err(|_| rejected(&"the browser sent no credential"))?;
     let created = verifier(req)?
-        .register_credential(&response, &serde_json::from_value(state).map_err(internal)?, None)
+        .register_credential(
+            &response,
+            &serde_json::from_value(state).map_err(ServiceError::internal)?,
+            None,
+        )
         .map_err(|e| rejected(&e))?;
     let credential = json!(created).to_string();
     if credential.len() > CREDENTIAL_BYTES_MAX {

@@ -15,7 +15,7 @@ use tidegate_service::{Reason, ServiceError};
 
 use super::{
     audit,
-    reply::{self, HandlerResult, busy, denied, fail_with, invalid, page, redirect},
+    reply::{self, HandlerResult, busy, denied, invalid, page, redirect, retry},
     step::StepContext,
 };
 use crate::passwords;
@@ -55,7 +55,7 @@ pub(super) async fn request(req: &StepContext<'_>) -> HandlerResult {
     if !req.cx.limits().parsers.run(req.address, verify).await.ok_or_else(busy)? {
         return Err(denied("The request is not signed with this cluster's recovery key.").into());
     }
-    let is_recent = |time: &u64| cluster.platform.real_wall().0.abs_diff(*time) < FRESH_MILLIS;
+    let is_recent = |time: &u64| req.real_now().abs_diff(*time) < FRESH_MILLIS;
     let requested_at = req.field("time").parse().ok().filter(is_recent);
     let requested_at = requested_at
         .ok_or_else(|| denied("The request is more than five minutes old, or a clock is wrong."))?;
@@ -74,16 +74,10 @@ pub(super) async fn request(req: &StepContext<'_>) -> HandlerResult {
 }
 
 pub(super) async fn complete(req: &StepContext<'_>) -> HandlerResult {
-    let form = |error_message: &str| {
-        page(&RecoverRoot { account: req.field("account"), error: error_message })
-    };
+    let form = |error: &str| page(&RecoverRoot { account: req.field("account"), error });
     if !req.is_post() {
         return form("");
     }
-    let retry_form = |error: ServiceError| {
-        let form = form(&error.message);
-        fail_with(error, form)
-    };
     let state =
         req.read_at_voter(req.resolve_account(req.field("account")).unwrap_or_default()).await?;
     let code = payload_hash(req.field("code").trim().as_bytes()).into_bytes();
@@ -93,26 +87,21 @@ pub(super) async fn complete(req: &StepContext<'_>) -> HandlerResult {
     let Some((state, recovery)) = state.as_ref().zip(recovery) else {
         let message = "Incorrect account or code. The recovery request may have been canceled, \
              replaced or used";
-        return retry_form(denied(message));
+        return retry(denied(message), form);
     };
     if req.now() < recovery.due {
         let due = UnixMillis(recovery.due);
-        return retry_form(denied(format!(
-            "The waiting period ends at {due}. Try again after that"
-        )));
+        let message = format!("The waiting period ends at {due}. Try again after that");
+        return retry(denied(message), form);
     }
     if !passwords::is_confirmed(req.field("new"), req.field("again")) {
-        return retry_form(invalid("The passwords do not match"));
+        return retry(invalid("The passwords do not match"), form);
     }
     let password = match passwords::hash(req.cx, state, "", req.field("new"), 1).await {
-        Err(error) if error.reason == Reason::PasswordPolicyViolation => return retry_form(error),
+        Err(error) if error.reason == Reason::PasswordPolicyViolation => return retry(error, form),
         hashed => hashed?,
     };
-    commit(
-        req,
-        state,
-        SignInStep::RecoverRoot(tidegate_model::sign_in::RecoverRoot { code, password }),
-    )
-    .await?;
+    let step = SignInStep::RecoverRoot(tidegate_model::sign_in::RecoverRoot { code, password });
+    commit(req, state, step).await?;
     Ok(redirect("/signin?as=root&why=changed"))
 }

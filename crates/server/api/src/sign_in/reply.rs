@@ -78,13 +78,18 @@ pub(super) fn busy() -> ServiceError {
     ServiceError::new(Reason::Overloaded, message)
 }
 
-pub(super) fn internal(error: impl core::fmt::Display) -> ServiceError {
-    ServiceError::new(Reason::Internal, format!("{error}"))
-}
-
 /// Fails with `error` in the audit record, and responds with `page`.
 pub(super) fn fail_with(error: ServiceError, page: HandlerResult) -> HandlerResult {
     Err(HandlerError::Page(Box::new((error, page?))))
+}
+
+/// Like [`fail_with`], for a form that is shown again with the error's message.
+pub(super) fn retry(
+    error: ServiceError,
+    form: impl FnOnce(&str) -> HandlerResult,
+) -> HandlerResult {
+    let page = form(&error.message);
+    fail_with(error, page)
 }
 
 impl From<ServiceError> for HandlerError {
@@ -100,7 +105,7 @@ fn with_content_type(kind: &'static str, body: String) -> Reply {
 }
 
 pub(super) fn page(page: &impl Template) -> HandlerResult {
-    Ok(with_content_type("text/html; charset=utf-8", render(page).map_err(internal)?))
+    Ok(with_content_type("text/html; charset=utf-8", render(page).map_err(ServiceError::internal)?))
 }
 
 /// Renders a page that needs one more source in one directive of the content security policy.
@@ -110,8 +115,9 @@ pub(super) fn page_allowing(
     source: &str,
 ) -> HandlerResult {
     let policy = CONTENT_SECURITY_POLICY.replace(directive, &format!("{directive} {source}"));
+    let policy = HeaderValue::try_from(policy).map_err(ServiceError::internal)?;
     let mut reply = page(template)?;
-    reply.headers_mut().insert(header::CONTENT_SECURITY_POLICY, policy.parse().map_err(internal)?);
+    reply.headers_mut().insert(header::CONTENT_SECURITY_POLICY, policy);
     Ok(reply)
 }
 
@@ -221,7 +227,8 @@ pub fn error_page(path: &str, region: &str, error: &ServiceError) -> Reply {
         }
         reply
     } else {
-        page(&Notice { heading, text: &text, secrets: &[] }).unwrap_or_default()
+        page(&Notice { heading, text: &text, secrets: &[] })
+            .unwrap_or_else(|_| with_content_type("text/plain; charset=utf-8", text.clone()))
     };
     *reply.status_mut() = status;
     reply

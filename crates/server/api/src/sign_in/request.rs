@@ -6,21 +6,19 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use http::{HeaderMap, HeaderValue, Method, header, request::Parts};
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
-use tidegate_authn::{ClusterKey, Mac, merkle};
+use tidegate_authn::{ClusterKey, Mac, Session as Credentials, merkle};
 use tidegate_base::AccountId;
 use tidegate_cluster::{Cluster, config::NodeConfig};
 use tidegate_model::{AccountState, ResourceKind};
 use tidegate_net::platform::random_id;
-use tidegate_service::ServiceError;
+use tidegate_service::{ServiceError, sign_in};
 
-use super::{
-    input,
-    reply::{internal, invalid},
-};
+use super::{input, reply::invalid};
 use crate::{
     consistency::{parse_tokens, wait_for_positions},
     request::Source,
     state::Api,
+    text::before,
 };
 
 /// A cookie's name, and its attributes besides the common ones.
@@ -64,7 +62,7 @@ pub(super) fn hash(parts: &[&str]) -> Vec<u8> {
 }
 
 fn derive_key(secret: &str) -> Result<ClusterKey, ServiceError> {
-    ClusterKey::new(&merkle::leaf([b"key", secret.as_bytes()])).map_err(internal)
+    ClusterKey::new(&merkle::leaf([b"key", secret.as_bytes()])).map_err(ServiceError::internal)
 }
 
 /// Reverses [`Request::encrypt`].
@@ -73,7 +71,7 @@ pub(super) fn decrypt(secret: &str, sealed: &[u8]) -> Option<String> {
 }
 
 fn origin(config: &NodeConfig, parts: &Parts) -> String {
-    let scheme = config.console.url.split(':').next().unwrap_or_default();
+    let scheme = before(&config.console.url, [':']);
     format!("{scheme}://{}", crate::request::header(parts, "host").unwrap_or_default())
 }
 
@@ -156,6 +154,11 @@ impl<'a> Request<'a> {
         self.parts.headers.get(name)?.to_str().ok()
     }
 
+    /// Returns the `User-Agent` header; empty if it is missing.
+    pub(super) fn user_agent(&self) -> &str {
+        self.header("user-agent").unwrap_or_default()
+    }
+
     pub(super) fn cookie(&self, cookie: Cookie) -> Option<&str> {
         input::cookie(&self.parts.headers, cookie.0)
     }
@@ -186,6 +189,11 @@ impl<'a> Request<'a> {
         self.cluster.platform.wall().0
     }
 
+    /// Like [`Self::now`], on the machine's clock, which development mode cannot set.
+    pub(super) fn real_now(&self) -> u64 {
+        self.cluster.platform.real_wall().0
+    }
+
     /// Returns the request's condition keys, with `region` as `aws:RequestedRegion`.
     pub(super) fn condition_keys(&self, region: &str) -> tidegate_policy::Context {
         self.api.global_keys.for_request(self.cluster, self.parts, self.source, region)
@@ -196,7 +204,7 @@ impl<'a> Request<'a> {
         hex::encode([(); 2].map(|()| random_id(self.cluster.platform.as_ref())).concat())
     }
 
-    pub(super) fn nonce(&self) -> [u8; 12] {
+    fn nonce(&self) -> [u8; 12] {
         let mut nonce = [0; 12];
         self.cluster.platform.entropy(&mut nonce);
         nonce
@@ -230,9 +238,9 @@ impl<'a> Request<'a> {
         purpose: &str,
         value: &impl Serialize,
     ) -> Result<String, ServiceError> {
-        let plain = serde_json::to_vec(value).map_err(internal)?;
+        let plain = serde_json::to_vec(value).map_err(ServiceError::internal)?;
         let sealed = self.cluster.cluster_key().seal(purpose, &plain, self.nonce());
-        Ok(URL_SAFE_NO_PAD.encode(sealed.map_err(internal)?))
+        Ok(URL_SAFE_NO_PAD.encode(sealed.map_err(ServiceError::internal)?))
     }
 
     /// Reverses [`Self::seal`].
@@ -241,9 +249,20 @@ impl<'a> Request<'a> {
         serde_json::from_slice(&self.cluster.cluster_key().open(purpose, &sealed).ok()?).ok()
     }
 
+    /// Returns the session token of `credentials`.
+    pub(super) fn seal_token(&self, credentials: &Credentials) -> Result<String, ServiceError> {
+        credentials.seal(self.cluster.cluster_key(), self.nonce()).map_err(ServiceError::internal)
+    }
+
+    /// Reverses [`Self::seal_token`], if this node accepts the token's issuer.
+    pub(super) fn open_token(&self, token: &str) -> Result<Credentials, ServiceError> {
+        let view = self.cluster.views.load();
+        sign_in::open(&view, self.cluster.cluster_key(), &self.api.signing_keys, token)
+    }
+
     /// Encrypts text for a record. A node can read it only while a client presents `secret`.
     pub(super) fn encrypt(&self, secret: &str, text: &str) -> Result<Vec<u8>, ServiceError> {
-        derive_key(secret)?.seal("", text.as_bytes(), self.nonce()).map_err(internal)
+        derive_key(secret)?.seal("", text.as_bytes(), self.nonce()).map_err(ServiceError::internal)
     }
 
     /// Resolves an account ID or alias that a user has typed.

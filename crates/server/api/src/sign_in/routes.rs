@@ -122,26 +122,19 @@ impl Step {
     ) -> BoxFuture<'a, (Result<Reply, ServiceError>, Rendered)> {
         Box::pin(async move {
             let step = StepContext::new(api, cx, body, call_sts);
-            let (error, page) = match (self.0.handler)(&step).await {
-                Ok(reply) => (None, Some(reply)),
+            let complete = |page| Box::pin(switch_role::complete_page(&step, page));
+            let (result, error_page) = match (self.0.handler)(&step).await {
+                Ok(reply) => (Ok(complete(reply).await), None),
                 // A form that cannot be shown is not a failed authentication.
                 Err(failure) if cx.operation().kind == Kind::Read => {
-                    (None, Some(failure.into_reply(&step)))
+                    (Ok(complete(failure.into_reply(&step)).await), None)
                 }
-                Err(failure) => {
-                    let (error, page) = failure.split(&step);
-                    (Some(error), page)
-                }
+                Err(failure) => match failure.split(&step) {
+                    (error, Some(page)) => (Err(error), Some(complete(page).await)),
+                    (error, None) => (Err(error), None),
+                },
             };
-            let page = match page {
-                Some(page) => Some(Box::pin(switch_role::complete_page(&step, page)).await),
-                None => None,
-            };
-            let cookies = step.take_cookies();
-            match error {
-                None => (Ok(page.unwrap_or_default()), Rendered { cookies, error_page: None }),
-                Some(error) => (Err(error), Rendered { cookies, error_page: page }),
-            }
+            (result, Rendered { cookies: step.take_cookies(), error_page })
         })
     }
 }

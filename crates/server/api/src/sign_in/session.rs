@@ -13,10 +13,11 @@ use tidegate_service::{Caller, Reason, ServiceError, sign_in};
 
 use super::{
     audit, derived,
-    reply::{HandlerError, HandlerResult, SignInReason, fail_with, internal, invalid, redirect},
+    reply::{HandlerError, HandlerResult, SignInReason, fail_with, invalid, redirect},
     request::{Cookie, Request, decrypt},
     step::StepContext,
 };
+use crate::text::before;
 
 /// A session ends this many milliseconds after the user's last action (PCI DSS 8.2.8).
 const IDLE_TIMEOUT_MS: u64 = 15 * 60_000;
@@ -83,12 +84,10 @@ async fn open(req: &Request<'_>, handle: &Handle) -> Result<SignedIn, HandlerErr
     let state = req.account(handle.account).ok_or_else(ended)?;
     let session = state.sign_in_session(&handle.session, req.now()).ok_or_else(ended)?.clone();
     let token = decrypt(&handle.secret, &session.sealed).ok_or_else(ended)?;
-    let (view, cache) = (cluster.views.load(), &req.api.signing_keys);
-    let credentials =
-        sign_in::open(&view, cluster.cluster_key(), cache, &token).map_err(|_| ended())?;
+    let credentials = req.open_token(&token).map_err(|_| ended())?;
     let checked = caller(req, &credentials).and_then(|caller| {
         if session.is_brokered() {
-            sign_in::check_brokered(&view, &caller, UnixMillis(req.now()))?;
+            sign_in::check_brokered(&cluster.views.load(), &caller, UnixMillis(req.now()))?;
         }
         Ok(caller)
     });
@@ -176,7 +175,7 @@ impl NewSession {
             authenticated: req.now(),
             expires: credentials.expires,
             address: req.address.to_string(),
-            user_agent: tidegate_audit::elide(req.header("user-agent").unwrap_or_default(), 200),
+            user_agent: tidegate_audit::elide(req.user_agent(), 200),
             ..owner
         };
         // Once the credentials refer to the session, they resolve only after it is committed.
@@ -184,12 +183,12 @@ impl NewSession {
         let mut caller = caller(req, &credentials)?;
         credentials.lineage.push(session.lineage_entry());
         let handle = Handle::new(req, credentials.account, &session);
-        let token = credentials.seal(req.cluster.cluster_key(), req.nonce()).map_err(internal)?;
+        let token = req.seal_token(&credentials)?;
         session.sealed = req.encrypt(&handle.secret, &token)?;
         let next = req.cookie(Cookie::NEXT).and_then(|next| req.open(NEXT_COOKIE, next));
         let next = req.next_page().map(str::to_owned).or(next);
         let next: String = next.unwrap_or_else(|| "/".to_owned());
-        let path = next.split('?').next().unwrap_or_default();
+        let path = before(&next, ['?']);
         audit::record_success(req, &mut caller, path, &session.factor)?;
         if !session.reason.is_empty() {
             req.cx.audit().note("signInReason", &session.reason);
@@ -207,7 +206,7 @@ impl NewSession {
     ) -> Result<Self, ServiceError> {
         let handle = Handle::new(req, caller.account.as_u64(), &session);
         session.sealed = req.encrypt(&handle.secret, token)?;
-        let path = next.split(['?', '#']).next().unwrap_or_default();
+        let path = before(&next, ['?', '#']);
         audit::record_success(req, caller, path, &session.factor)?;
         req.cx.audit().note("sessionId", &session.id);
         Ok(Self { session, account: caller.account, handle, next })

@@ -66,11 +66,8 @@ impl<'a> StepContext<'a> {
         }
         self.cx.audit().unauthenticated(false, |event| {
             event.account = account;
-            event.identity = Identity {
-                kind: "Unknown".to_owned(),
-                principal_id: "Anonymous".to_owned(),
-                ..Identity::default()
-            };
+            event.identity =
+                Identity { principal_id: "Anonymous".to_owned(), ..Identity::unknown() };
         });
     }
 
@@ -84,9 +81,7 @@ impl<'a> StepContext<'a> {
         let (cluster, view) = (self.cluster, self.cluster.views.load());
         let group = AccountId::from_u64(account).ok().and_then(|id| view.group_of(id).ok());
         let group = group.or(view.directory.group_for(account)).unwrap_or(GroupId::DIRECTORY);
-        if cluster.group(group).is_none() {
-            return Err(self.cx.forward_to(group));
-        }
+        self.cx.forward_unless_voter(group)?;
         let positions = cluster.read_index(group, QUORUM_TIMEOUT.get()).await?;
         wait_for_positions(cluster, &positions, self.cx.remaining()).await?;
         cluster.views.load().check_replayed([group])?;

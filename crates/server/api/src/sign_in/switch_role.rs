@@ -19,12 +19,12 @@ use tidegate_model::{
     sign_in::{SetSessionRole, SignInStep},
 };
 use tidegate_policy::PrincipalKind;
-use tidegate_service::{AssumeRole, Caller, Reason, ServiceError, assume_role, sign_in};
+use tidegate_service::{AssumeRole, Caller, Reason, ServiceError, assume_role};
 
 use super::{
     audit, derived,
     input::is_local_path,
-    reply::{HandlerResult, Reply, denied, fail_with, internal, invalid, page, redirect},
+    reply::{HandlerResult, Reply, denied, fail_with, invalid, page, redirect},
     request::{Cookie, Request, decrypt},
     session::{self, SignedIn},
     step::StepContext,
@@ -68,8 +68,8 @@ impl RoleHandle {
         let state = req.account(user.credentials.account)?;
         let record = state.sign_in_session(&user.session.name(), req.now())?;
         let token = decrypt(&self.secret, &record.role)?;
-        let (view, cache) = (req.cluster.views.load(), &req.api.signing_keys);
-        let credentials = sign_in::open(&view, req.cluster.cluster_key(), cache, &token).ok()?;
+        let credentials = req.open_token(&token).ok()?;
+        let view = req.cluster.views.load();
         view.check_replayed(view.groups_of(AccountId::from_u64(credentials.account).ok()?)).ok()?;
         let caller = session::caller(req, &credentials).ok()?;
         let is_valid = !derived::lacks_required_mfa(req, &user.session, &credentials)
@@ -217,7 +217,7 @@ async fn assume(
         .append_pair("DurationSeconds", &request.duration_seconds.to_string())
         .finish();
     let response = (req.call_sts)(req.api, req.cx, (&user.credentials, &user.token), form);
-    let response = response.await.map_err(internal)?;
+    let response = response.await.map_err(ServiceError::internal)?;
     let token = session_token(&response).map_err(|error| match &*error.code {
         "AccessDenied" => denied(format!("AssumeRole was denied: {}", error.message)),
         "Throttling" => ServiceError::new(Reason::Overloaded, error.message),
@@ -249,7 +249,8 @@ async fn switch_to(
     let started = req.now();
     let (token, role_position) = assume(req, user, &request).await?;
     // Only a caller that the role trusts may learn that its account requires MFA.
-    let credentials = Credentials::open(req.cluster.cluster_key(), &token, 0).map_err(internal)?;
+    let credentials =
+        Credentials::open(req.cluster.cluster_key(), &token, 0).map_err(ServiceError::internal)?;
     if derived::lacks_required_mfa(req, &user.session, &credentials) {
         return Err(denied("The role's account requires MFA, which this sign-in did not use."));
     }

@@ -11,7 +11,10 @@ use tidegate_policy::{Principal, catalog};
 use tidegate_service::View;
 
 use super::ById;
-use crate::operation::{Operation, Service};
+use crate::{
+    operation::{Operation, Service},
+    text::before,
+};
 
 /// Maximum number of entries buffered between flushes. Further uses are dropped.
 const ENTRIES_MAX: usize = 65_536;
@@ -50,7 +53,7 @@ impl AccessBuffer {
         }
         // Callers choose the name of the service. Invented names and other spellings must not fill
         // the table.
-        let service = name.split(':').next().unwrap_or_default();
+        let service = before(name, [':']);
         let Some(cataloged) = catalog::service(service) else { return };
         if cataloged.prefix != service {
             let name = name.replacen(service, cataloged.prefix, 1);
@@ -127,9 +130,6 @@ impl Accesses {
                     Some((service, action)) => (service, Some(action)),
                     None => (service_or_action.as_str(), None),
                 };
-                if catalog::service(service).is_none() {
-                    continue;
-                }
                 let cell = last_access_key(entity, service, action);
                 let stored_minute = view
                     .region

@@ -33,14 +33,12 @@ pub(crate) async fn import(
     if request.user_name.is_empty() {
         return Err(ApiError::invalid("a user name is required: root keys cannot be imported"));
     }
-    let mut random = [0; 8];
-    cx.fill_random(&mut random);
     let mut key = ImportAccessKey {
         user: request.user_name,
         id: request.access_key_id,
         sealed_secret: Vec::new(),
         active: !request.inactive,
-        import_id: u64::from_be_bytes(random).max(1),
+        import_id: u64::from_be_bytes(cx.random()).max(1),
         creators: creators_in_account(&caller.reference, &caller.resolved, account.as_u64()),
     };
     if account == caller.account {

@@ -3,22 +3,22 @@
 //! A request commits one command to the directory. The directory's leader then creates or erases
 //! the account in its Raft group, and the handler waits for that.
 
-use tidegate_base::{AccountId, AccountIdError, UnixMillis};
+use tidegate_base::{AccountId, AccountIdError};
 use tidegate_model::{
-    Command, Reply,
+    Command,
     command::{CloseAccount, ReserveAccount},
     ids,
     record::{AccessKey, AccessRole, AccountPlacement},
 };
 use tidegate_proto::iam::v1 as pb;
 use tidegate_replica::GroupId;
-use tidegate_service::{Caller, Reason, ServiceError, View, creators_in_account, policy_authors};
+use tidegate_service::{Caller, ServiceError, View, creators_in_account, policy_authors};
 
 use super::confirm_operator;
 use crate::{
     context::{CommitResult, Context},
     error::ApiError,
-    ops::wire,
+    ops::{iam::support::reply, wire},
 };
 
 /// The default of `RoleName` in `organizations:CreateAccount`.
@@ -63,10 +63,7 @@ pub(crate) async fn create(
     let reserve =
         Command::ReserveAccount(ReserveAccount { placement: Some(placement), member: None });
     let result = cx.commit_to_directory(&caller, reserve).await?;
-    let Some(Reply::AccountPlacement(reserved)) = &result.reply.reply else {
-        let message = "unexpected response from the directory: expected an account";
-        return Err(ServiceError::new(Reason::Internal, message).into());
-    };
+    let reserved = reply!(result, AccountPlacement)?;
     creation(cx, reserved.account).await?;
     let key = reserved.root_key.clone();
     let key = key.ok_or_else(|| ApiError::internal("the reserved account has no root key"))?;
@@ -80,7 +77,7 @@ pub(crate) async fn create(
         cx.replayed_secret(&key, &remedy)?
     };
     Ok(pb::CreateAccountResponse {
-        account: Some(to_account(&AccountPlacement { active: true, ..reserved.clone() })),
+        account: Some(to_account(&AccountPlacement { active: true, ..reserved })),
         root_access_key: Some(pb::CreatedAccessKey {
             secret_access_key,
             access_key: Some(to_access_key(key)),
@@ -203,8 +200,7 @@ pub(crate) async fn wait_until_erased(cx: &Context, id: AccountId, closed: &Comm
 }
 
 async fn creation(cx: &Context, account: u64) -> Result<(), ServiceError> {
-    let id = AccountId::from_u64(account)
-        .map_err(|error| ServiceError::new(Reason::Internal, error.to_string()))?;
+    let id = AccountId::from_u64(account).map_err(ServiceError::internal)?;
     let is_active = |view: &View| view.directory.account(id).is_some_and(|entry| entry.active);
     let timeout_message =
         format!("account {id} is reserved and is being created; check again later");
@@ -258,7 +254,7 @@ fn to_access_key(key: AccessKey) -> pb::AccessKey {
         user_name: key.user,
         status: if key.active { "Active" } else { "Inactive" }.to_owned(),
         // A reserved account's key has no creation date yet.
-        create_date: (key.created != 0).then(|| wire::timestamp(UnixMillis(key.created))),
+        create_date: wire::optional_time(key.created),
         last_used: None,
     }
 }

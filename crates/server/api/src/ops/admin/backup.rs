@@ -16,6 +16,7 @@ use tidegate_service::{Reason, ServiceError};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
+use super::commit_as_operator;
 use crate::{
     context::{ClusterContext, Context},
     error::ApiError,
@@ -68,11 +69,8 @@ pub(crate) async fn record(
     cx: &Context,
     _request: pb::RecordBackupRequest,
 ) -> Result<pb::RecordBackupResponse, ApiError> {
-    cx.authorize_operator(ACTION, "*")?;
-    let caller = cx.confirm(ACTION, "*").await?;
-    let command = RecordBackup { time: cx.real_now().0 };
-    let result = cx.commit_to_directory(&caller, Command::RecordBackup(command)).await?;
-    Ok(pb::RecordBackupResponse { metadata: wire::write_metadata(cx, &result)? })
+    let command = Command::RecordBackup(RecordBackup { time: cx.real_now().0 });
+    Ok(pb::RecordBackupResponse { metadata: commit_as_operator(cx, ACTION, command).await? })
 }
 
 /// Returns the fields of the first message, and the part with the audit log.

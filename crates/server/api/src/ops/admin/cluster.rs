@@ -30,7 +30,8 @@ pub(crate) async fn describe(
     let cluster = cx.cluster()?;
     // No staleness ceiling applies: operators need this to diagnose a partitioned node.
     let view = ReadView::current(cluster);
-    let settings = view.directory.cluster().cloned().unwrap_or_default();
+    let settings = view.directory.cluster().cloned();
+    let settings = settings.ok_or_else(|| ApiError::internal("the directory has no cluster"))?;
     let node = |node: &record::Node| pb::Node {
         id: node.id,
         region: node.region.clone(),

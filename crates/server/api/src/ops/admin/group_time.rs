@@ -24,9 +24,7 @@ pub(crate) async fn reset(
     if cluster.views.load().directory.placement(group).is_none() {
         return Err(wire::no_such("group", &group.to_string()));
     }
-    if cluster.group(group).is_none() {
-        return Err(cx.forward_to(group).into());
-    }
+    cx.forward_unless_voter(group)?;
     clock_status::check(cluster).await?;
     let (previous, started) = (clock_status::group_time(cluster, group)?, cx.now());
     cx.audit().note("previousTime", previous);

@@ -19,13 +19,16 @@ use tidegate_service::{
     GetFederationToken, Reason, ServiceError, View, get_federation_token, is_operator,
 };
 
-use super::{Promotion, check_new_voters, commit_as_operator, confirm_operator, disconnects};
+use super::{
+    Promotion, accounts::parse_account_id, check_new_voters, commit_as_operator, confirm_operator,
+    disconnects,
+};
 use crate::{
     consistency::ReadView,
     context::{ClusterContext, Context},
     error::ApiError,
     forward::sessions::issuing_group,
-    ops::wire,
+    ops::{iam::support::reply, wire},
 };
 
 /// The default lifetime of a join token.
@@ -208,9 +211,7 @@ pub(crate) async fn transfer_leader(
     confirm_operator(cx, "tidegate:TransferLeader", "*").await?;
     let cluster = cx.cluster()?;
     // Leaders accept a transfer request only from a voter of the directory.
-    if cluster.group(GroupId::DIRECTORY).is_none() {
-        return Err(cx.forward_to(GroupId::DIRECTORY).into());
-    }
+    cx.forward_unless_voter(GroupId::DIRECTORY)?;
     let pb::TransferLeaderRequest { id, mut groups } = request;
     let view = cluster.views.load();
     let is_voter = |group: u32| {
@@ -242,10 +243,7 @@ pub(crate) async fn add_group(
     let change = MembershipChange::AddGroup(AddGroup { voters: request.voters });
     let result = cx.commit_to_directory(&caller, change.into()).await?;
     let metadata = wire::write_metadata(cx, &result)?;
-    let placement = match result.reply.reply {
-        Some(Reply::Placement(placement)) => placement,
-        _ => record::Placement::default(),
-    };
+    let placement = reply!(result, Placement)?;
     Ok(pb::AddGroupResponse { group: placement.group, region: placement.region, metadata })
 }
 
@@ -271,10 +269,7 @@ pub(crate) async fn migrate_account(
     cx: &Context,
     request: pb::MigrateAccountRequest,
 ) -> Result<pb::MigrateAccountResponse, ApiError> {
-    let account: AccountId = request
-        .account_id
-        .parse()
-        .map_err(|_| ApiError::invalid("an account ID must have 12 digits"))?;
+    let account = parse_account_id(&request.account_id)?;
     let caller = confirm_operator(cx, "tidegate:MigrateAccount", &cx.account_arn(account)).await?;
     check_no_lost_migration(cx, account).await?;
     let change =

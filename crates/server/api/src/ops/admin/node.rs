@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use tidegate_base::UnixMillis;
 use tidegate_cluster::{
     Cluster, ClusterHandle, clock_status, config::audit::Keep, forks, health,
     propagation_delay::PropagationModel,
@@ -50,7 +49,7 @@ pub(crate) async fn describe(
     let links = cluster.link().links().into_iter();
     Ok(pb::DescribeNodeResponse {
         faulty_links: links.map(|(from, to, _)| format!("{from} to {to}")).collect(),
-        last_backup: (last_backup > 0).then(|| wire::timestamp(UnixMillis(last_backup))),
+        last_backup: wire::optional_time(last_backup),
         audit_log: Some(audit_log),
         cluster_keys: cluster.cluster_key().ids().map(key_name).collect(),
         sealing_keys: cluster.cluster_key().sealing_keys().map(key_name).collect(),

@@ -46,9 +46,7 @@ pub(crate) async fn recover_cluster_with_key(
     if !is_signed.ok_or_else(ApiError::throttled)? {
         return Err(rejected("the request is not signed by the configured recovery key").into());
     }
-    let mut random = [0; 16];
-    cx.fill_random(&mut random);
-    if let Err(challenge) = api.recovery_challenge.redeem(&request.challenge, random) {
+    if let Err(challenge) = api.recovery_challenge.redeem(&request.challenge, cx.random()) {
         let challenge = challenge.to_vec().into();
         return Ok(pb::RecoverClusterWithKeyResponse { recovery: None, challenge });
     }

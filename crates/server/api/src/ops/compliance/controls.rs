@@ -14,7 +14,7 @@ use tidegate_service::{ServiceError, View, control_preview, inactivity::Coverage
 use crate::{
     context::{ClusterContext, Context, ResourceRef},
     error::ApiError,
-    ops::{iam::support::reply, wire},
+    ops::{admin::confirm_operator, iam::support::reply, wire},
 };
 
 /// Maximum number of effects that a preview lists.
@@ -121,9 +121,7 @@ pub(crate) async fn set_minimum(
     cx: &ClusterContext,
     request: pb::SetControlMinimumRequest,
 ) -> Result<pb::SetControlMinimumResponse, ApiError> {
-    let action = "tidegate:SetControlMinimum";
-    cx.authorize_operator(action, "*")?;
-    let caller = cx.confirm(action, "*").await?;
+    let caller = confirm_operator(cx, "tidegate:SetControlMinimum", "*").await?;
     let view = cx.strong_view(&[GroupId::DIRECTORY]).await?;
     let (old, update) = (view.directory.control_minimum(), to_update(request.update));
     let new = update.apply(old.controls, Controls::default()).map_err(ServiceError::from)?;

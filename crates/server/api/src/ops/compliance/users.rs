@@ -122,7 +122,6 @@ async fn commit(
 
 fn to_status(user: &User, now: UnixMillis) -> pb::UserStatus {
     let status = user.status.as_deref().cloned().unwrap_or_default();
-    let timestamp = |time: u64| (time != 0).then(|| wire::timestamp(UnixMillis(time)));
     let cause = status.disabled.as_ref().map_or("", |event| match event.cause() {
         DisableCause::Manual => "manual",
         DisableCause::Inactivity => "inactivity",
@@ -136,12 +135,12 @@ fn to_status(user: &User, now: UnixMillis) -> pb::UserStatus {
         user_id: user.id.clone(),
         state,
         user_type: if status.is_service { SERVICE } else { HUMAN }.to_owned(),
-        end_date: timestamp(status.end_date),
-        disable_date: timestamp(disabled.time),
+        end_date: wire::optional_time(status.end_date),
+        disable_date: wire::optional_time(disabled.time),
         cause: cause.to_owned(),
         reason: disabled.reason,
         disabled_by: disabled.by,
-        enable_date: timestamp(status.enabled),
+        enable_date: wire::optional_time(status.enabled),
         require_mfa: status.require_mfa,
         third_party: status.is_third_party,
     }

@@ -83,10 +83,9 @@ pub(crate) async fn get_info(cx: &Context, _input: &Fields) -> Result<Fields, Ap
     let (_, account) = cx.read(ResourceRef::Account).await?;
     let outbound = account.outbound().filter(|o| o.enabled);
     let outbound = outbound.ok_or_else(|| disabled(Code::FeatureDisabled))?;
-    let output = Fields::new()
+    Ok(Fields::new()
         .with("IssuerIdentifier", &*outbound.issuer)
-        .with("JwtVendingEnabled", outbound.enabled);
-    Ok(output)
+        .with("JwtVendingEnabled", outbound.enabled))
 }
 
 /// Returns a token's expiry in seconds since the Unix epoch. It never outlives the caller's
@@ -168,7 +167,7 @@ pub(crate) async fn get_token(cx: &Context, input: &Fields) -> Result<Fields, Ap
             "1 validation error detected: Value '{name}' at 'signingAlgorithm' failed to satisfy \
              constraint: Member must satisfy enum value set: [ES384, RS256]"
         );
-        ApiError::new(Code::ValidationError, message)
+        ApiError::invalid(message)
     })?;
     let view = cx.view().await?;
     let now = cx.now().0 / 1000;
@@ -210,8 +209,5 @@ pub(crate) async fn get_token(cx: &Context, input: &Fields) -> Result<Fields, Ap
     let private = zeroize::Zeroizing::new(private);
     let key = TokenKey::from_pkcs8(algorithm, &private).map_err(ApiError::internal)?;
     let token = key.sign(&stored.id, &claims).map_err(ApiError::internal)?;
-    let output = Fields::new()
-        .with("WebIdentityToken", token)
-        .with("Expiration", UnixMillis(expires * 1000));
-    Ok(output)
+    Ok(Fields::new().with("WebIdentityToken", token).with("Expiration", UnixMillis(expires * 1000)))
 }

@@ -4,10 +4,7 @@ use tidegate_audit::Identity;
 use tidegate_authn::{SamlExpected, SamlRejection, saml_recipients, verify_saml};
 use tidegate_aws_protocol::{AwsError, Code, Fields};
 use tidegate_base::AccountId;
-use tidegate_model::{
-    ResourceKind,
-    resource::{ResourceBody, SamlProvider},
-};
+use tidegate_model::{ResourceKind, resource::ResourceBody};
 use tidegate_service::ProviderAssertion;
 
 use super::{account_of, identify, invalid_token, issue_session, saml_metadata, view_of_account};
@@ -41,9 +38,8 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
     let resource = provider_arn.strip_prefix(&prefix).and_then(|name| state.resource(SAML, name));
     let resource =
         resource.filter(|r| provider_arn.ends_with(&r.value.name)).ok_or_else(unknown)?;
-    let provider = match &resource.value.body {
-        Some(ResourceBody::SamlProvider(provider)) => provider.clone(),
-        _ => SamlProvider::default(),
+    let Some(ResourceBody::SamlProvider(provider)) = resource.value.body.clone() else {
+        return Err(unknown());
     };
     let now = cx.now();
     if now.0 >= provider.valid_until {

@@ -38,7 +38,7 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
     if let Some(id) = input.text("ProviderId") {
         // OAuth 2.0 access tokens are not signed, so only their issuer can verify them.
         let message = format!("OAuth 2.0 access tokens from provider {id} are not supported.");
-        return Err(ApiError::new(Code::ValidationError, message));
+        return Err(ApiError::invalid(message));
     }
     let account = account_of(&input.required_text("RoleArn"))?;
     let token =

@@ -85,7 +85,7 @@ impl Session {
             Delta::new(cluster.store().clone(), Arc::clone(&account), after, upto)
         });
 
-        let missing = || ServiceError::new(Reason::Internal, "an earlier update has failed");
+        let missing = || ServiceError::internal("an earlier update has failed");
         let mut projector = self.projector.take().ok_or_else(missing)?;
         let (has_account, now) = (projector.has_account(&account), cluster.platform.wall());
         // The job drops the view, so that a slow follower retains only its own account.

@@ -9,7 +9,7 @@ use tidegate_model::{AccountState, EntityKind, PolicyState, record};
 use tidegate_policy::aws_managed;
 use tidegate_service::{display_trust_policy, inactivity::LastUse};
 
-use super::support::name_in;
+use super::support::{canonical_user_name, name_in};
 
 /// The `PermissionsBoundaryType` of every boundary.
 const BOUNDARY_TYPE: &str = "Policy";
@@ -147,18 +147,12 @@ pub(crate) fn role_last_used(used: LastUse<'_>) -> Fields {
     }
 }
 
-/// Counts a policy's attachments and its uses as a boundary.
-fn usage(account: &AccountState, arn: &str) -> (u32, u32) {
+fn with_usage(fields: Fields, account: &AccountState, arn: &str) -> Fields {
     let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     let (attached, boundaries) = account.policy_usage(arn);
-    (count(attached), count(boundaries))
-}
-
-fn with_usage(fields: Fields, account: &AccountState, arn: &str) -> Fields {
-    let (attached, boundaries) = usage(account, arn);
     fields
-        .with("AttachmentCount", attached)
-        .with("PermissionsBoundaryUsageCount", boundaries)
+        .with("AttachmentCount", count(attached))
+        .with("PermissionsBoundaryUsageCount", count(boundaries))
         .with("IsAttachable", true)
 }
 
@@ -239,10 +233,14 @@ pub(crate) fn policy_path(arn: &str) -> &str {
 
 /// Returns an access key without its secret.
 pub(crate) fn access_key(account: &AccountState, k: &record::AccessKey) -> Fields {
-    let user = account.user(&k.user).map_or_else(|| k.user.clone(), |u| u.value.name.clone());
     Fields::new()
-        .with("UserName", user)
+        .with("UserName", canonical_user_name(account, &k.user))
         .with("AccessKeyId", &*k.id)
-        .with("Status", if k.active { "Active" } else { "Inactive" })
+        .with("Status", status(k.active))
         .with_some("CreateDate", (k.created != 0).then_some(UnixMillis(k.created)))
+}
+
+/// Returns the `Status` of a credential.
+pub(crate) fn status(active: bool) -> &'static str {
+    if active { "Active" } else { "Inactive" }
 }

@@ -1,6 +1,8 @@
 //! Helpers that the IAM and STS handlers share: commits, pagination, names and errors.
 
-use tidegate_aws_protocol::{Code, Fields, Value};
+use std::sync::Arc;
+
+use tidegate_aws_protocol::{Fields, Value};
 use tidegate_base::ArnRef;
 use tidegate_model::{
     AccountState, Command, EntityKind, ResourceKind, no_such_resource,
@@ -8,6 +10,7 @@ use tidegate_model::{
 };
 use tidegate_service::{Caller, Reason};
 
+pub(crate) use crate::ops::wire::no_such;
 use crate::{
     context::{CommitResult, Context, ResourceRef},
     error::ApiError,
@@ -57,6 +60,16 @@ pub(crate) fn change_resource(kind: ResourceKind, name: String, change: Resource
     Command::ChangeResource(ChangeResource::new(kind, name, change))
 }
 
+/// Returns the command that creates a resource.
+pub(crate) fn create_resource(kind: ResourceKind, new: Resource) -> Command {
+    change_resource(kind, new.name.clone(), ResourceChange::Create(new))
+}
+
+/// Returns the command that deletes a resource.
+pub(crate) fn delete_resource(kind: ResourceKind, name: String) -> Command {
+    change_resource(kind, name, ResourceChange::Delete(true))
+}
+
 /// Commits a change to a resource, for an operation that has no output.
 pub(crate) async fn commit_change(
     cx: &Context,
@@ -84,6 +97,11 @@ pub(crate) fn user_or_caller(cx: &Context, input: &Fields) -> Result<String, Api
     Ok(requested.or(caller_name).unwrap_or_default().to_owned())
 }
 
+/// Returns a user's name in its original case, if the user exists.
+pub(crate) fn canonical_user_name(account: &AccountState, name: &str) -> String {
+    account.user(name).map_or_else(|| name.to_owned(), |u| u.value.name.clone())
+}
+
 /// Returns true if the caller acts as its account's root user.
 pub(crate) fn is_root(caller: &Caller) -> bool {
     ArnRef::parse(&caller.resolved.principal.arn).is_some_and(|arn| arn.resource == "root")
@@ -103,13 +121,22 @@ pub(crate) fn name_member(kind: EntityKind) -> &'static str {
     }
 }
 
-/// Returns the resource on which reads of an entity are authorized.
-pub(crate) fn entity_ref(kind: EntityKind, name: &str) -> ResourceRef<'_> {
-    match kind {
-        EntityKind::User => ResourceRef::User(name),
-        EntityKind::Group => ResourceRef::Group(name),
-        EntityKind::Role => ResourceRef::Role(name),
-    }
+/// Authorizes a read of the entity that the request names, and fails unless it exists. Returns its
+/// name and account.
+pub(crate) async fn read_entity(
+    cx: &Context,
+    input: &Fields,
+    kind: EntityKind,
+) -> Result<(String, Arc<AccountState>), ApiError> {
+    let name = input.required_text(name_member(kind));
+    let resource = match kind {
+        EntityKind::User => ResourceRef::User(&name),
+        EntityKind::Group => ResourceRef::Group(&name),
+        EntityKind::Role => ResourceRef::Role(&name),
+    };
+    let (_, account) = cx.read(resource).await?;
+    find_entity(&account, kind, &name)?;
+    Ok((name, account))
 }
 
 /// Returns a random ID in the format of a UUID.
@@ -123,14 +150,14 @@ pub(crate) fn page_start(cx: &Context, input: &Fields) -> String {
 }
 
 /// Returns an output with one page of `items` under `member`. The items must be sorted by key.
-pub(crate) fn page(
+pub(crate) fn page<V: Into<Value>>(
     cx: &Context,
     input: &Fields,
     member: &str,
-    items: impl Iterator<Item = (String, Value)>,
+    items: impl Iterator<Item = (String, V)>,
 ) -> Result<Fields, ApiError> {
     let (page, output) = paginate(cx, input, items)?;
-    Ok(output.with(member, Value::List(page)))
+    Ok(output.with(member, page.into_iter().collect::<Value>()))
 }
 
 /// Like [`page`], but converts only the items that are on the page.
@@ -165,14 +192,9 @@ pub(crate) fn paginate<T>(
     Ok((page, Fields::new().with("IsTruncated", !next.is_empty()).with_text("Marker", &next)))
 }
 
-/// Returns AWS's `NoSuchEntity` error for a user, group, role or inline policy.
-pub(crate) fn no_such(kind: &str, name: &str) -> ApiError {
-    ApiError::new(Code::NoSuchEntity, format!("The {kind} with name {name} cannot be found."))
-}
-
 /// Fails with `NoSuchEntity` unless the user exists. An empty name means the root user.
 pub(crate) fn check_user(account: &AccountState, name: &str) -> Result<(), ApiError> {
-    if name.is_empty() { Ok(()) } else { check_exists(account, EntityKind::User, name) }
+    if name.is_empty() { Ok(()) } else { find_entity(account, EntityKind::User, name).map(drop) }
 }
 
 /// Returns `NoSuchEntity` in place of `error` if the user does not exist, because AWS reports that
@@ -191,16 +213,31 @@ pub(crate) fn find_resource<'a>(
     found.ok_or_else(|| no_such_resource(account, kind, name).into())
 }
 
-/// Fails with `NoSuchEntity` unless the entity exists.
-pub(crate) fn check_exists(
-    account: &AccountState,
+/// The attributes that users, groups and roles share.
+pub(crate) struct Entity<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) path: &'a str,
+    pub(crate) id: &'a str,
+    pub(crate) created: u64,
+}
+
+/// Returns an entity, or AWS's `NoSuchEntity` error for it.
+pub(crate) fn find_entity<'a>(
+    account: &'a AccountState,
     kind: EntityKind,
     name: &str,
-) -> Result<(), ApiError> {
-    let exists = match kind {
-        EntityKind::User => account.user(name).is_some(),
-        EntityKind::Group => account.group(name).is_some(),
-        EntityKind::Role => account.role(name).is_some(),
+) -> Result<Entity<'a>, ApiError> {
+    let found = match kind {
+        EntityKind::User => {
+            account.user(name).map(|u| &u.value).map(|u| (&u.name, &u.path, &u.id, u.created))
+        }
+        EntityKind::Group => {
+            account.group(name).map(|g| &g.value).map(|g| (&g.name, &g.path, &g.id, g.created))
+        }
+        EntityKind::Role => {
+            account.role(name).map(|r| &r.value).map(|r| (&r.name, &r.path, &r.id, r.created))
+        }
     };
-    if exists { Ok(()) } else { Err(no_such(kind.as_str(), name)) }
+    let (name, path, id, created) = found.ok_or_else(|| no_such(kind.as_str(), name))?;
+    Ok(Entity { name, path, id, created })
 }

@@ -9,7 +9,7 @@ use futures::{Stream, future::join_all};
 use tidegate_base::AccountId;
 use tidegate_proto::{
     peer::v1::{FollowerStream, OriginPosition, ReadFollowersRequest, ReadFollowersResponse},
-    propagation::v1 as pb,
+    propagation::v1::{self as pb, wait_for_propagation_response::Event},
 };
 use tidegate_replica::{Clock, NodeId, Origin};
 use tidegate_service::View;
@@ -167,24 +167,16 @@ pub(super) async fn list(
     (followers, unreachable)
 }
 
-/// An update on a wait for followers.
-#[derive(Debug)]
-pub(super) enum FollowerUpdate {
-    /// A follower was found, or its progress changed.
-    Progress(pb::FollowerProgress),
-    /// The last item of the stream. Its `reached` is empty.
-    Finished(pb::Finished),
-}
-
 /// Reports on the followers of `accounts` until all have acknowledged `positions` or `timeout`
-/// expires. The followers in `required` count even if they are not connected.
+/// expires. The followers in `required` count even if they are not connected. The last item is
+/// `Finished`, with an empty `reached`.
 pub(super) fn track(
     api: Arc<Api>,
     accounts: Accounts,
     required: Vec<String>,
     positions: Clock,
     timeout: Duration,
-) -> impl Stream<Item = FollowerUpdate> + Send {
+) -> impl Stream<Item = Event> + Send {
     let deadline = api.cluster.platform.monotonic() + timeout;
     async_stream::stream! {
         let (mut tracker, mut pause) = (Tracker::new(required), POLL_INTERVALS.0);
@@ -193,11 +185,11 @@ pub(super) fn track(
             let reports = collect(&api, accounts, &positions).await;
             let (changed, result) = tracker.update(&reports);
             for follower in changed {
-                yield FollowerUpdate::Progress(follower);
+                yield Event::Follower(follower);
             }
             let remaining = deadline.saturating_sub(api.cluster.platform.monotonic());
             if result.covered || remaining.is_zero() {
-                yield FollowerUpdate::Finished(result);
+                yield Event::Finished(result);
                 return;
             }
             tokio::time::sleep(pause.min(remaining)).await;

@@ -10,18 +10,15 @@ use tidegate_service::{Caller, Reason};
 
 // Public so that they can be fuzzed.
 pub use self::{path::RequestPath, route::Route};
-use super::{count_failure, count_rejection, decide, is_node_failure};
+use super::{count_failure, count_rejection, decide};
 use crate::{
     authenticate::{bearer_token, verify_bearer},
+    condition_keys::HEADER_KEYS,
     consistency::ConsistencyMetadata,
     context::ClusterContext,
     decide::AuthorizationRequest,
     error::ApiError,
 };
-
-/// Condition keys and the headers that supply them.
-const HEADER_KEYS: [(&str, &str); 2] =
-    [("aws:UserAgent", "user-agent"), ("aws:Referer", "referer")];
 
 /// A client's HTTP request, as Envoy describes it.
 #[derive(Default)]
@@ -133,7 +130,7 @@ fn to_rejection(
     error: ApiError,
     default: Verdict,
 ) -> Result<Verdict, ApiError> {
-    if is_node_failure(&error) {
+    if error.is_node_failure() {
         return Err(error);
     }
     count_rejection(cx, &error)?;

@@ -12,7 +12,7 @@ use tidegate_model::EntityKind;
 use tidegate_policy::PrincipalKind;
 use tidegate_service::{Caller, Reason, ServiceError};
 
-use super::{count_failure, count_rejection, decide, is_node_failure};
+use super::{count_failure, count_rejection, decide};
 use crate::{
     authenticate::{read_aws_signature, verify_signature},
     consistency::ConsistencyMetadata,
@@ -110,7 +110,7 @@ pub async fn review(
     token: &str,
 ) -> Result<Review, ApiError> {
     match admit(cx, cluster, token).await {
-        Err(error) if !is_node_failure(&error) && error.service().reason != Reason::Overloaded => {
+        Err(error) if !error.is_node_failure() && error.service().reason != Reason::Overloaded => {
             count_rejection(cx, &error)?;
             Ok(Review::Rejected(error.to_string()))
         }

@@ -20,12 +20,12 @@ use tidegate_model::{
 };
 use tidegate_proto::compliance::v1::FindingIdentity;
 use tidegate_service::{
-    Reason, ServiceError, View,
+    ServiceError, View,
     inactivity::{AccountActivity, Coverage, Inactive, Stage},
 };
 
 use super::audit::unsynchronized;
-use crate::context::Context;
+use crate::{context::Context, limits::cancelled};
 
 pub(super) fn gather(
     cx: &Context,
@@ -96,7 +96,7 @@ fn users(
     }];
     for user in state.users().map(|user| &user.value) {
         if cx.is_cancelled() {
-            return Err(ServiceError::new(Reason::Overloaded, "the request was canceled"));
+            return Err(cancelled());
         }
         let status = state.user_status(&user.id);
         if status.disabled.is_some() || status.has_ended(now) {

@@ -18,7 +18,7 @@ use tidegate_model::AccountState;
 use tidegate_proto::compliance::v1::FindingRecord;
 use tidegate_service::{Reason, ServiceError};
 
-use crate::{context::Context, ops::wire};
+use crate::{context::Context, limits::cancelled, ops::wire};
 
 /// The number of events read per search. Failed calls among them are skipped.
 const EVENTS_MAX: usize = 20;
@@ -63,7 +63,7 @@ pub(super) async fn search(
     let mut records = BTreeMap::new();
     for evidence in pci_dss::searches() {
         if cx.is_cancelled() {
-            return Err(ServiceError::new(Reason::Overloaded, "the request was canceled"));
+            return Err(cancelled());
         }
         let attribute = match evidence {
             Evidence::Event(name) => ("EventName", name),

@@ -1,6 +1,5 @@
 //! Conversions between stored reviews and their protobuf messages.
 
-use tidegate_base::UnixMillis;
 use tidegate_model::compliance::{
     AdministratorStatus,
     reviews::{
@@ -11,11 +10,6 @@ use tidegate_model::compliance::{
 use tidegate_proto::compliance::v1 as pb;
 
 use crate::{error::ApiError, ops::wire};
-
-/// Converts a time for which 0 means none.
-pub(super) fn time(millis: u64) -> Option<prost_types::Timestamp> {
-    (millis != 0).then(|| wire::timestamp(UnixMillis(millis)))
-}
 
 pub(super) fn parse_scope(number: i32) -> Result<Scope, ApiError> {
     match pb::ReviewScope::try_from(number) {
@@ -79,11 +73,11 @@ pub(super) fn review(review: &Review) -> pb::AccessReview {
         name: review.name.clone(),
         scope: scope(review.scope()).into(),
         state: state.into(),
-        start_time: time(review.started),
+        start_time: wire::optional_time(review.started),
         started_by: review.started_by.clone(),
-        due_time: time(review.due),
+        due_time: wire::optional_time(review.due),
         reviewer_arns: arns(&review.reviewers),
-        close_time: time(review.closed),
+        close_time: wire::optional_time(review.closed),
         closed_by: review.closed_by.clone(),
         comment: review.comment.clone(),
         result_digest: review.digest.clone(),
@@ -97,7 +91,7 @@ pub(super) fn schedule(schedule: &Schedule, next: u64) -> pb::ReviewSchedule {
         interval_days: schedule.interval_days,
         due_days: schedule.due_days,
         reviewer_arns: arns(&schedule.reviewers),
-        next_start_time: time(next),
+        next_start_time: wire::optional_time(next),
     }
 }
 

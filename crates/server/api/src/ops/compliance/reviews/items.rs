@@ -152,7 +152,7 @@ impl Listing<'_> {
         pb::ReviewItem {
             kind: convert::kind(entry.item.kind()).into(),
             usage: Some(pb::ReviewUsage {
-                last_used: convert::time(usage.last_used),
+                last_used: wire::optional_time(usage.last_used),
                 complete: usage.is_complete,
                 known_unused: filter.unused_days > 0 && (usage.is_complete || is_covered),
                 services: services.into_iter().flatten().map(|&name| name.to_owned()).collect(),
@@ -162,7 +162,7 @@ impl Listing<'_> {
             change: convert::change(entry.change).into(),
             reason: decision.map(|d| d.reason.clone()).unwrap_or_default(),
             decided_by: decision.map(|d| d.by.clone()).unwrap_or_default(),
-            decide_time: decision.and_then(|d| convert::time(d.time)),
+            decide_time: decision.and_then(|d| wire::optional_time(d.time)),
             blocked_reason: self.blocked_reason(&entry).unwrap_or_default(),
             fingerprint: entry.listed_fingerprint(),
             identity_id: entry.item.id,

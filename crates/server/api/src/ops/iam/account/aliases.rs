@@ -3,18 +3,18 @@
 //! An alias is unique in the cluster, so it is reserved in the directory before the account gets
 //! it.
 
-use tidegate_aws_protocol::{Fields, Value};
+use tidegate_aws_protocol::Fields;
 use tidegate_model::{
-    Command, Envelope, Reply, ResourceKind,
+    Command, Reply, ResourceKind,
     command::{ReleaseAlias, ReserveAlias},
-    resource::{AccountAlias, Resource, ResourceBody, ResourceChange},
+    resource::{AccountAlias, Resource, ResourceBody},
 };
 use tidegate_replica::GroupId;
 
 use crate::{
-    context::{CommitResult, Context, ResourceRef, scoped_key},
+    context::{CommitResult, Context, ResourceRef, new_envelope},
     error::ApiError,
-    ops::iam::support::{change_resource, commit, new_resource, page},
+    ops::iam::support::{commit, create_resource, delete_resource, new_resource, page},
 };
 
 const ALIAS: ResourceKind = ResourceKind::AccountAlias;
@@ -25,13 +25,7 @@ async fn submit_to_directory(cx: &Context, step: &str, command: Command) -> Resu
     let caller = cx.caller()?;
     // A client's own key is the same for every command of the request.
     let key = format!("{step} {}", cx.next_idempotency_key()?);
-    let envelope = Envelope {
-        request_id: scoped_key(caller, &key),
-        account: caller.account.as_u64(),
-        caller: Some(caller.reference.clone()),
-        command: Some(command),
-        ..Envelope::default()
-    };
+    let envelope = new_envelope(caller, &key, command);
     let (_, reply) = Box::pin(cx.submit(GroupId::DIRECTORY, &envelope)).await?;
     Ok(reply.revision)
 }
@@ -60,7 +54,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let alias = input.required_text("AccountAlias");
     let command = |reserved| {
         let new = new_resource(&alias, ResourceBody::AccountAlias(AccountAlias { reserved }));
-        change_resource(ALIAS, alias.clone(), ResourceChange::Create(new))
+        create_resource(ALIAS, new)
     };
     if cx.options().dry_run {
         return commit(cx, command(0)).await;
@@ -76,14 +70,13 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let alias = input.required_text("AccountAlias");
-    let committed = cx.commit(change_resource(ALIAS, alias, ResourceChange::Delete(true))).await?;
+    let committed = cx.commit(delete_resource(ALIAS, alias)).await?;
     release(cx, &committed, String::new()).await;
     Ok(Fields::new())
 }
 
 pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let (_, account) = cx.read(ResourceRef::Account).await?;
-    let aliases =
-        account.resources(ALIAS).map(|r| (r.value.name.clone(), Value::Text(r.value.name.clone())));
+    let aliases = account.resources(ALIAS).map(|r| (r.value.name.clone(), r.value.name.clone()));
     page(cx, input, "AccountAliases", aliases)
 }

@@ -3,13 +3,13 @@
 use tidegate_aws_protocol::{Code, Fields};
 use tidegate_model::{
     ResourceKind,
-    resource::{PasswordPolicy, ResourceBody, ResourceChange},
+    resource::{PasswordPolicy, ResourceBody},
 };
 
 use crate::{
     context::{Context, ResourceRef},
     error::ApiError,
-    ops::iam::support::{commit, commit_change, update_resource},
+    ops::iam::support::{commit, delete_resource, update_resource},
 };
 
 const POLICY: ResourceKind = ResourceKind::PasswordPolicy;
@@ -57,5 +57,5 @@ pub(crate) async fn get(cx: &Context, _input: &Fields) -> Result<Fields, ApiErro
 }
 
 pub(crate) async fn delete(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
-    commit_change(cx, POLICY, cx.caller()?.account.to_string(), ResourceChange::Delete(true)).await
+    commit(cx, delete_resource(POLICY, cx.caller()?.account.to_string())).await
 }

@@ -11,7 +11,7 @@ use crate::{
     ops::iam::{
         credentials::owned,
         extensions, shapes,
-        support::{check_user, commit, page_with, reply, user_or_caller},
+        support::{canonical_user_name, check_user, commit, page_with, reply, user_or_caller},
     },
 };
 
@@ -74,7 +74,7 @@ pub(crate) async fn last_used(cx: &Context, input: &Fields) -> Result<Fields, Ap
         let error = ApiError::new(Code::AccessDenied, message);
         return Err(error.with_hint("(the account has no access key with this ID)"));
     };
-    let name = account.user(&user).map_or(user, |u| u.value.name.clone());
+    let name = canonical_user_name(&account, &user);
     let created = account.access_key(&id).map_or(0, |key| key.created);
     let used = cx.activity(&view, &account).last_use(&id, created);
     let place = |service: &str, region: &str| {

@@ -1,7 +1,7 @@
 //! Server certificates and signing certificates.
 
 use tidegate_authn::{Certificate, CertificateError};
-use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_aws_protocol::{Code, Fields};
 use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, ResourceKind,
@@ -16,11 +16,11 @@ use crate::{
     context::{Context, ResourceRef},
     error::ApiError,
     ops::iam::{
-        credentials::owned::{self, status},
+        credentials::owned,
         shapes,
         support::{
-            change_resource, commit_change, find_resource, new_resource, page, page_start, reply,
-            user_or_caller,
+            canonical_user_name, commit, commit_change, create_resource, delete_resource,
+            find_resource, new_resource, page, page_start, reply, user_or_caller,
         },
     },
 };
@@ -68,9 +68,8 @@ fn metadata(account: &AccountState, resource: &Resource) -> Fields {
 /// The private key only proves ownership of the certificate. Nothing here serves TLS with it, so it
 /// is not stored.
 pub(crate) async fn upload_server(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.required_text("ServerCertificateName");
     let new = Resource {
-        name: name.clone(),
+        name: input.required_text("ServerCertificateName"),
         path: input.text_or_empty("Path"),
         id: ids::unique_id(IdKind::Certificate, &cx.random_id()),
         tags: shapes::read_tags(input),
@@ -78,7 +77,7 @@ pub(crate) async fn upload_server(cx: &Context, input: &Fields) -> Result<Fields
     };
     let command = |body| {
         let new = Resource { body: Some(ResourceBody::ServerCertificate(body)), ..new.clone() };
-        change_resource(SERVER, name.clone(), ResourceChange::Create(new))
+        create_resource(SERVER, new)
     };
     cx.authorize_command(&command(ServerCertificate::default()))?;
     let text = input.required_text("CertificateBody");
@@ -121,7 +120,7 @@ pub(crate) async fn list_servers(cx: &Context, input: &Fields) -> Result<Fields,
         .filter(|resource| resource.value.path.starts_with(&prefix));
     let items = all.map(|resource| {
         let fields = metadata(&account, &resource.value);
-        (resource.value.name.to_ascii_lowercase(), Value::Structure(fields))
+        (resource.value.name.to_ascii_lowercase(), fields)
     });
     page(cx, input, "ServerCertificateMetadataList", items)
 }
@@ -139,7 +138,7 @@ pub(crate) async fn update_server(cx: &Context, input: &Fields) -> Result<Fields
 
 pub(crate) async fn delete_server(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let name = input.required_text("ServerCertificateName");
-    commit_change(cx, SERVER, name, ResourceChange::Delete(true)).await
+    commit(cx, delete_resource(SERVER, name)).await
 }
 
 fn signing_certificate_fields(user: &str, resource: &Resource) -> Fields {
@@ -151,7 +150,7 @@ fn signing_certificate_fields(user: &str, resource: &Resource) -> Fields {
         .with("UserName", user)
         .with("CertificateId", split_owned_name(&resource.name).1)
         .with("CertificateBody", certificate)
-        .with("Status", status(active))
+        .with("Status", shapes::status(active))
         .with("UploadDate", UnixMillis(resource.created))
 }
 
@@ -160,7 +159,7 @@ pub(crate) async fn upload_signing(cx: &Context, input: &Fields) -> Result<Field
     let name = owned_name(&user, &hex::encode_upper(cx.random_id()));
     let command = |body| {
         let new = new_resource(&name, ResourceBody::SigningCertificate(body));
-        change_resource(SIGNING, name.clone(), ResourceChange::Create(new))
+        create_resource(SIGNING, new)
     };
     cx.authorize_command(&command(SigningCertificate::default()))?;
     let text = input.required_text("CertificateBody");
@@ -175,7 +174,7 @@ pub(crate) async fn upload_signing(cx: &Context, input: &Fields) -> Result<Field
     let body = SigningCertificate { certificate: text, fingerprint, active: true };
     let committed = cx.commit(command(body)).await?;
     let created = reply!(committed, Resource)?;
-    let user = owned::canonical_user_name(&committed.account, &user);
+    let user = canonical_user_name(&committed.account, &user);
     Ok(Fields::new().with("Certificate", signing_certificate_fields(&user, &created)))
 }
 

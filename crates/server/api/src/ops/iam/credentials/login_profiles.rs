@@ -5,15 +5,15 @@ use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, Command, ResourceKind,
     mfa::ChangePassword,
-    resource::{LoginProfile, Resource, ResourceBody, ResourceChange},
+    resource::{LoginProfile, Resource, ResourceBody},
 };
 
 use crate::{
     context::{Authorized, Context, ResourceRef},
     error::ApiError,
     ops::iam::support::{
-        change_resource, commit, commit_change, find_resource, new_resource, no_such, replay_or,
-        reply, update_resource, user_or_caller,
+        canonical_user_name, commit, create_resource, delete_resource, find_resource, new_resource,
+        no_such, replay_or, reply, update_resource, user_or_caller,
     },
     passwords,
 };
@@ -45,9 +45,7 @@ fn profile(hash: String, reset_required: Option<bool>) -> LoginProfile {
 
 fn login_profile_fields(resource: &Resource) -> Fields {
     let reset = match &resource.body {
-        Some(ResourceBody::LoginProfile(login_profile_fields)) => {
-            login_profile_fields.reset_required.unwrap_or(false)
-        }
+        Some(ResourceBody::LoginProfile(login)) => login.reset_required.unwrap_or(false),
         _ => false,
     };
     Fields::new()
@@ -56,24 +54,17 @@ fn login_profile_fields(resource: &Resource) -> Fields {
         .with("PasswordResetRequired", reset)
 }
 
-/// Returns the name of the request's user, in its original case if the user exists.
-fn target_user(cx: &Context, input: &Fields) -> Result<String, ApiError> {
-    let name = user_or_caller(cx, input)?;
-    let target_user = cx.caller()?.state.user(&name).map(|u| u.value.name.clone());
-    Ok(target_user.unwrap_or(name))
-}
-
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = target_user(cx, input)?;
+    let name = canonical_user_name(&cx.caller()?.state, &user_or_caller(cx, input)?);
     let reset_required = Some(input.boolean("PasswordResetRequired").unwrap_or(false));
     let command = |hash| {
         let new = new_resource(&name, ResourceBody::LoginProfile(profile(hash, reset_required)));
-        change_resource(LOGIN, name.clone(), ResourceChange::Create(new))
+        create_resource(LOGIN, new)
     };
     let authorized = cx.authorize_command(&command(String::new()))?;
     let hash = hash(cx, input, authorized, &name).await?;
     if hash.is_empty() {
-        return Err(ApiError::new(Code::ValidationError, "A password is required."));
+        return Err(ApiError::invalid("A password is required."));
     }
     let committed = cx.commit(command(hash)).await?;
     let created = reply!(committed, Resource)?;
@@ -100,7 +91,7 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
 }
 
 pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = target_user(cx, input)?;
+    let name = canonical_user_name(&cx.caller()?.state, &user_or_caller(cx, input)?);
     let reset_required = input.boolean("PasswordResetRequired");
     let command = |hash| {
         update_resource(LOGIN, &name, ResourceBody::LoginProfile(profile(hash, reset_required)))
@@ -111,7 +102,7 @@ pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 }
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit_change(cx, LOGIN, user_or_caller(cx, input)?, ResourceChange::Delete(true)).await
+    commit(cx, delete_resource(LOGIN, user_or_caller(cx, input)?)).await
 }
 
 /// Changes the caller's own password.
@@ -149,12 +140,10 @@ async fn is_already_changed(
     cx: &Context,
     input: &Fields,
     account: &AccountState,
-    target_user: &str,
+    user: &str,
 ) -> Result<bool, ApiError> {
     let (old, new) = (input.required_text("OldPassword"), input.required_text("NewPassword"));
-    Ok(account
-        .password(target_user)
-        .is_some_and(|login_profile_fields| !login_profile_fields.previous.is_empty())
-        && passwords::is_recent(cx, account, target_user, &old, 2).await?
-        && passwords::is_recent(cx, account, target_user, &new, 1).await?)
+    Ok(account.password(user).is_some_and(|login| !login.previous.is_empty())
+        && passwords::is_recent(cx, account, user, &old, 2).await?
+        && passwords::is_recent(cx, account, user, &new, 1).await?)
 }

@@ -3,7 +3,7 @@
 use core::ops::RangeInclusive;
 
 use tidegate_authn::{SEED_BYTES, Seed, qr_code_png};
-use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_aws_protocol::{Code, Fields};
 use tidegate_base::{ArnRef, UnixMillis};
 use tidegate_model::{
     AccountState, Command, Rejection, ResourceKind,
@@ -11,7 +11,7 @@ use tidegate_model::{
         DeactivateMfaDevice, EnableMfaDevice, MfaDevice, ResyncMfaDevice, as_mfa_device,
         hardware_name, hardware_serial,
     },
-    resource::{Resource, ResourceBody, ResourceChange},
+    resource::{Resource, ResourceBody},
     sign_in::{ChangeSignIn, SignInChange},
 };
 use tidegate_service::Caller;
@@ -23,8 +23,8 @@ use crate::{
         iam::{
             shapes,
             support::{
-                change_resource, check_user, commit, is_root, missing_user_or, new_resource, page,
-                page_start, replay_or, reply, user_or_caller,
+                check_user, commit, create_resource, delete_resource, is_root, missing_user_or,
+                new_resource, page, page_start, replay_or, reply, user_or_caller,
             },
         },
         mfa_codes,
@@ -87,7 +87,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let body = ResourceBody::MfaDevice(MfaDevice { sealed_seed, ..MfaDevice::default() });
     let new =
         Resource { id: id.clone(), tags: shapes::read_tags(input), ..new_resource(&name, body) };
-    let command = change_resource(MFA, name, ResourceChange::Create(new));
+    let command = create_resource(MFA, new);
     let authorized = cx.authorize_command(&command)?;
     let committed = cx.commit(command).await?;
     let created = reply!(committed, Resource)?;
@@ -211,7 +211,7 @@ pub(crate) async fn deactivate(cx: &Context, input: &Fields) -> Result<Fields, A
 }
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let command = change_resource(MFA, device_name(cx, input)?, ResourceChange::Delete(true));
+    let command = delete_resource(MFA, device_name(cx, input)?);
     commit(cx, command).await.map_err(|error| match error.aws().code {
         Code::NoSuchEntity => device_not_found(&input.required_text("SerialNumber")),
         _ => error,
@@ -264,16 +264,16 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
     let (_, account) = cx.read(ResourceRef::User(&name)).await?;
     let user_name = device_user(cx, input, &account)?;
     check_user(&account, &user_name)?;
-    let devices = account.mfa_devices_of(&user_name).map(|(r, d)| {
-        (r.name.to_ascii_lowercase(), Value::Structure(device_fields(&account, r, d)))
-    });
+    let devices = account
+        .mfa_devices_of(&user_name)
+        .map(|(r, d)| (r.name.to_ascii_lowercase(), device_fields(&account, r, d)));
     let passkeys = account.passkeys(&user_name).iter().map(|passkey| {
         let owner = MfaDevice { user: Some(user_name.clone()), ..MfaDevice::default() };
         let fields = Fields::new()
             .with_some("UserName", owner_name(&account, &owner))
             .with("SerialNumber", account.passkey_arn(&user_name, passkey))
             .with("EnableDate", UnixMillis(passkey.created));
-        (format!("u2f:{}", passkey.id), Value::Structure(fields))
+        (format!("u2f:{}", passkey.id), fields)
     });
     let all: std::collections::BTreeMap<_, _> = devices.chain(passkeys).collect();
     page(cx, input, "MFADevices", all.into_iter())
@@ -300,7 +300,7 @@ pub(crate) async fn list_virtual(cx: &Context, input: &Fields) -> Result<Fields,
             .with("SerialNumber", account.mfa_serial(r))
             .with_some("User", owner_name(d))
             .with_some("EnableDate", d.user.as_ref().map(|_| UnixMillis(d.enabled)));
-        (r.name.to_ascii_lowercase(), Value::Structure(fields))
+        (r.name.to_ascii_lowercase(), fields)
     });
     page(cx, input, "VirtualMFADevices", devices)
 }

@@ -1,22 +1,20 @@
 //! Logic shared by credentials that a user owns: signing certificates, SSH public keys and
 //! service-specific credentials.
 
-use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_aws_protocol::{Code, Fields};
 use tidegate_model::{
     AccountState, ResourceKind,
-    resource::{Resource, ResourceBody, ResourceChange, owned_name, split_owned_name},
+    resource::{Resource, ResourceBody, owned_name, split_owned_name},
 };
 
 use crate::{
     context::{Context, ResourceRef},
     error::ApiError,
-    ops::iam::support::{check_user, commit, commit_change, page, update_resource, user_or_caller},
+    ops::iam::support::{
+        canonical_user_name, check_user, commit, delete_resource, page, update_resource,
+        user_or_caller,
+    },
 };
-
-/// Returns the `Status` of a credential.
-pub(crate) fn status(active: bool) -> &'static str {
-    if active { "Active" } else { "Inactive" }
-}
 
 /// Returns true if the request's `Status` is `Active`. `Expired` cannot be set.
 pub(crate) fn read_status(input: &Fields) -> Result<bool, ApiError> {
@@ -28,11 +26,6 @@ pub(crate) fn read_status(input: &Fields) -> Result<bool, ApiError> {
             Err(ApiError::new(Code::InvalidInput, message))
         }
     }
-}
-
-/// Returns a user's name in its original case, if the user exists.
-pub(crate) fn canonical_user_name(account: &AccountState, name: &str) -> String {
-    account.user(name).map_or_else(|| name.to_owned(), |u| u.value.name.clone())
 }
 
 /// Returns a credential as it is reported: inactive while its owner is disabled or past their end
@@ -66,7 +59,7 @@ pub(crate) async fn list(
     let items = account.owned_by(kind, &name).map(|r| {
         (
             split_owned_name(&r.value.name).1.to_ascii_lowercase(),
-            Value::Structure(to_fields(&user, &effective(&account, &r.value, now))),
+            to_fields(&user, &effective(&account, &r.value, now)),
         )
     });
     page(cx, input, list, items)
@@ -92,5 +85,5 @@ pub(crate) async fn delete(
     member: &str,
 ) -> Result<Fields, ApiError> {
     let name = owned_name(&user_or_caller(cx, input)?, &input.required_text(member));
-    commit_change(cx, kind, name, ResourceChange::Delete(true)).await
+    commit(cx, delete_resource(kind, name)).await
 }

@@ -2,14 +2,13 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
 use tidegate_authn::{Secret, hash_password};
-use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_aws_protocol::{Code, Fields};
 use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, Collection, ResourceKind,
     ids::{self, IdKind},
-    resource::{
-        Resource, ResourceBody, ResourceChange, ServiceCredential, owned_name, split_owned_name,
-    },
+    resource::{Resource, ResourceBody, ServiceCredential, owned_name, split_owned_name},
+    sign_in::DAY_MILLIS,
 };
 use tidegate_service::{Reason, ServiceError};
 
@@ -17,10 +16,11 @@ use crate::{
     context::{Authorized, Context, ResourceRef},
     error::ApiError,
     ops::iam::{
-        credentials::owned::{self, status},
+        credentials::owned,
+        shapes,
         support::{
-            change_resource, check_user, missing_user_or, new_resource, page, page_start, reply,
-            update_resource, user_or_caller,
+            canonical_user_name, check_user, create_resource, missing_user_or, new_resource, page,
+            page_start, reply, update_resource, user_or_caller,
         },
     },
 };
@@ -30,8 +30,6 @@ const KIND: ResourceKind = ResourceKind::ServiceCredential;
 const PASSWORD_SERVICES: [&str; 2] = ["cassandra.amazonaws.com", "codecommit.amazonaws.com"];
 /// Services that take an API key, which can expire.
 const API_KEY_SERVICES: [&str; 2] = ["bedrock.amazonaws.com", "logs.amazonaws.com"];
-/// One day in milliseconds.
-const DAY_MS: u64 = 86_400_000;
 
 fn check_service(service: &str) -> Result<(), ApiError> {
     if PASSWORD_SERVICES.contains(&service) || API_KEY_SERVICES.contains(&service) {
@@ -53,7 +51,8 @@ fn body(resource: &Resource) -> ServiceCredential {
 fn metadata(now: u64, user: &str, resource: &Resource) -> Fields {
     let credential = body(resource);
     let expires = credential.expires;
-    let status = if expires != 0 && now >= expires { "Expired" } else { status(credential.active) };
+    let status =
+        if expires != 0 && now >= expires { "Expired" } else { shapes::status(credential.active) };
     let is_api_key = API_KEY_SERVICES.contains(&credential.service.as_str());
     let name = if is_api_key { "ServiceCredentialAlias" } else { "ServiceUserName" };
     Fields::new()
@@ -160,7 +159,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
             id: id.clone(),
             ..new_resource(&name, ResourceBody::ServiceCredential(body))
         };
-        change_resource(KIND, name.clone(), ResourceChange::Create(new))
+        create_resource(KIND, new)
     };
     let mut caller = cx.caller()?.clone();
     if let Some(days) = days {
@@ -174,15 +173,14 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     check_service(&service).map_err(user_first)?;
     if days.is_some() && !API_KEY_SERVICES.contains(&service.as_str()) {
         let message = format!("CredentialAgeDays is not supported for {service}.");
-        return Err(user_first(ApiError::new(Code::ValidationError, message)));
+        return Err(user_first(ApiError::invalid(message)));
     }
     let now = cx.now().0;
     let view = cx.current_view()?;
     let account = view.account(cx.caller()?.account)?;
-    let user_name =
-        service_user(account, &owned::canonical_user_name(account, &user), &service, &id);
+    let user_name = service_user(account, &canonical_user_name(account, &user), &service, &id);
     let password = Password::generate(cx, authorized).await?;
-    let expires = days.map_or(0, |d| now.saturating_add(d.saturating_mul(DAY_MS)));
+    let expires = days.map_or(0, |d| now.saturating_add(d.saturating_mul(DAY_MILLIS)));
     let credential = ServiceCredential {
         service,
         user_name,
@@ -193,7 +191,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let committed = cx.commit_as(&caller, command(credential)).await?;
     let created = reply!(committed, Resource)?;
     let secret = password.committed_secret(cx, &created).await?;
-    let user = owned::canonical_user_name(&committed.account, &user);
+    let user = canonical_user_name(&committed.account, &user);
     Ok(with_secret(now, &user, &created, &secret))
 }
 
@@ -210,7 +208,7 @@ pub(crate) async fn reset(cx: &Context, input: &Fields) -> Result<Fields, ApiErr
     let committed = cx.commit(command(password.hash.clone())).await?;
     let created = reply!(committed, Resource)?;
     let secret = password.committed_secret(cx, &created).await?;
-    let user = owned::canonical_user_name(&committed.account, &user);
+    let user = canonical_user_name(&committed.account, &user);
     Ok(with_secret(cx.now().0, &user, &created, &secret))
 }
 
@@ -237,23 +235,16 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
         .take_while(|resource| is_owned(&resource.value))
         .filter(|resource| matches_service(&resource.value))
         .map(|resource| {
-            let user =
-                owned::canonical_user_name(&account, split_owned_name(&resource.value.name).0);
+            let user = canonical_user_name(&account, split_owned_name(&resource.value.name).0);
             let credential = owned::effective(&account, &resource.value, now);
-            (
-                credential.name.to_ascii_lowercase(),
-                Value::Structure(metadata(now, &user, &credential)),
-            )
+            (credential.name.to_ascii_lowercase(), metadata(now, &user, &credential))
         });
     page(cx, input, "ServiceSpecificCredentials", items)
 }
 
 pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let active = match owned::read_status(input) {
-        Ok(active) => active,
-        // No InvalidInput is documented here.
-        Err(error) => return Err(ApiError::new(Code::ValidationError, error.to_string())),
-    };
+    // No InvalidInput is documented here.
+    let active = owned::read_status(input).map_err(|error| ApiError::invalid(error.to_string()))?;
     let body = ResourceBody::ServiceCredential(ServiceCredential {
         active,
         ..ServiceCredential::default()

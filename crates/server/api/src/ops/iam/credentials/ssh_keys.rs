@@ -4,19 +4,20 @@ use tidegate_authn::{SshKey, SshKeyError};
 use tidegate_aws_protocol::{Code, Fields};
 use tidegate_base::UnixMillis;
 use tidegate_model::{
-    ResourceKind,
+    EntityKind, ResourceKind,
     ids::{self, IdKind},
-    resource::{
-        Resource, ResourceBody, ResourceChange, SshPublicKey, owned_name, split_owned_name,
-    },
+    resource::{Resource, ResourceBody, SshPublicKey, owned_name, split_owned_name},
 };
 
 use crate::{
-    context::{Context, ResourceRef},
+    context::Context,
     error::ApiError,
     ops::iam::{
-        credentials::owned::{self, status},
-        support::{change_resource, find_resource, new_resource, no_such, reply},
+        credentials::owned,
+        shapes,
+        support::{
+            canonical_user_name, create_resource, find_resource, new_resource, read_entity, reply,
+        },
     },
 };
 
@@ -42,7 +43,7 @@ fn key_metadata(user: &str, resource: &Resource) -> Fields {
     Fields::new()
         .with("UserName", user)
         .with("SSHPublicKeyId", split_owned_name(&resource.name).1)
-        .with("Status", status(body(resource).active))
+        .with("Status", shapes::status(body(resource).active))
         .with("UploadDate", UnixMillis(resource.created))
 }
 
@@ -60,7 +61,7 @@ pub(crate) async fn upload(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let command = |body| {
         let new =
             Resource { id: id.clone(), ..new_resource(&name, ResourceBody::SshPublicKey(body)) };
-        change_resource(KIND, name.clone(), ResourceChange::Create(new))
+        create_resource(KIND, new)
     };
     cx.authorize_command(&command(SshPublicKey::default()))?;
     let key = SshKey::parse(&input.required_text("SSHPublicKeyBody")).map_err(to_api_error)?;
@@ -68,14 +69,12 @@ pub(crate) async fn upload(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
         SshPublicKey { key: key.to_open_ssh(), fingerprint: key.fingerprint(), active: true };
     let committed = cx.commit(command(body)).await?;
     let created = reply!(committed, Resource)?;
-    let user = owned::canonical_user_name(&committed.account, &user);
+    let user = canonical_user_name(&committed.account, &user);
     Ok(key_output(&user, &created, &key.to_open_ssh()))
 }
 
 pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let user = input.required_text("UserName");
-    let (_, account) = cx.read(ResourceRef::User(&user)).await?;
-    account.user(&user).ok_or_else(|| no_such("user", &user))?;
+    let (user, account) = read_entity(cx, input, EntityKind::User).await?;
     let name = owned_name(&user, &input.required_text("SSHPublicKeyId"));
     let found = &owned::effective(&account, find_resource(&account, KIND, &name)?, cx.now().0);
     let stored = body(found).key;
@@ -85,7 +84,7 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
     } else {
         stored
     };
-    Ok(key_output(&owned::canonical_user_name(&account, &user), found, &encoded))
+    Ok(key_output(&canonical_user_name(&account, &user), found, &encoded))
 }
 
 pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {

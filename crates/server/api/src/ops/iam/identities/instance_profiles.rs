@@ -3,7 +3,7 @@
 use tidegate_aws_protocol::{Fields, Value};
 use tidegate_base::UnixMillis;
 use tidegate_model::{
-    AccountState, Collection, ResourceKind,
+    AccountState, Collection, EntityKind, ResourceKind,
     ids::{self, IdKind},
     resource::{InstanceProfile, Resource, ResourceBody, ResourceChange},
 };
@@ -14,7 +14,8 @@ use crate::{
     ops::iam::{
         shapes,
         support::{
-            change_resource, commit_change, find_resource, no_such, page, page_start, reply,
+            commit, commit_change, create_resource, delete_resource, find_resource, page,
+            page_start, read_entity, reply,
         },
     },
 };
@@ -46,26 +47,23 @@ pub(crate) fn profile(account: &AccountState, resource: &Resource) -> Fields {
 pub(crate) fn profiles_for_role<'a>(
     account: &'a AccountState,
     role: &str,
-) -> impl Iterator<Item = (String, Value)> + 'a {
+) -> impl Iterator<Item = (String, Fields)> + 'a {
     let role = role.to_ascii_lowercase();
     account.resources(KIND).filter(move |resource| role_of(&resource.value) == role).map(
-        |resource| {
-            (resource.value.name.to_ascii_lowercase(), profile(account, &resource.value).into())
-        },
+        |resource| (resource.value.name.to_ascii_lowercase(), profile(account, &resource.value)),
     )
 }
 
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.required_text("InstanceProfileName");
     let new = Resource {
-        name: name.clone(),
+        name: input.required_text("InstanceProfileName"),
         path: input.text_or_empty("Path"),
         id: ids::unique_id(IdKind::InstanceProfile, &cx.random_id()),
         tags: shapes::read_tags(input),
         body: Some(ResourceBody::InstanceProfile(InstanceProfile::default())),
         ..Resource::default()
     };
-    let committed = cx.commit(change_resource(KIND, name, ResourceChange::Create(new))).await?;
+    let committed = cx.commit(create_resource(KIND, new)).await?;
     let created = reply!(committed, Resource)?;
     let fields = shapes::with_tags(profile(&committed.account, &created), &created.tags);
     Ok(Fields::new().with("InstanceProfile", fields))
@@ -81,7 +79,7 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let name = input.required_text("InstanceProfileName");
-    commit_change(cx, KIND, name, ResourceChange::Delete(true)).await
+    commit(cx, delete_resource(KIND, name)).await
 }
 
 pub(crate) async fn add_role(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
@@ -101,14 +99,12 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
         .resources_from(KIND, &page_start(cx, input))
         .filter(|resource| resource.value.path.starts_with(&prefix))
         .map(|resource| {
-            (resource.value.name.to_ascii_lowercase(), profile(&account, &resource.value).into())
+            (resource.value.name.to_ascii_lowercase(), profile(&account, &resource.value))
         });
     page(cx, input, "InstanceProfiles", profiles)
 }
 
 pub(crate) async fn list_for_role(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.required_text("RoleName");
-    let (_, account) = cx.read(ResourceRef::Role(&name)).await?;
-    account.role(&name).ok_or_else(|| no_such("role", &name))?;
+    let (name, account) = read_entity(cx, input, EntityKind::Role).await?;
     page(cx, input, "InstanceProfiles", profiles_for_role(&account, &name))
 }

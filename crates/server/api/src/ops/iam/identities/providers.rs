@@ -15,7 +15,10 @@ use crate::{
         federation::{self, saml_metadata},
         iam::{
             shapes,
-            support::{change_resource, commit, commit_change, find_resource, update_resource},
+            support::{
+                change_resource, commit, commit_change, create_resource, delete_resource,
+                find_resource, update_resource,
+            },
         },
     },
 };
@@ -33,13 +36,9 @@ pub(crate) fn name_from_arn(
     input: &Fields,
     kind: ResourceKind,
 ) -> Result<String, ApiError> {
-    let (member, resource_type) = match kind {
-        OIDC => ("OpenIDConnectProviderArn", "oidc-provider"),
-        _ => ("SAMLProviderArn", "saml-provider"),
-    };
+    let member = if kind == OIDC { "OpenIDConnectProviderArn" } else { "SAMLProviderArn" };
     let arn = input.required_text(member);
-    let partition = cx.caller()?.state.partition();
-    let prefix = format!("arn:{partition}:iam::{}:{resource_type}/", cx.caller()?.account);
+    let prefix = kind.arn(&cx.caller()?.state, "", "");
     let name = arn.strip_prefix(&prefix).filter(|n| !n.is_empty());
     name.map(ToOwned::to_owned).ok_or_else(|| Rejection::invalid_arn(&arn).into())
 }
@@ -69,9 +68,9 @@ pub(crate) async fn create_oidc(cx: &Context, input: &Fields) -> Result<Fields, 
             && n.bytes().all(|b| b.is_ascii_graphic())
             && !n.contains(['?', '#', '@'])
     });
-    let name = name.map(ToOwned::to_owned).ok_or_else(|| {
-        ApiError::new(Code::ValidationError, "Invalid Open ID Connect Provider URL")
-    })?;
+    let name = name
+        .map(ToOwned::to_owned)
+        .ok_or_else(|| ApiError::invalid("Invalid Open ID Connect Provider URL"))?;
     let new = Resource {
         name: name.clone(),
         tags: shapes::read_tags(input),
@@ -79,8 +78,7 @@ pub(crate) async fn create_oidc(cx: &Context, input: &Fields) -> Result<Fields, 
         ..Resource::default()
     };
     let output = shapes::with_tags(Fields::new(), &new.tags);
-    let committed =
-        cx.commit(change_resource(OIDC, name.clone(), ResourceChange::Create(new))).await?;
+    let committed = cx.commit(create_resource(OIDC, new)).await?;
     let arn = OIDC.arn(&committed.account, "", &name);
     Ok(output.with("OpenIDConnectProviderArn", arn))
 }
@@ -89,9 +87,8 @@ pub(crate) async fn get_oidc(cx: &Context, input: &Fields) -> Result<Fields, Api
     let name = name_from_arn(cx, input, OIDC)?;
     let (_, account) = cx.read(ResourceRef::Resource(OIDC, &name)).await?;
     let found = find_resource(&account, OIDC, &name)?;
-    let provider = match &found.body {
-        Some(ResourceBody::OidcProvider(provider)) => provider.clone(),
-        _ => OidcProvider::default(),
+    let Some(ResourceBody::OidcProvider(provider)) = found.body.clone() else {
+        return Err(ApiError::internal("a stored provider has no body"));
     };
     let output = Fields::new()
         .with("Url", &*found.name)
@@ -108,7 +105,7 @@ pub(crate) async fn list_oidc(cx: &Context, _input: &Fields) -> Result<Fields, A
 }
 
 pub(crate) async fn delete_oidc(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit_change(cx, OIDC, name_from_arn(cx, input, OIDC)?, ResourceChange::Delete(true)).await
+    commit(cx, delete_resource(OIDC, name_from_arn(cx, input, OIDC)?)).await
 }
 
 pub(crate) async fn add_client_id(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
@@ -156,15 +153,10 @@ pub(crate) async fn create_saml(cx: &Context, input: &Fields) -> Result<Fields, 
     let id = format!("SAML{}", hex::encode_upper(cx.random_id()));
     let mut new =
         Resource { name: name.clone(), id, tags: shapes::read_tags(input), ..Resource::default() };
-    let authorized = cx.authorize_command(&change_resource(
-        SAML,
-        name.clone(),
-        ResourceChange::Create(new.clone()),
-    ))?;
+    let authorized = cx.authorize_command(&create_resource(SAML, new.clone()))?;
     new.body = Some(saml_body(cx, input, authorized)?);
     let output = shapes::with_tags(Fields::new(), &new.tags);
-    let committed =
-        cx.commit(change_resource(SAML, name.clone(), ResourceChange::Create(new))).await?;
+    let committed = cx.commit(create_resource(SAML, new)).await?;
     let arn = SAML.arn(&committed.account, "", &name);
     Ok(output.with("SAMLProviderArn", arn))
 }
@@ -173,9 +165,8 @@ pub(crate) async fn get_saml(cx: &Context, input: &Fields) -> Result<Fields, Api
     let name = name_from_arn(cx, input, SAML)?;
     let (_, account) = cx.read(ResourceRef::Resource(SAML, &name)).await?;
     let found = find_resource(&account, SAML, &name)?;
-    let provider = match &found.body {
-        Some(ResourceBody::SamlProvider(provider)) => provider.clone(),
-        _ => SamlProvider::default(),
+    let Some(ResourceBody::SamlProvider(provider)) = found.body.clone() else {
+        return Err(ApiError::internal("a stored provider has no body"));
     };
     let document = saml_metadata::document(&provider).map_err(ApiError::internal)?;
     let output = Fields::new()
@@ -206,19 +197,14 @@ pub(crate) async fn list_saml(cx: &Context, _input: &Fields) -> Result<Fields, A
 
 pub(crate) async fn update_saml(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let name = name_from_arn(cx, input, SAML)?;
-    let mut update = Resource { name: name.clone(), ..Resource::default() };
-    let authorized = cx.authorize_command(&change_resource(
-        SAML,
-        name.clone(),
-        ResourceChange::Update(update.clone()),
-    ))?;
-    update.body = Some(saml_body(cx, input, authorized)?);
-    let committed =
-        cx.commit(change_resource(SAML, name.clone(), ResourceChange::Update(update))).await?;
+    let blank = ResourceChange::Update(Resource { name: name.clone(), ..Resource::default() });
+    let authorized = cx.authorize_command(&change_resource(SAML, name.clone(), blank))?;
+    let body = saml_body(cx, input, authorized)?;
+    let committed = cx.commit(update_resource(SAML, &name, body)).await?;
     let arn = SAML.arn(&committed.account, "", &name);
     Ok(Fields::new().with("SAMLProviderArn", arn))
 }
 
 pub(crate) async fn delete_saml(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit_change(cx, SAML, name_from_arn(cx, input, SAML)?, ResourceChange::Delete(true)).await
+    commit(cx, delete_resource(SAML, name_from_arn(cx, input, SAML)?)).await
 }

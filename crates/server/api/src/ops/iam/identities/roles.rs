@@ -17,19 +17,18 @@ use crate::{
 };
 
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let committed = cx
-        .commit(Command::CreateRole(command::CreateRole {
-            name: input.required_text("RoleName"),
-            path: input.text_or_empty("Path"),
-            id: ids::unique_id(IdKind::Role, &cx.random_id()),
-            trust_policy: input.required_text("AssumeRolePolicyDocument"),
-            description: input.text_or_empty("Description"),
-            session_seconds_max: input.unsigned("MaxSessionDuration").unwrap_or_default(),
-            boundary: input.text_or_empty("PermissionsBoundary"),
-            tags: shapes::read_tags(input),
-            ..command::CreateRole::default()
-        }))
-        .await?;
+    let command = command::CreateRole {
+        name: input.required_text("RoleName"),
+        path: input.text_or_empty("Path"),
+        id: ids::unique_id(IdKind::Role, &cx.random_id()),
+        trust_policy: input.required_text("AssumeRolePolicyDocument"),
+        description: input.text_or_empty("Description"),
+        session_seconds_max: input.unsigned("MaxSessionDuration").unwrap_or_default(),
+        boundary: input.text_or_empty("PermissionsBoundary"),
+        tags: shapes::read_tags(input),
+        ..command::CreateRole::default()
+    };
+    let committed = cx.commit(Command::CreateRole(command)).await?;
     let role = reply!(committed, Role)?;
     // Unlike reads, this response repeats the trust policy exactly as it was sent.
     let fields = shapes::new_role(&committed.account, &role)
@@ -60,15 +59,14 @@ pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 }
 
 pub(crate) async fn update_description(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let committed = cx
-        .commit(Command::UpdateRole(command::UpdateRole {
-            name: input.required_text("RoleName"),
-            description: Some(input.required_text("Description")),
-            description_only: true,
-            etag: cx.options().etag,
-            ..command::UpdateRole::default()
-        }))
-        .await?;
+    let command = command::UpdateRole {
+        name: input.required_text("RoleName"),
+        description: Some(input.required_text("Description")),
+        description_only: true,
+        etag: cx.options().etag,
+        ..command::UpdateRole::default()
+    };
+    let committed = cx.commit(Command::UpdateRole(command)).await?;
     let role = reply!(committed, Role)?;
     let fields = shapes::new_role(&committed.account, &role).with("Description", role.description);
     Ok(Fields::new().with("Role", fields))

@@ -1,6 +1,6 @@
 //! IAM users.
 
-use tidegate_aws_protocol::{Code, Fields};
+use tidegate_aws_protocol::Fields;
 use tidegate_model::{
     Collection, Command, EntityKind, command,
     ids::{self, IdKind},
@@ -16,15 +16,14 @@ use crate::{
 };
 
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let committed = cx
-        .commit(Command::CreateUser(command::CreateUser {
-            name: input.required_text("UserName"),
-            path: input.text_or_empty("Path"),
-            id: ids::unique_id(IdKind::User, &cx.random_id()),
-            boundary: input.text_or_empty("PermissionsBoundary"),
-            tags: shapes::read_tags(input),
-        }))
-        .await?;
+    let command = command::CreateUser {
+        name: input.required_text("UserName"),
+        path: input.text_or_empty("Path"),
+        id: ids::unique_id(IdKind::User, &cx.random_id()),
+        boundary: input.text_or_empty("PermissionsBoundary"),
+        tags: shapes::read_tags(input),
+    };
+    let committed = cx.commit(Command::CreateUser(command)).await?;
     Ok(Fields::new().with("User", committed_user(&committed)?))
 }
 
@@ -41,7 +40,7 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
         None if name.is_empty() && is_root(cx.caller()?) => shapes::root(&account),
         None if name.is_empty() => {
             let message = "Must specify userName when calling with non-User credentials";
-            return Err(ApiError::new(Code::ValidationError, message));
+            return Err(ApiError::invalid(message));
         }
         None => return Err(no_such("user", &name)),
     };
@@ -49,14 +48,13 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
 }
 
 pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let committed = cx
-        .commit(Command::UpdateUser(command::UpdateUser {
-            name: input.required_text("UserName"),
-            new_name: input.text_or_empty("NewUserName"),
-            new_path: input.text_or_empty("NewPath"),
-            etag: cx.options().etag,
-        }))
-        .await?;
+    let command = command::UpdateUser {
+        name: input.required_text("UserName"),
+        new_name: input.text_or_empty("NewUserName"),
+        new_path: input.text_or_empty("NewPath"),
+        etag: cx.options().etag,
+    };
+    let committed = cx.commit(Command::UpdateUser(command)).await?;
     Ok(Fields::new().with_extension("User", committed_user(&committed)?))
 }
 

@@ -1,6 +1,6 @@
 //! Managed policy attachments and permissions boundaries.
 
-use tidegate_aws_protocol::{Fields, Value};
+use tidegate_aws_protocol::Fields;
 use tidegate_model::{Command, EntityKind, command};
 
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     error::ApiError,
     ops::iam::{
         shapes,
-        support::{check_exists, commit, entity_ref, name_member, page},
+        support::{commit, name_member, page, read_entity},
     },
 };
 
@@ -43,14 +43,12 @@ pub(crate) async fn list(
     input: &Fields,
     kind: EntityKind,
 ) -> Result<Fields, ApiError> {
-    let name = input.required_text(name_member(kind));
-    let (_, account) = cx.read(entity_ref(kind, &name)).await?;
-    check_exists(&account, kind, &name)?;
+    let (name, account) = read_entity(cx, input, kind).await?;
     let prefix = input.text_or_empty("PathPrefix");
     let policies = account
         .attached(kind, &name)
         .filter(|arn| shapes::policy_path(arn).starts_with(&prefix))
-        .map(|arn| (arn.to_string(), Value::Structure(shapes::attached(arn))));
+        .map(|arn| (arn.to_string(), shapes::attached(arn)));
     page(cx, input, "AttachedPolicies", policies)
 }
 

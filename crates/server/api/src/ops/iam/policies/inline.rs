@@ -1,12 +1,12 @@
 //! Inline policies of users, groups and roles.
 
-use tidegate_aws_protocol::{Fields, Value};
+use tidegate_aws_protocol::Fields;
 use tidegate_model::{Command, EntityKind, command};
 
 use crate::{
     context::Context,
     error::ApiError,
-    ops::iam::support::{check_exists, commit, entity_ref, name_member, no_such, page},
+    ops::iam::support::{commit, name_member, no_such, page, read_entity},
 };
 
 async fn write(
@@ -41,20 +41,16 @@ pub(crate) async fn get(
     input: &Fields,
     kind: EntityKind,
 ) -> Result<Fields, ApiError> {
-    let (name, policy) =
-        (input.required_text(name_member(kind)), input.required_text("PolicyName"));
-
-    let (_, account) = cx.read(entity_ref(kind, &name)).await?;
-    check_exists(&account, kind, &name)?;
+    let (name, account) = read_entity(cx, input, kind).await?;
+    let policy = input.required_text("PolicyName");
     let found = account
         .inline(kind, &name)
         .find(|i| i.name.eq_ignore_ascii_case(&policy))
         .ok_or_else(|| no_such(&format!("{} policy", kind.as_str()), &policy))?;
-    let output = Fields::new()
+    Ok(Fields::new()
         .with(name_member(kind), name.as_str())
         .with("PolicyName", &*found.name)
-        .with("PolicyDocument", &*found.document);
-    Ok(output)
+        .with("PolicyDocument", &*found.document))
 }
 
 pub(crate) async fn list(
@@ -62,11 +58,7 @@ pub(crate) async fn list(
     input: &Fields,
     kind: EntityKind,
 ) -> Result<Fields, ApiError> {
-    let name = input.required_text(name_member(kind));
-    let (_, account) = cx.read(entity_ref(kind, &name)).await?;
-    check_exists(&account, kind, &name)?;
-    let names = account
-        .inline(kind, &name)
-        .map(|i| (i.name.to_ascii_lowercase(), Value::Text(i.name.clone())));
+    let (name, account) = read_entity(cx, input, kind).await?;
+    let names = account.inline(kind, &name).map(|i| (i.name.to_ascii_lowercase(), i.name.clone()));
     page(cx, input, "PolicyNames", names)
 }

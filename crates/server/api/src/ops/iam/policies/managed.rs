@@ -16,7 +16,7 @@ use crate::{
     error::ApiError,
     ops::iam::{
         extensions, shapes,
-        support::{commit, page, page_start, paginate, reply},
+        support::{commit, find_entity, name_member, page, page_start, paginate, reply},
     },
 };
 
@@ -67,16 +67,15 @@ fn no_version(arn: &str, version: &str) -> ApiError {
 }
 
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let committed = cx
-        .commit(Command::CreatePolicy(command::CreatePolicy {
-            name: input.required_text("PolicyName"),
-            path: input.text_or_empty("Path"),
-            id: ids::unique_id(IdKind::ManagedPolicy, &cx.random_id()),
-            document: input.required_text("PolicyDocument"),
-            description: input.text_or_empty("Description"),
-            tags: shapes::read_tags(input),
-        }))
-        .await?;
+    let command = command::CreatePolicy {
+        name: input.required_text("PolicyName"),
+        path: input.text_or_empty("Path"),
+        id: ids::unique_id(IdKind::ManagedPolicy, &cx.random_id()),
+        document: input.required_text("PolicyDocument"),
+        description: input.text_or_empty("Description"),
+        tags: shapes::read_tags(input),
+    };
+    let committed = cx.commit(Command::CreatePolicy(command)).await?;
     let policy = reply!(committed, Policy)?;
     // AWS repeats the tags here, but not the description.
     let fields = shapes::policy_summary(&committed.account, &policy);
@@ -140,22 +139,17 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
         .collect();
     aws.sort_by(|a, b| a.0.cmp(&b.0));
     let aws = aws.into_iter().map(|(key, p)| (key, shapes::aws_policy(&account, p)));
-    let all = customer
-        .chain(aws)
-        .filter(|(_, f)| matches_filter(f))
-        .map(|(k, f)| (k, Value::Structure(f)));
-    page(cx, input, "Policies", all)
+    page(cx, input, "Policies", customer.chain(aws).filter(|(_, f)| matches_filter(f)))
 }
 
 pub(crate) async fn create_version(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let set_default = input.boolean("SetAsDefault").unwrap_or(false);
-    let committed = cx
-        .commit(Command::CreatePolicyVersion(command::CreatePolicyVersion {
-            arn: input.required_text("PolicyArn"),
-            document: input.required_text("PolicyDocument"),
-            set_default,
-        }))
-        .await?;
+    let command = command::CreatePolicyVersion {
+        arn: input.required_text("PolicyArn"),
+        document: input.required_text("PolicyDocument"),
+        set_default,
+    };
+    let committed = cx.commit(Command::CreatePolicyVersion(command)).await?;
     let version = reply!(committed, PolicyVersion)?;
     let fields = Fields::new()
         .with("VersionId", format!("v{}", version.number))
@@ -198,8 +192,7 @@ pub(crate) async fn list_versions(cx: &Context, input: &Fields) -> Result<Fields
             extensions::document(shapes::aws_version(p, false), &p.document),
         )],
     };
-    let versions = versions.into_iter().map(|(k, f)| (k, Value::Structure(f)));
-    page(cx, input, "Versions", versions)
+    page(cx, input, "Versions", versions.into_iter())
 }
 
 /// Parses a version ID such as `v3`.
@@ -219,24 +212,6 @@ pub(crate) async fn set_default_version(cx: &Context, input: &Fields) -> Result<
 
 pub(crate) async fn delete_version(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     change_version(cx, input, true).await
-}
-
-/// Returns an entity's path and list entry, or `None` if it does not exist.
-fn entity(account: &AccountState, kind: EntityKind, name: &str) -> Option<(String, Fields)> {
-    let (type_name, path, name, id) = match kind {
-        EntityKind::User => account
-            .user(name)
-            .map(|u| ("User", u.value.path.clone(), u.value.name.clone(), u.value.id.clone())),
-        EntityKind::Group => account
-            .group(name)
-            .map(|g| ("Group", g.value.path.clone(), g.value.name.clone(), g.value.id.clone())),
-        EntityKind::Role => account
-            .role(name)
-            .map(|r| ("Role", r.value.path.clone(), r.value.name.clone(), r.value.id.clone())),
-    }?;
-    let fields =
-        Fields::new().with(&format!("{type_name}Name"), name).with(&format!("{type_name}Id"), id);
-    Some((path, fields))
 }
 
 pub(crate) async fn list_entities(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
@@ -259,9 +234,16 @@ pub(crate) async fn list_entities(cx: &Context, input: &Fields) -> Result<Fields
         .map(|(kind, name)| (*kind, &**name))
         .filter(|(kind, _)| matches_filter(*kind))
         .filter_map(|(kind, name)| {
-            let (path, fields) = entity(&account, kind, name)?;
-            path.starts_with(&prefix)
-                .then(|| (format!("{}/{name}", list_order(kind)), (kind, name, fields)))
+            let entity = find_entity(&account, kind, name).ok()?;
+            let id_member = match kind {
+                EntityKind::User => "UserId",
+                EntityKind::Group => "GroupId",
+                EntityKind::Role => "RoleId",
+            };
+            let fields =
+                Fields::new().with(name_member(kind), entity.name).with(id_member, entity.id);
+            let key = format!("{}/{name}", list_order(kind));
+            entity.path.starts_with(&prefix).then_some((key, (kind, name, fields)))
         });
     let (page, output) = paginate(cx, input, all)?;
     let entities_of_kind = |expected: EntityKind| -> Value {
@@ -269,12 +251,11 @@ pub(crate) async fn list_entities(cx: &Context, input: &Fields) -> Result<Fields
     };
     let names: Value =
         page.iter().map(|(kind, name, _)| format!("{}/{name}", kind.as_str())).collect();
-    let output = output
+    Ok(output
         .with_extension("Entities", names)
         .with("PolicyGroups", entities_of_kind(EntityKind::Group))
         .with("PolicyUsers", entities_of_kind(EntityKind::User))
-        .with("PolicyRoles", entities_of_kind(EntityKind::Role));
-    Ok(output)
+        .with("PolicyRoles", entities_of_kind(EntityKind::Role)))
 }
 
 /// Returns the prefix of an entity's page key: users come first, then groups, then roles.

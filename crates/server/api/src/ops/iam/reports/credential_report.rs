@@ -9,6 +9,7 @@ use tidegate_model::{
     AccountState, ResourceKind,
     record::AccessKey,
     resource::{CredentialReport, LoginProfile, PasswordPolicy, Resource, ResourceBody},
+    sign_in::DAY_MILLIS,
 };
 use tidegate_service::inactivity::{AccountActivity, LastUse};
 
@@ -31,25 +32,19 @@ const UNSUPPORTED: &str = "not_supported";
 const REPORT: ResourceKind = ResourceKind::CredentialReport;
 /// The lifetime of a report in milliseconds: four hours, as in AWS.
 const REPORT_LIFETIME_MS: u64 = 4 * 3_600_000;
-/// One day in milliseconds.
-const DAY_MS: u64 = 86_400_000;
 
 /// Formats a time as ISO 8601 in UTC, to the second.
 fn format_time(millis: u64) -> String {
     UnixMillis(millis).to_string()
 }
 
-fn format_bool(value: bool) -> String {
-    if value { "true" } else { "false" }.to_owned()
-}
-
 /// Returns the five columns for an access key.
-fn key_columns(activity: &AccountActivity<'_>, key_columns: Option<&AccessKey>) -> [String; 5] {
+fn key_columns(activity: &AccountActivity<'_>, key: Option<&AccessKey>) -> [String; 5] {
     let none = || NOT_APPLICABLE.to_owned();
-    let Some(key_columns) = key_columns else {
-        return [format_bool(false), none(), none(), none(), none()];
+    let Some(key) = key else {
+        return [false.to_string(), none(), none(), none(), none()];
     };
-    let used = match activity.last_use(&key_columns.id, key_columns.created) {
+    let used = match activity.last_use(&key.id, key.created) {
         LastUse::Recorded(used) => {
             [format_time(used.minute * 60_000), used.region.clone(), used.service.clone()]
         }
@@ -57,36 +52,31 @@ fn key_columns(activity: &AccountActivity<'_>, key_columns: Option<&AccessKey>) 
         LastUse::Unknown => [LastUse::UNKNOWN; 3].map(ToOwned::to_owned),
     };
     let [date, region, service] = used;
-    [format_bool(key_columns.active), format_time(key_columns.created), date, region, service]
+    [key.active.to_string(), format_time(key.created), date, region, service]
 }
 
 /// Returns the two columns for a signing certificate.
 fn certificate_columns(resource: Option<&Resource>) -> [String; 2] {
     match resource.map(|r| (&r.body, r.created)) {
         Some((Some(ResourceBody::SigningCertificate(c)), created)) => {
-            [format_bool(c.active), format_time(created)]
+            [c.active.to_string(), format_time(created)]
         }
-        _ => [format_bool(false), NOT_APPLICABLE.to_owned()],
+        _ => [false.to_string(), NOT_APPLICABLE.to_owned()],
     }
 }
 
 /// Returns the four columns for a password.
 fn password_columns(login: Option<&LoginProfile>, policy: Option<&PasswordPolicy>) -> [String; 4] {
     let Some(login) = login else {
-        return [
-            format_bool(false),
-            NOT_APPLICABLE.to_owned(),
-            NOT_APPLICABLE.to_owned(),
-            NOT_APPLICABLE.to_owned(),
-        ];
+        return ["false", NOT_APPLICABLE, NOT_APPLICABLE, NOT_APPLICABLE].map(ToOwned::to_owned);
     };
     let days = policy.map_or(0, |p| u64::from(p.age_days_max));
     let rotation = if days == 0 {
         NOT_APPLICABLE.to_owned()
     } else {
-        format_time(login.changed + days * DAY_MS)
+        format_time(login.changed + days * DAY_MILLIS)
     };
-    [format_bool(true), UNKNOWN.to_owned(), format_time(login.changed), rotation]
+    [true.to_string(), UNKNOWN.to_owned(), format_time(login.changed), rotation]
 }
 
 /// Returns one line of the report.
@@ -102,7 +92,7 @@ fn report_line(
         password_columns[1] = format_time(used.0);
     }
     columns.extend(password_columns);
-    columns.push(format_bool(account.factor_count(user) > 0));
+    columns.push((account.factor_count(user) > 0).to_string());
     let mut keys = account.access_keys(user);
     columns.extend(key_columns(activity, keys.next().map(|k| &**k)));
     columns.extend(key_columns(activity, keys.next().map(|k| &**k)));
@@ -133,11 +123,7 @@ fn report(account: &AccountState, activity: &AccountActivity<'_>) -> String {
     lines.push(report_line(account, activity, ("<root_account>", &root, created), "", none));
     for user in account.users() {
         let (name, path) = (&user.value.name, &user.value.path);
-        let login = account.resource(ResourceKind::LoginProfile, name);
-        let login = login.and_then(|r| match &r.value.body {
-            Some(ResourceBody::LoginProfile(login)) => Some(login),
-            _ => None,
-        });
+        let login = account.password(name);
         let arn = account.arn(tidegate_model::EntityKind::User, path, name);
         let identity = (name.as_str(), &*arn, user.value.created);
         lines.push(report_line(account, activity, identity, name, password_columns(login, policy)));
@@ -167,10 +153,9 @@ pub(crate) async fn generate(cx: &Context, _input: &Fields) -> Result<Fields, Ap
     let name = account.id().to_string();
     let body = ResourceBody::CredentialReport(CredentialReport::default());
     cx.commit(update_resource(REPORT, &name, body)).await?;
-    let output = Fields::new()
+    Ok(Fields::new()
         .with("State", "STARTED")
-        .with("Description", "No report exists. Starting a new report generation task");
-    Ok(output)
+        .with("Description", "No report exists. Starting a new report generation task"))
 }
 
 pub(crate) async fn get(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
@@ -188,11 +173,10 @@ pub(crate) async fn get(cx: &Context, _input: &Fields) -> Result<Fields, ApiErro
             return Err(ApiError::new(Code::ReportNotPresent, "").with_hint(hint));
         }
     }
-    let output = Fields::new()
+    Ok(Fields::new()
         .with("Content", report(&account, &cx.activity(&view, &account)).into_bytes())
         .with("ReportFormat", "text/csv")
-        .with("GeneratedTime", now);
-    Ok(output)
+        .with("GeneratedTime", now))
 }
 
 #[cfg(test)]

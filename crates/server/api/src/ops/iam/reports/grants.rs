@@ -10,7 +10,7 @@ use tidegate_policy::{PolicyDocument, PolicyKind};
 
 use crate::{
     error::ApiError,
-    ops::iam::support::{name_in, no_such},
+    ops::iam::support::{Entity, find_entity, name_in, no_such},
 };
 
 /// The entity or policy that a report is about.
@@ -89,18 +89,14 @@ fn policies_of(
     kind: EntityKind,
     name: &str,
 ) -> Result<Vec<GrantingPolicy>, ApiError> {
-    let canonical_name = match kind {
-        EntityKind::User => account.user(name).map(|u| u.value.name.clone()),
-        EntityKind::Group => account.group(name).map(|g| g.value.name.clone()),
-        EntityKind::Role => account.role(name).map(|r| r.value.name.clone()),
-    };
+    let canonical_name = find_entity(account, kind, name).map_or(name, |entity| entity.name);
     let inline = account.inline(kind, name).map(|policy| {
         let document = parse(&policy.name, Some(&policy.document))?;
         let fields = Fields::new()
             .with("PolicyName", &*policy.name)
             .with("PolicyType", "INLINE")
             .with("EntityType", entity_type(kind))
-            .with("EntityName", canonical_name.as_deref().unwrap_or(name));
+            .with("EntityName", canonical_name);
         Ok(GrantingPolicy { fields, document })
     });
     let attached = account.attached(kind, name).map(|arn: &Arc<str>| {
@@ -145,23 +141,13 @@ pub(crate) fn documents(
 }
 
 fn identity(account: &AccountState, kind: EntityKind, name: &str) -> Option<Identity> {
-    let (name, path, id, created) = match kind {
-        EntityKind::User => {
-            let user = &account.user(name)?.value;
-            (&user.name, &user.path, &user.id, user.created)
-        }
-        EntityKind::Role => {
-            let role = &account.role(name)?.value;
-            (&role.name, &role.path, &role.id, role.created)
-        }
-        EntityKind::Group => return None,
-    };
+    let Entity { name, path, id, created } = find_entity(account, kind, name).ok()?;
     Some(Identity {
         arn: account.arn(kind, path, name),
-        name: name.clone(),
+        name: name.to_owned(),
         kind: entity_type(kind),
-        id: id.clone(),
-        path: path.clone(),
+        id: id.to_owned(),
+        path: path.to_owned(),
         created,
     })
 }

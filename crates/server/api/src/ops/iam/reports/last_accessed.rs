@@ -10,7 +10,7 @@ use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, OrganizationState, ResourceKind,
     node_local::{LAST_USED_MILLIS_MAX, LastUsed, LastUses, last_access_key},
-    resource::{AccessReport, ReportKind, Resource, ResourceBody, ResourceChange},
+    resource::{AccessReport, ReportKind, Resource, ResourceBody},
     sign_in::DAY_MILLIS,
 };
 use tidegate_policy::{catalog, grants_service};
@@ -20,10 +20,12 @@ use crate::{
     consistency::ReadView,
     context::{Context, ResourceRef},
     error::ApiError,
-    ops::cloudtrail::CAVEATS_HEADER,
-    ops::iam::{
-        reports::grants::{self, Identity},
-        support::{change_resource, new_resource, page, random_uuid, reply},
+    ops::{
+        cloudtrail::CAVEATS_HEADER,
+        iam::{
+            reports::grants::{self, Identity},
+            support::{create_resource, new_resource, page, random_uuid, reply},
+        },
     },
 };
 
@@ -34,7 +36,7 @@ async fn create_job(cx: &Context, kind: ReportKind, target: String) -> Result<Fi
     let job = random_uuid(cx);
     let body = ResourceBody::AccessReport(AccessReport::new(kind, target));
     let new = new_resource(&job, body);
-    let committed = cx.commit(change_resource(REPORT, job, ResourceChange::Create(new))).await?;
+    let committed = cx.commit(create_resource(REPORT, new)).await?;
     // On a replay this is the ID of the first attempt.
     Ok(Fields::new().with("JobId", reply!(committed, Resource)?.name))
 }
@@ -91,19 +93,12 @@ fn first_created(identities: &[Identity]) -> u64 {
     identities.iter().map(|identity| identity.created).min().unwrap_or(u64::MAX)
 }
 
-/// Returns the members that all fetched reports have.
-fn job_status(resource: &Resource) -> Fields {
-    Fields::new()
+/// Adds the members that all fetched reports have.
+fn with_job_status(output: Fields, resource: &Resource) -> Fields {
+    output
         .with("JobStatus", "COMPLETED")
         .with("JobCreationDate", UnixMillis(resource.created))
         .with("JobCompletionDate", UnixMillis(resource.created))
-}
-
-fn merged(mut fields: Fields, more: &Fields) -> Fields {
-    for (name, value) in more.iter() {
-        fields.set(name, value.clone());
-    }
-    fields
 }
 
 /// Returns the identity that used a service last, and how many have used it.
@@ -187,12 +182,11 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
                 "TrackedActionsLastAccessed",
                 (!tracked.is_empty()).then_some(Value::List(tracked)),
             );
-        (service.prefix.to_owned(), Value::Structure(fields))
+        (service.prefix.to_owned(), fields)
     });
     let granularity = if by_action { "ACTION_LEVEL" } else { "SERVICE_LEVEL" };
-    let output = job_status(resource).with("JobType", granularity);
     let page = page(cx, input, "ServicesLastAccessed", items)?;
-    Ok(merged(output, &page))
+    Ok(with_job_status(page, resource).with("JobType", granularity))
 }
 
 /// Looks up a service by its namespace.
@@ -228,10 +222,10 @@ pub(crate) async fn get_with_entities(cx: &Context, input: &Fields) -> Result<Fi
         let fields = Fields::new()
             .with("EntityInfo", info)
             .with_some("LastAuthenticated", used.map(|u| last_used_time(u)));
-        (identity.arn.clone(), Value::Structure(fields))
+        (identity.arn.clone(), fields)
     });
     let page = page(cx, input, "EntityDetailsList", items)?;
-    Ok(merged(job_status(resource), &page))
+    Ok(with_job_status(page, resource))
 }
 
 pub(crate) async fn list_granting(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
@@ -255,7 +249,7 @@ pub(crate) async fn list_granting(cx: &Context, input: &Fields) -> Result<Fields
         let fields = Fields::new()
             .with("ServiceNamespace", &*namespace)
             .with("Policies", granted.map(|p| p.fields.clone()).collect::<Value>());
-        (namespace, Value::Structure(fields))
+        (namespace, fields)
     });
     page(cx, input, "PoliciesGrantingServiceAccess", items)
 }
@@ -345,8 +339,8 @@ pub(crate) async fn get_organization(cx: &Context, input: &Fields) -> Result<Fie
         let error = Fields::new()
             .with("Code", "InvalidInput")
             .with("Message", format!("The entity path {} does not exist.", report.subject));
-        let output = job_status(resource).with("JobStatus", "FAILED").with("ErrorDetails", error);
-        return Ok(output);
+        let output = with_job_status(Fields::new(), resource);
+        return Ok(output.with("JobStatus", "FAILED").with("ErrorDetails", error));
     };
     let used = service_usage(view.last_uses(cx.now().0), &accounts);
     let add = |coverage: Coverage, id: &u64| coverage.for_account(&view, *id, cx.now().0);
@@ -377,11 +371,9 @@ pub(crate) async fn get_organization(cx: &Context, input: &Fields) -> Result<Fie
             .with_some("EntityPath", path)
             .with_some("LastAuthenticatedTime", last.map(|(_, used)| last_used_time(used)))
             .with("TotalAuthenticatedEntities", saturate(used.map_or(0, |s| s.entities)));
-        (format!("{index:08}"), Value::Structure(fields))
+        (format!("{index:08}"), fields)
     });
-    let output = job_status(resource)
+    Ok(with_job_status(page(cx, input, "AccessDetails", items)?, resource)
         .with("NumberOfServicesAccessible", saturate(all_services.len()))
-        .with_some("NumberOfServicesNotAccessed", unknown.is_none().then(|| saturate(unused)));
-    let page = page(cx, input, "AccessDetails", items)?;
-    Ok(merged(output, &page))
+        .with_some("NumberOfServicesNotAccessed", unknown.is_none().then(|| saturate(unused))))
 }
