@@ -56,4 +56,9 @@ impl Error {
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self { kind, message: message.into(), signature: None }
     }
+
+    /// Creates an error that only one service has, with its HTTP status and error code.
+    pub fn service(status: u16, code: &'static str, message: impl Into<String>) -> Self {
+        Self::new(ErrorKind::Service(status, code), message)
+    }
 }

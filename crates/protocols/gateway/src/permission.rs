@@ -54,6 +54,11 @@ pub struct Permission {
 }
 
 impl Permission {
+    /// Creates a permission without condition keys.
+    pub fn new(action: &str, resource: impl Into<String>) -> Self {
+        Self { action: action.to_owned(), resource: resource.into(), context: BTreeMap::new() }
+    }
+
     /// Returns false if the resource is `*`, or the placeholder that AWS uses for some actions
     /// without a resource type, such as `arn:aws:sqs:REGION:ACCOUNT:` for `sqs:ListQueues`.
     pub fn has_resource(&self) -> bool {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use tidegate_authn::sigv4::parse_hex;
 
 use super::{Batch, incomplete};
-use crate::{Error, ErrorKind};
+use crate::Error;
 
 /// Maximum size of a chunk's header line, or of everything after the last chunk.
 const FRAMING_BYTES_MAX: usize = 512;
@@ -93,8 +93,9 @@ impl Chunked {
             return Ok(());
         }
         if self.had_short_chunk {
-            return Err(Error::new(
-                ErrorKind::Service(403, "InvalidChunkSizeError"),
+            return Err(Error::service(
+                403,
+                "InvalidChunkSizeError",
                 "Only the last chunk is allowed to have a size less than 8192 bytes",
             ));
         }

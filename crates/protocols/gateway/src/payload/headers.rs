@@ -12,7 +12,7 @@ use super::{
     invalid,
 };
 use crate::{
-    Error, ErrorKind, SignedString,
+    Error, SignedString,
     signed_string::parse_decimal,
     syntax::{CONTENT_SHA256, single},
 };
@@ -116,7 +116,7 @@ fn content_md5(headers: &HeaderMap) -> Result<Option<&str>, Error> {
     let value = single(headers, "content-md5")?;
     if value.is_some_and(|value| !STANDARD.decode(value).is_ok_and(|digest| digest.len() == 16)) {
         let message = "`content-md5` is not an MD5 digest in Base64";
-        return Err(Error::new(ErrorKind::Service(400, "InvalidDigest"), message));
+        return Err(Error::service(400, "InvalidDigest", message));
     }
     Ok(value)
 }
@@ -127,8 +127,9 @@ fn content_length(headers: &HeaderMap, is_chunked: bool) -> Result<u64, Error> {
         Some(text) => {
             parse_decimal(text).ok_or_else(|| invalid(format!("`{name}` is not a number")))
         }
-        None if is_chunked || headers.contains_key("transfer-encoding") => Err(Error::new(
-            ErrorKind::Service(411, "MissingContentLength"),
+        None if is_chunked || headers.contains_key("transfer-encoding") => Err(Error::service(
+            411,
+            "MissingContentLength",
             format!("the `{name}` header is required"),
         )),
         None => Ok(0),

@@ -13,6 +13,8 @@ use crate::{Error, ErrorKind};
 
 /// The region of a bucket without a location constraint.
 pub const DEFAULT_REGION: &str = "us-east-1";
+/// The root element of a `ListBuckets` response.
+const LISTING: &str = "ListAllMyBucketsResult";
 
 /// Builds a request without a body.
 pub(super) fn request(
@@ -27,8 +29,9 @@ pub(super) fn request(
 }
 
 /// Returns the root element of a successful response.
-pub(super) fn document(response: &Response<Bytes>, root: &str) -> Option<Element> {
-    Element::parse(response.body(), root).filter(|_| response.status() == StatusCode::OK)
+pub(super) fn document(response: &Response<Bytes>, root: &str) -> Result<Element, Error> {
+    let root = Element::parse(response.body(), root);
+    root.filter(|_| response.status() == StatusCode::OK).ok_or_else(unexpected_response)
 }
 
 /// Checks that the gateway can serve a bucket with this name.
@@ -48,29 +51,22 @@ pub fn prefix_request(prefix: &str) -> Result<Request<Bytes>, Error> {
 
 /// Returns a `ListBuckets` body with the buckets of two successful responses.
 pub fn merge_listings(first: &Response<Bytes>, second: &Response<Bytes>) -> Result<Bytes, Error> {
-    let read = |response: &Response<Bytes>| {
-        document(response, "ListAllMyBucketsResult").ok_or_else(unexpected_response)
-    };
-    let mut listing = read(first)?;
-    listing.children.extend(read(second)?.children);
+    let mut listing = document(first, LISTING)?;
+    listing.children.extend(document(second, LISTING)?.children);
     Ok(listing.to_document())
 }
 
 /// Returns a `ListBuckets` response with these names and creation dates.
 pub fn listing(buckets: &[(&str, &str)]) -> Response<Bytes> {
-    let children = buckets
-        .iter()
-        .map(|&(name, date)| {
-            Element::with_fields("Bucket", [("Name", name), ("CreationDate", date)])
-        })
-        .collect();
-    let children = vec![Element { children, ..Element::new("Buckets", "") }];
-    Element { children, ..Element::new("ListAllMyBucketsResult", "") }.to_response()
+    let buckets = buckets.iter().map(|&(name, date)| {
+        Element::with_fields("Bucket", [("Name", name), ("CreationDate", date)])
+    });
+    Element::with_children(LISTING, [Element::with_children("Buckets", buckets)]).to_response()
 }
 
 /// Returns the sorted names in a `ListBuckets` response.
 pub fn names(response: &Response<Bytes>) -> Result<Vec<String>, Error> {
-    let listing = document(response, "ListAllMyBucketsResult").ok_or_else(unexpected_response)?;
+    let listing = document(response, LISTING)?;
     let buckets = listing.all("Buckets").flat_map(|buckets| buckets.all("Bucket"));
     let mut names: Vec<String> = buckets.filter_map(|b| Some(b.field("Name")?.into())).collect();
     names.sort_unstable();
@@ -131,13 +127,12 @@ pub fn require_empty(response: &Response<Bytes>) -> Result<(), Error> {
         return Ok(());
     }
     let listing = document(response, "ListVersionsResult")
-        .or_else(|| document(response, "ListBucketResult"))
-        .ok_or_else(unexpected_response)?;
+        .or_else(|_| document(response, "ListBucketResult"))?;
     let has_entry =
         ["Contents", "Version", "DeleteMarker"].iter().any(|name| listing.field(name).is_some());
     if has_entry || listing.field("IsTruncated") == Some("true") {
         let message = "The bucket you tried to delete is not empty";
-        return Err(Error::new(ErrorKind::Service(409, "BucketNotEmpty"), message));
+        return Err(Error::service(409, "BucketNotEmpty", message));
     }
     Ok(())
 }
@@ -146,14 +141,14 @@ pub fn require_empty(response: &Response<Bytes>) -> Result<(), Error> {
 pub fn already_exists() -> Error {
     let message = "The requested bucket name is not available. The bucket namespace is shared by \
         all users of the system. Please select a different name and try again.";
-    Error::new(ErrorKind::Service(409, "BucketAlreadyExists"), message)
+    Error::service(409, "BucketAlreadyExists", message)
 }
 
 /// Returns the error for a request that conflicts with a concurrent one.
 pub fn conflict() -> Error {
     let message = "A conflicting conditional operation is currently in progress against this \
         resource. Please try again.";
-    Error::new(ErrorKind::Service(409, "OperationAborted"), message)
+    Error::service(409, "OperationAborted", message)
 }
 
 /// Returns the response to `CreateBucket`.
@@ -172,7 +167,7 @@ pub fn created_again(bucket: &str, region: &str) -> Result<Response<Bytes>, Erro
     }
     let message =
         "Your previous request to create the named bucket succeeded and you already own it.";
-    Err(Error::new(ErrorKind::Service(409, "BucketAlreadyOwnedByYou"), message))
+    Err(Error::service(409, "BucketAlreadyOwnedByYou", message))
 }
 
 /// Returns the response to any S3 Control request. Terraform recognizes this error, and then
@@ -181,8 +176,8 @@ pub fn control_unsupported(request_id: &str) -> Response<Bytes> {
     let message = "The specified method is not allowed against this resource. S3 Control is not \
         supported; use GetBucketTagging and PutBucketTagging for a bucket's tags.";
     let error = Element::with_fields("Error", [("Code", "MethodNotAllowed"), ("Message", message)]);
-    let children = vec![error, Element::new("RequestId", request_id)];
-    let mut response = Element { children, ..Element::new("ErrorResponse", "") }.to_response();
+    let children = [error, Element::new("RequestId", request_id)];
+    let mut response = Element::with_children("ErrorResponse", children).to_response();
     *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;
     response
 }

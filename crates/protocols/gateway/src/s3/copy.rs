@@ -24,7 +24,7 @@ use super::{
     uri::{CopySource, Fields, encode_target},
     xml::Element,
 };
-use crate::{Error, ErrorKind, UpstreamBody, syntax::CONTENT_SHA256};
+use crate::{Error, UpstreamBody, syntax::CONTENT_SHA256};
 
 const SOURCE_PREFIX: &str = "x-amz-copy-source-";
 const SOURCE_RANGE: &str = "x-amz-copy-source-range";
@@ -90,7 +90,7 @@ impl StreamedCopy<'_> {
     ) -> Result<Option<Request<UpstreamBody>>, Error> {
         if status == StatusCode::NOT_MODIFIED {
             let message = "At least one of the pre-conditions you specified did not hold";
-            return Err(Error::new(ErrorKind::Service(412, "PreconditionFailed"), message));
+            return Err(Error::service(412, "PreconditionFailed", message));
         }
         if !status.is_success() {
             return Ok(None);

@@ -87,7 +87,7 @@ impl CrossOrigin {
 /// Returns the error for a preflight request that no rule allows, or whose bucket does not exist.
 pub fn forbidden() -> Error {
     let message = "CORSResponse: This CORS request is not allowed.";
-    Error::new(ErrorKind::Service(403, "AccessForbidden"), message)
+    Error::service(403, "AccessForbidden", message)
 }
 
 impl Rules {

@@ -168,7 +168,7 @@ fn check_object(head: &Head, object: &Element) -> Result<(), Error> {
     if DELETE_CONDITIONS.iter().any(|name| object.field(name).is_some()) {
         return Err(not_implemented("Conditions in DeleteObjects are not supported"));
     }
-    let key = object.field("Key").unwrap_or_default();
+    let key = object.field("Key").ok_or_else(malformed_xml)?;
     let Some(version) = object.field("VersionId") else {
         return head.profile.check_key_or_marker(key);
     };
@@ -208,10 +208,8 @@ pub(super) fn tags(root: &Element) -> Result<Fields, Error> {
         require(tag.name == "Tag" && tag.has_only_fields(&["Key", "Value"]))?;
         let (key, value) = tag.field("Key").zip(tag.field("Value")).ok_or_else(malformed_xml)?;
         if tags.insert(key.into(), value.into()).is_some() {
-            return Err(bad_request(
-                "InvalidTag",
-                "Cannot provide multiple Tags with the same key",
-            ));
+            let message = "Cannot provide multiple Tags with the same key";
+            return Err(bad_request("InvalidTag", message));
         }
     }
     check_tags(&tags).map(|()| tags)

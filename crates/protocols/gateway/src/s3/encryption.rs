@@ -42,16 +42,13 @@ pub(super) fn check_headers(head: &Head) -> Result<(), Error> {
         let message = format!("A customer-provided key cannot be combined with {ALGORITHM}");
         return Err(invalid_argument(message));
     }
-    match profile {
-        Profile::Moto | Profile::Rclone if has_key || has_source_key => {
-            Err(profile.unsupported("A customer-provided key"))
-        }
+    let is_ignored = match profile {
+        Profile::Moto | Profile::Rclone => has_key || has_source_key,
         // Objects that the store has already encrypted remain readable.
-        Profile::Conservative if has_key && !head.operation.is_read() => {
-            Err(profile.unsupported("A customer-provided key"))
-        }
-        _ => Ok(()),
-    }
+        Profile::Conservative => has_key && !head.operation.is_read(),
+        _ => false,
+    };
+    if is_ignored { Err(profile.unsupported("A customer-provided key")) } else { Ok(()) }
 }
 
 /// Keeps an upload that starts with a customer-provided key from having a part in clear text.

@@ -78,7 +78,7 @@ pub fn with_request_id(body: &[u8], request_id: &str) -> Option<Bytes> {
 }
 
 pub(super) fn bad_request(code: &'static str, message: impl Into<String>) -> Error {
-    Error::new(ErrorKind::Service(400, code), message)
+    Error::service(400, code, message)
 }
 
 pub(super) fn invalid_argument(message: impl Into<String>) -> Error {
@@ -93,8 +93,12 @@ pub(super) fn acls_disabled() -> Error {
     bad_request("AccessControlListNotSupported", "The bucket does not allow ACLs")
 }
 
+pub(super) fn no_such_key() -> Error {
+    Error::service(404, "NoSuchKey", "The specified key does not exist.")
+}
+
 pub(super) fn no_such_upload() -> Error {
-    Error::new(ErrorKind::Service(404, "NoSuchUpload"), "The specified upload does not exist.")
+    Error::service(404, "NoSuchUpload", "The specified upload does not exist.")
 }
 
 pub(super) fn malformed_xml() -> Error {

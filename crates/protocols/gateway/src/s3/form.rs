@@ -57,7 +57,7 @@ impl Reader {
         if head.method != Method::POST || head.uri.query().is_some() {
             return Ok(None);
         }
-        let content_type = single(&head.headers, "content-type")?.unwrap_or_default();
+        let Some(content_type) = single(&head.headers, "content-type")? else { return Ok(None) };
         let Some(fields) = FieldReader::new(content_type)? else { return Ok(None) };
         let (Some(bucket), None) = uri::parse_target(head, domains)? else { return Ok(None) };
         let mut names = head.headers.keys().map(HeaderName::as_str);

@@ -46,7 +46,7 @@ pub(super) fn unbuildable(_: http::Error) -> Error {
 }
 
 pub(super) fn unexpected_response() -> Error {
-    Error::new(ErrorKind::Service(502, "InternalError"), "The upstream's response is not valid")
+    Error::service(502, "InternalError", "The upstream's response is not valid")
 }
 
 /// Replaces all elements with this name. Text cannot contain a tag, because `<` is escaped.
@@ -65,7 +65,7 @@ impl UploadCheck {
     /// contains the first 1,000 uploads of this key.
     pub fn upstream_request(&self) -> Result<http::Request<UpstreamBody>, Error> {
         let head = &self.0.head;
-        let query = [("uploads", ""), ("prefix", head.key().unwrap_or_default())];
+        let query = [("uploads", ""), ("prefix", head.key().ok_or_else(no_such_upload)?)];
         let query: Fields = query.into_iter().map(|(k, v)| (k.into(), v.into())).collect();
         http::Request::get(encode_target(head.bucket(), None, &query))
             .body(UpstreamBody::Full(Bytes::new()))
@@ -237,8 +237,7 @@ impl Forward {
             return Ok(body);
         }
         if let Some(code) = self.missing_configuration() {
-            let error =
-                Error::new(ErrorKind::Service(404, code), "The configuration does not exist");
+            let error = Error::service(404, code, "The configuration does not exist");
             return if body.is_empty() { Err(error) } else { Ok(body) };
         }
         if status == StatusCode::NOT_FOUND {
@@ -313,9 +312,7 @@ impl Forward {
         });
         let mut result = Element::new("ListAllMyBucketsResult", "");
         result.children.push(Element::with_fields("Owner", [("ID", account)]));
-        result
-            .children
-            .push(Element { children: children.collect(), ..Element::new("Buckets", "") });
+        result.children.push(Element::with_children("Buckets", children));
         result.children.extend(token.map(|token| Element::new("ContinuationToken", token)));
         result.children.extend(prefix.map(|prefix| Element::new("Prefix", prefix)));
         Some(result.to_document())

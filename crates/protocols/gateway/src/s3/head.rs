@@ -307,14 +307,11 @@ impl std::fmt::Debug for Head {
 
 /// Returns the query parameters and the headers, without those of the transport.
 fn read_fields(parts: &Parts) -> Result<(Fields, Vec<(String, String)>), Error> {
-    let too_large = || Error::new(ErrorKind::TooLarge, "The request head is too large");
     let query = parts.uri.query().unwrap_or_default();
     let header_bytes: usize = parts.headers.iter().map(|(n, v)| n.as_str().len() + v.len()).sum();
-    if parts.uri.path().len() + query.len() + header_bytes > HEAD_BYTES_MAX {
-        return Err(too_large());
-    }
-    if parts.headers.len() > HEADERS_MAX {
-        return Err(too_large());
+    let size = parts.uri.path().len() + query.len() + header_bytes;
+    if size > HEAD_BYTES_MAX || parts.headers.len() > HEADERS_MAX {
+        return Err(Error::new(ErrorKind::TooLarge, "The request head is too large"));
     }
     let mut headers = Vec::new();
     for (name, value) in &parts.headers {

@@ -10,6 +10,7 @@ use super::{
     encryption::{ALGORITHM, BUCKET_KEY, KEY_ID},
     forward::Forward,
     operation::Operation as Op,
+    uri::arn,
     xml::Element,
 };
 use crate::{Error, ErrorKind};
@@ -91,7 +92,7 @@ impl Encryption {
             return Ok(None);
         }
         let root = document(response, "ServerSideEncryptionConfiguration");
-        let root = root.ok_or_else(lookup_failed)?;
+        let root = root.map_err(|_| lookup_failed())?;
         Ok(root.all("Rule").next().and_then(|rule| {
             let default = rule.all("ApplyServerSideEncryptionByDefault").next()?;
             let (key, bucket_key) =
@@ -102,9 +103,8 @@ impl Encryption {
 
     /// Returns the encryption context that S3 passes to KMS for `object`.
     pub fn context(&self, object: Object<'_>, partition: &str) -> Vec<(&'static str, String)> {
-        let bucket = format!("arn:{partition}:s3:::{}", object.bucket);
-        let arn = if self.has_bucket_key { bucket } else { format!("{bucket}/{}", object.key) };
-        vec![("aws:s3:arn", arn)]
+        let key = (!self.has_bucket_key).then_some(object.key);
+        vec![("aws:s3:arn", arn(partition, object.bucket, key))]
     }
 }
 
@@ -120,9 +120,9 @@ impl Forward {
             let version = source.version.as_deref();
             return Some(Object { bucket: &source.bucket, key: &source.key, version });
         }
-        let decrypts = match self.head.operation.name() {
-            "GetObject" | "GetObjectAttributes" | "SelectObjectContent" => true,
-            "HeadObject" => self.head.value("x-amz-checksum-mode") == Some("ENABLED"),
+        let decrypts = match self.head.operation {
+            Op::GetObject | Op::GetObjectAttributes | Op::SelectObjectContent => true,
+            Op::HeadObject => self.head.value("x-amz-checksum-mode") == Some("ENABLED"),
             _ => false,
         };
         self.object().filter(|_| decrypts)
@@ -184,7 +184,7 @@ pub struct UploadKeys {
 impl UploadKeys {
     /// Records a `CreateMultipartUpload` request whose encryption has been pinned.
     pub fn insert(&mut self, upload: &Forward, response: &Response<Bytes>) {
-        let created = document(response, "InitiateMultipartUploadResult");
+        let created = document(response, "InitiateMultipartUploadResult").ok();
         let Some(id) = created.as_ref().and_then(|root| root.field("UploadId")) else { return };
         if self.recent.len() >= UPLOADS_MAX / 2 {
             self.older = std::mem::take(&mut self.recent);

@@ -5,7 +5,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header::CONTENT_T
 
 use super::{
     bucket::{self, DEFAULT_REGION},
-    error::{bad_request, malformed_xml, not_implemented},
+    error::{bad_request, malformed_xml, no_such_key, not_implemented},
     forward::unexpected_response,
     head::Head,
     operation::Operation as Op,
@@ -67,7 +67,7 @@ pub fn execute(
             if account != Some(bucket.owner) =>
         {
             let message = "The specified method is not allowed against this resource.";
-            return Err(Error::new(ErrorKind::Service(405, "MethodNotAllowed"), message));
+            return Err(Error::service(405, "MethodNotAllowed", message));
         }
         Op::GetBucketPolicy => {
             let mut response = Response::new(Bytes::from(policy(bucket)?.to_owned()));
@@ -105,7 +105,7 @@ pub fn execute(
         Op::DeleteBucketCors => Action::SetCors(None),
         Op::GetBucketOwnershipControls => {
             let rule = Element::with_fields("Rule", [("ObjectOwnership", "BucketOwnerEnforced")]);
-            xml(Element { children: vec![rule], ..Element::new("OwnershipControls", "") })
+            xml(Element::with_children("OwnershipControls", [rule]))
         }
         // Every bucket has the same ownership controls and ACL.
         Op::PutBucketOwnershipControls | Op::PutBucketAcl => Action::Respond(Response::default()),
@@ -140,7 +140,7 @@ pub fn object_acl(head: &Head, status: StatusCode, owner: &str) -> Result<Respon
         // An object with a customer-provided key cannot be read without that key.
         200 | 400 => Ok(if head.operation.is_read() { acl(owner) } else { Response::default() }),
         // A delete marker has status 405.
-        404 | 405 => Err(not_found("NoSuchKey", "The specified key does not exist.")),
+        404 | 405 => Err(no_such_key()),
         _ => Err(unexpected_response()),
     }
 }
@@ -165,7 +165,7 @@ fn policy<'a>(bucket: &Bucket<'a>) -> Result<&'a str, Error> {
 }
 
 fn not_found(code: &'static str, message: &str) -> Error {
-    Error::new(ErrorKind::Service(404, code), message)
+    Error::service(404, code, message)
 }
 
 fn boolean(value: bool) -> &'static str {

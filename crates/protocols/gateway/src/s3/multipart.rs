@@ -120,7 +120,7 @@ fn listing(response: &Response<Bytes>) -> Result<Element, Error> {
     if response.status() == StatusCode::NOT_FOUND {
         return Err(no_such_upload());
     }
-    document(response, "ListPartsResult").ok_or_else(unexpected_response)
+    document(response, "ListPartsResult")
 }
 
 /// Starts a request for the upload of `head`, with its customer-provided key. Without that key,
@@ -136,8 +136,8 @@ fn upload_request(head: &Head, method: Method, query: &[(&str, &str)]) -> http::
 }
 
 fn list_request(head: &Head, size: &str, marker: Option<&str>) -> Result<Request<Bytes>, Error> {
-    let mut query = vec![("uploadId", head.value("uploadId").unwrap_or_default())];
-    query.push(("max-parts", size));
+    let id = head.value("uploadId").ok_or_else(no_such_upload)?;
+    let mut query = vec![("uploadId", id), ("max-parts", size)];
     query.extend(marker.map(|marker| ("part-number-marker", marker)));
     upload_request(head, Method::GET, &query).body(Bytes::new()).map_err(unbuildable)
 }
@@ -170,9 +170,8 @@ impl Forward {
         if self.head.profile != Profile::Garage || !created.status().is_success() {
             return Ok(None);
         }
-        let result = document(created, "InitiateMultipartUploadResult");
-        let id = result.as_ref().and_then(|result| result.field("UploadId"));
-        let id = id.ok_or_else(unexpected_response)?;
+        let result = document(created, "InitiateMultipartUploadResult")?;
+        let id = result.field("UploadId").ok_or_else(unexpected_response)?;
         let query = [("uploadId", id), ("partNumber", PLACEHOLDER_NUMBER)];
         let mut request = upload_request(&self.head, Method::PUT, &query);
         if let Some(algorithm) = self.head.value(ALGORITHM).map(Algorithm::parse).transpose()? {

@@ -9,7 +9,7 @@ use super::{
     bucket::{DEFAULT_REGION, document, request},
     document::Document,
     error::{invalid_argument, malformed_xml},
-    forward::{Forward, unexpected_response},
+    forward::Forward,
     xml::Element,
 };
 use crate::{Error, Scope, UpstreamBody};
@@ -31,7 +31,7 @@ pub fn region_request(bucket: &str) -> Result<Request<Bytes>, Error> {
 
 /// Returns the region in a `GetBucketLocation` response.
 pub fn region(response: &Response<Bytes>) -> Result<String, Error> {
-    let location = document(response, "LocationConstraint").ok_or_else(unexpected_response)?;
+    let location = document(response, "LocationConstraint")?;
     Ok(if location.text.is_empty() { DEFAULT_REGION.to_owned() } else { location.text })
 }
 

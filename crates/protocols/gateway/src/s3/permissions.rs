@@ -10,7 +10,7 @@ use super::{
     head::Head,
     operation::Operation as Op,
     profile::Profile,
-    uri::{CopySource, parse_query},
+    uri::{CopySource, arn, parse_query},
     xml::Element,
 };
 use crate::{Error, Permission};
@@ -98,7 +98,8 @@ impl Mapper<'_> {
             ("PutBucketObjectLockConfiguration", locks_bucket),
             ("PutBucketVersioning", locks_bucket),
         ];
-        let resource = head.bucket().map_or("*".into(), |bucket| self.arn(bucket, head.key()));
+        let resource =
+            head.bucket().map_or("*".into(), |bucket| arn(self.partition, bucket, head.key()));
         let mut contexts = vec![self.context(&[head.profile])?];
         if head.profile == Profile::Conservative {
             // The request must be allowed whether or not the store applies what others ignore.
@@ -115,7 +116,7 @@ impl Mapper<'_> {
             self.add_alias(&mut permissions, head.key());
         }
         if let Some(CopySource { bucket, key, version }) = &head.source {
-            let resource = self.arn(bucket, Some(key));
+            let resource = arn(self.partition, bucket, Some(key));
             permissions.push(permission("GetObject", resource, version.as_deref(), Context::new()));
         }
         Ok(permissions)
@@ -126,7 +127,7 @@ impl Mapper<'_> {
         let root = self.document.root().filter(|_| self.head.operation == Op::DeleteObjects);
         let bypasses = self.head.value("x-amz-bypass-governance-retention").is_some();
         let for_object = |object: &Element| {
-            let resource = self.arn(self.head.bucket_name(), object.field("Key"));
+            let resource = arn(self.partition, self.head.bucket_name(), object.field("Key"));
             let version = object.field("VersionId");
             let mut permissions = ["DeleteObject"]
                 .into_iter()
@@ -142,7 +143,7 @@ impl Mapper<'_> {
     /// Repeats the permissions to delete a directory marker for the object that it can alias.
     fn add_alias(&self, permissions: &mut Vec<Permission>, key: Option<&str>) {
         let Some(alias) = key.and_then(|key| self.head.profile.marker_alias(key)) else { return };
-        let resource = self.arn(self.head.bucket_name(), Some(alias));
+        let resource = arn(self.partition, self.head.bucket_name(), Some(alias));
         for permission in permissions.clone() {
             permissions.push(Permission { resource: resource.clone(), ..permission });
         }
@@ -165,14 +166,7 @@ impl Mapper<'_> {
             _ => return None,
         };
         let context = Context::from([("s3:prefix".into(), vec![key.into()])]);
-        Some(permission("ListBucket", self.arn(bucket, None), None, context))
-    }
-
-    fn arn(&self, bucket: &str, key: Option<&str>) -> String {
-        match key {
-            Some(key) => format!("arn:{}:s3:::{bucket}/{key}", self.partition),
-            None => format!("arn:{}:s3:::{bucket}", self.partition),
-        }
+        Some(permission("ListBucket", arn(self.partition, bucket, None), None, context))
     }
 
     /// Returns the request's condition keys, except those that one of the `stores` would ignore.

@@ -39,7 +39,7 @@ pub fn delete_requests(
     }
     let listing = ["ListMultipartUploadsResult", "ListVersionsResult", "ListBucketResult"]
         .into_iter()
-        .find_map(|root| document(listing, root))
+        .find_map(|root| document(listing, root).ok())
         .ok_or_else(unexpected_response)?;
     let mut requests = Vec::new();
     // In reverse order, a directory marker comes after the objects in its directory.

@@ -38,9 +38,10 @@ pub fn abort_requests(
     if matches!(listing.status(), StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED) {
         return Ok(Vec::new());
     }
-    let listing = document(listing, "ListMultipartUploadsResult")
-        .filter(|listing| listing.field("IsTruncated") != Some("true"))
-        .ok_or_else(unexpected_response)?;
+    let listing = document(listing, "ListMultipartUploadsResult")?;
+    if listing.field("IsTruncated") == Some("true") {
+        return Err(unexpected_response());
+    }
     let mut requests = Vec::new();
     for upload in listing.all("Upload") {
         let fields = upload.field("Key").filter(|key| !key.is_empty());

@@ -131,8 +131,7 @@ impl Request {
             let denied = root.children.extract_if(.., is_denied);
             denied_objects.extend(denied.map(|object| object_error(&object, &denial)));
             if root.all("Object").next().is_none() {
-                let result =
-                    Element { children: denied_objects, ..Element::new("DeleteResult", "") };
+                let result = Element::with_children("DeleteResult", denied_objects);
                 return Outcome::Respond(result.to_document());
             }
         }

@@ -64,8 +64,7 @@ impl Inventory {
 
     /// Adds the buckets in a `ListBuckets` response.
     pub fn add(&mut self, response: &Response<Bytes>) -> Result<(), Error> {
-        let listing =
-            document(response, "ListAllMyBucketsResult").ok_or_else(unexpected_response)?;
+        let listing = document(response, "ListAllMyBucketsResult")?;
         let has_milliseconds = matches!(self.profile, Profile::Garage | Profile::Minio);
         for bucket in listing.all("Buckets").flat_map(|buckets| buckets.all("Bucket")) {
             let name = bucket.field("Name").ok_or_else(unexpected_response)?;

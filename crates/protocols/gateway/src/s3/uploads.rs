@@ -11,7 +11,7 @@ use http::{Method, Request, Response, StatusCode};
 use super::{
     bucket::{document, request},
     error::bad_request,
-    forward::{Forward, unexpected_response},
+    forward::Forward,
     operation::Operation,
     uri::decode_form,
     xml::Element,
@@ -44,7 +44,7 @@ impl Forward {
         if !is_unconfined || !response.status().is_success() {
             return Ok(None);
         }
-        let root = document(response, ROOT).ok_or_else(unexpected_response)?;
+        let root = document(response, ROOT)?;
         let bucket = head.bucket_name().to_owned();
         Ok(Some(UploadListing { bucket, root, confirmed: BTreeSet::new() }))
     }
@@ -75,7 +75,7 @@ impl UploadListing {
     pub fn confirm(&mut self, response: &Response<Bytes>) -> Result<(), Error> {
         // Some stores report an error if there are no uploads.
         if response.status() != StatusCode::NOT_FOUND {
-            let listing = document(response, ROOT).ok_or_else(unexpected_response)?;
+            let listing = document(response, ROOT)?;
             let ids = listing.all("Upload").filter_map(|upload| upload.field("UploadId"));
             self.confirmed.extend(ids.map(String::from));
         }

@@ -79,6 +79,14 @@ pub(super) fn encode_query(fields: &Fields) -> String {
     pairs.join("&")
 }
 
+/// Returns the ARN of a bucket, or of an object in it.
+pub(super) fn arn(partition: &str, bucket: &str, key: Option<&str>) -> String {
+    match key {
+        Some(key) => format!("arn:{partition}:s3:::{bucket}/{key}"),
+        None => format!("arn:{partition}:s3:::{bucket}"),
+    }
+}
+
 /// Returns a path-style request target.
 pub(super) fn encode_target(bucket: Option<&str>, key: Option<&str>, query: &Fields) -> String {
     let mut target = format!("/{}", bucket.unwrap_or_default());

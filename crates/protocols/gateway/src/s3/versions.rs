@@ -13,11 +13,12 @@ use tidegate_base::UnixMillis;
 
 use super::{
     bucket::{document, request},
-    error::bad_request,
+    error::{bad_request, no_such_key},
     forward::{Forward, unexpected_response},
     operation::Operation,
     permissions::permission,
     profile::Profile,
+    uri::arn,
 };
 use crate::{Error, ErrorKind, Permission};
 
@@ -40,8 +41,7 @@ pub enum VersionCheck {
 /// Fails if the status of `HeadObject` shows that there is no object, or only a delete marker.
 pub fn require_exists(status: StatusCode) -> Result<(), Error> {
     if matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED) {
-        let kind = ErrorKind::Service(404, "NoSuchKey");
-        return Err(Error::new(kind, "The specified key does not exist."));
+        return Err(no_such_key());
     }
     if status.is_server_error() { Err(unexpected_response()) } else { Ok(()) }
 }
@@ -51,7 +51,7 @@ pub fn is_suspended(response: &Response<Bytes>) -> Result<bool, Error> {
     if response.status() == StatusCode::NOT_FOUND {
         return Ok(false);
     }
-    let root = document(response, "VersioningConfiguration").ok_or_else(unexpected_response)?;
+    let root = document(response, "VersioningConfiguration")?;
     Ok(root.field("Status").is_some_and(|status| status != "Enabled"))
 }
 
@@ -60,11 +60,11 @@ pub fn require_unlocked(response: &Response<Bytes>) -> Result<(), Error> {
     if response.status() == StatusCode::NOT_FOUND {
         return Ok(());
     }
-    document(response, "ObjectLockConfiguration").ok_or_else(unexpected_response)?;
+    document(response, "ObjectLockConfiguration")?;
     // Terraform recognizes this message.
     let message = "An Object Lock configuration is present on this bucket, so the versioning \
         state cannot be changed.";
-    Err(Error::new(ErrorKind::Service(409, "InvalidBucketState"), message))
+    Err(Error::service(409, "InvalidBucketState", message))
 }
 
 impl Forward {
@@ -162,7 +162,7 @@ impl Forward {
         response: &Response<Bytes>,
         partition: &str,
     ) -> Result<Vec<Permission>, Error> {
-        let listing = document(response, "ListVersionsResult").ok_or_else(unexpected_response)?;
+        let listing = document(response, "ListVersionsResult")?;
         let entries = listing.all("Version").chain(listing.all("DeleteMarker"));
         let entries = entries.map(|entry| entry.field("Key").zip(entry.field("VersionId")));
         let entries: BTreeSet<_> =
@@ -183,8 +183,7 @@ impl Forward {
         };
         let bucket = self.head.bucket_name();
         let to_permission = |(key, id): (&str, &str)| {
-            let resource = format!("arn:{partition}:s3:::{bucket}/{key}");
-            permission("DeleteObject", resource, Some(id), [].into())
+            permission("DeleteObject", arn(partition, bucket, Some(key)), Some(id), [].into())
         };
         Ok(entries.into_iter().filter(is_discarded).map(to_permission).collect())
     }

@@ -35,8 +35,11 @@ impl Element {
         name: &str,
         fields: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Self {
-        let children = fields.into_iter().map(|(name, text)| Self::new(name, text)).collect();
-        Self { children, ..Self::new(name, "") }
+        Self::with_children(name, fields.into_iter().map(|(name, text)| Self::new(name, text)))
+    }
+
+    pub(super) fn with_children(name: &str, children: impl IntoIterator<Item = Self>) -> Self {
+        Self { children: children.into_iter().collect(), ..Self::new(name, "") }
     }
 
     /// Parses a document whose root element is `root`. Rejects DTDs and mixed content.

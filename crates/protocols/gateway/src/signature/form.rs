@@ -20,7 +20,7 @@ const VERSION_2_FIELDS: [&str; 2] = ["awsaccesskeyid", "signature"];
 
 fn missing(name: &str) -> Error {
     let message = format!("Bucket POST must contain a field named '{name}' before the file");
-    Error::new(ErrorKind::Service(400, "InvalidArgument"), message)
+    Error::service(400, "InvalidArgument", message)
 }
 
 /// Parses the signature and the policy in `fields`, and checks their times. Returns `None` if the
@@ -42,8 +42,7 @@ pub(crate) fn parse_form(
     }
     let text = required("policy")?;
     let policy = PostPolicy::decode(text).map_err(|reason| {
-        let kind = ErrorKind::Service(400, "InvalidPolicyDocument");
-        Error::new(kind, format!("Invalid Policy: {reason}"))
+        Error::service(400, "InvalidPolicyDocument", format!("Invalid Policy: {reason}"))
     })?;
     if now > policy.expires_at {
         let message = "Invalid according to Policy: Policy expired.";
