@@ -13,6 +13,8 @@ use tidegate_gateway_protocol::{
     condition_keys::{Values, tags},
 };
 
+use crate::services::{add_token, json_text};
+
 /// The most requests for one look-up. A resource has up to 50 tags, and a page at least 10.
 const PAGES_MAX: usize = 8;
 
@@ -156,13 +158,11 @@ impl KeyLookup {
     pub fn request(&self) -> Option<Result<http::Request<Bytes>, http::Error>> {
         let arn = self.arn.as_str();
         let call = |version: &str, target: &str, mut body: Value, token_member: &str| {
-            if let Some((members, token)) = body.as_object_mut().zip(self.token.as_ref()) {
-                members.insert(token_member.to_owned(), json!(token));
-            }
+            add_token(&mut body, token_member, self.token.as_deref());
             http::Request::post("/")
                 .header("content-type", format!("application/x-amz-json-{version}"))
                 .header("x-amz-target", target)
-                .body(Bytes::from(body.to_string()))
+                .body(Bytes::from(json_text(&body)))
         };
         let kms = |name: &str| {
             call("1.1", &format!("TrentService.{name}"), json!({ "KeyId": arn }), "Marker")
@@ -324,7 +324,7 @@ fn aliases(json: &Value, arn: &str) -> Option<Values> {
     let mut values = Values::new();
     for alias in json.get("Aliases")?.as_array()? {
         // An upstream could ignore the filter.
-        let target = alias.get("TargetKeyId").and_then(Value::as_str).unwrap_or_default();
+        let Some(target) = alias.get("TargetKeyId").and_then(Value::as_str) else { continue };
         if target.rsplit('/').next() == arn.rsplit('/').next() {
             let name = alias.get("AliasName")?.as_str()?;
             values.entry(ALIASES.to_owned()).or_default().push(name.to_owned());

@@ -138,11 +138,6 @@ impl Reference {
     pub fn permissions(&self) -> Vec<Permission> {
         let trust = self.role.iter().map(|role| (ASSUME_ROLE, role));
         let all = trust.chain(self.actions.iter().map(|action| (*action, &self.target)));
-        all.map(|(action, resource)| Permission {
-            action: action.to_owned(),
-            resource: resource.clone(),
-            context: [].into(),
-        })
-        .collect()
+        all.map(|(action, resource)| Permission::new(action, resource)).collect()
     }
 }

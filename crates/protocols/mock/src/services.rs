@@ -63,6 +63,7 @@ use tidegate_gateway_protocol::{
     syntax::{invalid, quote},
 };
 
+pub(crate) use accounts::words;
 pub use catalog::Services;
 pub use cloudformation::StackRequest;
 pub(crate) use cloudformation::object_of;
@@ -76,6 +77,7 @@ pub use probe::{Probe, placeholder_role};
 pub(crate) use request::finish;
 pub use request::{BODY_BYTES_MAX, Request};
 pub use response::ErrorFormat;
+pub(crate) use value::{add_token, json_text};
 
 /// Returns the error for a request whose permissions cannot be determined.
 fn unmapped(reason: impl std::fmt::Display) -> Error {

@@ -46,11 +46,8 @@ impl Reply {
         action: &str,
         parameters: &[(&str, &str)],
     ) -> Result<http::Request<Bytes>, Error> {
-        query_request(
-            action,
-            if service == "iam" { "2010-05-08" } else { "2010-05-15" },
-            parameters,
-        )
+        let version = if service == "iam" { "2010-05-08" } else { "2010-05-15" };
+        query_request(action, version, parameters)
     }
 
     /// Reads a response. Returns `None` if the entity does not exist.

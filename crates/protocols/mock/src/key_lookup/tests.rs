@@ -92,3 +92,13 @@ fn only_a_clear_response_determines_tags() {
         assert_eq!(tags(resource, responses).as_deref(), expected, "{responses:?}");
     }
 }
+
+#[test]
+fn a_name_cannot_add_form_parameters_to_a_look_up() {
+    let alarm = permission("any:Action", "arn:aws:cloudwatch:r:1:alarm:a&ResourceARN=other&");
+    let lookup = KeyLookup::new(&alarm, "aws:resourcetag/*").unwrap();
+    let body = lookup.request().unwrap().unwrap().into_body();
+    assert!(!body.contains(&b'&'));
+    let sent: Value = serde_json::from_slice(&body).unwrap();
+    assert_eq!(sent, json!({ "ResourceARN": alarm.resource }));
+}

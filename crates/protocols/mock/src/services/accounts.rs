@@ -64,8 +64,12 @@ const REFERENCES: [(&str, &str); 4] = [
     ("ssm", "KeyId"),
 ];
 
-fn words(table: &[(&str, &'static str)], service: &str) -> impl Iterator<Item = &'static str> {
-    table.iter().find(|row| row.0 == service).map_or("", |row| row.1).split(' ')
+/// Returns the words in the row of a table that has this name.
+pub(crate) fn words(
+    table: &[(&str, &'static str)],
+    name: &str,
+) -> impl Iterator<Item = &'static str> {
+    table.iter().find(|row| row.0 == name).map_or("", |row| row.1).split_whitespace()
 }
 
 pub(super) fn is_account_id(text: &str) -> bool {
@@ -102,7 +106,7 @@ impl Request {
                 ("CiphertextBlob", _) => "KeyId",
                 (path, _) => path,
             };
-            for value in self.select(path)?.into_iter().filter_map(|selected| selected.value) {
+            for value in self.values(path)? {
                 accounts.push(account_in(value.text()?).unwrap_or(caller).to_owned());
             }
         }
@@ -117,8 +121,8 @@ impl Request {
     /// Returns the identifiers of the resources that the upstream would use on its own later.
     fn references(&self) -> Result<Vec<String>, Error> {
         let mut references = Vec::new();
-        for path in words(&REFERENCES, self.service()).filter(|path| !path.is_empty()) {
-            for value in self.select(path)?.into_iter().filter_map(|selected| selected.value) {
+        for path in words(&REFERENCES, self.service()) {
+            for value in self.values(path)? {
                 references.push(value.text()?.to_owned());
             }
         }
@@ -136,9 +140,9 @@ impl Request {
             }
             references.push(endpoint.to_owned());
         }
-        let mut attributes = self.member("Attributes")?.map_or(Ok(Vec::new()), Value::entries)?;
+        let mut attributes = self.entries("Attributes")?;
         if let Some(value) = self.member("AttributeValue")? {
-            attributes.push((self.text("AttributeName")?.unwrap_or_default(), Some(value)));
+            attributes.extend(self.text("AttributeName")?.map(|name| (name, Some(value))));
         }
         for (name, value) in attributes {
             match (name, value.filter(|value| !value.is_empty())) {
@@ -180,11 +184,7 @@ impl Evaluator<'_> {
                 _ => return Err(names::out_of_scope(arn)),
             };
             names::check_arn(Scope { account, ..self.scope }, service, arn)?;
-            permissions.extend(actions.iter().map(|action| Permission {
-                action: (*action).to_owned(),
-                resource: arn.clone(),
-                context: [].into(),
-            }));
+            permissions.extend(actions.iter().map(|action| Permission::new(action, arn)));
         }
         Ok(permissions)
     }

@@ -53,9 +53,7 @@ pub(super) fn check(request: &Request) -> Result<(), Error> {
         _ => return Ok(()),
     };
     let mut names = Vec::from_iter(request.text("AttributeName")?);
-    if let Some(attributes) = request.member("Attributes")? {
-        names.extend(attributes.entries()?.into_iter().map(|(name, _)| name));
-    }
+    names.extend(request.entries("Attributes")?.into_iter().map(|(name, _)| name));
     match names.into_iter().find(|name| !is_settable(name)) {
         Some(name) => Err(invalid(format!("The attribute {} cannot be set", quote(name)))),
         None => Ok(()),

@@ -140,6 +140,18 @@ pub(super) struct Operation {
     pub policy: Option<PolicyRule>,
 }
 
+impl Operation {
+    /// Returns a rule's condition keys and their sources. The operation's own keys apply only to
+    /// the actions of its service.
+    pub(super) fn keys_of<'a>(
+        &'a self,
+        rule: &'a Rule,
+    ) -> impl Iterator<Item = (&'a String, &'a String)> {
+        let is_own = self.rules.first().is_some_and(|first| first.service() == rule.service());
+        self.keys.iter().filter(move |_| is_own).chain(&rule.keys)
+    }
+}
+
 #[derive(Debug, Deserialize)]
 pub(super) struct Rule {
     pub action: String,
@@ -150,6 +162,12 @@ pub(super) struct Rule {
     pub fixed_keys: Table,
     #[serde(rename = "from", default)]
     pub keys: Table,
+}
+
+impl Rule {
+    pub(super) fn service(&self) -> &str {
+        self.action.split(':').next().unwrap_or_default()
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -222,14 +240,11 @@ impl Services {
     /// Returns each operation and action, with the condition keys that its mapping determines.
     pub fn determined_keys(&self) -> Vec<(&'static str, &'static str, Vec<String>)> {
         let services = Service::all().filter(|service| self.enabled.contains(&service.name));
-        let service_of = |rule: &'static Rule| rule.action.split(':').next();
         let mut all = Vec::new();
         for operation in services.flat_map(Service::operations) {
             for rule in &operation.rules {
-                let is_own = operation.rules.first().and_then(service_of) == service_of(rule);
-                let shared = operation.keys.keys().filter(|_| is_own);
-                let keys = shared.chain(rule.keys.keys()).chain(rule.fixed_keys.keys());
-                let mut keys: Vec<String> = keys.cloned().collect();
+                let keys = operation.keys_of(rule).chain(&rule.fixed_keys);
+                let mut keys: Vec<String> = keys.map(|(key, _)| key.clone()).collect();
                 // Operations with and without tags share these actions.
                 if rule.action.starts_with("apigateway:") && !operation.opaque {
                     keys.extend(["aws:RequestTag/*", "aws:TagKeys"].map(str::to_owned));

@@ -45,7 +45,7 @@ impl Evaluator<'_> {
         {
             names::check(name, "-_.")?;
         }
-        for topic in request.member("NotificationARNs")?.map_or(Ok(&[][..]), Value::list)? {
+        for topic in request.items("NotificationARNs")? {
             names::check_arn(self.scope, "sns", topic.text()?)?;
         }
         for (member, body) in DOCUMENTS {
@@ -56,7 +56,7 @@ impl Evaluator<'_> {
                 return Err(invalid(format!("Specify either {body} or {member}")));
             }
             let resource = format!("arn:{}:s3:::{}", self.scope.partition, object_of(url)?);
-            all.push(Permission { action: "s3:GetObject".into(), resource, context: [].into() });
+            all.push(Permission::new("s3:GetObject", resource));
         }
         Ok(())
     }
@@ -175,9 +175,7 @@ impl StackRequest {
     /// `BootstrapVersion` has a default.
     pub fn drop_previous_values(&mut self) {
         let name = |index: usize, field: &str| format!("Parameters.member.{index}.{field}");
-        let count =
-            (1..=self.0.len()).take_while(|i| self.get(&name(*i, "ParameterKey")).is_some());
-        let indexes: Vec<usize> = count.collect();
+        let indexes: Vec<usize> = (1..=self.template_parameters().count()).collect();
         let is_previous = |i: &usize| self.get(&name(*i, "UsePreviousValue")) == Some("true");
         let is_version = |i: usize| self.get(&name(i, "ParameterKey")) == Some("BootstrapVersion");
         let has_values = !indexes.iter().all(is_previous);

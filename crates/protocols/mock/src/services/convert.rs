@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 
+use serde::Deserialize;
 use tidegate_gateway_protocol::{Error, Scope};
 
 use super::{
@@ -13,7 +14,8 @@ use super::{
     value::{Map, Value},
 };
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub(super) enum Conversion {
     Alias,
     Arn,
@@ -45,30 +47,8 @@ impl Conversion {
     }
 
     pub(super) fn parse(name: &str) -> Result<Self, Error> {
-        Ok(match name {
-            "alias" => Self::Alias,
-            "arn" => Self::Arn,
-            "bool" => Self::Bool,
-            "bus" => Self::Bus,
-            "ciphertext" => Self::Ciphertext,
-            "function" => Self::Function,
-            "ifalias" => Self::IfAlias,
-            "key" => Self::Key,
-            "keyid" => Self::KeyId,
-            "loggroup" => Self::LogGroup,
-            "machine" => Self::Machine,
-            "name" => Self::Name,
-            "parameter" => Self::Parameter,
-            "path" => Self::Path,
-            "qualifier" => Self::Qualifier,
-            "queue" => Self::Queue,
-            "secret" => Self::Secret,
-            "ssmtype" => Self::SsmType,
-            "tagged" => Self::Tagged,
-            "text" => Self::Text,
-            "topic" => Self::Topic,
-            _ => return Err(unmapped(format!("the conversion `{name}` is not supported"))),
-        })
+        serde_json::from_value(name.into())
+            .map_err(|_| unmapped(format!("the conversion `{name}` is not supported")))
     }
 }
 

@@ -45,9 +45,7 @@ pub(super) fn leading_keys(
     action: &str,
     resource: &Resource<'_>,
 ) -> Result<Vec<String>, Stop> {
-    let (_, name) =
-        resource.arn.split_once(":table/").ok_or_else(|| names::ambiguous(&resource.arn))?;
-    let (table, index) = name.split_once("/index/").unwrap_or((name, ""));
+    let (table, index) = names::table(&resource.arn)?;
     let key = evaluator.look_up(Subject::Table(table.to_owned()), index)??;
     let request = resource.element;
     let items = match action {
@@ -146,12 +144,11 @@ pub(super) fn attributes(request: &Value) -> Result<Vec<String>, Error> {
         maps = written_items(writes)?;
     } else {
         expression::check_placeholders(request)?;
-        let list = |member| request.member(member)?.map_or(Ok(&[][..]), Value::list);
-        maps.extend(list("Keys")?);
+        maps.extend(request.items("Keys")?);
         for member in ATTRIBUTE_MAPS {
             maps.extend(request.member(member)?);
         }
-        for name in list("AttributesToGet")? {
+        for name in request.items("AttributesToGet")? {
             names.insert(name.text()?);
         }
         for member in EXPRESSIONS {

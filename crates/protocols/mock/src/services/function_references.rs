@@ -53,7 +53,7 @@ impl Request {
             _ => return Ok(None),
         }
         for path in DESTINATIONS {
-            for value in self.select(path)?.into_iter().filter_map(|selected| selected.value) {
+            for value in self.values(path)? {
                 found.destinations.push(value.text()?.to_owned());
             }
         }
@@ -132,7 +132,6 @@ impl FunctionReferences {
                 service.to_ascii_uppercase()
             ),
         };
-        let kind = ErrorKind::Service(400, "InvalidParameterValueException");
-        Error::new(kind, format!("{summary}. {details}"))
+        Error::service(400, "InvalidParameterValueException", format!("{summary}. {details}"))
     }
 }

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
-use roxmltree::{Document, Node};
+use roxmltree::Node;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tidegate_gateway_protocol::{Error, ErrorKind};
@@ -13,15 +13,15 @@ use tidegate_gateway_protocol::{Error, ErrorKind};
 use super::{
     form::escape,
     names,
-    probe::{Probe, query_request},
-    request::finish,
-    rewrite::child_text,
+    probe::{Probe, sns_request},
+    request::{finish, json_call},
+    rewrite::{child_text, parse_xml, unreadable},
+    value::add_token,
 };
 use crate::references::{LAMBDA, Reference, S3, function_name, service_of};
 
 const EVENTS: &str = "events.amazonaws.com";
 const SNS: &str = "sns.amazonaws.com";
-const SNS_VERSION: &str = "2010-03-31";
 const DEAD_LETTER_QUEUE: &str = "dead-letter-queue";
 const RULE_TARGET: &str = "rule-target";
 
@@ -112,10 +112,6 @@ fn elements<'a, 'i>(root: Node<'a, 'i>, name: &'a str) -> impl Iterator<Item = N
     root.descendants().filter(move |node| node.tag_name().name() == name)
 }
 
-fn unreadable() -> Error {
-    Error::new(ErrorKind::Unavailable, "The upstream's response has an unexpected format")
-}
-
 /// Returns the check of a reference, or an `unknown` finding if there is no rule for it.
 fn check(kind: &str, source: &str, target: &str, reference: Option<Reference>) -> Item {
     let unknown = || {
@@ -165,14 +161,8 @@ impl Query {
             finish(Request::get(format!("{path}{}", query.unwrap_or_default())), Bytes::new())
         };
         let events = |operation: &str, mut body: Value| {
-            if let Some((body, token)) = body.as_object_mut().zip(token) {
-                body.insert("NextToken".to_owned(), token.into());
-            }
-            let head = Request::post("/")
-                .header(http::header::CONTENT_TYPE, "application/x-amz-json-1.1")
-                .header("x-amz-target", format!("AWSEvents.{operation}"));
-            // moto also reads a JSON body as a form.
-            finish(head, body.to_string().replace('&', "\\u0026").into())
+            add_token(&mut body, "NextToken", token);
+            json_call("events", operation, &body)
         };
         match &self.subject {
             Subject::Functions => lambda("/2015-03-31/functions"),
@@ -187,10 +177,10 @@ impl Query {
             }
             Subject::Subscriptions => {
                 let token = token.map(|token| ("NextToken", token));
-                query_request("ListSubscriptions", SNS_VERSION, token.as_slice())
+                sns_request("ListSubscriptions", token.as_slice())
             }
             Subject::Subscription { arn, .. } => {
-                query_request("GetSubscriptionAttributes", SNS_VERSION, &[("SubscriptionArn", arn)])
+                sns_request("GetSubscriptionAttributes", &[("SubscriptionArn", arn)])
             }
             Subject::Buses => events("ListEventBuses", json!({})),
             Subject::Rules { bus } => events("ListRules", json!({ "EventBusName": bus })),
@@ -238,8 +228,7 @@ impl Query {
                 Err(Error::new(ErrorKind::Unavailable, message))
             }
             _ if matches!(self.destination().0, "s3" | "sns") => {
-                let body = str::from_utf8(response.body()).map_err(|_| unreadable())?;
-                Ok(self.read_xml(Document::parse(body).map_err(|_| unreadable())?.root()))
+                Ok(self.read_xml(parse_xml(response.body())?.root()))
             }
             _ => {
                 let body = serde_json::from_slice(response.body()).map_err(|_| unreadable())?;
@@ -349,12 +338,8 @@ impl Query {
                             .map(|name| child_text(member, name).to_owned());
                     // An unconfirmed subscription has no ARN, and receives nothing.
                     if arn.starts_with("arn:") {
-                        items.push(self.then(Subject::Subscription {
-                            arn,
-                            topic,
-                            protocol,
-                            endpoint,
-                        }));
+                        let subject = Subject::Subscription { arn, topic, protocol, endpoint };
+                        items.push(self.then(subject));
                     }
                 }
                 items.extend(elements(root, "NextToken").find_map(|t| self.next_page(t.text()?)));
@@ -410,12 +395,8 @@ impl Query {
         let mut items = Vec::from_iter(self.send(RULE_TARGET, EVENTS, source, role, arn));
         // The role's trust policy can be checked even if its permissions cannot.
         if !role.is_empty() && matches!(items.as_slice(), [Item::Finding(_)]) {
-            items.push(check(
-                RULE_TARGET,
-                source,
-                arn,
-                Some(Reference::role(EVENTS, source, role)),
-            ));
+            let trust = Reference::role(EVENTS, source, role);
+            items.push(check(RULE_TARGET, source, arn, Some(trust)));
         }
         items
     }

@@ -7,7 +7,7 @@ mod search;
 
 use bytes::Bytes;
 use http::{Request, Response};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Permission, Scope,
@@ -16,7 +16,7 @@ use tidegate_gateway_protocol::{
 
 pub use self::search::KeySearch;
 use super::{
-    accounts::is_account_id, lookup::error_code, names, request::json_request, value::Value,
+    accounts::is_account_id, lookup::error_code, names, request::json_call, value::add_token,
 };
 
 /// The actions that write a message or a secret. The service verifies each new data key.
@@ -87,8 +87,8 @@ impl KeyUse<'_> {
                 ErrorKind::AccessDenied,
                 format!("Access to KMS is not allowed. {message}"),
             ),
-            "sns" => Error::new(ErrorKind::Service(400, "KMSAccessDenied"), message),
-            "sqs" => Error::new(ErrorKind::Service(400, "KMS.AccessDeniedException"), message),
+            "sns" => Error::service(400, "KMSAccessDenied", message),
+            "sqs" => Error::service(400, "KMS.AccessDeniedException", message),
             _ => Error::new(ErrorKind::AccessDenied, message),
         }
     }
@@ -108,7 +108,7 @@ impl KeyUse<'_> {
             (_, InvalidUsage) => "KMS.InvalidKeyUsageException",
             (_, Missing) => "KMS.NotFoundException",
         };
-        Error::new(ErrorKind::Service(400, code), problem.message(arn))
+        Error::service(400, code, problem.message(arn))
     }
 }
 
@@ -176,9 +176,9 @@ impl KeyName<'_> {
 
     /// Returns the request for a page of the account's aliases.
     pub fn aliases_request(marker: Option<&str>) -> Result<Request<Bytes>, Error> {
-        let marker = marker.map(|marker| ("Marker", text(marker)));
-        let members = [("Limit", Value::Number("100".to_owned()))].into_iter().chain(marker);
-        call("1.1", "TrentService.ListAliases", members)
+        let mut body = json!({ "Limit": 100 });
+        add_token(&mut body, "Marker", marker);
+        json_call("kms", "ListAliases", &body)
     }
 
     /// Reads a page of aliases, and returns the marker of the next one. An alias is replaced with
@@ -205,7 +205,7 @@ impl KeyName<'_> {
 
     /// Returns the request for [`Self::read_problem`].
     pub fn describe_request(&self) -> Result<Request<Bytes>, Error> {
-        call("1.1", "TrentService.DescribeKey", [("KeyId", text(&self.arn()))])
+        json_call("kms", "DescribeKey", &json!({ "KeyId": self.arn() }))
     }
 
     /// Returns the reason why the described key cannot be used, if there is one.
@@ -248,17 +248,4 @@ fn field<'a>(json: &'a Json, pointer: &str) -> Option<&'a str> {
 
 fn items<'a>(json: &'a Json, pointer: &str) -> &'a [Json] {
     json.pointer(pointer).and_then(Json::as_array).map_or(&[], Vec::as_slice)
-}
-
-fn text(text: &str) -> Value {
-    Value::String(text.to_owned())
-}
-
-fn call(
-    version: &str,
-    target: &str,
-    members: impl IntoIterator<Item = (&'static str, Value)>,
-) -> Result<Request<Bytes>, Error> {
-    let members = members.into_iter().map(|(name, value)| (name.to_owned(), value));
-    json_request(version, target, &Value::Map(members.collect()))
 }

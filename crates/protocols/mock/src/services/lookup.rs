@@ -4,15 +4,19 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use http::StatusCode;
-use roxmltree::{Document, Node};
+use roxmltree::Node;
+use serde_json::json;
 use tidegate_gateway_protocol::{Error, ErrorKind};
 
 use super::{
-    invalid, probe::query_request, request::json_request, rewrite::child_text, unmapped,
+    invalid,
+    probe::sns_request,
+    request::{json_call, json_request},
+    rewrite::{child_text, parse_xml},
+    unmapped,
     value::Value,
 };
 
-const SNS_VERSION: &str = "2010-03-31";
 /// The key of a replicated secret's primary region in a [`Found`].
 pub(super) const PRIMARY_REGION: &str = "PrimaryRegion";
 
@@ -60,27 +64,28 @@ impl From<Error> for Stop {
 
 impl Subject {
     pub(super) fn request(&self) -> Result<http::Request<Bytes>, Error> {
-        let (version, target, member, text) = match self {
-            Self::Table(name) => ("1.0", "DynamoDB_20120810.DescribeTable", "TableName", name),
-            Self::Alias(id) | Self::KeyRegions(id) | Self::KeyState(id) => {
-                ("1.1", "TrentService.DescribeKey", "KeyId", id)
+        match self {
+            Self::Table(name) => {
+                json_call("dynamodb", "DescribeTable", &json!({ "TableName": name }))
             }
-            Self::KeyAliases(arn) => ("1.1", "TrentService.ListAliases", "KeyId", arn),
+            Self::Alias(id) | Self::KeyRegions(id) | Self::KeyState(id) => {
+                json_call("kms", "DescribeKey", &json!({ "KeyId": id }))
+            }
+            Self::KeyAliases(arn) => json_call("kms", "ListAliases", &json!({ "KeyId": arn })),
             Self::Subscriptions { topic, token } => {
                 let mut parameters = vec![("TopicArn", topic.as_str())];
                 parameters.extend(token.as_deref().map(|token| ("NextToken", token)));
-                return query_request("ListSubscriptionsByTopic", SNS_VERSION, &parameters);
+                sns_request("ListSubscriptionsByTopic", &parameters)
             }
             Self::Subscription(arn) => {
-                let parameters = [("SubscriptionArn", arn.as_str())];
-                return query_request("GetSubscriptionAttributes", SNS_VERSION, &parameters);
+                sns_request("GetSubscriptionAttributes", &[("SubscriptionArn", arn.as_str())])
             }
-            Self::Secret(id) => ("1.1", "secretsmanager.DescribeSecret", "SecretId", id),
-            Self::Parameter(name) => ("1.1", "AmazonSSM.GetParameter", "Name", name),
-            Self::Ciphertext(body) => return json_request("1.1", "TrentService.Decrypt", body),
-        };
-        let body = Value::Map([(member.to_owned(), Value::String(text.clone()))].into());
-        json_request(version, target, &body)
+            Self::Secret(id) => {
+                json_call("secretsmanager", "DescribeSecret", &json!({ "SecretId": id }))
+            }
+            Self::Parameter(name) => json_call("ssm", "GetParameter", &json!({ "Name": name })),
+            Self::Ciphertext(body) => json_request("1.1", "TrentService.Decrypt", body.to_json()),
+        }
     }
 
     /// Returns the service's error for a subject that does not exist.
@@ -92,8 +97,7 @@ impl Subject {
                 ("NotFoundException", format!("Key '{arn}' does not exist"))
             }
             Self::Subscriptions { topic: arn, .. } | Self::Subscription(arn) => {
-                let kind = ErrorKind::Service(404, "NotFound");
-                return Error::new(kind, format!("{arn} does not exist"));
+                return Error::service(404, "NotFound", format!("{arn} does not exist"));
             }
             Self::Secret(_) => (
                 "ResourceNotFoundException",
@@ -104,7 +108,7 @@ impl Subject {
                 ("InvalidCiphertextException", "The ciphertext cannot be decrypted.".into())
             }
         };
-        Error::new(ErrorKind::Service(400, code), message)
+        Error::service(400, code, message)
     }
 
     /// Reads the upstream's response. An error never includes its text.
@@ -115,7 +119,8 @@ impl Subject {
         if status == StatusCode::OK {
             return self.parse(body).map_err(|_| unknown());
         }
-        if status == StatusCode::NOT_FOUND && self.is_for_sns() {
+        let is_for_sns = matches!(self, Self::Subscriptions { .. } | Self::Subscription(_));
+        if status == StatusCode::NOT_FOUND && is_for_sns {
             return Err(self.not_found());
         }
         let code = error_code(body).filter(|_| status.is_client_error()).ok_or_else(unknown)?;
@@ -126,10 +131,6 @@ impl Subject {
             _ if code == "ValidationException" => invalid("The resource's name is not valid"),
             _ => unknown(),
         })
-    }
-
-    fn is_for_sns(&self) -> bool {
-        matches!(self, Self::Subscriptions { .. } | Self::Subscription(_))
     }
 
     fn parse(&self, bytes: &[u8]) -> Result<Found, Error> {
@@ -150,7 +151,7 @@ impl Subject {
 }
 
 pub(super) fn key_error(code: &'static str) -> Error {
-    Error::new(ErrorKind::Service(400, code), "The key cannot decrypt the ciphertext.")
+    Error::service(400, code, "The key cannot decrypt the ciphertext.")
 }
 
 /// Returns the code of an error in a JSON protocol.
@@ -176,14 +177,13 @@ fn aliases(listing: &Value) -> Result<Found, Error> {
 
 fn key_regions(metadata: &Value) -> Result<Found, Error> {
     let Some(keys) = metadata.member("MultiRegionConfiguration")? else { return Ok(Found::new()) };
-    let replicas = keys.member("ReplicaKeys")?.map_or(Ok(&[][..]), Value::list)?;
+    let replicas = keys.items("ReplicaKeys")?;
     names(replicas.iter().chain([keys.required("PrimaryKey")?]), "Region")
 }
 
 /// Reads the response of `ListSubscriptionsByTopic`, or the attributes of an SNS resource.
 pub(super) fn subscriptions(body: &[u8]) -> Result<Found, Error> {
-    let document = str::from_utf8(body).ok().and_then(|text| Document::parse(text).ok());
-    let document = document.ok_or_else(|| invalid("The response is not valid XML"))?;
+    let document = parse_xml(body)?;
     let read = |node: Node<'_, '_>| {
         let field = |name| child_text(node, name).to_owned();
         match node.tag_name().name() {
@@ -216,7 +216,7 @@ fn secret(description: &Value) -> Result<Found, Error> {
 fn partition_keys(table: &Value) -> Result<Found, Error> {
     let mut schemas = vec![("", table)];
     for kind in ["GlobalSecondaryIndexes", "LocalSecondaryIndexes"] {
-        for index in table.member(kind)?.map_or(Ok(&[][..]), Value::list)? {
+        for index in table.items(kind)? {
             schemas.push((index.required("IndexName")?.text()?, index));
         }
     }
@@ -238,8 +238,7 @@ fn partition_keys(table: &Value) -> Result<Found, Error> {
                 found.insert(format!("{name}:all"), String::new());
             }
             Some("INCLUDE") => {
-                let included = projection.member("NonKeyAttributes")?;
-                for attribute in included.map_or(Ok(&[][..]), Value::list)? {
+                for attribute in projection.items("NonKeyAttributes")? {
                     found.insert(format!("{name}/{}", attribute.text()?), String::new());
                 }
             }

@@ -4,11 +4,12 @@ use bytes::Bytes;
 use http::{HeaderValue, Response, header::CONTENT_TYPE};
 use serde_json::{Value as Json, json};
 use tidegate_base::UnixMillis;
-use tidegate_gateway_protocol::{Error, ErrorKind};
+use tidegate_gateway_protocol::Error;
 
 use super::{
     lookup::{Found, Subject},
     request::Request,
+    rewrite::unreadable,
     value::{Map, Value},
 };
 
@@ -58,7 +59,7 @@ impl MissingSecrets {
                 Some(Self::Batch { ids, is_partial: !arns.is_empty() })
             }
             "DeleteSecret"
-                if request.member("ForceDeleteWithoutRecovery").ok()?? == &Value::Bool(true)
+                if request.is_true("ForceDeleteWithoutRecovery").ok()?
                     && request.member("RecoveryWindowInDays").ok()?.is_none() =>
             {
                 let arn = pinned.get("SecretId")?.text().ok()?.to_owned();
@@ -84,10 +85,9 @@ impl MissingSecrets {
                 json!({"ARN": arn, "Name": name, "DeletionDate": now.0 / 1000})
             }
             Self::Batch { ids, .. } => {
-                let message = "The gateway cannot read the upstream's response";
                 let mut members: serde_json::Map<String, Json> =
                     serde_json::from_slice(upstream.unwrap_or(br#"{"SecretValues":[]}"#))
-                        .map_err(|_| Error::new(ErrorKind::Unavailable, message))?;
+                        .map_err(|_| unreadable())?;
                 let mut errors = match members.remove("Errors") {
                     Some(Json::Array(errors)) => errors,
                     _ => Vec::new(),

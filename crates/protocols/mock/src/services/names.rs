@@ -27,6 +27,12 @@ pub(super) fn parse_arn(text: &str) -> Result<ArnRef<'_>, Error> {
     ArnRef::parse(text).ok_or_else(|| ambiguous(text))
 }
 
+/// Returns the table and the index in a DynamoDB ARN. The index is empty in a table's ARN.
+pub(super) fn table(arn: &str) -> Result<(&str, &str), Error> {
+    let name = parse_arn(arn)?.resource.strip_prefix("table/").ok_or_else(|| ambiguous(arn))?;
+    Ok(name.split_once("/index/").unwrap_or((name, "")))
+}
+
 /// Returns whether `text` is an ARN in `account`.
 pub(super) fn is_in_account(text: &str, account: &str) -> bool {
     ArnRef::parse(text).is_some_and(|arn| arn.account == account)

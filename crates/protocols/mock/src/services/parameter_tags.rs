@@ -2,9 +2,11 @@
 
 use bytes::Bytes;
 use http::{Request, Response};
+use serde_json::json;
+use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::Error;
 
-use super::{probe::Probe, request::json_request, value::Value};
+use super::{probe::Probe, request::json_call, value::Value};
 
 /// The requests that remove the tags of a parameter `/NAME`. moto keeps them when it deletes such a
 /// parameter, and gives them to the next one.
@@ -16,14 +18,14 @@ pub struct ParameterTags {
 impl ParameterTags {
     /// Returns `None` unless the resource is a parameter outside of any hierarchy.
     pub fn new(resource: Probe<'_>) -> Option<Self> {
-        let (_, name) = resource.arn().split_once(":parameter/")?;
+        let name = ArnRef::parse(resource.arn())?.resource.strip_prefix("parameter/")?;
         (!name.contains('/')).then(|| Self { name: format!("/{name}") })
     }
 
     /// Returns the request for [`Self::removal`], to send before the parameter is deleted.
     pub fn list_request(&self) -> Result<Request<Bytes>, Error> {
-        let members = [("ResourceType", "Parameter"), ("ResourceId", self.name.as_str())];
-        request("ListTagsForResource", &members, None)
+        let body = json!({ "ResourceType": "Parameter", "ResourceId": self.name });
+        json_call("ssm", "ListTagsForResource", &body)
     }
 
     /// Returns the requests to send after the deletion, in order and until one fails. They create a
@@ -37,24 +39,14 @@ impl ParameterTags {
         if tags.is_empty() {
             return Ok(Vec::new());
         }
-        let keys = tags.into_iter().map(|(key, _)| Value::String(key.to_owned())).collect();
-        let name = self.name.as_str();
-        let resource = [("ResourceType", "Parameter"), ("ResourceId", name)];
+        let keys: Vec<&str> = tags.into_iter().map(|(key, _)| key).collect();
+        let name = &self.name;
+        let placeholder = json!({ "Name": name, "Type": "String", "Value": "-" });
+        let removal = json!({ "ResourceType": "Parameter", "ResourceId": name, "TagKeys": keys });
         Ok(vec![
-            request("PutParameter", &[("Name", name), ("Type", "String"), ("Value", "-")], None)?,
-            request("RemoveTagsFromResource", &resource, Some(keys))?,
-            request("DeleteParameter", &[("Name", name)], None)?,
+            json_call("ssm", "PutParameter", &placeholder)?,
+            json_call("ssm", "RemoveTagsFromResource", &removal)?,
+            json_call("ssm", "DeleteParameter", &json!({ "Name": name }))?,
         ])
     }
-}
-
-fn request(
-    operation: &str,
-    members: &[(&str, &str)],
-    tag_keys: Option<Vec<Value>>,
-) -> Result<Request<Bytes>, Error> {
-    let members = members.iter().map(|&(name, text)| (name.to_owned(), Value::String(text.into())));
-    let keys = tag_keys.map(|keys| ("TagKeys".to_owned(), Value::List(keys)));
-    let body = Value::Map(members.chain(keys).collect());
-    json_request("1.1", &format!("AmazonSSM.{operation}"), &body)
 }

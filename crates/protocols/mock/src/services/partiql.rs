@@ -11,7 +11,7 @@ use super::{
     lookup::{Stop, Subject},
     names, quote,
     request::Request,
-    template::{Context, PERMISSIONS_MAX, too_many},
+    template::{Context, PERMISSIONS_MAX, add_distinct, too_many},
     unmapped,
     value::Value,
 };
@@ -154,10 +154,7 @@ impl Evaluator<'_> {
         // moto returns whole items from an index, so that needs the permission on the table too.
         for resource in index.map(|index| format!("{arn}/index/{index}")).into_iter().chain([arn]) {
             let action = format!("dynamodb:PartiQL{verb}");
-            let permission = Permission { action, resource, context: context.clone() };
-            if !permissions.contains(&permission) {
-                permissions.push(permission);
-            }
+            add_distinct(permissions, Permission { action, resource, context: context.clone() });
         }
         if permissions.len() > PERMISSIONS_MAX {
             return Err(too_many().into());

@@ -164,7 +164,7 @@ fn step(
                     members.remove(member);
                 }
             }
-            let (request, parsed) = (request.rebuild()?, request);
+            let (request, parsed) = (request.rebuild_with(&request.body)?, request);
             let plan = Plan {
                 permissions,
                 policy_operations,

@@ -57,8 +57,7 @@ impl PolicyAction {
 impl PolicyOperation {
     /// Returns the registry record whose policy the operation can replace or edit.
     pub fn edited_record(&self) -> Option<&str> {
-        use PolicyAction::{DeleteResource, Get, GetAttributes, ScheduleDeletion};
-        if matches!(self.action, DeleteResource | Get | GetAttributes | ScheduleDeletion) {
+        if !self.action.writes() || self.action == PolicyAction::DeleteResource {
             return None;
         }
         Some(Probe::new(self.resource.as_deref()?)?.registered_arn())
@@ -70,7 +69,7 @@ fn argument<'a>(request: &'a Request, member: &str) -> Result<Option<&'a str>, E
     match member {
         "Attributes" => {
             let mut policy = None;
-            for (name, value) in request.member(member)?.map_or(Ok(Vec::new()), Value::entries)? {
+            for (name, value) in request.entries(member)? {
                 if name == "Policy" && policy.replace(value.map_or(Ok(""), Value::text)?).is_some()
                 {
                     return Err(invalid("The attribute Policy occurs more than once"));

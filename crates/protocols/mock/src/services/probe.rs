@@ -2,14 +2,15 @@
 
 use bytes::Bytes;
 use http::StatusCode;
-use tidegate_base::ArnRef;
+use serde_json::{Value as Json, json};
+use tidegate_base::{ArnRef, path_and_name};
 use tidegate_gateway_protocol::{Error, ErrorKind};
 
 use super::{
     form,
     lookup::error_code,
     names,
-    request::{finish, form_request, json_request},
+    request::{finish, form_request, json_call},
     value::Value,
 };
 
@@ -53,38 +54,27 @@ impl<'a> Probe<'a> {
 
     /// Returns the request to send in the resource's account and region.
     pub fn request(&self) -> Result<http::Request<Bytes>, Error> {
-        let text = |text: &str| Value::String(text.to_owned());
-        let (version, target, member, value) = match self.service {
-            "dynamodb" => ("1.0", "DynamoDB_20120810.DescribeTable", "TableName", text(self.name)),
-            "kms" => ("1.1", "TrentService.DescribeKey", "KeyId", text(self.arn)),
-            "secretsmanager" => {
-                ("1.1", "secretsmanager.DescribeSecret", "SecretId", text(self.arn))
-            }
-            "sqs" => ("1.0", "AmazonSQS.GetQueueUrl", "QueueName", text(self.name)),
+        let call = |operation: &str, body: Json| json_call(self.service, operation, &body);
+        let Self { arn, name, .. } = *self;
+        match self.service {
+            "dynamodb" => call("DescribeTable", json!({ "TableName": name })),
+            "kms" => call("DescribeKey", json!({ "KeyId": arn })),
+            "secretsmanager" => call("DescribeSecret", json!({ "SecretId": arn })),
+            "sqs" => call("GetQueueUrl", json!({ "QueueName": name })),
             // Both names have the same ARN.
-            "ssm" => {
-                let names = vec![text(self.name), text(&format!("/{}", self.name))];
-                ("1.1", "AmazonSSM.GetParameters", "Names", Value::List(names))
-            }
-            "sns" => {
-                return query_request(
-                    "GetTopicAttributes",
-                    "2010-03-31",
-                    &[("TopicArn", self.arn)],
-                );
-            }
+            "ssm" => call("GetParameters", json!({ "Names": [name, format!("/{name}")] })),
+            "sns" => sns_request("GetTopicAttributes", &[("TopicArn", arn)]),
             _ => {
-                let target = match self.name.split_once(':') {
+                let target = match name.split_once(':') {
                     Some((name, qualifier)) => {
                         format!("{name}/configuration?Qualifier={}", form::escape(qualifier))
                     }
-                    None => format!("{}/configuration", self.name),
+                    None => format!("{name}/configuration"),
                 };
                 let head = http::Request::get(format!("/2015-03-31/functions/{target}"));
-                return finish(head, Bytes::new());
+                finish(head, Bytes::new())
             }
-        };
-        json_request(version, target, &Value::Map([(member.to_owned(), value)].into()))
+        }
     }
 
     /// Reads the upstream's response. Fails if it says neither that the resource exists nor that it
@@ -117,7 +107,7 @@ impl<'a> Probe<'a> {
             _ => (400, "ResourceNotFoundException"),
         };
         let name = if self.service == "kms" { &format!("Key '{}'", self.arn) } else { self.arn };
-        Error::new(ErrorKind::Service(status, code), format!("{name} does not exist"))
+        Error::service(status, code, format!("{name} does not exist"))
     }
 }
 
@@ -126,12 +116,18 @@ impl<'a> Probe<'a> {
 pub fn placeholder_role(arn: &str) -> Result<http::Request<Bytes>, Error> {
     const TRUST_POLICY: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow",
         "Principal":{"Service":"lambda.amazonaws.com"},"Action":"sts:AssumeRole"}]}"#;
-    let parts = arn.split_once(":role").and_then(|(_, rest)| rest.rsplit_once('/'));
+    let parts = names::parse_arn(arn)?.resource.strip_prefix("role").and_then(path_and_name);
     let (path, name) = parts.ok_or_else(|| names::ambiguous(arn))?;
-    let path = format!("{path}/");
     let parameters =
-        [("Path", path.as_str()), ("RoleName", name), ("AssumeRolePolicyDocument", TRUST_POLICY)];
+        [("Path", path), ("RoleName", name), ("AssumeRolePolicyDocument", TRUST_POLICY)];
     query_request("CreateRole", "2010-05-08", &parameters)
+}
+
+pub(super) fn sns_request(
+    action: &str,
+    parameters: &[(&str, &str)],
+) -> Result<http::Request<Bytes>, Error> {
+    query_request(action, "2010-03-31", parameters)
 }
 
 pub(crate) fn query_request(

@@ -14,7 +14,7 @@ use super::{
     invalid, quote,
     rest::{self, Route},
     unmapped,
-    value::{Map, Value, require_distinct},
+    value::{Map, Value, json_text, require_distinct},
 };
 
 /// The largest accepted request body, in bytes.
@@ -151,11 +151,10 @@ fn parse_json(
     head: &Parts,
     body: &[u8],
 ) -> Result<Request, Error> {
-    let (target_prefix, name) = target.split_once('.').unwrap_or_default();
     for &service in services {
         for &wire in service.wires {
             if let Wire::Json(version, prefix) = wire
-                && prefix == target_prefix
+                && let Some(name) = target.strip_prefix(prefix).and_then(|s| s.strip_prefix('.'))
             {
                 let operation = find_operation(service, name)?;
                 let query_mode = single(&head.headers, QUERY_MODE)? == Some("true");
@@ -325,15 +324,25 @@ impl Request {
         self.member(name)?.map(Value::text).transpose()
     }
 
-    pub(super) fn rebuild(&self) -> Result<http::Request<Bytes>, Error> {
-        self.rebuild_with(&self.body)
+    /// Returns the elements of a list member. An absent list has none.
+    pub(super) fn items(&self, name: &str) -> Result<&[Value], Error> {
+        self.member(name)?.map_or(Ok(&[][..]), Value::list)
+    }
+
+    /// Returns the tags or attributes in a member. An absent member has none.
+    pub(super) fn entries(&self, name: &str) -> Result<Vec<(&str, Option<&Value>)>, Error> {
+        self.member(name)?.map_or(Ok(Vec::new()), Value::entries)
+    }
+
+    pub(super) fn is_true(&self, name: &str) -> Result<bool, Error> {
+        Ok(self.member(name)? == Some(&Value::Bool(true)))
     }
 
     pub(super) fn rebuild_with(&self, json: &Value) -> Result<http::Request<Bytes>, Error> {
         match &self.encoding {
             Encoding::Json { version, prefix, query_mode } => {
                 let target = format!("{prefix}.{}", self.operation.name);
-                Ok(with_query_mode(json_request(version, &target, json)?, *query_mode))
+                Ok(with_query_mode(json_request(version, &target, json.to_json())?, *query_mode))
             }
             Encoding::Cbor { document, query_mode } => {
                 Ok(with_query_mode(document.request()?, *query_mode))
@@ -362,15 +371,28 @@ fn with_query_mode(mut request: http::Request<Bytes>, is_set: bool) -> http::Req
     request
 }
 
+/// Builds one of the gateway's own requests for a service that has a JSON protocol.
+pub(super) fn json_call(
+    service: &str,
+    operation: &str,
+    body: &serde_json::Value,
+) -> Result<http::Request<Bytes>, Error> {
+    let found = Service::all().find(|known| known.name == service);
+    let Some(&[Wire::Json(version, prefix), ..]) = found.map(|found| found.wires) else {
+        return Err(unmapped(format!("{service} has no JSON protocol")));
+    };
+    json_request(version, &format!("{prefix}.{operation}"), json_text(body))
+}
+
 pub(super) fn json_request(
     version: &str,
     target: &str,
-    body: &Value,
+    body: String,
 ) -> Result<http::Request<Bytes>, Error> {
     let head = http::Request::post("/")
         .header(CONTENT_TYPE, format!("application/x-amz-json-{version}"))
         .header("x-amz-target", target);
-    finish(head, body.to_json().into())
+    finish(head, body.into())
 }
 
 pub(super) fn form_request(pairs: &Pairs) -> Result<http::Request<Bytes>, Error> {

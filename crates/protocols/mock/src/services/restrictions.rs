@@ -110,7 +110,7 @@ fn check_tags(request: &Request) -> Result<(), Error> {
     {
         return Err(malformed());
     }
-    for tag in request.member("Tags")?.map_or(Ok(&[][..]), Value::list)? {
+    for tag in request.items("Tags")? {
         // moto ends the listing of a table's tags at an empty key, which would hide the rest.
         let has_key = tag.optional_text(key)?.is_some_and(|text| !text.is_empty());
         if !has_key || tag.map()?.keys().any(|name| name != key && name != value) {
@@ -141,11 +141,11 @@ fn check_lambda_type(arn: &str, types: &[&str]) -> Result<(), Error> {
 }
 
 fn check_secret(request: &Request) -> Result<(), Error> {
-    if request.member("ForceOverwriteReplicaSecret")? == Some(&Value::Bool(true)) {
+    if request.is_true("ForceOverwriteReplicaSecret")? {
         return Err(unmapped("ForceOverwriteReplicaSecret deletes secrets in other regions"));
     }
     // moto uses this tag as the ARN's suffix, so the ARN could be that of another secret.
-    let tags = request.member("Tags")?.map_or(Ok(Vec::new()), Value::entries)?;
+    let tags = request.entries("Tags")?;
     if tags.iter().any(|(key, _)| *key == "_custom_id_") {
         return Err(invalid("A secret cannot be created with the tag _custom_id_"));
     }

@@ -13,11 +13,11 @@ use super::{
     value::Value,
 };
 
-fn unreadable() -> Error {
+pub(super) fn unreadable() -> Error {
     Error::new(ErrorKind::Unavailable, "The gateway cannot read the upstream's response")
 }
 
-fn parse_xml(body: &[u8]) -> Result<Document<'_>, Error> {
+pub(super) fn parse_xml(body: &[u8]) -> Result<Document<'_>, Error> {
     str::from_utf8(body).ok().and_then(|text| Document::parse(text).ok()).ok_or_else(unreadable)
 }
 

@@ -1,6 +1,6 @@
 //! Keeps the replicas of a secret from evading its policy.
 
-use tidegate_gateway_protocol::{Error, ErrorKind};
+use tidegate_gateway_protocol::Error;
 
 use super::value::Value;
 
@@ -18,7 +18,7 @@ pub fn check_policy(policy: &str) -> Result<(), Error> {
     }
     let message = "A secret cannot have both replicas and a policy with a Deny statement, because \
         the gateway does not replicate the policy.";
-    Err(Error::new(ErrorKind::Service(400, "InvalidRequestException"), message))
+    Err(Error::service(400, "InvalidRequestException", message))
 }
 
 /// Returns whether the body of a `DescribeSecret` response lists replicas.

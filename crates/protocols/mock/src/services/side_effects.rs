@@ -9,7 +9,7 @@ use super::{
     names,
     probe::Probe,
     quote,
-    template::{PERMISSIONS_MAX, too_many},
+    template::{PERMISSIONS_MAX, add_distinct, too_many},
     unmapped,
     value::Value,
 };
@@ -26,8 +26,8 @@ impl Evaluator<'_> {
                 Scope { region, ..self.scope }.check_region()?;
                 // moto would fail, but leave a copy of the key in the other region.
                 if !permissions.first().is_some_and(|key| key.resource.contains(":key/mrk-")) {
-                    let kind = ErrorKind::Service(400, "UnsupportedOperationException");
-                    self.fail(Error::new(kind, "Only a multi-Region key can be replicated."), ());
+                    let message = "Only a multi-Region key can be replicated.";
+                    self.reject("UnsupportedOperationException", message);
                 }
                 if is_moto {
                     self.check_key_replication(permissions, region)?;
@@ -74,6 +74,11 @@ impl Evaluator<'_> {
         Ok(())
     }
 
+    /// Fails the request with one of the service's own client errors.
+    fn reject(&self, code: &'static str, message: impl Into<String>) {
+        self.fail(Error::service(400, code, message), ());
+    }
+
     fn fail_if_unavailable(&self, error: Option<Error>) {
         if let Some(error) = error.filter(|error| matches!(error.kind, ErrorKind::Unavailable)) {
             self.fail(error, ());
@@ -83,10 +88,11 @@ impl Evaluator<'_> {
     /// moto applies legacy conditions to the table's whole item, so they would reveal attributes
     /// that the index does not project.
     fn check_index_filters(&self, permissions: &[Permission]) -> Result<(), Stop> {
-        let name = permissions.first().and_then(|first| first.resource.split_once(":table/"));
-        let Some((table, index)) = name.and_then(|(_, name)| name.split_once("/index/")) else {
+        let Some(first) = permissions.first() else { return Ok(()) };
+        let (table, index) = names::table(&first.resource)?;
+        if index.is_empty() {
             return Ok(());
-        };
+        }
         for member in ["KeyConditions", "QueryFilter", "ScanFilter"] {
             let Some(conditions) = self.request.member(member)? else { continue };
             let Some(found) = self.look_up_all(Subject::Table(table.to_owned()))? else { break };
@@ -107,15 +113,16 @@ impl Evaluator<'_> {
     ) -> Result<(), Stop> {
         let Some(key) = permissions.first().map(|p| p.resource.clone()) else { return Ok(()) };
         if self.look_up_all(Subject::KeyRegions(key.clone()))?.is_some_and(Found::is_empty) {
-            let kind = ErrorKind::Service(400, "UnsupportedOperationException");
-            self.fail(Error::new(kind, format!("{key} is not a multi-Region key")), ());
+            self.reject(
+                "UnsupportedOperationException",
+                format!("{key} is not a multi-Region key"),
+            );
         }
         for alias in self.look_up_all(Subject::KeyAliases(key))?.into_iter().flat_map(Found::keys) {
             let resource = names::arn(Scope { region, ..self.scope }, "kms", alias);
-            let action = "kms:CreateAlias".to_owned();
-            permissions.push(Permission { action, resource, context: [].into() });
+            permissions.push(Permission::new("kms:CreateAlias", resource));
         }
-        if permissions.len() > PERMISSIONS_MAX { Err(too_many().into()) } else { Ok(()) }
+        Ok(())
     }
 
     /// moto ignores a key's state, so `CancelKeyDeletion` would disable a key that is in use, and
@@ -126,8 +133,7 @@ impl Evaluator<'_> {
         match self.look_up(Subject::KeyState(key.clone()), "")? {
             Ok(state) if (state == "PendingDeletion") == needs_pending => {}
             Ok(state) => {
-                let kind = ErrorKind::Service(400, "KMSInvalidStateException");
-                self.fail(Error::new(kind, format!("{key} is in the state {state}")), ());
+                self.reject("KMSInvalidStateException", format!("{key} is in the state {state}"));
             }
             Err(error) => self.fail(error, ()),
         }
@@ -144,14 +150,11 @@ impl Evaluator<'_> {
             for region in regions.into_iter().flat_map(Found::keys) {
                 for permission in aliases.iter().chain([key]) {
                     let resource = permission.resource.replacen(self.scope.region, region, 1);
-                    let permission = Permission { resource, ..permission.clone() };
-                    if !permissions.contains(&permission) {
-                        permissions.push(permission);
-                    }
+                    add_distinct(permissions, Permission { resource, ..permission.clone() });
                 }
             }
         }
-        if permissions.len() > PERMISSIONS_MAX { Err(too_many().into()) } else { Ok(()) }
+        Ok(())
     }
 
     /// moto applies the attributes of `Subscribe` to an existing subscription. AWS rejects them
@@ -165,7 +168,7 @@ impl Evaluator<'_> {
             if current.get(name).map(String::as_str) != Some(value.unwrap_or_default()) {
                 let message = "Invalid parameter: Attributes Reason: Subscription already exists \
                     with different attributes";
-                self.fail(Error::new(ErrorKind::Service(400, "InvalidParameter"), message), ());
+                self.reject("InvalidParameter", message);
             }
         }
         Ok(())
@@ -208,7 +211,7 @@ impl Evaluator<'_> {
         let is_renamed = self.request.is_for_moto
             && action.ends_with(":ReplicateSecretToRegions")
             && primary.resource.matches(self.scope.region).count() > 1;
-        for value in self.request.select(path)?.into_iter().filter_map(|selected| selected.value) {
+        for value in self.request.values(path)? {
             let region = value.text()?;
             Scope { region, ..self.scope }.check_region()?;
             if is_renamed {
@@ -233,9 +236,8 @@ impl Evaluator<'_> {
         let id = self.request.body.required("SecretId")?.text()?;
         let primary = self.look_up(Subject::Secret(id.to_owned()), PRIMARY_REGION)?;
         if primary.is_ok_and(|region| region != self.scope.region) {
-            let kind = ErrorKind::Service(400, "InvalidParameterException");
             let message = "Operation not permitted on a replica secret. Use the primary's region.";
-            self.fail(Error::new(kind, message), ());
+            self.reject("InvalidParameterException", message);
         }
         Ok(())
     }
@@ -246,8 +248,7 @@ impl Evaluator<'_> {
         let name = self.request.body.required("Name")?.text()?;
         let pending = self.look_up(Subject::Secret(name.to_owned()), token)?;
         if pending.is_ok() {
-            let kind = ErrorKind::Service(400, "ResourceExistsException");
-            self.fail(Error::new(kind, format!("The secret {name} already exists.")), ());
+            self.reject("ResourceExistsException", format!("The secret {name} already exists."));
         }
         self.fail_if_unavailable(pending.err());
         Ok(())
@@ -255,8 +256,7 @@ impl Evaluator<'_> {
 
     fn overwrites_top_level_parameter(&self) -> Result<bool, Error> {
         let name = self.request.body.required("Name")?.text()?;
-        Ok(self.request.member("Overwrite")? == Some(&Value::Bool(true))
-            && !name.trim_start_matches('/').contains('/'))
+        Ok(self.request.is_true("Overwrite")? && !name.trim_start_matches('/').contains('/'))
     }
 
     /// Replaces the parameter's name with the spelling that the upstream has stored.

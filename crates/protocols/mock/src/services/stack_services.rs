@@ -4,11 +4,7 @@
 use tidegate_gateway_protocol::{Error, Permission, Scope};
 
 use super::{
-    convert::Evaluator,
-    form, invalid, names,
-    template::{PERMISSIONS_MAX, too_many},
-    unmapped,
-    value::Value,
+    convert::Evaluator, form, invalid, names, template::add_distinct, unmapped, value::Value,
 };
 use crate::references::service_of;
 
@@ -83,7 +79,7 @@ impl Evaluator<'_> {
             ("events", "PutEvents") => self.split_events(permissions)?,
             // moto delivers to another account's event bus, whatever the bus's policy is.
             ("events", "PutTargets") => {
-                for target in request.member("Targets")?.map_or(Ok(&[][..]), Value::list)? {
+                for target in request.items("Targets")? {
                     let arn = target.required("Arn")?.text()?;
                     if service_of(arn) == Some("events") {
                         self.require_own_account(arn)?;
@@ -114,7 +110,7 @@ impl Evaluator<'_> {
         if has_tag_map && request.member("tags")?.is_some_and(|tags| tags.map().is_err()) {
             return Err(invalid("Tags must be a map of keys to values"));
         }
-        if permissions.len() > PERMISSIONS_MAX { Err(too_many()) } else { Ok(()) }
+        Ok(())
     }
 
     fn require_own_account(&self, arn: &str) -> Result<(), Error> {
@@ -141,9 +137,7 @@ impl Evaluator<'_> {
                 let value = entry.optional_text(member)?;
                 permission.context.extend(value.map(|v| (key.to_owned(), vec![v.to_owned()])));
             }
-            if !permissions.contains(&permission) {
-                permissions.push(permission);
-            }
+            add_distinct(permissions, permission);
         }
         Ok(())
     }
@@ -157,9 +151,9 @@ impl Evaluator<'_> {
         let has_role = ["UpdateAccount", "UpdateAuthorizer", "UpdateIntegration"]
             .contains(&request.operation());
         let mut changes_policy = false;
-        for patch in request.member("patchOperations")?.map_or(Ok(&[][..]), Value::list)? {
+        for patch in request.items("patchOperations")? {
             // moto looks for a name anywhere in the path.
-            let path = patch.optional_text("path")?.unwrap_or_default();
+            let Some(path) = patch.optional_text("path")? else { continue };
             changes_policy |= path.contains("/policy");
             if has_role && API_ROLES.iter().any(|name| path.contains(&format!("/{name}"))) {
                 roles.extend(patch.optional_text("value")?);

@@ -73,7 +73,18 @@ pub(super) fn too_many() -> Error {
     invalid(format!("The request needs more than {PERMISSIONS_MAX} permissions"))
 }
 
+pub(super) fn add_distinct(permissions: &mut Vec<Permission>, permission: Permission) {
+    if !permissions.contains(&permission) {
+        permissions.push(permission);
+    }
+}
+
 impl Request {
+    /// Returns the values that are present at a path.
+    pub(super) fn values(&self, path: &str) -> Result<Vec<Cow<'_, Value>>, Error> {
+        Ok(self.select(path)?.into_iter().filter_map(|selected| selected.value).collect())
+    }
+
     pub(super) fn select<'a>(&'a self, path: &str) -> Result<Vec<Selected<'a>>, Error> {
         let mut current = vec![(Some(&self.body), &self.body)];
         for (depth, segment) in path.split('.').enumerate() {
@@ -126,9 +137,8 @@ impl<'a> Evaluator<'a> {
         let (mut permissions, mut context_bytes) = (self.partiql_permissions()?, 0);
         for rule in &self.request.operation.rules {
             let Some(excluded) = self.applies(rule)? else { continue };
-            let service = rule.action.split(':').next().unwrap_or_default();
             for template in &rule.resources {
-                for resource in self.resources(template, service, excluded)? {
+                for resource in self.resources(template, rule.service(), excluded)? {
                     let context = self.context(rule, &resource)?;
                     let texts = context.keys().chain(context.values().flatten());
                     context_bytes += texts.map(|text| text.len() + 1).sum::<usize>();
@@ -139,10 +149,7 @@ impl<'a> Evaluator<'a> {
                         return Err(too_many().into());
                     }
                     let (action, resource) = (rule.action.clone(), resource.arn);
-                    let permission = Permission { action, resource, context };
-                    if !permissions.contains(&permission) {
-                        permissions.push(permission);
-                    }
+                    add_distinct(&mut permissions, Permission { action, resource, context });
                 }
             }
         }
@@ -156,7 +163,7 @@ impl<'a> Evaluator<'a> {
         permissions.extend(self.reference_permissions()?);
         self.check_side_effects(&mut permissions)?;
         self.check_stack_service(&mut permissions)?;
-        Ok(permissions)
+        if permissions.len() > PERMISSIONS_MAX { Err(too_many().into()) } else { Ok(permissions) }
     }
 
     /// Returns `None` if a rule does not apply. Otherwise, returns the number of list elements
@@ -219,6 +226,7 @@ impl<'a> Evaluator<'a> {
         excluded: usize,
     ) -> Result<Vec<Resource<'a>>, Stop> {
         let (prefix, mut resources, mut absent) = (start.arn.as_str(), Vec::new(), 0);
+        let missing = || unmapped(format!("the request has no {}", reference.paths));
         // If several alternatives are given, the upstream may use any of them.
         for path in reference.paths.split(',') {
             for Selected { value, element } in self.request.select(path)? {
@@ -230,7 +238,9 @@ impl<'a> Evaluator<'a> {
                     return Err(too_many().into());
                 }
                 let text = match reference.conversion {
-                    Some(conversion) => self.convert(conversion, path, &value)?.unwrap_or_default(),
+                    Some(conversion) => {
+                        self.convert(conversion, path, &value)?.ok_or_else(missing)?
+                    }
                     None => value.scalar()?.to_owned(),
                 };
                 let arn = if reference.conversion.is_some_and(Conversion::returns_resource) {
@@ -251,7 +261,6 @@ impl<'a> Evaluator<'a> {
         }
         if resources.is_empty() || absent > excluded {
             let is_bus = reference.conversion == Some(Conversion::Bus);
-            let missing = || unmapped(format!("the request has no {}", reference.paths));
             let default = reference.default.or(is_bus.then_some("")).ok_or_else(missing)?;
             resources.push(Resource { arn: format!("{prefix}{default}"), element: start.element });
         }
@@ -262,9 +271,7 @@ impl<'a> Evaluator<'a> {
         let operation = self.request.operation;
         let fixed = rule.fixed_keys.iter().map(|(key, value)| (key.clone(), vec![value.clone()]));
         let mut context: Context = fixed.collect();
-        let service = |rule: &'_ Rule| rule.action.split(':').next().map(str::to_owned);
-        let is_own = operation.rules.first().is_some_and(|first| service(first) == service(rule));
-        for (key, source) in operation.keys.iter().filter(|_| is_own).chain(&rule.keys) {
+        for (key, source) in operation.keys_of(rule) {
             let values = match (source.as_str(), key.strip_suffix('*')) {
                 ("*|leading", _) => match dynamodb::leading_keys(self, &rule.action, resource) {
                     Err(Stop::Error(error)) => self.fail(error, Vec::new()),
@@ -290,7 +297,7 @@ impl<'a> Evaluator<'a> {
     fn values(&self, source: &str) -> Result<Vec<String>, Stop> {
         let (reference, mut values) = (Reference::parse(source)?, Vec::new());
         for path in reference.paths.split(',') {
-            for value in self.request.select(path)?.into_iter().filter_map(|s| s.value) {
+            for value in self.request.values(path)? {
                 values.extend(match reference.conversion {
                     Some(conversion) => self.convert(conversion, path, &value)?,
                     None => Some(value.scalar()?.to_owned()),
@@ -302,7 +309,7 @@ impl<'a> Evaluator<'a> {
 
     /// Adds one condition key for each tag or other entry.
     fn add_entries(&self, prefix: &str, path: &str, context: &mut Context) -> Result<(), Error> {
-        for map in self.request.select(path)?.into_iter().filter_map(|selected| selected.value) {
+        for map in self.request.values(path)? {
             let entries = map.entries()?;
             // The names of condition keys are not case-sensitive.
             require_distinct(entries.iter().map(|entry| entry.0))?;

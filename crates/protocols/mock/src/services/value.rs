@@ -47,8 +47,7 @@ impl Value {
     }
 
     fn write(&self, out: &mut String) {
-        // moto also reads a JSON body as a form, and prefers the parameters that it finds there.
-        let string = |text: &str| serde_json::Value::from(text).to_string().replace('&', "\\u0026");
+        let string = |text: &str| json_text(&serde_json::Value::from(text));
         match self {
             Self::Null => out.push_str("null"),
             Self::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
@@ -98,6 +97,11 @@ impl Value {
 
     pub(super) fn optional_text(&self, name: &str) -> Result<Option<&str>, Error> {
         self.member(name)?.map(Self::text).transpose()
+    }
+
+    /// Returns the elements of a list member. An absent list has none.
+    pub(super) fn items(&self, name: &str) -> Result<&[Self], Error> {
+        self.member(name)?.map_or(Ok(&[][..]), Self::list)
     }
 
     pub(super) fn map(&self) -> Result<&Map, Error> {
@@ -157,6 +161,19 @@ impl Value {
             }
         }
         Err(invalid("A tag or attribute must consist of a key and a value"))
+    }
+}
+
+/// Serializes JSON for the upstream, with each `&` escaped. moto also reads a JSON body as a form,
+/// and prefers the parameters that it finds there.
+pub(crate) fn json_text(json: &serde_json::Value) -> String {
+    json.to_string().replace('&', "\\u0026")
+}
+
+/// Adds the token of the next page, if there is one, to the body of a request.
+pub(crate) fn add_token(body: &mut serde_json::Value, member: &str, token: Option<&str>) {
+    if let Some((members, token)) = body.as_object_mut().zip(token) {
+        members.insert(member.to_owned(), token.into());
     }
 }
 

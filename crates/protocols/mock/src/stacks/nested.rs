@@ -10,7 +10,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
 use bytes::Bytes;
 use serde_yaml_ng::Value;
-use tidegate_gateway_protocol::{Error, ErrorKind, Scope, syntax::quote};
+use tidegate_gateway_protocol::{Error, Scope, syntax::quote};
 
 use super::{
     functions::{Functions, Parameters},
@@ -35,8 +35,7 @@ const LINT_FILES: [&str; 4] = ["append_rules", "custom_rules", "override_spec", 
 /// Returns CloudFormation's error for a template that it does not accept.
 pub fn template_error(cause: impl fmt::Display) -> Error {
     let cause: String = cause.to_string().chars().filter(|c| !c.is_control()).take(600).collect();
-    let kind = ErrorKind::Service(400, "ValidationError");
-    Error::new(kind, format!("Template format error: {cause}"))
+    Error::service(400, "ValidationError", format!("Template format error: {cause}"))
 }
 
 /// Returns the text that a client sent, if moto's template was rewritten.
@@ -286,11 +285,8 @@ impl Template {
             let to_object = |url: &str| {
                 object_of(&[STACKS.prefix, url.strip_prefix(INCLUDES.prefix)?].concat()).ok()
             };
-            all.push(Reference::Mappings(INCLUDES.object(
-                (&name, mapping),
-                functions,
-                to_object,
-            )?));
+            let object = INCLUDES.object((&name, mapping), functions, to_object)?;
+            all.push(Reference::Mappings(object));
         }
         Ok(all)
     }

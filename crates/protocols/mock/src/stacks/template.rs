@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_yaml_ng::Value as Yaml;
 
 use super::{Member, nested::template_source, yaml};
+use crate::services::words;
 
 /// The types that have no effect on a running application.
 const INERT: [&str; 3] = [
@@ -87,20 +89,12 @@ impl Names<'_> {
     fn fingerprint(&self, property: &Value) -> String {
         let text = property.to_string();
         let used: Vec<_> = self.parameters.iter().filter(|p| text.contains(p.0)).collect();
-        let digest = aws_lc_rs::digest::digest(
-            &aws_lc_rs::digest::SHA256,
-            format!("{text}{used:?}").as_bytes(),
-        );
-        hex::encode(digest)
+        hex::encode(digest(&SHA256, format!("{text}{used:?}").as_bytes()))
     }
 }
 
 fn as_slice(value: &Value) -> Option<&[Value]> {
     value.as_array().map(Vec::as_slice)
-}
-
-fn words(table: &[(&str, &'static str)], kind: &str) -> impl Iterator<Item = &'static str> {
-    table.iter().find(|row| row.0 == kind).map_or("", |row| row.1).split_whitespace()
 }
 
 fn to_json(yaml: Yaml) -> Value {

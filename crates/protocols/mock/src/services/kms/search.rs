@@ -2,21 +2,22 @@
 
 use bytes::Bytes;
 use http::Response;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use tidegate_gateway_protocol::{
     Error, Scope,
     s3::kms::{DECRYPT, GENERATE_DATA_KEY, lookup_failed},
 };
 
-use super::{KeyUse, SEND_ACTIONS, call, field, is_found, items, read_json, text};
+use super::{KeyUse, SEND_ACTIONS, field, is_found, items, read_json};
 use crate::{
     references::service_of,
     services::{
         Plan, Request,
         lookup::{PRIMARY_REGION, subscriptions},
         names,
-        probe::query_request,
-        value::Value,
+        probe::sns_request,
+        request::json_call,
+        value::{Value, add_token},
     },
 };
 
@@ -142,17 +143,15 @@ impl<'a> KeySearch<'a> {
             None => return Ok(None),
             Some(_) if self.requests >= REQUESTS_MAX => Err(lookup_failed()),
             Some(Task::Queue(arn, _)) => {
-                let name = names::parse_arn(arn)?.resource;
+                // moto takes the last field as the name, even if the ARN has too many.
+                let (_, name) = arn.rsplit_once(':').ok_or_else(|| names::ambiguous(arn))?;
                 let url = format!("http://localhost/{}/{name}", self.scope.account);
-                let names = Value::List(vec![text("KmsMasterKeyId")]);
-                let members = [("QueueUrl", text(&url)), ("AttributeNames", names)];
-                call("1.0", "AmazonSQS.GetQueueAttributes", members)
+                let body = json!({ "QueueUrl": url, "AttributeNames": ["KmsMasterKeyId"] });
+                json_call("sqs", "GetQueueAttributes", &body)
             }
-            Some(Task::Topic(arn, _)) => {
-                query_request("GetTopicAttributes", "2010-03-31", &[("TopicArn", *arn)])
-            }
+            Some(Task::Topic(arn, _)) => sns_request("GetTopicAttributes", &[("TopicArn", *arn)]),
             Some(Task::ReadSecret(arn, _) | Task::WriteSecret(arn, _)) => {
-                call("1.1", "secretsmanager.DescribeSecret", [("SecretId", text(arn))])
+                json_call("secretsmanager", "DescribeSecret", &json!({ "SecretId": arn }))
             }
             Some(Task::ReadParameters(request)) => {
                 let mut members = request.body.map()?.clone();
@@ -160,9 +159,9 @@ impl<'a> KeySearch<'a> {
                 request.rebuild_with(&Value::Map(members))
             }
             Some(Task::History { name, token, .. }) => {
-                let token = token.as_deref().map(|token| ("NextToken", text(token)));
-                let members = [("Name", text(name))].into_iter().chain(token);
-                call("1.1", "AmazonSSM.GetParameterHistory", members)
+                let mut body = json!({ "Name": name });
+                add_token(&mut body, "NextToken", token.as_deref());
+                json_call("ssm", "GetParameterHistory", &body)
             }
         };
         request.map(Some)

@@ -3,7 +3,7 @@
 use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::{Value as Json, json};
 use tidegate_base::ArnRef;
-use tidegate_gateway_protocol::{Error, ErrorKind, registry::PARTITION};
+use tidegate_gateway_protocol::{Error, registry::PARTITION};
 
 use super::PolicyAction;
 use crate::services::{
@@ -19,10 +19,6 @@ const FUNCTION_CONDITIONS: [(&str, &str, &str); 6] = [
     ("SourceAccount", "StringEquals", "AWS:SourceAccount"),
     ("SourceArn", "ArnLike", "AWS:SourceArn"),
 ];
-
-pub(super) fn service_error(status: u16, code: &'static str, message: impl Into<String>) -> Error {
-    Error::new(ErrorKind::Service(status, code), message)
-}
 
 fn root(account: &str) -> String {
     format!("arn:{PARTITION}:iam::{account}:root")
@@ -139,7 +135,7 @@ impl Request {
             PolicyAction::AddStatement(id) => edit(base, |statements| {
                 if statements.iter().any(|statement| is_named(statement, id)) {
                     let message = format!("The statement ID {} already exists", quote(id));
-                    let conflict = service_error(409, "ResourceConflictException", &message);
+                    let conflict = Error::service(409, "ResourceConflictException", &message);
                     return Err(if is_function { conflict } else { invalid(message) });
                 }
                 statements.push(self.statement(arn, id)?);
@@ -149,7 +145,7 @@ impl Request {
                 // SNS ignores a label that does not exist.
                 if !statements.iter().any(|s| is_named(s, id)) && self.service() != "sns" {
                     let message = format!("The statement {} is not in the policy", quote(id));
-                    let missing = service_error(404, "ResourceNotFoundException", &message);
+                    let missing = Error::service(404, "ResourceNotFoundException", &message);
                     return Err(if is_function { missing } else { invalid(message) });
                 }
                 statements.retain(|statement| !is_named(statement, id));
@@ -170,12 +166,12 @@ impl Request {
             "ssm" => "MalformedResourcePolicyDocumentException",
             _ => return invalid(message),
         };
-        service_error(400, code, message)
+        Error::service(400, code, message)
     }
 
     /// Returns whether the request asks to reject a policy that grants public access.
     pub fn blocks_public_policy(&self) -> bool {
-        matches!(self.member("BlockPublicPolicy"), Ok(Some(Value::Bool(true))))
+        self.is_true("BlockPublicPolicy") == Ok(true)
     }
 
     /// Fails if the request expects another revision of the policy than the current one.
@@ -191,22 +187,20 @@ impl Request {
                 (None, None) => {}
                 (None, Some(_)) => {
                     let message = "A parameter can have one policy; specify its PolicyId";
-                    return Err(service_error(
-                        400,
-                        "ResourcePolicyLimitExceededException",
-                        message,
-                    ));
+                    let code = "ResourcePolicyLimitExceededException";
+                    return Err(Error::service(400, code, message));
                 }
                 (Some(id), Some(_)) if id == revision(arn) => {}
                 (Some(_), _) => {
                     let message = "The policy does not exist";
-                    return Err(service_error(400, "ResourcePolicyNotFoundException", message));
+                    return Err(Error::service(400, "ResourcePolicyNotFoundException", message));
                 }
             }
         }
         let actual = current.map_or_else(|| "NO_POLICY".to_owned(), revision);
         if self.text(member)?.is_some_and(|expected| expected != actual) {
-            return Err(service_error(status, code, format!("{member} does not match the policy")));
+            let message = format!("{member} does not match the policy");
+            return Err(Error::service(status, code, message));
         }
         Ok(())
     }

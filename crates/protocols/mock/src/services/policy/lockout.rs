@@ -9,7 +9,7 @@ use tidegate_policy::{
     Principal, ResourceFacts, authorize,
 };
 
-use crate::services::{Request, value::Value};
+use crate::services::Request;
 
 const ALLOW_ALL: &str =
     r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
@@ -25,7 +25,7 @@ impl Request {
         user_id: &str,
     ) -> Result<(), Error> {
         if self.service() != "kms"
-            || self.member("BypassPolicyLockoutSafetyCheck")? == Some(&Value::Bool(true))
+            || self.is_true("BypassPolicyLockoutSafetyCheck")?
             || principal(caller_arn, user_id, policy)
                 .and_then(|caller| can_put_policy(&caller, key_arn, policy))
                 .unwrap_or(false)

@@ -8,7 +8,7 @@ use tidegate_gateway_protocol::Error;
 
 use super::{
     PolicyAction,
-    document::{revision, service_error, visible},
+    document::{revision, visible},
 };
 use crate::services::{Request, request::Encoding, unmapped};
 
@@ -45,7 +45,7 @@ impl Request {
         policy: Option<String>,
     ) -> Result<(StatusCode, Json), Error> {
         use PolicyAction::{AddStatement, Get, Put};
-        let missing = |status, code| service_error(status, code, format!("{arn} has no policy"));
+        let missing = |status, code| Error::service(status, code, format!("{arn} has no policy"));
         let body = match (self.service(), action, policy) {
             ("dynamodb", Get, None) => return Err(missing(400, "PolicyNotFoundException")),
             ("kms", Get, None) => return Err(missing(400, "NotFoundException")),
