@@ -8,11 +8,9 @@ use serde_json::{Value, json};
 use tidegate_authn::Secret;
 use tidegate_base::{AccountId, UnixMillis, parse_date};
 use tidegate_import_plan::{
-    AccessKey, Change, Content, DryRun, Entity, Item, Outcome, Plan, PlannedAccount, Report, Step,
+    AccessKey, Change, Content, DryRun, Entity, Item, Outcome, Plan, Report, Step,
 };
-use tidegate_model::{
-    GROUPS_PER_USER_MAX, MANAGED_POLICY_MAX, Quota, ids, record::AccountPlacement,
-};
+use tidegate_model::{GROUPS_PER_USER_MAX, MANAGED_POLICY_MAX, Quota, ids};
 use tidegate_policy::{PolicyDocument, PolicyKind, aws};
 
 /// The length of the longest user name. Groups and policies could have longer ones.
@@ -137,10 +135,9 @@ impl Builder {
 
     /// Returns the plan, without the steps that IAM would reject whatever the account's quotas are.
     pub(crate) fn finish(self) -> Plan {
-        let placement = AccountPlacement { account: self.account.as_u64(), ..Default::default() };
         let steps = self.policies.into_iter().chain(self.entities).collect();
-        let accounts = vec![PlannedAccount { placement, steps }];
-        let mut plan = Plan { accounts, directory: Vec::new(), report: self.report };
+        let mut plan = Plan::for_account(self.account.as_u64(), steps);
+        plan.report = self.report;
         DryRun::of(&mut plan, &Quota::ALL);
         plan
     }

@@ -82,18 +82,10 @@ impl fmt::Debug for Importer<'_> {
     }
 }
 
-/// Returns the items that a step creates. The first is its policy, group or user.
-fn items(step: &Step) -> impl Iterator<Item = (&Item, &Content)> {
-    step.changes.iter().filter_map(|change| match change {
-        Change::Create(item, content) => Some((item, content)),
-        _ => None,
-    })
-}
-
 /// Returns the items that a step uses, including a permissions boundary.
 fn dependencies(step: &Step) -> Vec<Item> {
-    let boundaries = items(step).map(|(_, content)| &content.boundary).filter(|a| !a.is_empty());
-    let parents = items(step).flat_map(|(item, _)| item.parents());
+    let boundaries = step.items().map(|(_, content)| &content.boundary).filter(|a| !a.is_empty());
+    let parents = step.items().flat_map(|(item, _)| item.parents());
     boundaries.cloned().map(Item::Policy).chain(parents).collect()
 }
 
@@ -144,12 +136,12 @@ impl<'a> Importer<'a> {
         mut report: impl FnMut(&str, Outcome),
     ) -> Result<(), ImportError> {
         let mut skipped = BTreeMap::<Item, &str>::new();
-        let steps: Vec<_> = plan.accounts.iter().flat_map(|account| &account.steps).collect();
-        for step in steps {
+        // The first item of each step is its policy, group or user.
+        for step in plan.steps() {
             let missing = dependencies(step).iter().find_map(|item| skipped.get(item).copied());
             let result = self.step(step, missing).await;
             let outcome = result.or_else(|error| rejection(error).map(Outcome::Skipped))?;
-            if let (Outcome::Skipped(_), Some((item, _))) = (&outcome, items(step).next()) {
+            if let (Outcome::Skipped(_), Some((item, _))) = (&outcome, step.items().next()) {
                 skipped.insert(item.clone(), step.subject.as_str());
             }
             report(&step.subject, outcome);
@@ -264,7 +256,7 @@ impl<'a> Importer<'a> {
             ..Default::default()
         };
         let inline = self.nodes.read(&request).await?.policy_names;
-        let mut rest: BTreeSet<_> = items(step).skip(1).map(|(item, _)| item.clone()).collect();
+        let mut rest: BTreeSet<_> = step.items().skip(1).map(|(item, _)| item.clone()).collect();
         let attachment = |arn| Item::Attachment(Entity::Group(name.to_owned()), arn);
         let is_part = inline.is_empty()
             && found.group.is_some_and(|group| group.path == path)

@@ -1,7 +1,8 @@
 //! Tries an import on an in-memory model, which applies the same rules as a cluster.
 
 use tidegate_model::{
-    AccountState, CallerRef, Command, Envelope, GroupState, Quota, SetQuota,
+    AccountState, CallerRef, Command, Envelope, GroupState, Quota, Rejection, RejectionKind,
+    SetQuota,
     command::{CreateAccessKey, InitAccount, caller_kind},
     record::AccountPlacement,
 };
@@ -40,15 +41,29 @@ impl DryRun {
     /// Tries the accounts of `plan`, with the `raised` quotas at their maximum. Each rejected step
     /// is removed from the plan and reported as skipped.
     pub fn of(plan: &mut Plan, raised: &[Quota]) -> Self {
+        Self::run(plan, raised, |_| true)
+    }
+
+    /// Like [`Self::of`], for a plan that can use or change what a cluster already has. The model
+    /// lacks those things, so a step is removed only if it is invalid in itself.
+    pub fn of_update(plan: &mut Plan) -> Self {
+        Self::run(plan, &Quota::ALL, |kind| {
+            matches!(kind, RejectionKind::ValidationError | RejectionKind::MalformedPolicyDocument)
+        })
+    }
+
+    fn run(plan: &mut Plan, raised: &[Quota], is_final: fn(RejectionKind) -> bool) -> Self {
         let mut model = Self::default();
         for account in &mut plan.accounts {
             let id = account.placement.account;
             let added = model.add_account(&account.placement, raised);
-            account.steps.retain(|step| {
-                let result = added.clone().and_then(|()| model.step(id, step));
-                let Err(reason) = result else { return true };
-                plan.report.add(&step.subject, Outcome::Skipped(reason));
-                false
+            let added = added.map_err(|text| Rejection::new(RejectionKind::AccountNotFound, text));
+            account.steps.retain(|step| match added.clone().and_then(|()| model.step(id, step)) {
+                Err(rejection) if is_final(rejection.kind()) => {
+                    plan.report.add(&step.subject, Outcome::Skipped(rejection.to_string()));
+                    false
+                }
+                _ => true,
             });
         }
         plan.report.counts = vec![("accounts", plan.accounts.len())];
@@ -75,12 +90,15 @@ impl DryRun {
 
     /// Tries one command, for a source that substitutes something else if it is rejected.
     pub fn apply(&mut self, account: u64, command: Command) -> Result<(), String> {
-        let result = self.state.apply(1, 0, &envelope(account, command)).outcome.into_result();
-        result.map(drop).map_err(|rejection| rejection.to_string())
+        self.execute(account, command).map_err(|rejection| rejection.to_string())
+    }
+
+    fn execute(&mut self, account: u64, command: Command) -> Result<(), Rejection> {
+        self.state.apply(1, 0, &envelope(account, command)).outcome.into_result().map(drop)
     }
 
     /// Applies all of a step's changes or none, so that nothing can depend on a skipped step.
-    fn step(&mut self, account: u64, step: &Step) -> Result<(), String> {
+    fn step(&mut self, account: u64, step: &Step) -> Result<(), Rejection> {
         let before = self.state.clone();
         let result = step.changes.iter().try_for_each(|change| self.change(account, change));
         if result.is_err() {
@@ -89,15 +107,17 @@ impl DryRun {
         result
     }
 
-    fn change(&mut self, account: u64, change: &Change) -> Result<(), String> {
+    fn change(&mut self, account: u64, change: &Change) -> Result<(), Rejection> {
         self.changes += 1;
         let command = if let Change::CreateAccessKey(key) = change {
             let (user, id) = (key.user.clone(), key.id.clone());
             Command::CreateAccessKey(CreateAccessKey { user, id, sealed_secret: vec![0; 64] })
         } else {
-            change.command(&self.changes.to_le_bytes()).ok_or("only a gateway can register it")?
+            change.command(&self.changes.to_le_bytes()).ok_or_else(|| {
+                Rejection::new(RejectionKind::InvalidInput, "only a gateway can register it")
+            })?
         };
-        self.apply(account, command)
+        self.execute(account, command)
     }
 
     /// Returns the number of entities of each kind, by their plural noun.

@@ -1,8 +1,8 @@
 //! Describes things to create in bulk, whatever their source.
 //!
-//! Seed files, organization exports and stores are translated into a [`Plan`], which is tried in a
-//! [`DryRun`] before anything is written. Stacks change over time, so their [`Item`]s are compared
-//! with those of the last deployment instead. All four list what they left out in a [`Report`].
+//! Seed files, organization exports, stacks and stores are translated into a [`Plan`], which is
+//! tried in a [`DryRun`] before it is written. A [`Report`] lists what was left out. The plan for
+//! stacks has the [`Item`]s that have changed since the last deployment.
 //!
 //! Nothing here does I/O. A development cluster loads a plan as [commands](Change::command), and
 //! the gateway writes it through the public API.

@@ -27,6 +27,19 @@ pub struct Plan {
     pub report: Report,
 }
 
+impl Plan {
+    /// Creates a plan that adds to one existing account.
+    pub fn for_account(account: u64, steps: Vec<Step>) -> Self {
+        let placement = AccountPlacement { account, ..AccountPlacement::default() };
+        Self { accounts: vec![PlannedAccount { placement, steps }], ..Self::default() }
+    }
+
+    /// Returns the steps of all accounts, in order.
+    pub fn steps(&self) -> Vec<&Step> {
+        self.accounts.iter().flat_map(|account| &account.steps).collect()
+    }
+}
+
 /// An account to create or to add to.
 #[derive(Clone, Debug)]
 pub struct PlannedAccount {
@@ -43,6 +56,16 @@ pub struct Step {
     pub subject: String,
     /// The changes, in order.
     pub changes: Vec<Change>,
+}
+
+impl Step {
+    /// Returns the items that the step creates, in order.
+    pub fn items(&self) -> impl Iterator<Item = (&Item, &Content)> {
+        self.changes.iter().filter_map(|change| match change {
+            Change::Create(item, content) => Some((item, content)),
+            _ => None,
+        })
+    }
 }
 
 /// An access key with a given ID and secret.

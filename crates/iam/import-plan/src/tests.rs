@@ -1,8 +1,8 @@
 //! Tests of the dry run, the report and the saved form of items.
 
-use tidegate_model::{Quota, record::AccountPlacement};
+use tidegate_model::Quota;
 
-use crate::{Content, DryRun, Entity, Item, Outcome, Plan, PlannedAccount, Report, Step};
+use crate::{Change, Content, DryRun, Entity, Item, Outcome, Plan, Report, Step};
 
 /// Tries steps whose subjects are their positions.
 fn dry_run(steps: Vec<Vec<Item>>, raised: &[Quota]) -> Plan {
@@ -10,11 +10,8 @@ fn dry_run(steps: Vec<Vec<Item>>, raised: &[Quota]) -> Plan {
         subject: index.to_string(),
         changes: items.into_iter().map(Into::into).collect(),
     };
-    let account = PlannedAccount {
-        placement: AccountPlacement { account: 111_122_223_333, ..AccountPlacement::default() },
-        steps: steps.into_iter().enumerate().map(step).collect(),
-    };
-    let mut plan = Plan { accounts: vec![account], ..Plan::default() };
+    let steps = steps.into_iter().enumerate().map(step).collect();
+    let mut plan = Plan::for_account(111_122_223_333, steps);
     DryRun::of(&mut plan, raised);
     plan
 }
@@ -33,6 +30,31 @@ fn a_rejected_step_is_skipped_with_its_dependents() {
     assert_eq!(report.skipped().map(|(subject, _)| subject).collect::<Vec<_>>(), ["0", "1"]);
     assert_eq!(accounts[0].steps.len(), 1);
     assert!(report.to_string().contains("accounts: 1, users: 1, groups: 0"), "{report}");
+}
+
+#[test]
+fn an_update_keeps_the_steps_that_depend_on_the_cluster() {
+    let trust = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"sts:AssumeRole",
+        "Principal":{"AWS":"arn:aws:iam::111122223333:role/existing"}}}"#;
+    let policy = "arn:aws:iam::111122223333:policy/existing".to_owned();
+    let ada = Entity::User("ada".into());
+    let steps = [
+        (Item::Entity(ada.clone()), ""),
+        (Item::Entity(Entity::User("a b".into())), ""),
+        (Item::Entity(Entity::Role("web".into())), trust),
+        (Item::Attachment(ada.clone(), policy), ""),
+        (Item::Inline(ada, "own".into()), "{"),
+        (Item::Bucket("notes".into()), ""),
+    ];
+    let steps = steps.map(|(item, document)| {
+        let content = Content { document: document.into(), ..Content::default() };
+        Step { subject: item.to_string(), changes: vec![Change::Create(item, content)] }
+    });
+    let mut plan = Plan::for_account(111_122_223_333, steps.into());
+    DryRun::of_update(&mut plan);
+    let skipped: Vec<_> = plan.report.skipped().map(|(subject, _)| subject).collect();
+    assert_eq!(skipped, ["the user a b", "the policy own of the user ada"]);
+    assert_eq!(plan.steps().len(), 4);
 }
 
 #[test]

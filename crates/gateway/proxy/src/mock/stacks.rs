@@ -201,9 +201,10 @@ impl StackCopier {
         let failed = |cause: String| {
             Error::new(ErrorKind::Unavailable, format!("Stacks cannot be copied: {cause}"))
         };
+        let id = place.account.parse::<u64>().map_err(|error| failed(error.to_string()))?;
         let credentials = (self.sessions)(place.account).await.map_err(failed)?;
         let iam = connect(&ClusterConfig { credentials, ..self.cluster.clone() });
-        Ok(Writer::new(place, iam.map_err(|error| failed(error.to_string()))?, &self.registry))
+        Ok(Writer::new(place, id, iam.map_err(|error| failed(error.to_string()))?, &self.registry))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Writes the difference between what moto has and what has been copied.
+//! Plans and writes the difference between what moto has and what has been copied.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +9,7 @@ use tidegate_gateway_protocol::{
     Error,
     s3::{Profile, bucket, store::MOCK_ID},
 };
+use tidegate_import_plan::{Change, DryRun, Plan, Step};
 use tidegate_mock_protocol::{services::placeholder_role, stacks::with_statement};
 use tidegate_proto::{common::v1::ErrorReason, iam::v1 as iam, resource::v1 as registry};
 
@@ -41,6 +42,7 @@ impl From<Error> for Failure {
 /// Changes one account.
 pub(super) struct Writer<'a> {
     pub(super) place: Place<'a>,
+    account_id: u64,
     iam: Nodes,
     registry: &'a Nodes,
     /// The tokens of the last changes to the account and to the registry.
@@ -48,8 +50,8 @@ pub(super) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    pub(super) fn new(place: Place<'a>, iam: Nodes, registry: &'a Nodes) -> Self {
-        Self { place, iam, registry, tokens: [None, None] }
+    pub(super) fn new(place: Place<'a>, account_id: u64, iam: Nodes, registry: &'a Nodes) -> Self {
+        Self { place, account_id, iam, registry, tokens: [None, None] }
     }
 
     /// Gives moto's own IAM a role that a template mentions, if the account has it. moto rejects a
@@ -190,44 +192,81 @@ impl<'a> Writer<'a> {
 }
 
 impl Entry {
-    fn omission(&self, verb: &str, failure: &Failure) -> Omission {
-        let message = format!("{} could not be {verb}: {}", self.item, failure.0);
+    fn omission(&self, verb: &str, reason: &str) -> Omission {
+        let message = format!("{} could not be {verb}: {reason}", self.item);
         Omission { stack: self.stack.clone(), resource: self.resource.clone(), message }
     }
+}
+
+type Entries = BTreeMap<Item, Entry>;
+
+/// Returns the plan for the items that are new or have changed, after its dry run.
+fn plan_changes(account: u64, wanted: &Entries, copied: &Entries) -> Plan {
+    let mut steps = Vec::new();
+    for Entry { item, content, .. } in wanted.values() {
+        let content = match (item, copied.get(item)) {
+            (_, Some(old)) if old.content == *content => continue,
+            // Only the trust policy of an existing role is updated.
+            (Item::Entity(Entity::Role(_)), Some(_)) => {
+                Content { document: content.document.clone(), ..Content::default() }
+            }
+            _ => content.clone(),
+        };
+        let changes = vec![Change::Create(item.clone(), content)];
+        steps.push(Step { subject: item.to_string(), changes });
+    }
+    let mut plan = Plan::for_account(account, steps);
+    DryRun::of_update(&mut plan);
+    plan
+}
+
+/// Returns whether a parent of `item` has not been copied. An entity of the same name that the
+/// account already had must not change.
+fn lacks_parent(item: &Item, wanted: &Entries, copied: &Entries) -> bool {
+    item.parents().iter().any(|parent| wanted.contains_key(parent) && !copied.contains_key(parent))
 }
 
 impl Account {
     /// Makes the cluster match what was found, and records what it rejects.
     pub(super) async fn write(&mut self, writer: &mut Writer<'_>) {
         let by_item = |entry: &Entry| (entry.item.clone(), entry.clone());
-        let wanted: BTreeMap<_, _> = self.found.values().flatten().map(by_item).collect();
-        let mut copied: BTreeMap<_, _> = self.copied.iter().map(by_item).collect();
+        let wanted: Entries = self.found.values().flatten().map(by_item).collect();
+        let mut copied: Entries = self.copied.iter().map(by_item).collect();
         self.failures.clear();
         let unwanted = copied.values().rev().filter(|entry| !wanted.contains_key(&entry.item));
         for entry in unwanted.cloned().collect::<Vec<_>>() {
             match writer.remove(&entry.item).await {
                 Ok(()) => drop(copied.remove(&entry.item)),
-                Err(failure) => self.failures.push(entry.omission("removed", &failure)),
+                Err(Failure(reason)) => self.failures.push(entry.omission("removed", &reason)),
             }
         }
+        let plan = plan_changes(writer.account_id, &wanted, &copied);
+        let planned: Vec<_> = plan.steps().into_iter().flat_map(Step::items).collect();
         // A trust policy can name a role that comes later, so repeat while there is progress.
         loop {
             let (mut failures, count) = (Vec::new(), copied.len());
-            for (item, entry) in &wanted {
+            for &(item, content) in &planned {
+                let Some(entry) = wanted.get(item) else { continue };
                 let old = copied.get(item).map(|old| &old.content);
-                // An entity of the same name that the account already had must not change.
-                let lacks = |item: &Item| wanted.contains_key(item) && !copied.contains_key(item);
-                if old == Some(&entry.content) || item.parents().iter().any(lacks) {
+                if old == Some(&entry.content) || lacks_parent(item, &wanted, &copied) {
                     continue;
                 }
-                match writer.put(item, &entry.content, old.is_some()).await {
+                match writer.put(item, content, old.is_some()).await {
                     Ok(()) => drop(copied.insert(item.clone(), entry.clone())),
-                    Err(failure) => failures.push(entry.omission("copied", &failure)),
+                    Err(Failure(reason)) => failures.push(entry.omission("copied", &reason)),
                 }
             }
             if failures.is_empty() || copied.len() == count {
                 self.failures.extend(failures);
                 break;
+            }
+        }
+        let skipped: BTreeMap<_, _> = plan.report.skipped().collect();
+        for (item, entry) in &wanted {
+            if let Some(reason) = skipped.get(item.to_string().as_str())
+                && !lacks_parent(item, &wanted, &copied)
+            {
+                self.failures.push(entry.omission("copied", reason));
             }
         }
         self.copied = copied.into_values().collect();
