@@ -259,6 +259,40 @@ pub(crate) async fn verify_chunks(
     Err(response.rejection.map_or_else(invalid_response, |error| rejection(&error, credential)))
 }
 
+/// Returns the call that decides `permissions` for a signed or anonymous client.
+pub(crate) fn new_request(
+    gateway: &Gateway,
+    signature: Option<&Signature>,
+    permissions: Vec<pb::Permission>,
+) -> pb::AuthorizeSignedRequestRequest {
+    pb::AuthorizeSignedRequestRequest {
+        credential: signature.map(|signature| to_wire_credential(&signature.credential)),
+        signed: signature.map(|signature| to_wire_signed(signature.signed.clone())),
+        anonymous: signature.is_none(),
+        permissions,
+        consistency: consistency(gateway),
+        ..Default::default()
+    }
+}
+
+/// Makes a call other than a request's own decision. The response has a decision for each
+/// permission.
+pub(crate) async fn follow_up(
+    gateway: &Gateway,
+    signature: Option<&Signature>,
+    request: &pb::AuthorizeSignedRequestRequest,
+) -> Result<pb::AuthorizeSignedRequestResponse, Error> {
+    let response = gateway.nodes.decide(request, request.credential.as_ref()).await;
+    let response = response.map_err(|error| gateway.nodes.unavailable(&error))?;
+    if let Some(error) = &response.rejection {
+        return Err(signature.map_or_else(slow_down, |found| rejection(error, &found.credential)));
+    }
+    if response.decisions.len() != request.permissions.len() {
+        return Err(invalid_response());
+    }
+    Ok(response)
+}
+
 /// Makes one call, and returns a response that has a decision for each permission. A provisional
 /// call must be repeated if its response has missing keys.
 async fn call(
@@ -269,14 +303,9 @@ async fn call(
 ) -> Result<pb::AuthorizeSignedRequestResponse, Error> {
     let gateway = &cx.gateway;
     let request = pb::AuthorizeSignedRequestRequest {
-        credential: signature.map(|signature| to_wire_credential(&signature.credential)),
-        signed: signature.map(|signature| to_wire_signed(signature.signed.clone())),
-        anonymous: signature.is_none(),
-        permissions,
         client_request: Some(client_request(cx)),
         provisional,
-        in_progress: false,
-        consistency: consistency(gateway),
+        ..new_request(gateway, signature, permissions)
     };
     let start = Instant::now();
     let response = gateway.nodes.decide(&request, request.credential.as_ref()).await;
@@ -412,7 +441,7 @@ pub(crate) fn effect(decision: &decision::Decision) -> Effect {
 }
 
 /// Converts the reason why a node rejected a client to the error that AWS returns.
-pub(crate) fn rejection(error: &DecisionError, credential: &RequestSignature) -> Error {
+fn rejection(error: &DecisionError, credential: &RequestSignature) -> Error {
     let is_s3 = credential.service == "s3";
     let (kind, message) = match error.reason() {
         ErrorReason::InvalidClientTokenId | ErrorReason::AccountNotFound => (
@@ -461,7 +490,7 @@ pub(crate) fn undecided(error: &DecisionError) -> Error {
     Error::new(kind, format!("The request cannot be authorized: {}", error.message))
 }
 
-pub(crate) fn slow_down() -> Error {
+fn slow_down() -> Error {
     Error::new(ErrorKind::Unavailable, "Please reduce your request rate.")
 }
 
@@ -470,7 +499,7 @@ pub(crate) fn invalid_response() -> Error {
     Error::new(ErrorKind::Unavailable, "The authorization service returned an invalid response")
 }
 
-pub(crate) fn to_wire_credential(credential: &RequestSignature) -> pb::Credential {
+fn to_wire_credential(credential: &RequestSignature) -> pb::Credential {
     let timestamp = |time: UnixMillis| prost_types::Timestamp {
         seconds: i64::try_from(time.0 / 1000).unwrap_or(i64::MAX),
         nanos: 0,
@@ -492,7 +521,7 @@ pub(crate) fn to_wire_credential(credential: &RequestSignature) -> pb::Credentia
     }
 }
 
-pub(crate) fn to_wire_signed(signed: SignedString) -> pb::SignedString {
+fn to_wire_signed(signed: SignedString) -> pb::SignedString {
     pb::SignedString { string_to_sign: signed.string_to_sign, signature: signed.signature.into() }
 }
 

@@ -25,15 +25,11 @@ use tidegate_gateway_protocol::{
 use tidegate_proto::resource::v1::Resource;
 
 use self::registry::{Claim, is_active, is_deleted};
+pub(crate) use self::{adopt::describe_unregistered, carry_over::rejection, upload::UploadTarget};
 pub use self::{
     adopt::{AdoptError, AdoptOutcome, Adopter},
     carry_over::{PolicyOutcome, StoreAccess},
     orphans::DeleteOutcome,
-};
-pub(crate) use self::{
-    adopt::{STRONG, describe_unregistered},
-    carry_over::rejection,
-    upload::UploadTarget,
 };
 use crate::{
     authorize::{self, Decisions, Signer},
@@ -164,11 +160,11 @@ async fn list(
     let Gateway { nodes, upstream, .. } = gateway;
     let owned = registry::list(nodes, &signer.account_id, authorize::consistency(gateway)).await;
     let owned = owned.map_err(|error| nodes.unavailable(&error))?;
-    let mut response = upstream.fetch(forward.upstream_request()?, upstream.s3()).await?;
+    let mut response = upstream.fetch(forward.upstream_request()?).await?;
     if gateway.namespace == Namespace::Separate {
         // The first listing has only the buckets in moto's default account, such as adopted ones.
         let request = moto::in_account(forward.upstream_request()?, &signer.account_id)?;
-        let created = upstream.fetch(request, upstream.s3()).await?;
+        let created = upstream.fetch(request).await?;
         let merged = bucket::merge_listings(&response, &created)?;
         *response.body_mut() = merged;
         *response.body_mut() = moto::with_reassigned(upstream, &response, &owned).await?;

@@ -8,26 +8,22 @@ pub(crate) mod requests;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    sync::Arc,
 };
 
-use tidegate_client::{CallError, Operation};
+use tidegate_client::CallError;
 use tidegate_gateway_protocol::s3::Profile;
 use tidegate_import::{ExportError, Settings, garage, minio};
 use tidegate_import_plan::{Change, Content, Entity, Item, Outcome, Plan, Step};
-use tidegate_net::tls::Reloader;
 use tidegate_proto::{
-    common::v1::ErrorReason, compliance::v1::UpdateUserStatusRequest, iam::v1 as pb,
-    sts::v1::GetCallerIdentityRequest,
+    compliance::v1::UpdateUserStatusRequest, iam::v1 as pb, sts::v1::GetCallerIdentityRequest,
 };
 
 use self::requests::{PendingWrite, change, send};
 use crate::{
     AdoptError, Adopter, ClusterConfig,
-    buckets::{STRONG, rejection},
+    buckets::rejection,
     clock::now,
-    nodes::Nodes,
-    telemetry::Metrics,
+    nodes::{Nodes, STRONG},
 };
 
 /// An error that stops an import.
@@ -96,7 +92,7 @@ impl<'a> Importer<'a> {
         account: &ClusterConfig,
         is_dry_run: bool,
     ) -> Result<Self, AdoptError> {
-        let nodes = Nodes::new(account, Arc::new(Metrics::new()), &Reloader::default())?;
+        let nodes = Nodes::standalone(account)?;
         let account = nodes.read(&GetCallerIdentityRequest {}).await?.account;
         Ok(Self { operator, nodes, account, is_dry_run })
     }
@@ -216,16 +212,10 @@ impl<'a> Importer<'a> {
         })
     }
 
-    async fn find<O: Operation>(&self, request: O) -> Result<Option<O::Response>, CallError> {
-        match self.nodes.read(&request).await {
-            Err(error) if error.kind() == ErrorReason::NoSuchEntity => Ok(None),
-            response => response.map(Some),
-        }
-    }
-
     async fn existing_policy(&self, arn: &str, content: &Content) -> Result<Existing, CallError> {
         let request = pb::GetPolicyRequest { policy_arn: arn.into(), consistency: Some(STRONG) };
-        let Some(found) = self.find(request).await?.and_then(|response| response.policy) else {
+        let Some(found) = self.nodes.find(&request).await?.and_then(|response| response.policy)
+        else {
             return Ok(Existing::Nothing);
         };
         let (policy_arn, version_id) = (arn.to_owned(), found.default_version_id);
@@ -243,7 +233,7 @@ impl<'a> Importer<'a> {
         step: &Step,
     ) -> Result<Existing, CallError> {
         let request = pb::GetGroupRequest { group_name: name.into(), consistency: Some(STRONG) };
-        let Some(found) = self.find(request).await? else { return Ok(Existing::Nothing) };
+        let Some(found) = self.nodes.find(&request).await? else { return Ok(Existing::Nothing) };
         let request = pb::ListAttachedGroupPoliciesRequest {
             group_name: name.into(),
             consistency: Some(STRONG),
@@ -276,7 +266,7 @@ impl<'a> Importer<'a> {
         step: &Step,
     ) -> Result<Existing, CallError> {
         let request = pb::GetUserRequest { user_name: name.into(), consistency: Some(STRONG) };
-        let found = self.find(request).await?.and_then(|response| response.user);
+        let found = self.nodes.find(&request).await?.and_then(|response| response.user);
         Ok(match (found, step.changes.last()) {
             (None, _) => Existing::Nothing,
             (Some(user), Some(Change::MoveUser { path, .. })) if user.path == *path => {

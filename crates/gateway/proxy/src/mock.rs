@@ -9,6 +9,7 @@ mod key_lookup;
 mod kms;
 mod notifications;
 mod object_keys;
+mod place;
 mod references;
 mod services;
 mod stacks;
@@ -19,7 +20,6 @@ use bytes::Bytes;
 use http::request::Parts;
 use parking_lot::Mutex;
 use tidegate_gateway_protocol::{
-    Scope,
     s3::{Forward, Profile, kms::UploadKeys},
     signature::{PendingSignature, Signature},
 };
@@ -43,8 +43,7 @@ pub(crate) trait StackObserver: Send + Sync {
     /// Runs `execution`, which sends `request` to an account and region of the upstream.
     fn observe<'a>(
         &'a self,
-        gateway: &'a Gateway,
-        scope: Scope<'a>,
+        place: place::Place<'a>,
         request: &'a StackRequest,
         execution: Execution<'a>,
     ) -> Execution<'a>;

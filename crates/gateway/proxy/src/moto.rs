@@ -21,7 +21,7 @@ pub(crate) async fn is_in_account(
     account: &str,
 ) -> Result<bool, Error> {
     let request = in_account(bucket::prefix_request(name)?, account)?;
-    let names = bucket::names(&upstream.fetch(request, upstream.s3()).await?)?;
+    let names = bucket::names(&upstream.fetch(request).await?)?;
     Ok(names.iter().any(|listed| listed == name))
 }
 
@@ -35,8 +35,8 @@ pub(crate) async fn with_reassigned(
     let (listed, mut found) = (bucket::names(listing)?, Vec::new());
     for (name, Resource { store_creation_date: date, .. }) in owned {
         if listed.binary_search(name).is_err() && !date.is_empty() {
-            let head = upstream.fetch(bucket::head_request(name)?, upstream.s3()).await?;
-            found.extend(bucket::exists(head.status())?.then_some((name.as_str(), date.as_str())));
+            found
+                .extend(upstream.has_bucket(name).await?.then_some((name.as_str(), date.as_str())));
         }
     }
     bucket::merge_listings(listing, &bucket::listing(&found))

@@ -5,7 +5,7 @@ use http::{HeaderValue, Request};
 use tidegate_base::Timeout;
 use tidegate_gateway_protocol::{Error, ErrorKind, s3::Profile, signature::Destination};
 
-use crate::{UpstreamConfig, body::Response, upstream::Upstream};
+use crate::{UpstreamConfig, upstream::Upstream};
 
 /// The header that selects one of moto's accounts.
 pub(crate) const ACCOUNT_HEADER: &str = "x-moto-account-id";
@@ -44,22 +44,6 @@ impl Namespace {
         Self::Separate
     }
 
-    /// Sends a request to a service of the upstream, in an account and region that it serves.
-    pub(crate) async fn send(
-        &self,
-        upstream: &Upstream,
-        service: &str,
-        region: &str,
-        account: &str,
-        mut request: Request<Bytes>,
-    ) -> Result<Response, Error> {
-        if *self == Self::Separate {
-            let account = HeaderValue::from_str(account).map_err(|e| upstream.failed(&e))?;
-            request.headers_mut().insert(ACCOUNT_HEADER, account);
-        }
-        upstream.send(request, Destination { region, service, ..upstream.s3() }).await
-    }
-
     /// Denies a request that would reach the resources of another account or region.
     pub(crate) fn check(&self, account: &str, region: &str) -> Result<(), Error> {
         let message = match self {
@@ -96,7 +80,7 @@ async fn moto_account(upstream: &Upstream, requested: &str) -> Option<String> {
         .header(http::header::CONTENT_TYPE, "application/x-www-form-urlencoded")
         .body(Bytes::from_static(b"Action=GetCallerIdentity&Version=2011-06-15"));
     let destination = Destination { service: "sts", ..upstream.s3() };
-    let response = upstream.fetch(request.ok()?, destination).await.ok()?;
+    let response = upstream.fetch_from(request.ok()?, destination).await.ok()?;
     let (_, rest) = str::from_utf8(response.body()).ok()?.split_once("<Account>")?;
     Some(rest.split_once('<')?.0.to_owned())
 }

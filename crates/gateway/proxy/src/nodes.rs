@@ -36,6 +36,8 @@ const READ_TIMEOUT: Timeout = Timeout::from_secs(4);
 const WRITE_TIMEOUT: Timeout = Timeout::from_secs(20);
 /// Minimum time that a node gets, however many there are.
 const ATTEMPT_TIMEOUT_MIN: Timeout = Timeout::from_secs(1);
+/// The consistency of a read that observes every completed write.
+pub(crate) const STRONG: Consistency = Consistency { mode: Some(Mode::Strong(true)) };
 
 /// The way that a call reaches a node.
 #[derive(Clone, Copy)]
@@ -143,6 +145,11 @@ impl Nodes {
         })
     }
 
+    /// Creates clients that export no metrics and never reload their CAs.
+    pub(crate) fn standalone(config: &ClusterConfig) -> Result<Self, StartError> {
+        Self::new(config, Arc::new(Metrics::new()), &Reloader::default())
+    }
+
     /// Sends registry writes to [`Config::write_address`], if that is set.
     pub(crate) fn with_writer(self, config: &Config) -> Result<Self, StartError> {
         let Some(address) = config.write_address.clone() else { return Ok(self) };
@@ -226,6 +233,17 @@ impl Nodes {
         self.call(request, Transport::Unary, READ_TIMEOUT.get(), 1).await
     }
 
+    /// Like [`Self::read`], but returns `None` if the entity does not exist.
+    pub(crate) async fn find<O: Operation>(
+        &self,
+        request: &O,
+    ) -> Result<Option<O::Response>, CallError> {
+        match self.read(request).await {
+            Err(error) if error.kind() == ErrorReason::NoSuchEntity => Ok(None),
+            response => response.map(Some),
+        }
+    }
+
     /// Like [`Self::read`], for a method of `GatewayService`. `credential` is the one in `request`.
     pub(crate) async fn decide<O: Operation>(
         &self,
@@ -264,12 +282,9 @@ impl Nodes {
         arn: &str,
         is_strong: bool,
     ) -> Result<Option<Resource>, Error> {
-        let consistency = is_strong.then_some(Consistency { mode: Some(Mode::Strong(true)) });
-        match self.read(&GetResourceRequest { arn: arn.to_owned(), consistency }).await {
-            Ok(response) => Ok(response.resource),
-            Err(error) if error.kind() == ErrorReason::NoSuchEntity => Ok(None),
-            Err(error) => Err(self.unavailable(&error)),
-        }
+        let consistency = is_strong.then_some(STRONG);
+        let found = self.find(&GetResourceRequest { arn: arn.to_owned(), consistency }).await;
+        Ok(found.map_err(|error| self.unavailable(&error))?.and_then(|found| found.resource))
     }
 
     /// Returns whether every member of the cluster has the state of `token` within `timeout`.

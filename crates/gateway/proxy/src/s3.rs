@@ -79,8 +79,7 @@ pub(crate) async fn handle(
         }
         Outcome::Respond(body) => return Ok(xml_response(body)),
         Outcome::CheckUpload(check) => {
-            let upstream = &gateway.upstream;
-            let listing = upstream.fetch(check.upstream_request()?, upstream.s3()).await?;
+            let listing = gateway.upstream.fetch(check.upstream_request()?).await?;
             check.verify(listing.status(), listing.body())?
         }
         Outcome::Forward(forward) => forward,
@@ -238,13 +237,13 @@ async fn execute(
             Box::pin(payload.upload(forward, request, target)).await
         }
         Operation::GetObject | Operation::HeadObject => {
-            let mut response = upstream.send(request, upstream.s3()).await?;
+            let mut response = upstream.send(request).await?;
             forward.correct_checksum(response.headers_mut());
             forward.correct_content_type(response.headers_mut());
             Ok(forward.hide_directory(&response).map_or(response, body::buffered))
         }
         Operation::HeadBucket => {
-            let mut response = upstream.send(request, upstream.s3()).await?;
+            let mut response = upstream.send(request).await?;
             if let Ok(region) = HeaderValue::from_str(region) {
                 response.headers_mut().insert("x-amz-bucket-region", region);
             }
@@ -255,12 +254,12 @@ async fn execute(
         }
         Operation::CompleteMultipartUpload => {
             let location = format!("{}{}", gateway.origin(peer), request.uri().path());
-            let response = upstream.fetch(request, upstream.s3()).await?;
+            let response = upstream.fetch(request).await?;
             let response =
                 response.map(|body| forward.correct_completion(&body).map_or(body, Bytes::from));
             Ok(body::buffered(response.map(|body| with_location(&body, &location).unwrap_or(body))))
         }
-        _ => upstream.send(request, upstream.s3()).await,
+        _ => upstream.send(request).await,
     }
 }
 
@@ -270,7 +269,7 @@ async fn stream_copy(
     forward: &Forward,
     copy: StreamedCopy<'_>,
 ) -> Result<Response, Error> {
-    let source = upstream.send(copy.read_request()?, upstream.s3()).await?;
+    let source = upstream.send(copy.read_request()?).await?;
     if let Some(missing) = forward.hide_directory(&source) {
         return Ok(body::buffered(missing));
     }
@@ -306,7 +305,7 @@ async fn filter(
     let mut response = upstream.collect(response).await?;
     if let Some(mut listing) = forward.upload_listing(&response)? {
         for request in listing.requests()? {
-            listing.confirm(&upstream.fetch(request, upstream.s3()).await?)?;
+            listing.confirm(&upstream.fetch(request).await?)?;
         }
         *response.body_mut() = listing.finish();
     }

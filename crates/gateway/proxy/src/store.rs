@@ -74,11 +74,8 @@ impl Store {
         let status = Box::pin(self.list_after(upstream, &bucket.account_id, restore))
             .await?
             .status(expected);
-        if status == Status::Unlisted {
-            let head = upstream.fetch(bucket::head_request(expected.name)?, upstream.s3()).await?;
-            if bucket::exists(head.status())? {
-                return Ok(Status::Unconfirmed);
-            }
+        if status == Status::Unlisted && upstream.has_bucket(expected.name).await? {
+            return Ok(Status::Unconfirmed);
         }
         Ok(status)
     }
@@ -109,10 +106,10 @@ impl Store {
             return Ok(Arc::clone(&latest.inventory));
         }
         let (started, mut inventory) = (Instant::now(), Inventory::new(upstream.profile));
-        inventory.add(&upstream.fetch(bucket::list_request()?, upstream.s3()).await?)?;
+        inventory.add(&upstream.fetch(bucket::list_request()?).await?)?;
         if is_moto && !account.is_empty() {
             let request = in_account(bucket::list_request()?, account)?;
-            inventory.add(&upstream.fetch(request, upstream.s3()).await?)?;
+            inventory.add(&upstream.fetch(request).await?)?;
         }
         let (inventory, mut latest) = (Arc::new(inventory), self.latest.write());
         let restore = restore.or_else(|| latest.as_ref()?.restore);
@@ -129,7 +126,7 @@ impl Store {
             return Ok(id.to_owned());
         }
         let request = store::marker_request(&tidegate_client::request_id())?;
-        let status = upstream.fetch(request, upstream.s3()).await?.status();
+        let status = upstream.fetch(request).await?.status();
         self.list(upstream, "").await?.store_id().map(str::to_owned).ok_or_else(|| {
             let message = format!(
                 "The upstream does not list the bucket that identifies it, and answered \

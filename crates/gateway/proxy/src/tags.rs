@@ -59,7 +59,7 @@ async fn run(gateway: &Gateway, lookup: TagLookup) -> Result<Option<Values>, Err
     let Ok(request) = Request::get(target).body(Bytes::new()) else { return Ok(None) };
     let (upstream, uri) = (&gateway.upstream, request.uri().clone());
     let request = moto::route(gateway, &bucket, request).await?;
-    let response = upstream.fetch(request, upstream.s3()).await?;
+    let response = upstream.fetch(request).await?;
     if !response.status().is_server_error() {
         Ok(TagLookup::read(response.status(), response.body()))
     } else if is_missing_object(upstream, &uri).await? {
@@ -77,5 +77,5 @@ async fn is_missing_object(upstream: &Upstream, tagging: &Uri) -> Result<bool, E
     }
     let request = Request::get(tagging.path()).body(Bytes::new());
     let request = request.map_err(|error| upstream.failed(&error))?;
-    Ok(upstream.send(request, upstream.s3()).await?.status() == StatusCode::NOT_FOUND)
+    Ok(upstream.send(request).await?.status() == StatusCode::NOT_FOUND)
 }

@@ -27,7 +27,7 @@ use tidegate_authn::{Secret, sigv4::LastSigningKey};
 use tidegate_base::Timeout;
 use tidegate_gateway_protocol::{
     Error, ErrorKind, UpstreamBody,
-    s3::Profile,
+    s3::{Profile, bucket},
     signature::{Destination, UpstreamKey},
 };
 use tidegate_net::{
@@ -171,7 +171,7 @@ impl Upstream {
     /// # Errors
     ///
     /// Fails if the upstream does not respond, or rejects the gateway's own key.
-    pub(crate) async fn send(
+    pub(crate) async fn send_to(
         &self,
         request: Request<impl Into<UpstreamBody>>,
         destination: Destination<'_>,
@@ -195,14 +195,35 @@ impl Upstream {
         self.accept(&request, response.map_err(|error| self.failed(&error))?).await
     }
 
-    /// Like [`Self::send`], but reads the whole response.
-    pub(crate) async fn fetch(
+    /// Like [`Self::send_to`], but reads the whole response.
+    pub(crate) async fn fetch_from(
         &self,
         request: Request<impl Into<UpstreamBody>>,
         destination: Destination<'_>,
     ) -> Result<http::Response<Bytes>, Error> {
         // Boxed, because the common requests contain this future but do not run it.
-        self.collect(Box::pin(self.send(request, destination)).await?).await
+        self.collect(Box::pin(self.send_to(request, destination)).await?).await
+    }
+
+    /// Like [`Self::send_to`], for the upstream's S3.
+    pub(crate) fn send(
+        &self,
+        request: Request<impl Into<UpstreamBody>>,
+    ) -> impl Future<Output = Result<Response, Error>> {
+        self.send_to(request, self.s3())
+    }
+
+    /// Like [`Self::fetch_from`], for the upstream's S3.
+    pub(crate) fn fetch(
+        &self,
+        request: Request<impl Into<UpstreamBody>>,
+    ) -> impl Future<Output = Result<http::Response<Bytes>, Error>> {
+        self.fetch_from(request, self.s3())
+    }
+
+    /// Returns whether the upstream has the bucket `name`.
+    pub(crate) async fn has_bucket(&self, name: &str) -> Result<bool, Error> {
+        bucket::exists(self.fetch(bucket::head_request(name)?).await?.status())
     }
 
     /// Signs and sends an S3 request with a streamed body. The caller must limit the time.

@@ -5,8 +5,7 @@ use tidegate_gateway_protocol::{Error, ErrorKind, access_log::Effect, signature:
 use tidegate_proto::gateway::v1 as pb;
 
 use super::{
-    client_request, consistency, effect, invalid_response, rejection, slow_down,
-    to_wire_credential, to_wire_signed, undecided,
+    client_request, effect, follow_up, invalid_response, new_request, to_wire_credential, undecided,
 };
 use crate::state::RequestContext;
 
@@ -36,24 +35,15 @@ pub(crate) async fn reauthorize(
         credential.expires_at = Some(UnixMillis(credential.signed_at.0 + VALIDITY_MILLIS));
         credential
     });
+    let permissions = cx.upload_permissions.clone().ok_or_else(invalid_response)?;
     let request = pb::AuthorizeSignedRequestRequest {
         credential: credential.as_ref().map(to_wire_credential),
-        signed: signature.map(|signature| to_wire_signed(signature.signed.clone())),
-        anonymous: signature.is_none(),
-        permissions: cx.upload_permissions.clone().ok_or_else(invalid_response)?,
         client_request: Some(client_request(cx)),
-        consistency: consistency(gateway),
-        provisional: false,
         in_progress: true,
+        ..new_request(gateway, signature, permissions)
     };
-    let response = gateway.nodes.decide(&request, request.credential.as_ref()).await;
-    let response = response.map_err(|error| gateway.nodes.unavailable(&error))?;
-    if let Some(error) = &response.rejection {
-        return Err(credential.map_or_else(slow_down, |found| rejection(error, &found)));
-    }
-    if response.decisions.len() != request.permissions.len()
-        || response.signer.is_some() != signature.is_some()
-    {
+    let response = follow_up(gateway, signature, &request).await?;
+    if response.signer.is_some() != signature.is_some() {
         return Err(invalid_response());
     }
     let is_audit_only = gateway.config.audit_only && signature.is_some();

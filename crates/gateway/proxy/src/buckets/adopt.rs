@@ -9,16 +9,13 @@ use tidegate_gateway_protocol::{
     s3::{bucket, store::Status},
 };
 use tidegate_net::tls::Reloader;
-use tidegate_proto::{
-    common::v1::{Consistency, ErrorReason, consistency::Mode},
-    resource::v1::{AdoptResourceRequest, GetResourceRequest, Resource},
-};
+use tidegate_proto::resource::v1::{AdoptResourceRequest, GetResourceRequest, Resource};
 
 use super::registry::{self, is_active, is_orphaned};
 use crate::{
     ClusterConfig, StartError, UpstreamConfig,
     config::s3_arn,
-    nodes::Nodes,
+    nodes::{Nodes, STRONG},
     state::Gateway,
     store::{Store, binding_of, status_in},
     telemetry::Metrics,
@@ -27,7 +24,6 @@ use crate::{
 
 /// Time that counting the unregistered buckets may delay the startup.
 const COUNT_TIMEOUT: Timeout = Timeout::from_secs(5);
-pub(crate) const STRONG: Consistency = Consistency { mode: Some(Mode::Strong(true)) };
 
 /// The result of adopting one bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,10 +118,7 @@ impl Adopter {
     /// Returns the registration of the bucket `name`, with a strong read.
     pub(super) async fn registration(&self, name: &str) -> Result<Option<Resource>, CallError> {
         let request = GetResourceRequest { arn: s3_arn(name), consistency: Some(STRONG) };
-        match self.nodes.read(&request).await {
-            Err(error) if error.kind() == ErrorReason::NoSuchEntity => Ok(None),
-            response => Ok(response?.resource),
-        }
+        Ok(self.nodes.find(&request).await?.and_then(|found| found.resource))
     }
 
     /// Returns the sorted names of all buckets in the upstream. In moto, these are the buckets of
@@ -147,8 +140,7 @@ impl Adopter {
         if bucket::check_name(upstream.profile, name).is_err() {
             return Ok(AdoptOutcome::InvalidName);
         }
-        let response = upstream.fetch(bucket::head_request(name)?, upstream.s3()).await?;
-        if !bucket::exists(response.status())? {
+        if !upstream.has_bucket(name).await? {
             return Ok(AdoptOutcome::NotFound);
         }
         let current = self.registration(name).await?;

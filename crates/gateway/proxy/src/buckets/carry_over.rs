@@ -8,10 +8,10 @@ use tidegate_import::minio;
 use tidegate_proto::resource::v1 as pb;
 
 use super::{
-    adopt::{AdoptError, Adopter, STRONG},
+    adopt::{AdoptError, Adopter},
     registry,
 };
-use crate::config::s3_arn;
+use crate::{config::s3_arn, nodes::STRONG};
 
 /// Access that the store itself grants to a bucket, and that a gateway does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,8 +47,7 @@ impl Adopter {
         if upstream.profile == Profile::Rclone {
             return Ok(None);
         }
-        let response = upstream.fetch(bucket::setting_request(name, selector)?, upstream.s3());
-        let response = response.await?;
+        let response = upstream.fetch(bucket::setting_request(name, selector)?).await?;
         if response.status() == StatusCode::NOT_IMPLEMENTED {
             return Ok(None);
         }

@@ -101,7 +101,7 @@ async fn finish(claim: &Claim<'_>, forward: &Forward, region: &str) -> Attempt {
     if claim.gateway.namespace == Namespace::Separate {
         request = moto::in_account(request, &claim.resource.account_id)?;
     }
-    let response = upstream.fetch(request, upstream.s3()).await?;
+    let response = upstream.fetch(request).await?;
     if !bucket::was_created(&response) {
         // The claim stays, because a concurrent request may still create the bucket.
         return Ok(Some(response));
@@ -126,7 +126,7 @@ async fn remove_remnants(claim: &Claim<'_>) -> Result<(), Error> {
     let (upstream, name) = (&claim.gateway.upstream, claim.bucket());
     let mut requests = Vec::from_iter(remnants::reset_request(upstream.profile, name)?);
     if let Some(request) = remnants::uploads_request(upstream.profile, name)? {
-        let listing = upstream.fetch(request, upstream.s3()).await?;
+        let listing = upstream.fetch(request).await?;
         requests.extend(remnants::abort_requests(name, &listing)?);
     }
     // If another request has finished or canceled the claim, the state may be in use.
@@ -135,7 +135,7 @@ async fn remove_remnants(claim: &Claim<'_>) -> Result<(), Error> {
     }
     for request in requests {
         let request = route(claim, request).await?;
-        remnants::require_removed(upstream.fetch(request, upstream.s3()).await?.status())?;
+        remnants::require_removed(upstream.fetch(request).await?.status())?;
     }
     Ok(())
 }
@@ -179,10 +179,10 @@ pub(super) async fn delete(claim: &Claim<'_>) -> Result<Response<Bytes>, Error> 
         claim.gateway.check_store(claim.resource).await?;
     }
     if let Some(request) = bucket::contents_request(upstream.profile, claim.bucket())? {
-        bucket::require_empty(&upstream.fetch(request, upstream.s3()).await?)?;
+        bucket::require_empty(&upstream.fetch(request).await?)?;
     }
     let request = route(claim, bucket::delete_request(claim.bucket())?).await?;
-    let response = upstream.fetch(request, upstream.s3()).await?;
+    let response = upstream.fetch(request).await?;
     // Stores differ in the error for a missing bucket.
     if !response.status().is_success() && claim.exists().await? {
         return Ok(response);

@@ -60,12 +60,10 @@ impl Adopter {
         if upstream.profile == Profile::Moto && moto::is_in_account(upstream, name, owner).await? {
             request = moto::in_account(request, owner)?;
         }
-        if !upstream.fetch(request, upstream.s3()).await?.status().is_success() {
-            // Stores differ in the error for a missing bucket.
-            let head = upstream.fetch(bucket::head_request(name)?, upstream.s3()).await?;
-            if bucket::exists(head.status())? {
-                return Ok(DeleteOutcome::Retained);
-            }
+        let response = upstream.fetch(request).await?;
+        // Stores differ in the error for a missing bucket.
+        if !response.status().is_success() && upstream.has_bucket(name).await? {
+            return Ok(DeleteOutcome::Retained);
         }
         self.release(name, orphan).await?;
         Ok(DeleteOutcome::Deleted)
@@ -82,7 +80,7 @@ impl Adopter {
         for list in purge::list_requests(upstream.profile, name)? {
             let mut previous: Vec<Request<Bytes>> = Vec::new();
             loop {
-                let page = upstream.fetch(list.clone(), upstream.s3()).await?;
+                let page = upstream.fetch(list.clone()).await?;
                 let requests = purge::delete_requests(upstream.profile, name, &page)?;
                 // Another operator may have reassigned the bucket.
                 if self.registration(name).await?.as_ref() != Some(orphan) {
@@ -99,15 +97,15 @@ impl Adopter {
                 }
                 // The next listing shows whether these have succeeded.
                 for request in &requests {
-                    upstream.fetch(request.clone(), upstream.s3()).await?;
+                    upstream.fetch(request.clone()).await?;
                 }
                 previous = requests;
             }
         }
         // MinIO also lists the uploads of other buckets, so this listing may never become empty.
-        let uploads = upstream.fetch(purge::uploads_request(name)?, upstream.s3()).await?;
+        let uploads = upstream.fetch(purge::uploads_request(name)?).await?;
         for request in purge::delete_requests(upstream.profile, name, &uploads)? {
-            upstream.fetch(request, upstream.s3()).await?;
+            upstream.fetch(request).await?;
         }
         Ok(None)
     }

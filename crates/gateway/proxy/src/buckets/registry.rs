@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tidegate_client::{CallError, Operation};
-use tidegate_gateway_protocol::{Error, s3::bucket};
+use tidegate_gateway_protocol::Error;
 use tidegate_proto::{
     common::v1::{Consistency, ErrorReason},
     gateway::v1::SignedRequest,
@@ -122,9 +122,7 @@ impl<'a> Claim<'a> {
 
     /// Returns whether the upstream has the bucket.
     pub(super) async fn exists(&self) -> Result<bool, Error> {
-        let upstream = &self.gateway.upstream;
-        let response = upstream.fetch(bucket::head_request(self.bucket())?, upstream.s3()).await?;
-        bucket::exists(response.status())
+        self.gateway.upstream.has_bucket(self.bucket()).await
     }
 
     /// Moves the claim to `CREATING` in this store, unless another request has confirmed it.

@@ -7,15 +7,13 @@ use std::{sync::Arc, time::Duration};
 
 use tidegate_base::{Tenancy, Timeout};
 use tidegate_gateway_protocol::{Error, s3::bucket};
-use tidegate_proto::{
-    common::v1::{Consistency, ErrorReason, consistency::Mode},
-    resource::v1::GetResourceRequest,
-};
+use tidegate_proto::resource::v1::GetResourceRequest;
 
 use super::registry::{self, Claim, is_deleted};
 use crate::{
-    authorize::Signer,
+    authorize::{Signer, invalid_response},
     config::s3_arn,
+    nodes::STRONG,
     state::{Gateway, tenancy_of, tenant_lock},
 };
 
@@ -68,14 +66,11 @@ pub(super) async fn make_room(gateway: &Gateway, signer: &Signer) -> Result<bool
 
 async fn release(gateway: &Gateway, arn: &str, wait: Duration) -> Result<Name, Error> {
     let nodes = &gateway.nodes;
-    let consistency = Some(Consistency { mode: Some(Mode::Strong(true)) });
-    let found = match nodes.read(&GetResourceRequest { arn: arn.to_owned(), consistency }).await {
-        Ok(found) => found,
-        Err(error) if error.kind() == ErrorReason::NoSuchEntity => return Ok(Name::Released),
-        Err(error) => return Err(nodes.unavailable(&error)),
-    };
+    let request = GetResourceRequest { arn: arn.to_owned(), consistency: Some(STRONG) };
+    let found = nodes.find(&request).await.map_err(|error| nodes.unavailable(&error))?;
+    let Some(found) = found else { return Ok(Name::Released) };
     let Some(resource) = found.resource.filter(is_deleted) else { return Ok(Name::InUse) };
-    let token = found.consistency_metadata.unwrap_or_default().token;
+    let token = found.consistency_metadata.ok_or_else(invalid_response)?.token;
     if token.is_empty() || !nodes.has_propagated(&token, wait).await {
         return Ok(Name::Reserved);
     }

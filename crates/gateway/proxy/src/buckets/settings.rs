@@ -40,8 +40,7 @@ pub(super) async fn execute(
     let written = match local::execute(head, body, &bucket, account)? {
         Action::Respond(response) => return Ok(response),
         Action::FindObject(request) => {
-            let upstream = &claim.gateway.upstream;
-            let response = upstream.fetch(request, upstream.s3()).await?;
+            let response = claim.gateway.upstream.fetch(request).await?;
             return local::object_acl(head, response.status(), bucket.owner);
         }
         Action::SetPolicy(Some(policy)) => nodes

@@ -11,8 +11,7 @@ use tidegate_proto::gateway::v1 as pb;
 
 use crate::{
     authorize::{
-        consistency, effect, invalid_response, rejection, slow_down, to_record, to_wire_credential,
-        to_wire_permission, to_wire_signed, undecided,
+        effect, follow_up, invalid_response, new_request, to_record, to_wire_permission, undecided,
     },
     state::{Gateway, now},
     tags,
@@ -100,22 +99,6 @@ async fn call(
         actor: Some(actor.clone()),
         ..to_wire_permission(permission, PermissionKeys::clone(keys), true)
     };
-    let request = pb::AuthorizeSignedRequestRequest {
-        credential: signature.map(|signature| to_wire_credential(&signature.credential)),
-        signed: signature.map(|signature| to_wire_signed(signature.signed.clone())),
-        anonymous: signature.is_none(),
-        permissions: permissions.iter().zip(keys).map(to_wire).collect(),
-        consistency: consistency(gateway),
-        ..Default::default()
-    };
-    let response = gateway.nodes.decide(&request, request.credential.as_ref()).await;
-    let response = response.map_err(|error| gateway.nodes.unavailable(&error))?;
-    if let Some(error) = &response.rejection {
-        return Err(signature.map_or_else(slow_down, |found| rejection(error, &found.credential)));
-    }
-    if response.decisions.len() == permissions.len() {
-        Ok(response)
-    } else {
-        Err(invalid_response())
-    }
+    let permissions = permissions.iter().zip(keys).map(to_wire).collect();
+    follow_up(gateway, signature, &new_request(gateway, signature, permissions)).await
 }

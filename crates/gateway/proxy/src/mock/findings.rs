@@ -10,7 +10,8 @@ use std::{
 use tidegate_gateway_protocol::Error;
 use tidegate_mock_protocol::services::inventory::{Finding, Item, Query};
 
-use crate::{mock::references, namespace::Namespace, state::Gateway};
+use super::{place::Place, references};
+use crate::{namespace::Namespace, state::Gateway};
 
 /// The most listings and references that one search examines.
 const ITEMS_MAX: usize = 10_000;
@@ -76,8 +77,6 @@ async fn examine(gateway: &Gateway, item: Item, queue: &mut VecDeque<Item>) -> O
 }
 
 async fn run(gateway: &Gateway, query: &Query) -> Result<Vec<Item>, Error> {
-    let (upstream, (service, region, account)) = (&gateway.upstream, query.destination());
-    let response =
-        gateway.namespace.send(upstream, service, region, account, query.request()?).await?;
-    query.read(&upstream.collect(response).await?)
+    let (service, region, account) = query.destination();
+    query.read(&Place { gateway, account, region }.fetch(service, query.request()?).await?)
 }

@@ -3,6 +3,7 @@
 use tidegate_gateway_protocol::{Error, condition_keys::Values};
 use tidegate_mock_protocol::key_lookup::{KeyLookup, LookupTarget, Progress};
 
+use super::place::Place;
 use crate::{
     missing_keys::{MissingKeys, lookup_failed},
     state::Gateway,
@@ -24,15 +25,13 @@ pub(super) async fn supply(gateway: &Gateway, mut missing: MissingKeys<'_>) -> R
 
 /// Returns the result of a look-up, or `None` if the mock's responses do not determine it.
 async fn run(gateway: &Gateway, mut lookup: KeyLookup) -> Result<Option<Values>, Error> {
-    let Gateway { namespace, upstream, .. } = gateway;
     while let Some(request) = lookup.request() {
         let Ok(request) = request else { return Ok(None) };
         let LookupTarget { service, region, account } = lookup.target();
-        if namespace.check(account, region).is_err() {
+        if gateway.namespace.check(account, region).is_err() {
             return Ok(None);
         }
-        let response = namespace.send(upstream, service, region, account, request).await?;
-        let response = upstream.collect(response).await?;
+        let response = Place { gateway, account, region }.fetch(service, request).await?;
         if response.status().is_server_error() {
             return Err(lookup_failed());
         }

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use http::{Request, Response};
-use tidegate_gateway_protocol::{Error, ErrorKind, Scope, signature::Signature};
+use tidegate_gateway_protocol::{Error, ErrorKind, signature::Signature};
 use tidegate_mock_protocol::services::kms::{KeyName, KeyProblem, KeySearch, KeyUse};
 
 use crate::{
     authorize,
+    mock::place::Place,
     state::{Gateway, RequestContext},
 };
 
@@ -24,24 +23,14 @@ pub(crate) enum Key {
     Customer { arn: String, problem: Option<KeyProblem> },
 }
 
-async fn fetch(
-    gateway: &Gateway,
-    service: &str,
-    scope: Scope<'_>,
-    request: Request<Bytes>,
-) -> Result<Response<Bytes>, Error> {
-    let Gateway { namespace, upstream, .. } = gateway;
-    let response = namespace.send(upstream, service, scope.region, scope.account, request).await?;
-    upstream.collect(response).await
-}
-
 /// Runs a search in an account and region that the upstream serves.
 pub(crate) async fn search<'a>(
     gateway: &Gateway,
     mut search: KeySearch<'a>,
 ) -> Result<Vec<KeyUse<'a>>, Error> {
+    let place = Place::new(gateway, search.scope);
     while let Some(request) = search.request()? {
-        search.resume(&fetch(gateway, search.service, search.scope, request).await?)?;
+        search.resume(&place.fetch(search.service, request).await?)?;
     }
     Ok(search.into_uses())
 }
@@ -56,6 +45,7 @@ pub(crate) async fn resolve(
     let missing = |arn| Ok(Key::Customer { arn, problem: Some(KeyProblem::Missing) });
     let Some(mut name) = key.name() else { return missing(key.key.clone()) };
     let scope = name.scope;
+    let place = Place::new(gateway, scope);
     let is_served = gateway.namespace.check(scope.account, scope.region).is_ok();
     let is_visible = [caller, key.scope.account].contains(&scope.account);
     // The denial would show whether the alias exists, and its key.
@@ -67,7 +57,7 @@ pub(crate) async fn resolve(
         let mut marker = None;
         for _ in 0..ALIAS_PAGES_MAX {
             let request = KeyName::aliases_request(marker.as_deref())?;
-            marker = name.read_aliases(&fetch(gateway, "kms", scope, request).await?)?;
+            marker = name.read_aliases(&place.fetch("kms", request).await?)?;
             if marker.is_none() {
                 break;
             }
@@ -79,7 +69,7 @@ pub(crate) async fn resolve(
     if name.is_alias() || !is_served {
         return missing(name.arn());
     }
-    let description = fetch(gateway, "kms", scope, name.describe_request()?).await?;
+    let description = place.fetch("kms", name.describe_request()?).await?;
     Ok(Key::Customer { arn: name.arn(), problem: KeyName::read_problem(&description)? })
 }
 

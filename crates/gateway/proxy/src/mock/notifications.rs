@@ -27,7 +27,7 @@ pub(super) async fn put(
 ) -> Result<Response<Bytes>, Error> {
     let gateway = Arc::clone(&cx.gateway);
     let (upstream, name) = (&gateway.upstream, forward.head().bucket_name());
-    let location = upstream.fetch(notifications::region_request(name)?, upstream.s3()).await?;
+    let location = upstream.fetch(notifications::region_request(name)?).await?;
     let region = &notifications::region(&location)?;
     gateway.namespace.check(owner, region)?;
     let scope = Scope { partition: PARTITION, region, account: owner };
@@ -47,5 +47,5 @@ pub(super) async fn put(
         .filter_map(|arn| Reference::delivery(S3, &bucket, owner, arn))
         .collect();
     references::check_notifications(cx, &deliveries, is_owner).await?;
-    upstream.fetch(request, upstream.s3()).await
+    upstream.fetch(request).await
 }

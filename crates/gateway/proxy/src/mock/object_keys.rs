@@ -63,14 +63,14 @@ pub(crate) async fn check_read(
 
 async fn of_bucket(upstream: &Upstream, name: &str) -> Result<Option<Encryption>, Error> {
     let request = bucket::setting_request(name, "encryption")?;
-    Encryption::of_bucket(&upstream.fetch(request, upstream.s3()).await?)
+    Encryption::of_bucket(&upstream.fetch(request).await?)
 }
 
 async fn of_object(upstream: &Upstream, object: Object<'_>) -> Result<Option<Encryption>, Error> {
-    let mut response = upstream.send(object.request(Method::HEAD)?, upstream.s3()).await?;
+    let mut response = upstream.send(object.request(Method::HEAD)?).await?;
     // moto rejects `HEAD` for a version unless versioning is enabled.
     if response.status() == StatusCode::BAD_REQUEST {
-        response = upstream.send(object.request(Method::GET)?, upstream.s3()).await?;
+        response = upstream.send(object.request(Method::GET)?).await?;
     }
     let (head, _) = response.into_parts();
     if head.status.is_server_error() {
@@ -96,7 +96,7 @@ async fn authorize(
     let (signature, signer) = client.ok_or_else(access_denied)?;
     let gateway = Arc::clone(&cx.gateway);
     let (upstream, caller) = (&gateway.upstream, signer.account_id.as_str());
-    let location = upstream.fetch(notifications::region_request(object.bucket)?, upstream.s3());
+    let location = upstream.fetch(notifications::region_request(object.bucket)?);
     let region = notifications::region(&location.await?)?;
     let bucket = gateway.nodes.resource(&s3_arn(object.bucket), false).await?;
     let owner = bucket.ok_or_else(no_such_bucket)?.account_id;

@@ -20,6 +20,7 @@ use crate::{
     mock::{
         actor::{ActorDecision, decide_as},
         kms::{self, Key},
+        place::Place,
     },
     state::{Gateway, RequestContext},
 };
@@ -90,11 +91,8 @@ async fn is_missing(gateway: &Gateway, arn: &str) -> Result<bool, Error> {
     let Some(((service, scope), probe)) = locate(arn).zip(Probe::new(arn)) else {
         return Ok(false);
     };
-    let Gateway { namespace, upstream, .. } = gateway;
-    namespace.check(scope.account, scope.region)?;
-    let response = namespace.send(upstream, service, scope.region, scope.account, probe.request()?);
-    let response = upstream.collect(response.await?).await?;
-    Ok(!probe.exists(response.status(), response.body())?)
+    gateway.namespace.check(scope.account, scope.region)?;
+    Ok(!Place::new(gateway, scope).has(service, probe).await?)
 }
 
 /// Checks the use of the KMS key that encrypts a queue or topic.

@@ -26,7 +26,7 @@ use crate::{
     authorize::{self, Signer},
     body::{self, ClientBody, Response},
     config::PARTITION,
-    mock::{StackObserver, kms, references},
+    mock::{StackObserver, kms, place::Place, references},
     state::{Gateway, RequestContext, now},
 };
 
@@ -200,8 +200,7 @@ impl Call<'_> {
         }
         for permission in permissions.iter().filter(|p| p.action == "iam:PassRole") {
             // The role usually exists already. If it cannot be created, moto rejects the request.
-            let response = self.send("iam", placeholder_role(&permission.resource)?).await?;
-            self.gateway.upstream.collect(response).await?;
+            self.place().fetch("iam", placeholder_role(&permission.resource)?).await?;
         }
         Ok(())
     }
@@ -221,7 +220,7 @@ impl Call<'_> {
             return self.replicate_secret(&plan).await.map(body::buffered);
         }
         if plan.policy_operations.is_empty() && !plan.parsed.returns_queue_urls() {
-            return self.send(self.service, plan.request).await;
+            return self.place().send(self.service, plan.request).await;
         }
         let mut response = self.execute_with_policies(&plan).await?;
         if response.status().is_success() && plan.parsed.returns_queue_urls() {
@@ -241,16 +240,12 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// Sends a request to a service of the upstream, in this call's account and region.
-    async fn send(&self, service: &str, request: http::Request<Bytes>) -> Result<Response, Error> {
-        self.gateway
-            .namespace
-            .send(&self.gateway.upstream, service, self.region, &self.account, request)
-            .await
+    fn place(&self) -> Place<'_> {
+        Place { gateway: self.gateway, account: &self.account, region: self.region }
     }
 
     async fn fetch(&self, request: http::Request<Bytes>) -> Result<http::Response<Bytes>, Error> {
-        self.gateway.upstream.collect(self.send(self.service, request).await?).await
+        self.place().fetch(self.service, request).await
     }
 }
 

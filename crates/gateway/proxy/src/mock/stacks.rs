@@ -9,25 +9,21 @@
 mod read;
 mod write;
 
-use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, fmt, path::PathBuf};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tidegate_client::Credentials;
-use tidegate_gateway_protocol::{Error, ErrorKind, Scope, s3::Profile};
+use tidegate_gateway_protocol::{Error, ErrorKind, s3::Profile};
 use tidegate_import_plan::{Content, Entity, Item, Outcome, Report};
 use tidegate_mock_protocol::{services::StackRequest, stacks::Stack};
-use tidegate_net::tls::Reloader;
 
 use crate::{
     ClusterConfig, StartError,
-    mock::{Execution, StackObserver},
+    mock::{Execution, StackObserver, place::Place},
     nodes::Nodes,
-    state::Gateway,
-    telemetry::Metrics,
 };
-pub(crate) use read::Place;
 use write::Writer;
 
 /// The most roles outside a stack that one request can refer to.
@@ -113,10 +109,6 @@ impl fmt::Debug for StackCopier {
     }
 }
 
-fn connect(cluster: &ClusterConfig) -> Result<Nodes, StartError> {
-    Nodes::new(cluster, Arc::new(Metrics::new()), &Reloader::default())
-}
-
 impl StackCopier {
     /// The policy of the operator's session that changes the resource registry.
     pub const REGISTRY_POLICY: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow",
@@ -140,7 +132,7 @@ impl StackCopier {
         let state = state.filter(|state| state.cluster_id == cluster_id);
         let state = state.unwrap_or(State { cluster_id, accounts: BTreeMap::new() });
         Ok(Self {
-            registry: connect(&cluster)?,
+            registry: Nodes::standalone(&cluster)?,
             cluster,
             sessions,
             path,
@@ -203,7 +195,7 @@ impl StackCopier {
         };
         let id = place.account.parse::<u64>().map_err(|error| failed(error.to_string()))?;
         let credentials = (self.sessions)(place.account).await.map_err(failed)?;
-        let iam = connect(&ClusterConfig { credentials, ..self.cluster.clone() });
+        let iam = Nodes::standalone(&ClusterConfig { credentials, ..self.cluster.clone() });
         Ok(Writer::new(place, id, iam.map_err(|error| failed(error.to_string()))?, &self.registry))
     }
 }
@@ -211,12 +203,11 @@ impl StackCopier {
 impl StackObserver for StackCopier {
     fn observe<'a>(
         &'a self,
-        gateway: &'a Gateway,
-        Scope { account, region, .. }: Scope<'a>,
+        place: Place<'a>,
         request: &'a StackRequest,
         execution: Execution<'a>,
     ) -> Execution<'a> {
-        Box::pin(self.around(Place { gateway, account, region }, request, execution))
+        Box::pin(self.around(place, request, execution))
     }
 }
 

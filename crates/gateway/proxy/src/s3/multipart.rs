@@ -20,12 +20,12 @@ pub(super) async fn check(
 ) -> Result<(), Error> {
     let upstream = &gateway.upstream;
     if let Some(request) = forward.part_check()? {
-        return check_part(&upstream.fetch(request, upstream.s3()).await?, algorithm);
+        return check_part(&upstream.fetch(request).await?, algorithm);
     }
     let Some(mut completion) = forward.completion()? else { return Ok(()) };
     completion.recall(&gateway.verified_parts.lock());
     while let Some(request) = completion.request()? {
-        completion.read(&upstream.fetch(request, upstream.s3()).await?)?;
+        completion.read(&upstream.fetch(request).await?)?;
     }
     completion.verify()
 }
@@ -38,12 +38,12 @@ pub(super) async fn create(
 ) -> Result<Response, Error> {
     let upstream = &gateway.upstream;
     forward.mark_checksum_type(request.headers_mut());
-    let created = upstream.fetch(request, upstream.s3()).await?;
+    let created = upstream.fetch(request).await?;
     if let Some(mock) = gateway.moto() {
         mock.note_upload(forward, &created);
     }
     if let Some(request) = forward.placeholder_request(&created)? {
-        let written = upstream.fetch(request, upstream.s3()).await?;
+        let written = upstream.fetch(request).await?;
         if !written.status().is_success() {
             return Ok(body::buffered(written));
         }

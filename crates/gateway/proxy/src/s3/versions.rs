@@ -30,19 +30,19 @@ pub(super) async fn check(
     match check {
         VersionCheck::Retention => {
             let guard = gateway.locks.lock(&format!("retention {}", request.uri().path())).await;
-            let object = upstream.send(request, upstream.s3()).await?;
+            let object = upstream.send(request).await?;
             forward.check_retention(object.status(), object.headers(), now())?;
             return Ok(Some(guard));
         }
         VersionCheck::Existence => {
-            require_exists(upstream.send(request, upstream.s3()).await?.status())?;
+            require_exists(upstream.send(request).await?.status())?;
         }
         VersionCheck::Suspension => {
-            require_unlocked(&upstream.fetch(request, upstream.s3()).await?)?;
+            require_unlocked(&upstream.fetch(request).await?)?;
         }
         VersionCheck::Replacement => {
-            if is_suspended(&upstream.fetch(request, upstream.s3()).await?)? {
-                let listing = upstream.fetch(forward.versions_request()?, upstream.s3()).await?;
+            if is_suspended(&upstream.fetch(request).await?)? {
+                let listing = upstream.fetch(forward.versions_request()?).await?;
                 let needed = forward.discarded_versions(&listing, PARTITION)?;
                 Box::pin(super::require_also(cx, signature, &needed)).await?;
             }

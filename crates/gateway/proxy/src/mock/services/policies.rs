@@ -13,6 +13,7 @@ use tidegate_policy::{PolicyKind, aws};
 use tidegate_policy_analysis::checks::{self, CheckError, CheckResult};
 
 use super::{Call, registry::Entry, replace_body};
+use crate::mock::place::Place;
 
 type Response = http::Response<Bytes>;
 
@@ -55,8 +56,7 @@ impl Call<'_> {
     }
 
     async fn exists(&self, resource: Probe<'_>) -> Result<bool, Error> {
-        let response = self.fetch(resource.request()?).await?;
-        resource.exists(response.status(), response.body())
+        self.place().has(self.service, resource).await
     }
 
     async fn require_existing(&self, resource: Probe<'_>) -> Result<(), Error> {
@@ -168,13 +168,11 @@ impl Call<'_> {
         else {
             return Ok(());
         };
-        let (namespace, upstream) = (&self.gateway.namespace, &self.gateway.upstream);
-        namespace.check(&self.account, region)?;
+        self.gateway.namespace.check(&self.account, region)?;
         let arn = source.resource.replacen(self.region, region, 1);
         let Some(replica) = Probe::new(&arn) else { return Ok(()) };
-        let response = namespace.send(upstream, "kms", region, &self.account, replica.request()?);
-        let response = upstream.collect(response.await?).await?;
-        if replica.exists(response.status(), response.body())? {
+        let destination = Place { region, ..self.place() };
+        if destination.has("kms", replica).await? {
             let kind = ErrorKind::Service(400, "AlreadyExistsException");
             return Err(Error::new(kind, format!("{arn} already exists")));
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use tidegate_gateway_protocol::{Error, ErrorKind, Scope, s3::Profile};
+use tidegate_gateway_protocol::{Error, ErrorKind, s3::Profile};
 use tidegate_mock_protocol::{
     services::{Request, StackRequest},
     stacks::{Member, Reply},
@@ -13,7 +13,6 @@ use super::{
     Call, replace_body,
     templates::{self, Templates},
 };
-use crate::{config::PARTITION, mock::stacks::Place};
 
 type Response = http::Response<Bytes>;
 
@@ -26,10 +25,6 @@ fn is_moto(call: &Call<'_>) -> bool {
 }
 
 impl Call<'_> {
-    pub(super) fn place(&self) -> Place<'_> {
-        Place { gateway: self.gateway, account: &self.account, region: self.region }
-    }
-
     /// Looks up the stack of a change set that is given only by its ARN, because the permission is
     /// on the stack.
     pub(super) async fn name_stack(&self, request: &mut Request) -> Result<(), Error> {
@@ -73,11 +68,7 @@ impl Call<'_> {
             }
         };
         match self.stack_observer {
-            Some(observer) => {
-                let scope =
-                    Scope { partition: PARTITION, region: self.region, account: &self.account };
-                observer.observe(self.gateway, scope, &request, Box::pin(execution)).await
-            }
+            Some(observer) => observer.observe(self.place(), &request, Box::pin(execution)).await,
             None => execution.await,
         }
     }

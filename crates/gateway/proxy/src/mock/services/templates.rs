@@ -188,7 +188,7 @@ impl<'a> Templates<'a> {
         let (bucket, key) = path.split_once('/').ok_or_else(|| invalid("is not an object"))?;
         let (upstream, object) = (&self.call.gateway.upstream, Object::new(bucket, key));
         object_keys::check_read(self.cx, Some((self.signature, self.call.signer)), object).await?;
-        let response = upstream.send(object.request(Method::GET)?, upstream.s3()).await?;
+        let response = upstream.send(object.request(Method::GET)?).await?;
         if !response.status().is_success() {
             return Err(invalid("does not exist or cannot be read"));
         }
@@ -211,10 +211,12 @@ pub(super) async fn store(upstream: &Upstream, copies: BTreeSet<Pinned>) -> Resu
     }
     let destination = || Destination { region: bucket::DEFAULT_REGION, ..upstream.s3() };
     // The bucket usually exists already. If it cannot be created, the next request fails.
-    upstream.fetch(in_account(Pinned::bucket_request()?, COPIES_ACCOUNT)?, destination()).await?;
+    upstream
+        .fetch_from(in_account(Pinned::bucket_request()?, COPIES_ACCOUNT)?, destination())
+        .await?;
     for copy in copies {
         let request = in_account(copy.put_request()?, COPIES_ACCOUNT)?;
-        let status = upstream.fetch(request, destination()).await?.status();
+        let status = upstream.fetch_from(request, destination()).await?.status();
         if !status.is_success() {
             let message = format!("moto failed to store a nested template, with status {status}");
             return Err(Error::new(ErrorKind::Unavailable, message));

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use serde_json::{Value, json};
 use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::{Error, ErrorKind};
@@ -12,7 +11,7 @@ use tidegate_mock_protocol::{
 };
 
 use super::{Account, Content, Entity, Entry, Item};
-use crate::{config::PARTITION, moto, state::Gateway};
+use crate::{config::PARTITION, mock::place::Place, moto};
 
 /// The most roles, users or functions of an account that are searched for the policies of stacks.
 const LISTED_MAX: usize = 1000;
@@ -20,14 +19,6 @@ const LISTED_MAX: usize = 1000;
 const DISABLED_POLICY: &str = "Enforced by Tidegate: ";
 
 type Items = Vec<(Item, Content)>;
-
-/// One of moto's accounts and regions.
-#[derive(Clone, Copy)]
-pub(crate) struct Place<'a> {
-    pub(crate) gateway: &'a Gateway,
-    pub(crate) account: &'a str,
-    pub(crate) region: &'a str,
-}
 
 fn failed(message: String) -> Error {
     Error::new(ErrorKind::Unavailable, message)
@@ -42,16 +33,6 @@ fn with_document(text: &str) -> Content {
 }
 
 impl Place<'_> {
-    pub(super) async fn fetch(
-        self,
-        service: &str,
-        request: http::Request<Bytes>,
-    ) -> Result<http::Response<Bytes>, Error> {
-        let Gateway { namespace, upstream, .. } = self.gateway;
-        let response = namespace.send(upstream, service, self.region, self.account, request);
-        upstream.collect(response.await?).await
-    }
-
     /// Returns `None` if the entity does not exist.
     async fn iam(self, action: &str, parameters: &[(&str, &str)]) -> Result<Option<Reply>, Error> {
         Reply::read(action, &self.fetch("iam", Reply::request("iam", action, parameters)?).await?)
@@ -135,8 +116,7 @@ impl Place<'_> {
         else {
             return Ok(Vec::new());
         };
-        let response = self.fetch(service, probe.request()?).await?;
-        if !probe.exists(response.status(), response.body())? {
+        if !self.has(service, probe).await? {
             return Ok(Vec::new());
         }
         Ok(vec![(Item::Resource(arn), Content::default())])

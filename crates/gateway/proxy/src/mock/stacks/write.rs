@@ -15,10 +15,10 @@ use tidegate_proto::{common::v1::ErrorReason, iam::v1 as iam, resource::v1 as re
 
 use super::{Account, Content, Entity, Entry, Item, Omission, Place};
 use crate::{
-    buckets::{STRONG, rejection},
+    buckets::rejection,
     config::s3_arn,
     import::requests::{self, change},
-    nodes::Nodes,
+    nodes::{Nodes, STRONG},
 };
 
 /// Time that a deployment waits for every node to have its changes.

@@ -1,0 +1,55 @@
+//! Sends the gateway's requests to one account and region of a mock.
+
+use bytes::Bytes;
+use http::Request;
+use tidegate_gateway_protocol::{Error, Scope, signature::Destination};
+use tidegate_mock_protocol::services::Probe;
+
+use crate::{
+    body::Response,
+    namespace::{Namespace, in_account},
+    state::Gateway,
+};
+
+/// An account and region that the upstream serves, according to [`Namespace::check`].
+#[derive(Clone, Copy)]
+pub(crate) struct Place<'a> {
+    pub(crate) gateway: &'a Gateway,
+    pub(crate) account: &'a str,
+    pub(crate) region: &'a str,
+}
+
+impl<'a> Place<'a> {
+    pub(crate) fn new(gateway: &'a Gateway, scope: Scope<'a>) -> Self {
+        Self { gateway, account: scope.account, region: scope.region }
+    }
+
+    /// Sends a request to one of the upstream's services. The response is streamed.
+    pub(crate) async fn send(
+        self,
+        service: &str,
+        mut request: Request<Bytes>,
+    ) -> Result<Response, Error> {
+        let Gateway { namespace, upstream, .. } = self.gateway;
+        if *namespace == Namespace::Separate {
+            request = in_account(request, self.account)?;
+        }
+        let destination = Destination { region: self.region, service, ..upstream.s3() };
+        upstream.send_to(request, destination).await
+    }
+
+    /// Like [`Self::send`], but reads the whole response.
+    pub(crate) async fn fetch(
+        self,
+        service: &str,
+        request: Request<Bytes>,
+    ) -> Result<http::Response<Bytes>, Error> {
+        self.gateway.upstream.collect(self.send(service, request).await?).await
+    }
+
+    /// Returns whether `service` has the resource.
+    pub(crate) async fn has(self, service: &str, resource: Probe<'_>) -> Result<bool, Error> {
+        let response = self.fetch(service, resource.request()?).await?;
+        resource.exists(response.status(), response.body())
+    }
+}
