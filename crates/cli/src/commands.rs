@@ -134,21 +134,25 @@ impl GlobalOptions {
         Ok(())
     }
 
-    /// Rejects the options that only some commands implement, except for those in `supported`.
-    fn allow_only(&self, supported: &[&str]) -> Result<(), UsageError> {
-        for (is_set, option) in [
+    /// Returns an option that is set, that only some commands implement, and that is not in
+    /// `supported`.
+    fn unsupported_option(&self, supported: &[&str]) -> Option<&'static str> {
+        let options = [
             (self.consistency.0.is_some(), "--consistency"),
             (self.wait.is_some(), "--wait"),
             (self.dry_run, "--dry-run"),
             (self.request_id.is_some(), "--request-id"),
             (self.show_token, "--show-token"),
             (self.save_profile.is_some(), "--save-profile"),
-        ] {
-            if is_set && !supported.contains(&option) {
-                return Err(UsageError(format!("this command does not support {option}")));
-            }
-        }
-        Ok(())
+        ];
+        let mut set = options.into_iter().filter_map(|(is_set, option)| is_set.then_some(option));
+        set.find(|option| !supported.contains(option))
+    }
+
+    /// Rejects the options that only some commands implement, except for those in `supported`.
+    fn allow_only(&self, supported: &[&str]) -> Result<(), UsageError> {
+        let Some(option) = self.unsupported_option(supported) else { return Ok(()) };
+        Err(UsageError(format!("this command does not support {option}")))
     }
 }
 

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_base::ArnRef;
-use tidegate_client::{CallError, Client};
+use tidegate_client::{CallError, Client, Operation};
 use tidegate_proto::cluster::v1::{
     Clock, DescribeClusterRequest, DescribeNodeRequest, DescribeNodeResponse,
     FreezePropagationRequest, HeldChange, Link, ListHeldChangesRequest, ListHeldChangesResponse,
@@ -135,13 +135,13 @@ impl FaultInjector {
     }
 
     /// Sends a request to each node, continuing after failures. Returns the first error.
-    async fn broadcast<'m, F: Future<Output = Result<(), CallError>> + Send>(
+    async fn broadcast<'m, F: Future<Output = Result<(), FaultError>> + Send>(
         clients: Vec<&'m NodeClient>,
-        send: impl Fn(&'m Client) -> F + Send,
+        send: impl Fn(&'m NodeClient) -> F + Send,
     ) -> Result<(), FaultError> {
         let mut first_error = Ok(());
         for member in clients {
-            let result = member.with_node_name(send(&member.client).await);
+            let result = send(member).await;
             first_error = first_error.and(result);
         }
         first_error
@@ -211,22 +211,20 @@ impl FaultInjector {
     /// Adjusts the cluster-wide clock.
     pub async fn set_clock(&self, request: SetClockRequest) -> Result<Option<Clock>, FaultError> {
         let Some(member) = self.clients.first() else { return Ok(None) };
-        Ok(member.with_node_name(member.client.send(&request).await)?.clock)
+        Ok(member.send(&request).await?.clock)
     }
 
     /// Returns the adjusted clock, or `None` if the nodes use system time.
     pub async fn current_clock(&self) -> Result<Option<Clock>, FaultError> {
         let Some(member) = self.clients.first() else { return Ok(None) };
-        Ok(member
-            .with_node_name(member.client.send(&DescribeClusterRequest::default()).await)?
-            .clock)
+        Ok(member.send(&DescribeClusterRequest::default()).await?.clock)
     }
 
     /// Returns the status of every node.
     pub async fn nodes(&self) -> Result<Vec<DescribeNodeResponse>, FaultError> {
         let mut all = Vec::new();
         for member in &self.clients {
-            all.push(member.with_node_name(member.client.send(&DescribeNodeRequest {}).await)?);
+            all.push(member.send(&DescribeNodeRequest {}).await?);
         }
         Ok(all)
     }
@@ -234,7 +232,7 @@ impl FaultInjector {
     /// Returns the link faults. All nodes have the same set.
     pub async fn links(&self) -> Result<Vec<Link>, FaultError> {
         let Some(member) = self.clients.first() else { return Ok(Vec::new()) };
-        Ok(member.with_node_name(member.client.send(&ListLinksRequest {}).await)?.links)
+        Ok(member.send(&ListLinksRequest {}).await?.links)
     }
 
     /// Returns the changes that the selected nodes have received but not yet made visible.
@@ -245,8 +243,7 @@ impl FaultInjector {
         for member in &self.clients {
             let node = &member.endpoint.node;
             let is_selected = selected.contains(node.as_str());
-            let result =
-                member.with_node_name(member.client.send(&ListHeldChangesRequest {}).await);
+            let result = member.send(&ListHeldChangesRequest {}).await;
             let ListHeldChangesResponse { changes, recent: node_noted } = match result {
                 Ok(result) => result,
                 Err(error) if is_selected => return Err(error),
@@ -265,8 +262,9 @@ impl FaultInjector {
 }
 
 impl NodeClient {
-    /// Adds this node's name to an error.
-    fn with_node_name<T>(&self, result: Result<T, CallError>) -> Result<T, FaultError> {
+    /// Sends a request, and adds this node's name to an error.
+    async fn send<O: Operation>(&self, request: &O) -> Result<O::Response, FaultError> {
+        let result = self.client.send(request).await;
         result.map_err(|source| FaultError::Node { node: self.endpoint.node.clone(), source })
     }
 }

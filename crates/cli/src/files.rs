@@ -22,6 +22,15 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
     tidegate_files::read_text(path).map_err(read_error(path))
 }
 
+/// Like [`read`], but reads stdin if `path` is `-`.
+pub(crate) fn read_input(path: &Path) -> Result<String, String> {
+    if path == Path::new("-") {
+        io::read_to_string(io::stdin()).map_err(read_error(path))
+    } else {
+        read(path)
+    }
+}
+
 /// Reads a text file that must be inside `dir`.
 pub(crate) fn read_in(dir: &Path, path: &Path) -> Result<String, String> {
     InputDir::open(dir).and_then(|input| input.read_text(path)).map_err(read_error(path))

@@ -3,22 +3,22 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tidegate_client::Credentials;
 
-use crate::BoxError;
+use crate::{BoxError, clock};
 
 /// Credentials are refreshed this long before they expire. Matches the AWS CLI.
 const REFRESH_MARGIN_SECONDS: u64 = 300;
 /// Time to connect to the console, including the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(crate) fn now() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+fn now_seconds() -> u64 {
+    clock::now().0 / 1_000
 }
 
 /// Returns 256 random bits in hex.
@@ -108,7 +108,7 @@ impl LoginSession {
     }
 
     fn expires_within(&self, seconds: u64) -> bool {
-        self.expires <= now().as_secs() + seconds
+        self.expires <= now_seconds() + seconds
     }
 
     /// Refreshes the credentials, unless another process does. A failure leaves the old token in
@@ -132,15 +132,11 @@ impl LoginSession {
         // The request consumes the old token, so create the new file first.
         let file = tidegate_files::Replacement::new(path)?;
         let url = format!("{}/v1/token", self.console.url);
-        let proof = tidegate_authn::sign_dpop(
-            &hex::decode(&self.key)?,
-            &url,
-            &random_hex(),
-            now().as_secs(),
-        )
-        .ok_or("the token file contains an invalid key")?;
+        let key = hex::decode(&self.key)?;
+        let proof = tidegate_authn::sign_dpop(&key, &url, &random_hex(), now_seconds())
+            .ok_or("the token file contains an invalid key")?;
         self.tokens = self.console.post("/v1/token", ("dpop", &proof), grant.to_string()).await?;
-        self.expires = now().as_secs()
+        self.expires = now_seconds()
             + self.tokens.get("expiresIn").and_then(Value::as_u64).unwrap_or_default();
         Ok(file.commit(&serde_json::to_vec(self)?)?)
     }

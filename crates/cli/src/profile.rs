@@ -120,16 +120,15 @@ pub enum ProfileError {
 
 /// Reads a profile. Relative paths in it start at its directory.
 pub fn read(path: &Path) -> Result<Profile, ProfileError> {
-    let text = tidegate_files::read_text(path)
-        .map_err(|source| ProfileError::Read { path: path.into(), source })?;
+    let read_error = |source| ProfileError::Read { path: path.into(), source };
+    let text = tidegate_files::read_text(path).map_err(read_error)?;
     let invalid = |reason| ProfileError::Syntax { path: path.into(), reason };
     let mut profile: Profile = redact::parse_toml(&text).map_err(invalid)?;
     if !redact::secrets_in(&profile.access_key_id).is_empty() {
         return Err(invalid("`access_key_id` looks like a secret access key".to_owned()));
     }
     // Absolute, so that the paths stay valid in a profile that is derived from this one.
-    let mut directory = std::path::absolute(path)
-        .map_err(|source| ProfileError::Read { path: path.into(), source })?;
+    let mut directory = std::path::absolute(path).map_err(read_error)?;
     directory.pop();
     for (key, file) in [
         ("ca", profile.ca.as_mut()),
@@ -153,7 +152,6 @@ pub fn read(path: &Path) -> Result<Profile, ProfileError> {
 ///
 /// Fails if the file exists, since it may contain the only copy of another secret.
 pub(crate) fn write_new(path: &Path, profile: &Profile) -> Result<(), ProfileError> {
-    use io::Write as _;
     let write_error = |source| ProfileError::Write { path: path.into(), source };
     let text = toml::to_string(profile).map_err(|e| write_error(io::Error::other(e)))?;
     tidegate_files::create(path, tidegate_files::Access::Private)

@@ -6,7 +6,7 @@ use std::{
     collections::BTreeSet,
     fmt::Write as _,
     process::ExitCode,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 use clap::Subcommand;
@@ -19,9 +19,10 @@ use tidegate_proto::audit::v1::{
 
 use super::{
     BoxError, GlobalOptions, connect,
-    human::{new_table, render_table, short_arn},
-    output::{notice, print, print_structured, print_structured_item},
+    human::{format_table, short_arn, whole_seconds},
+    output::{notice, print, print_result, print_structured, print_structured_item},
 };
+use crate::clock;
 
 pub(super) use verify::{find_signed_record, minute_from_key};
 
@@ -108,7 +109,7 @@ pub struct EventFilters {
     account: String,
 }
 
-fn attribute(key: &str, value: &str) -> LookupAttribute {
+pub(super) fn attribute(key: &str, value: &str) -> LookupAttribute {
     LookupAttribute { attribute_key: key.to_owned(), attribute_value: value.to_owned() }
 }
 
@@ -138,14 +139,12 @@ impl EventFilters {
 }
 
 /// Parses a date, or a duration relative to now.
-pub(super) fn parse_time(text: &str) -> Result<SystemTime, String> {
+pub(super) fn parse_time(text: &str) -> Result<SystemTime, &'static str> {
     if let Ok(ago) = humantime::parse_duration(text) {
         return Ok(SystemTime::now().checked_sub(ago).unwrap_or(UNIX_EPOCH).max(UNIX_EPOCH));
     }
-    let time = tidegate_base::UnixMillis::parse(text).filter(|_| text.contains('-'));
-    let time =
-        time.ok_or("expected a duration such as 2d, or a date such as 2026-12-18T10:00:00Z")?;
-    Ok(UNIX_EPOCH + Duration::from_millis(time.0))
+    clock::parse_date(text)
+        .ok_or("expected a duration such as 2d, or a date such as 2026-12-18T10:00:00Z")
 }
 
 /// Returns the unescaped string at `pointer`. Records omit empty fields, so a missing one is empty.
@@ -166,24 +165,15 @@ fn items_at<'v>(record: &'v Value, pointer: &str) -> &'v [Value] {
     record.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
+/// Returns the first of the fields at `pointers` that is not empty.
 fn first_text(record: &Value, pointers: &[&str]) -> String {
-    pointers
-        .iter()
-        .map(|pointer| text_at(record, pointer))
-        .find(|text| !text.is_empty())
-        .unwrap_or_default()
+    let mut texts = pointers.iter().map(|pointer| text_at(record, pointer));
+    texts.find(|text| !text.is_empty()).unwrap_or_default()
 }
 
 fn caller(record: &Value) -> String {
-    first_text(
-        record,
-        &[
-            "/userIdentity/arn",
-            "/userIdentity/principalId",
-            "/userIdentity/accessKeyId",
-            "/userIdentity/invokedBy",
-        ],
-    )
+    let identity = record.get("userIdentity").unwrap_or(&Value::Null);
+    first_text(identity, &["/arn", "/principalId", "/accessKeyId", "/invokedBy"])
 }
 
 fn row(record: &Value) -> [String; 7] {
@@ -240,12 +230,8 @@ fn describe_event(record: &Value) -> Result<String, BoxError> {
         let (effect, statements) =
             (text_at(decision, "/effect"), items_at(decision, "/statements"));
         let verdict = if effect == "Allow" { "allowed" } else { "denied" };
-        writeln!(
-            out,
-            "\n{} on {} was {verdict}",
-            text_at(decision, "/action"),
-            text_at(decision, "/resource")
-        )?;
+        let (action, resource) = (text_at(decision, "/action"), text_at(decision, "/resource"));
+        writeln!(out, "\n{action} on {resource} was {verdict}")?;
         for statement in statements {
             writeln!(out, "  by {}", text_at(statement, ""))?;
         }
@@ -256,10 +242,6 @@ fn describe_event(record: &Value) -> Result<String, BoxError> {
         }
     }
     Ok(out)
-}
-
-fn whole_seconds(time: prost_types::Timestamp) -> String {
-    prost_types::Timestamp { nanos: 0, ..time }.to_string()
 }
 
 fn describe_gap(Gap { node, region, since }: &Gap) -> String {
@@ -293,10 +275,12 @@ struct Found {
 }
 
 impl Found {
-    /// Describes an empty result without claiming more than the search has established.
-    fn describe_empty(&self) -> String {
+    /// Formats the records. An empty result claims no more than the search has established.
+    fn to_text(&self) -> String {
         let since = &self.covered_since;
-        if self.is_incomplete {
+        if !self.records.is_empty() {
+            format_table(&COLUMNS, self.records.iter().map(row))
+        } else if self.is_incomplete {
             format!("unknown: found no events since {since}, but the search was incomplete\n")
         } else {
             format!("no matching events since {since}\n")
@@ -392,27 +376,11 @@ pub(crate) async fn run(
             request.end_time = until.map(Into::into);
             let found =
                 search(request, globals.max_items.clamp(1, limit as usize), globals).await?;
-            let records = &found.records;
-            if !print_structured(globals.output, &json!({ "Records": records }))? {
-                let mut rows = new_table(&COLUMNS);
-                for record in records {
-                    rows.add_row(row(record));
-                }
-                print(&if records.is_empty() {
-                    found.describe_empty()
-                } else {
-                    render_table(&rows)
-                })?;
-            }
+            print_result(globals.output, &json!({ "Records": found.records }), || found.to_text())?;
         }
         AuditCommand::Show { event_id, account, since } => {
-            let records = search(
-                new_request(account, vec![attribute("EventId", &event_id)], since),
-                50,
-                globals,
-            )
-            .await?
-            .records;
+            let request = new_request(account, vec![attribute("EventId", &event_id)], since);
+            let records = search(request, 50, globals).await?.records;
             if records.is_empty() {
                 return Err(format!(
                     "event {event_id} not found in this account: use the full ID, \

@@ -13,6 +13,7 @@ use std::{
 };
 
 use tidegate_authn::ClusterKey;
+use tidegate_base::UnixMillis;
 use tidegate_cluster::config::NodeConfig;
 use tidegate_controllers::backup::{self, Backup, RestoreError};
 use tidegate_proto::cluster::v1::{DescribeClusterRequest, RecordBackupRequest};
@@ -27,7 +28,7 @@ use super::{
     human::{new_table, render_table},
     output::{notice, print, print_structured},
 };
-use crate::{files, profile};
+use crate::{clock, files, profile};
 
 /// File extension of backups.
 const SUFFIX: &str = "tidegate-backup";
@@ -115,15 +116,12 @@ async fn prune(
             !t.is_empty() && t.chars().all(|c| c.is_ascii_digit() || "-TZ".contains(c))
         })
     };
-    let backups = location.list_backups().await?;
-    let old =
-        backups.into_iter().filter(|backups| is_cluster_backup(&backups.name)).skip(keep.get());
-    let mut deleted = 0;
-    for backups in old {
-        location.delete(&backups.name).await?;
-        deleted += 1;
+    let mut backups = location.list_backups().await?;
+    backups.retain(|backup| is_cluster_backup(&backup.name));
+    for backup in backups.iter().skip(keep.get()) {
+        location.delete(&backup.name).await?;
     }
-    Ok(deleted)
+    Ok(backups.len().saturating_sub(keep.get()))
 }
 
 async fn create(
@@ -152,7 +150,7 @@ async fn create(
     // The name comes from a node and ends up in a file name, so sanitize it.
     let sanitize = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
     let name: String = cluster.name.chars().take(64).map(sanitize).collect();
-    let now = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
+    let now = clock::now().to_string();
     let file = format!("{name}-{}.{SUFFIX}", now.replace(':', "-"));
     location.persist(temp_file, &file).await?;
     if is_complete {
@@ -186,8 +184,7 @@ async fn create(
 }
 
 fn format_millis(millis: u64) -> String {
-    let time = SystemTime::UNIX_EPOCH + std::time::Duration::from_millis(millis);
-    humantime::format_rfc3339_seconds(time).to_string()
+    UnixMillis(millis).to_string()
 }
 
 fn created_at(backup: &Backup) -> String {
@@ -278,7 +275,7 @@ async fn verify(
 
 async fn list(location: &StorageLocation, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let found = location.list_backups().await?;
-    let time = |time: &SystemTime| humantime::format_rfc3339_seconds(*time).to_string();
+    let time = |time: &SystemTime| clock::to_millis(*time).to_string();
     let json: Vec<_> = found
         .iter()
         .map(|BackupEntry { written, name, bytes }| {

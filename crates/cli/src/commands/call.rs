@@ -1,6 +1,6 @@
 //! Executes a generated command: builds the request, paginates, and prints the response.
 
-use std::{io, path::Path, process::ExitCode, time::Duration};
+use std::{path::Path, process::ExitCode, time::Duration};
 
 use clap::ArgMatches;
 use prost::Message;
@@ -17,16 +17,17 @@ use super::{
     BoxError, GlobalOptions,
     client::wait,
     connect, credentials, human,
-    output::{self, message_to_json, notice, print_structured},
+    output::{self, message_to_json, notice, print_structured, string_field},
     promotion,
-    report::{UsageError, exit_code},
+    report::{UsageError, exit_code, usage_error},
     rpc,
     verbs::{ArgKind, Verb},
     voter_change::VoterChange,
 };
-use crate::files;
+use crate::files::read_input;
 
 const PAGE_SIZE: u32 = 1_000;
+const NO_SUCH_FIELD: &str = "field not found in the protobuf descriptors";
 
 pub(crate) fn wire_duration(d: Duration) -> prost_types::Duration {
     let seconds = i64::try_from(d.as_secs()).unwrap_or(i64::MAX);
@@ -81,14 +82,6 @@ pub(crate) fn parse_wait_scope(text: &str) -> Result<WaitScope, BoxError> {
     Ok(WaitScope(Some(Scope { scope: Some(scope) })))
 }
 
-fn usage_error(message: impl Into<String>) -> BoxError {
-    UsageError(message.into()).into()
-}
-
-fn read_input(path: &str) -> Result<String, BoxError> {
-    Ok(if path == "-" { io::read_to_string(io::stdin())? } else { files::read(Path::new(path))? })
-}
-
 /// Rejects a secret that was passed in place of its file, without printing it.
 fn check_secret_file(field: &str, path: &str) -> Result<(), BoxError> {
     let is_secret = ["password", "secret", "seed"].iter().any(|word| field.contains(word));
@@ -136,17 +129,9 @@ fn set_field(
 ) -> Result<(), BoxError> {
     if let Some((head, rest)) = path.split_once('.') {
         let inner = message.get_field_by_name_mut(head).and_then(Value::as_message_mut);
-        return set_field(
-            inner.ok_or("field not found in the protobuf descriptors")?,
-            rest,
-            name,
-            text,
-        );
+        return set_field(inner.ok_or(NO_SUCH_FIELD)?, rest, name, text);
     }
-    let field = message
-        .descriptor()
-        .get_field_by_name(path)
-        .ok_or("field not found in the protobuf descriptors")?;
+    let field = message.descriptor().get_field_by_name(path).ok_or(NO_SUCH_FIELD)?;
     if field.is_list() {
         let items = text.split(',').map(|item| parse_value(&field.kind(), name, item.trim()));
         message.set_field(&field, Value::List(items.collect::<Result<_, _>>()?));
@@ -156,15 +141,19 @@ fn set_field(
     Ok(())
 }
 
+/// Splits `KEY=VALUE`. `noun` names the argument in the error.
+pub(super) fn split_pair<'a>(noun: &str, text: &'a str) -> Result<(&'a str, &'a str), UsageError> {
+    let invalid = || UsageError(format!("invalid {noun} `{text}`: expected KEY=VALUE"));
+    text.split_once('=').ok_or_else(invalid)
+}
+
 fn parse_tags<'a>(
     descriptor: &MessageDescriptor,
     args: impl Iterator<Item = &'a String>,
 ) -> Result<Value, BoxError> {
     let mut tags = Vec::new();
     for text in args {
-        let (key, value) = text
-            .split_once('=')
-            .ok_or_else(|| usage_error(format!("invalid tag `{text}`: expected KEY=VALUE")))?;
+        let (key, value) = split_pair("tag", text)?;
         let mut tag = DynamicMessage::new(descriptor.clone());
         tag.set_field_by_name("key", Value::String(key.to_owned()));
         tag.set_field_by_name("value", Value::String(value.to_owned()));
@@ -189,22 +178,18 @@ fn build_request(
                 }
             }
             ArgKind::Tags => {
-                let tags_field = descriptor
-                    .get_field_by_name(field.path)
-                    .ok_or("field not found in the protobuf descriptors")?;
+                let tags_field = descriptor.get_field_by_name(field.path).ok_or(NO_SUCH_FIELD)?;
                 let FieldKind::Message(tag) = tags_field.kind() else {
                     return Err("tags field is not a message type".into());
                 };
-                message.set_field(
-                    &tags_field,
-                    parse_tags(&tag, matches.get_many::<String>(field.name).into_iter().flatten())?,
-                );
+                let tags = matches.get_many::<String>(field.name).into_iter().flatten();
+                message.set_field(&tags_field, parse_tags(&tag, tags)?);
             }
             ArgKind::LocalFile => {}
             ArgKind::File | ArgKind::FileOption | ArgKind::OptionalFileOption => {
                 if let Some(path) = matches.get_one::<String>(field.name) {
                     check_secret_file(field.path, path)?;
-                    set_field(&mut message, field.path, field.name, &read_input(path)?)?;
+                    set_field(&mut message, field.path, field.name, &read_input(Path::new(path))?)?;
                 }
             }
             ArgKind::Required | ArgKind::Optional | ArgKind::Option | ArgKind::RequiredOption => {
@@ -264,16 +249,16 @@ async fn fetch_pages(
         if let Some(Value::List(items)) = response.get_field_by_name(list).as_deref() {
             all.extend(items.iter().cloned());
         }
-        let next = response
-            .get_field_by_name("next_page_token")
-            .and_then(|t| t.as_str().map(str::to_owned))
-            .unwrap_or_default();
-        if next.is_empty() || all.len() >= max_items {
-            truncate_list(&mut all, !next.is_empty(), max_items);
-            response.set_field_by_name(list, Value::List(all));
-            return Ok(response);
+        match string_field(&response, "next_page_token") {
+            Some(next) if all.len() < max_items => {
+                request.set_field_by_name("page_token", Value::String(next));
+            }
+            next => {
+                truncate_list(&mut all, next.is_some(), max_items);
+                response.set_field_by_name(list, Value::List(all));
+                return Ok(response);
+            }
         }
-        request.set_field_by_name("page_token", Value::String(next));
     }
 }
 
@@ -310,13 +295,6 @@ pub(crate) fn request<M: Message + Default>(
     Ok(build_request(verb, &rpc::method(verb.method)?.input(), matches, globals)?.transcode_to()?)
 }
 
-/// Returns the consistency token of a write response.
-fn consistency_token(response: &DynamicMessage) -> Option<String> {
-    let metadata = response.get_field_by_name("metadata")?;
-    let consistency_token = metadata.as_message()?.get_field_by_name("token")?.as_str()?.to_owned();
-    Some(consistency_token).filter(|t| !t.is_empty())
-}
-
 /// Executes a command and prints the response. With `--wait`, then waits for it to propagate.
 pub(crate) async fn run(
     verb: &Verb,
@@ -324,15 +302,8 @@ pub(crate) async fn run(
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let client = &connect(globals).await?;
-    if globals.save_profile.is_some() && !credentials::returns_credentials(verb.method) {
-        let message = format!(
-            "`{} {}` does not return credentials, so --save-profile does not apply",
-            verb.noun, verb.name
-        );
-        return Err(usage_error(message));
-    }
     if let Some(path) = &globals.save_profile {
-        credentials::ensure_not_exists(path)?;
+        credentials::check_can_save(verb, path)?;
     }
     let mut response = execute(client, verb, matches, globals).await?;
     if let Some(path) = &globals.save_profile {
@@ -345,7 +316,7 @@ pub(crate) async fn run(
             _ => human::print_fields(&response)?,
         }
     }
-    let token = consistency_token(&response);
+    let token = string_field(&response, "metadata.token");
     let mut code = wait(client, token.clone(), globals).await?;
     if let Some(change) = VoterChange::of_command(verb, matches, globals)? {
         // A view from before the change would look as if another command had replaced it.

@@ -23,14 +23,14 @@ use tidegate_proto::{
 
 use super::{
     BoxError, CommandFuture, GlobalOptions, READ_OPTIONS,
-    call::{WaitScope, parse_wait_scope},
+    call::{WaitScope, parse_wait_scope, split_pair},
     human::{self, format_duration, format_proto_duration, new_table, render_table},
     output::{
         OutputFormat, eprint, message_to_json, notice, print, print_result, print_structured,
         print_structured_item, proto_to_json, to_dynamic,
     },
     plan, quarantine,
-    report::{UsageError, at_agent, decision_exit_code, exit_code},
+    report::{UsageError, at_agent, decision_exit_code, exit_code, usage_error},
     rpc,
 };
 
@@ -92,6 +92,16 @@ pub enum ClientCommand {
     /// A break-glass operation that also works on a partitioned node.
     #[command(subcommand)]
     Quarantine(quarantine::QuarantineCommand),
+}
+
+impl ClientCommand {
+    /// Returns the arguments of a command that an agent can answer.
+    fn authorize_args(&self) -> Option<&AuthorizeArgs> {
+        match self {
+            Self::Authorize(args) | Self::Explain(args) | Self::Plan { args, .. } => Some(args),
+            _ => None,
+        }
+    }
 }
 
 /// Subcommands of `tidegate propagation`.
@@ -169,15 +179,9 @@ impl From<CanIArgs> for AuthorizeArgs {
 
 pub(crate) fn format_arrival(a: &PropagationEvent) -> String {
     let node = format!("{} {}", a.node, a.region);
-    match (a.upper_bound, a.estimate) {
-        (Some(bound), Some(estimate)) => {
-            format!(
-                "{node} within {} (about {})",
-                format_duration(bound),
-                format_duration(estimate)
-            )
-        }
-        (Some(bound), None) => format!("{node} within {}", format_duration(bound)),
+    match (a.upper_bound.map(format_duration), a.estimate.map(format_duration)) {
+        (Some(bound), Some(estimate)) => format!("{node} within {bound} (about {estimate})"),
+        (Some(bound), None) => format!("{node} within {bound}"),
         // The queried node did not observe the commit, so it has no latency measurement.
         (None, _) => format!("{node} applied"),
     }
@@ -186,11 +190,7 @@ pub(crate) fn format_arrival(a: &PropagationEvent) -> String {
 /// Runs a client command.
 pub fn run(command: ClientCommand, globals: &GlobalOptions) -> CommandFuture<'_> {
     Box::pin(async move {
-        use ClientCommand::{Authorize, Explain, Plan};
-        let agent = match &command {
-            Authorize(args) | Explain(args) | Plan { args, .. } => args.agent.clone(),
-            _ => None,
-        };
+        let agent = command.authorize_args().and_then(|args| args.agent.clone());
         execute(command, globals).await.map_err(|error| match agent {
             Some(address) => at_agent(error, address),
             None => error,
@@ -202,13 +202,8 @@ async fn execute(command: ClientCommand, globals: &GlobalOptions) -> Result<Exit
     if let ClientCommand::Quarantine(command) = command {
         return quarantine::run(command, globals).await;
     }
-    let is_authorization = matches!(
-        command,
-        ClientCommand::Authorize(_)
-            | ClientCommand::CanI(_)
-            | ClientCommand::Explain(_)
-            | ClientCommand::Plan { .. }
-    );
+    let is_authorization =
+        command.authorize_args().is_some() || matches!(command, ClientCommand::CanI(_));
     globals.allow_only(if is_authorization { READ_OPTIONS } else { &[] })?;
     let client = &connect(&command, globals).await?;
     match command {
@@ -245,14 +240,13 @@ async fn execute(command: ClientCommand, globals: &GlobalOptions) -> Result<Exit
 
 /// Connects to the agent that the command names, which needs no profile, or else to the nodes.
 async fn connect(command: &ClientCommand, globals: &GlobalOptions) -> Result<Client, BoxError> {
-    use ClientCommand::{Authorize, Explain, Plan};
-    if let Authorize(args) | Explain(args) | Plan { args, .. } = command
+    if let Some(args) = command.authorize_args()
         && let Some(agent) = &args.agent
     {
         if !globals.at.is_empty() {
             let message = "--at selects a node, but --agent or TIDEGATE_AGENT selects an agent; \
                            remove one of them";
-            return Err(UsageError(message.to_owned()).into());
+            return Err(usage_error(message));
         }
         let client = Client::connect_agent(agent, args.agent_token_file.as_deref()).await?;
         return Ok(client.with_retries(globals.retries()));
@@ -321,9 +315,7 @@ fn build_subject(args: &AuthorizeArgs) -> Result<Option<ExternalSubject>, UsageE
     let id = args.subject.clone().unwrap_or_default();
     let mut subject = ExternalSubject { id, ..ExternalSubject::default() };
     for pair in &args.attribute {
-        let (key, value) = pair
-            .split_once('=')
-            .ok_or_else(|| UsageError(format!("invalid attribute `{pair}`: expected KEY=VALUE")))?;
+        let (key, value) = split_pair("attribute", pair)?;
         if subject.attributes.insert(key.to_owned(), value.to_owned()).is_some() {
             return Err(UsageError(format!("the attribute `{key}` can have only one value")));
         }
@@ -334,9 +326,7 @@ fn build_subject(args: &AuthorizeArgs) -> Result<Option<ExternalSubject>, UsageE
 fn build_request(args: AuthorizeArgs) -> Result<AuthorizationRequest, BoxError> {
     let mut context: Vec<ContextEntry> = Vec::new();
     for pair in &args.context {
-        let (key, value) = pair.split_once('=').ok_or_else(|| {
-            UsageError(format!("invalid context entry `{pair}`: expected KEY=VALUE"))
-        })?;
+        let (key, value) = split_pair("context entry", pair)?;
         match context.iter_mut().find(|e| e.key == key) {
             Some(entry) => entry.values.push(value.to_owned()),
             None => {
@@ -346,7 +336,7 @@ fn build_request(args: AuthorizeArgs) -> Result<AuthorizationRequest, BoxError> 
     }
     // A node would treat an empty field as absent.
     if args.resource_owner.as_deref() == Some("") {
-        return Err(UsageError("--resource-owner needs a 12-digit account ID".to_owned()).into());
+        return Err(usage_error("--resource-owner needs a 12-digit account ID"));
     }
     Ok(AuthorizationRequest {
         include_message: true,
@@ -372,7 +362,6 @@ async fn authorize(
     };
     let (response, json) = rpc::send(client, message).await?;
     let decision = response.decision.as_ref().ok_or("the response has no decision")?;
-    let metadata = response.consistency_metadata.clone().unwrap_or_default();
     let allowed = decision.effect() == Effect::Allow;
     if print_structured(globals.output, &json)? {
         return Ok(decision_exit_code(allowed));
@@ -387,13 +376,12 @@ async fn authorize(
             s.index + 1
         )?;
     }
-    let age = format_proto_duration(metadata.staleness_bound.as_ref());
-    writeln!(
-        text,
-        "\n  evaluated by {} in {}, max staleness {age}",
-        metadata.node, metadata.region
-    )?;
-    print(&text)?;
+    if let Some(metadata) = &response.consistency_metadata {
+        let age = format_proto_duration(metadata.staleness_bound.as_ref());
+        let (node, region) = (&metadata.node, &metadata.region);
+        write!(text, "\n  evaluated by {node} in {region}, max staleness {age}")?;
+    }
+    print(&(text + "\n"))?;
     Ok(decision_exit_code(allowed))
 }
 
@@ -473,7 +461,7 @@ async fn watch(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxErr
         }
         let json = proto_to_json("tidegate.propagation.v1.WatchPropagationResponse", &event)?;
         if !print_structured_item(format, &json)? {
-            let arrival = event.arrival.map(|a| format_arrival(&a.into())).unwrap_or_default();
+            let arrival = event.arrival.map_or("unknown".into(), |a| format_arrival(&a.into()));
             print(&format!("g{} revision {} at {arrival}\n", event.group, event.revision))?;
         }
         Ok(())
@@ -504,8 +492,8 @@ async fn list_followers(
             new_table(&["follower", "name", "node", "region", "lag", "max staleness", "principal"]);
         for follower in all.followers {
             rows.add_row([
-                follower.follower_id.clone(),
-                follower.name.clone(),
+                follower.follower_id,
+                follower.name,
                 follower.node,
                 follower.region,
                 format_proto_duration(follower.lag.as_ref()),

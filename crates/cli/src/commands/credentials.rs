@@ -4,7 +4,7 @@ use std::path::Path;
 
 use prost_reflect::{DynamicMessage, Value};
 
-use super::{BoxError, report::UsageError};
+use super::{BoxError, output::string_field, report::usage_error, verbs::Verb};
 use crate::profile;
 
 /// RPCs that return credentials, with the field paths of the access key ID, secret and session
@@ -30,18 +30,6 @@ const CREDENTIAL_FIELDS: [(&str, &str, &str, &str); 3] = [
     ),
 ];
 
-/// Returns `true` if `method` returns credentials.
-pub(crate) fn returns_credentials(method: &str) -> bool {
-    CREDENTIAL_FIELDS.iter().any(|(m, ..)| *m == method)
-}
-
-fn get_field(message: &DynamicMessage, path: &str) -> Option<String> {
-    match path.split_once('.') {
-        Some((head, rest)) => get_field(message.get_field_by_name(head)?.as_message()?, rest),
-        None => Some(message.get_field_by_name(path)?.as_str()?.to_owned()),
-    }
-}
-
 fn redact(message: &mut DynamicMessage, path: &str, replacement: &str) {
     match path.split_once('.') {
         Some((head, rest)) => {
@@ -57,15 +45,6 @@ fn redact(message: &mut DynamicMessage, path: &str, replacement: &str) {
     }
 }
 
-/// Returns the entry of `CREDENTIAL_FIELDS` that matches the response.
-fn credential_fields(
-    response: &DynamicMessage,
-) -> Option<&'static (&'static str, &'static str, &'static str, &'static str)> {
-    CREDENTIAL_FIELDS
-        .iter()
-        .find(|(_, id, ..)| get_field(response, id).is_some_and(|id| !id.is_empty()))
-}
-
 /// Writes a copy of the template profile with the response's credentials, then redacts the secrets
 /// in the response.
 ///
@@ -77,9 +56,10 @@ pub(crate) fn save(
     template: &Path,
     path: &Path,
 ) -> Result<(), BoxError> {
-    let Some((_, id, secret, session)) = credential_fields(response) else { return Ok(()) };
+    let field = |path: &str| string_field(response, path);
+    let fields = CREDENTIAL_FIELDS.into_iter().find(|(_, id, ..)| field(id).is_some());
+    let Some((_, id, secret, session)) = fields else { return Ok(()) };
     let mut profile = profile::read(template)?;
-    let field = |path: &str| get_field(response, path).filter(|text| !text.is_empty());
     (profile.access_key_id, profile.secret_access_key) =
         field(id).zip(field(secret)).ok_or("the response contains no secret to save")?;
     profile.session_token = field(session);
@@ -93,10 +73,17 @@ pub(crate) fn save(
     Ok(())
 }
 
-/// Fails if `path` exists. Call this before creating credentials, so that their secret is not lost.
-pub(crate) fn ensure_not_exists(path: &Path) -> Result<(), BoxError> {
+/// Fails if `verb` returns no credentials, or if `path` exists. Call this before creating
+/// credentials, so that their secret is not lost.
+pub(crate) fn check_can_save(verb: &Verb, path: &Path) -> Result<(), BoxError> {
+    if CREDENTIAL_FIELDS.iter().all(|(method, ..)| *method != verb.method) {
+        return Err(usage_error(format!(
+            "`{} {}` does not return credentials, so --save-profile does not apply",
+            verb.noun, verb.name
+        )));
+    }
     if path.exists() {
-        return Err(UsageError(format!("`{}` already exists", path.display())).into());
+        return Err(usage_error(format!("`{}` already exists", path.display())));
     }
     Ok(())
 }

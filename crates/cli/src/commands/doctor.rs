@@ -2,7 +2,7 @@
 
 use std::{
     process::ExitCode,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use tidegate_client::Client;
@@ -17,11 +17,14 @@ use tidegate_proto::{
 use super::{
     BoxError, GlobalOptions,
     human::{new_table, render_table},
-    output::{print, print_structured},
+    output::print_result,
     promotion,
     report::exit_code,
 };
-use crate::profile::{self, Endpoint, Profile};
+use crate::{
+    clock,
+    profile::{self, Endpoint, Profile},
+};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between the two samples that show whether log positions advance.
@@ -42,8 +45,7 @@ fn unix_millis(time: Option<&prost_types::Timestamp>) -> Option<i64> {
 }
 
 fn now_millis() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+    i64::try_from(clock::now().0).unwrap_or(i64::MAX)
 }
 
 /// Fetches a node's description of itself and of the cluster.
@@ -159,23 +161,17 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
             let (sample, description) = sample_node(&client, endpoint).await?;
             Ok::<_, BoxError>((client, sample, description))
         };
-        let result = tokio::time::timeout(RESPONSE_TIMEOUT, query).await;
-        (endpoint, result)
+        let timed_out = |_| Err(format!("no response within {RESPONSE_TIMEOUT:?}").into());
+        (endpoint, tokio::time::timeout(RESPONSE_TIMEOUT, query).await.unwrap_or_else(timed_out))
     });
     for (endpoint, result) in futures::future::join_all(query).await {
         match result {
-            Ok(Ok((client, sample, description))) => {
+            Ok((client, sample, description)) => {
                 clients.push((endpoint, client));
                 descriptions.push(((endpoint.untrusted, sample.directory_age()), description));
                 samples.push(sample);
             }
-            Ok(Err(error)) => unreachable.push((endpoint.node.clone(), error.to_string())),
-            Err(_) => {
-                unreachable.push((
-                    endpoint.node.clone(),
-                    format!("no response within {RESPONSE_TIMEOUT:?}"),
-                ));
-            }
+            Err(error) => unreachable.push((endpoint.node.clone(), error.to_string())),
         }
     }
     // A node that was removed or cut off still describes the cluster as it last knew it.
@@ -201,8 +197,7 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
         findings.sort_by_key(|finding| core::cmp::Reverse(finding.level));
     }
     let failed = findings.iter().any(|f| f.level == Level::Fail);
-    if !print_structured(globals.output, &to_json(outage.as_ref(), &findings))? {
-        print(&render(outage.as_ref(), &findings, args.all))?;
-    }
+    let json = to_json(outage.as_ref(), &findings);
+    print_result(globals.output, &json, || render(outage.as_ref(), &findings, args.all))?;
     Ok(if failed { ExitCode::from(exit_code::CHECK_FAILED) } else { ExitCode::SUCCESS })
 }

@@ -22,7 +22,7 @@ pub(crate) fn pretty_print(text: &str) -> String {
         if closes {
             depth = depth.saturating_sub(1);
         }
-        if empty != closes && (empty || closes) {
+        if empty != closes {
             new_line(&mut out, depth);
         }
         out.push(c);

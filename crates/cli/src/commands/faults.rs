@@ -5,11 +5,12 @@ use std::process::ExitCode;
 
 use clap::ArgMatches;
 use prost_reflect::Value;
+use serde_json::json;
 
 use super::{
     BoxError, GlobalOptions, call, human,
-    output::{self, message_to_json, notice, print_result, print_structured},
-    report,
+    output::{self, merge, message_to_json, notice, print_result, print_structured},
+    report::{self, usage_error},
     verbs::Verb,
 };
 use crate::{
@@ -65,15 +66,10 @@ async fn list_held_changes(globals: &GlobalOptions) -> Result<ExitCode, BoxError
         let is_held = if change.held { "yes" } else { "no" };
         let due = human::format_proto_duration(change.due.as_ref());
         table.add_row([node.clone(), describe_change(&change), due, is_held.to_owned()]);
-        let mut change = output::proto_to_json("tidegate.cluster.v1.HeldChange", &change)?;
-        if let Some(fields) = change.as_object_mut() {
-            fields.insert("node".to_owned(), node.into());
-        }
-        changes.push(change);
+        let change = output::proto_to_json("tidegate.cluster.v1.HeldChange", &change)?;
+        changes.push(merge(change, json!({ "node": node })));
     }
-    print_result(globals.output, &serde_json::json!({ "changes": changes }), || {
-        human::render_table(&table)
-    })?;
+    print_result(globals.output, &json!({ "changes": changes }), || human::render_table(&table))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -95,9 +91,7 @@ pub(crate) async fn run(
     let target = if globals.at.is_empty() { from.map_or("", String::as_str) } else { &globals.at };
     let needs_target = ["FreezePropagation", "HoldChange"].iter().any(|m| verb.method.ends_with(m));
     if needs_target && target.is_empty() {
-        return Err(
-            report::UsageError("select a target with --at NODE or --at REGION".to_owned()).into()
-        );
+        return Err(usage_error("select a target with --at NODE or --at REGION"));
     }
     let (list, columns) = verb.list;
     let columns: Vec<&str> = ["node"].iter().chain(columns).copied().collect();
@@ -129,15 +123,11 @@ pub(crate) async fn run(
             let row = [vec![endpoint.node.clone()], human::table_row(item, verb.list.1)].concat();
             table.add_row(row);
             if let Value::Message(link) = item {
-                let mut link = message_to_json(link)?;
-                if let Some(fields) = link.as_object_mut() {
-                    fields.insert("node".to_owned(), endpoint.node.clone().into());
-                }
-                links.push(link);
+                links.push(merge(message_to_json(link)?, json!({ "node": endpoint.node })));
             }
         }
     }
-    if !list.is_empty() && !print_structured(globals.output, &serde_json::json!({ list: links }))? {
+    if !list.is_empty() && !print_structured(globals.output, &json!({ list: links }))? {
         output::print(&human::render_table(&table))?;
     }
     Ok(if all_succeeded { ExitCode::SUCCESS } else { ExitCode::from(report::exit_code::ERROR) })

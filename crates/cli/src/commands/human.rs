@@ -30,6 +30,11 @@ pub fn format_proto_duration(d: Option<&prost_types::Duration>) -> String {
     d.map_or_else(|| "-".to_owned(), |d| format_duration(convert(d)))
 }
 
+/// Formats a time as RFC 3339, without a fraction of a second.
+pub(crate) fn whole_seconds(time: prost_types::Timestamp) -> String {
+    prost_types::Timestamp { nanos: 0, ..time }.to_string()
+}
+
 /// A table whose cells are escaped, so that their text cannot add rows.
 pub(crate) struct Table(comfy_table::Table);
 
@@ -63,6 +68,18 @@ pub(crate) fn render_table(table: &Table) -> String {
     })
 }
 
+/// Renders a table that has one row for each item of `rows`.
+pub(crate) fn format_table(
+    header: &[&str],
+    rows: impl IntoIterator<Item = impl IntoIterator<Item = impl AsRef<str>>>,
+) -> String {
+    let mut table = new_table(header);
+    for row in rows {
+        table.add_row(row);
+    }
+    render_table(&table)
+}
+
 fn format_map_key(key: &MapKey) -> String {
     match key {
         MapKey::Bool(v) => v.to_string(),
@@ -92,7 +109,7 @@ fn format_message(message: &DynamicMessage) -> String {
         ),
         "google.protobuf.Timestamp" => {
             let text = output::message_to_json(message).ok();
-            text.and_then(|t| t.as_str().map(str::to_owned)).unwrap_or_default()
+            text.and_then(|t| t.as_str().map(str::to_owned)).unwrap_or_else(|| "unknown".into())
         }
         "tidegate.iam.v1.Tag" => format!("{}={}", text("key"), text("value")),
         _ => {
@@ -132,28 +149,18 @@ fn format_cell(value: &Value) -> String {
 
 /// Returns the cells of `item` for `columns`. A scalar item has a single cell.
 pub(crate) fn table_row(item: &Value, columns: &[&str]) -> Vec<String> {
-    match item {
-        Value::Message(message) => columns
-            .iter()
-            .map(|c| {
-                let set = message
-                    .descriptor()
-                    .get_field_by_name(c)
-                    .filter(|f| !f.supports_presence() || message.has_field(f));
-                set.map(|f| format_cell(&message.get_field(&f))).unwrap_or_default()
-            })
-            .collect(),
-        scalar => vec![format_cell(scalar)],
-    }
+    let Value::Message(message) = item else { return vec![format_cell(item)] };
+    let cell = |column: &&str| {
+        let field = message.descriptor().get_field_by_name(column);
+        let set = field.filter(|f| !f.supports_presence() || message.has_field(f));
+        set.map(|f| format_cell(&message.get_field(&f))).unwrap_or_default()
+    };
+    columns.iter().map(cell).collect()
 }
 
 /// Prints `items` as a table.
 pub(crate) fn print_list(items: &[Value], columns: &[&str]) -> Result<(), BoxError> {
-    let mut table = new_table(columns);
-    for item in items {
-        table.add_row(table_row(item, columns));
-    }
-    output::print(&render_table(&table))
+    output::print(&format_table(columns, items.iter().map(|item| table_row(item, columns))))
 }
 
 /// Prints each non-empty field on its own line, in protobuf order. Policy documents are
@@ -190,14 +197,9 @@ fn flatten(message: &DynamicMessage, rows: &mut Rows, footer: &mut Rows) {
                 let has_bound = consistency.has_field_by_name("staleness_bound");
                 let age =
                     if has_bound { field_text("staleness_bound") } else { "unknown".to_owned() };
-                footer.push((
-                    "served by".to_owned(),
-                    format!(
-                        "{} in {}, max staleness {age}",
-                        field_text("node"),
-                        field_text("region")
-                    ),
-                ));
+                let (node, region) = (field_text("node"), field_text("region"));
+                let text = format!("{node} in {region}, max staleness {age}");
+                footer.push(("served by".to_owned(), text));
             }
             ("metadata", Value::Message(_)) => {}
             ("audit_share", Value::Message(share)) => {

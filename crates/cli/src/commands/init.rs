@@ -11,7 +11,7 @@ use tidegate_base::shell::{self, Command};
 use super::{
     BoxError, GlobalOptions,
     human::{new_table, render_table},
-    output::{print, print_structured},
+    output::print_result,
     report::UsageError,
 };
 use crate::{
@@ -157,9 +157,7 @@ pub fn run(args: InitArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError
         layout.create(&topology, ca)?;
         created_message(&layout, &topology, has_promoted)
     };
-    if !print_structured(globals.output, &serde_json::to_value(layout.topology()?)?)? {
-        print(&text)?;
-    }
+    print_result(globals.output, &serde_json::to_value(layout.topology()?)?, || text)?;
     Ok(ExitCode::SUCCESS)
 }
 

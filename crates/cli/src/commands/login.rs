@@ -16,10 +16,11 @@ use tidegate_proto::sts::v1::GetCallerIdentityRequest;
 use tokio::{net::TcpListener, sync::mpsc};
 use url::{Url, form_urlencoded};
 
-use super::{BoxError, GlobalOptions, output, recover::read_key, report::UsageError};
+use super::{BoxError, GlobalOptions, output, recover::read_key, report::usage_error};
 use crate::{
+    clock,
     http::{self, HttpRequest, HttpResponse},
-    login::{ConsoleClient, LoginSession, now, random_hex, string_at},
+    login::{ConsoleClient, LoginSession, random_hex, string_at},
     profile::{self, Endpoint, Profile},
 };
 
@@ -59,10 +60,7 @@ async fn resolve_console(
     let ca = profile.as_ref().ok().and_then(|profile| profile.ca.as_ref()?.canonicalize().ok());
     let mut urls = match explicit_url {
         Some(url) if url.scheme() != "https" && url.host_str() != Some("localhost") => {
-            return Err(UsageError(
-                "--console expects a URL such as https://iam.example.com".to_owned(),
-            )
-            .into());
+            return Err(usage_error("--console expects a URL such as https://iam.example.com"));
         }
         Some(url) => vec![url.origin().ascii_serialization()],
         None => profile::endpoints(&profile?, &globals.at)?
@@ -92,12 +90,9 @@ fn parse_callback(query: &[u8], state: &str) -> Option<String> {
 
 fn read_code_from_terminal(state: &str) -> Result<String, BoxError> {
     output::eprint("Paste the code shown in the browser: ");
-    let line = io::stdin().lines().next().transpose()?.unwrap_or_default();
-    Ok(STANDARD
-        .decode(line.trim())
-        .ok()
-        .and_then(|query| parse_callback(&query, state))
-        .ok_or("invalid code for this sign-in")?)
+    let line = io::stdin().lines().next().transpose()?.ok_or("no code was entered")?;
+    let code = STANDARD.decode(line.trim()).ok().and_then(|query| parse_callback(&query, state));
+    Ok(code.ok_or("invalid code for this sign-in")?)
 }
 
 async fn receive_code_from_browser(
@@ -123,11 +118,8 @@ async fn receive_code_from_browser(
             HttpResponse::text(204, "")
         })
     }));
-    Ok(tokio::time::timeout(LOGIN_TIMEOUT, codes.recv())
-        .await
-        .ok()
-        .flatten()
-        .ok_or("sign-in timed out after 10 minutes")?)
+    let code = tokio::time::timeout(LOGIN_TIMEOUT, codes.recv()).await.ok().flatten();
+    Ok(code.ok_or("sign-in timed out after 10 minutes")?)
 }
 
 /// Returns the path for the new profile. Never overwrites a profile that contains an access key.
@@ -141,7 +133,7 @@ fn profile_destination(template: &Profile, globals: &GlobalOptions) -> Result<Pa
     };
     let path = std::path::absolute(globals.save_profile.clone().unwrap_or_else(default_path))?;
     if path.exists() && profile::read(&path)?.login.is_none() {
-        return Err(UsageError(format!("`{}` already exists", path.display())).into());
+        return Err(usage_error(format!("`{}` already exists", path.display())));
     }
     Ok(path)
 }
@@ -221,15 +213,12 @@ pub(crate) async fn recover_root(
     args: RecoverRootArgs,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let (console, key, code) = (
-        resolve_console(args.console, globals).await?,
-        read_key(&args.recovery_key)?,
-        random_hex(),
-    );
+    let console = resolve_console(args.console, globals).await?;
+    let (key, code) = (read_key(&args.recovery_key)?, random_hex());
     let (url, time, code_hash) =
-        (Url::parse(&console.url)?, now().as_millis().to_string(), payload_hash(code.as_bytes()));
-    let signed =
-        [url.host_str().unwrap_or_default(), &args.account, &time, &code_hash].map(str::as_bytes);
+        (Url::parse(&console.url)?, clock::now().0.to_string(), payload_hash(code.as_bytes()));
+    let host = url.host_str().ok_or("the console URL has no host")?;
+    let signed = [host, &args.account, &time, &code_hash].map(str::as_bytes);
     let signature = hex::encode(key.sign(ROOT_RECOVERY_PURPOSE, &signed));
     let form = form_urlencoded::Serializer::new(String::new())
         .extend_pairs([
@@ -239,15 +228,11 @@ pub(crate) async fn recover_root(
             ("signature", &signature),
         ])
         .finish();
-    let due = string_at(
-        &console.post("/v1/root-recovery", ("origin", &console.url), form).await?,
-        "/due",
-    )?;
+    let response = console.post("/v1/root-recovery", ("origin", &console.url), form).await?;
+    let due = string_at(&response, "/due")?;
     let page = format!("{}/signin/recover?account={}", console.url, args.account);
-    if !output::print_structured(
-        globals.output,
-        &json!({ "due": due, "page": page, "code": code }),
-    )? {
+    let json = json!({ "due": due, "page": page, "code": code });
+    if !output::print_structured(globals.output, &json)? {
         output::print(&format!(
             "The account has been notified. For one week starting {due}, its owner can open\n\n  \
              {page}\n\nand set a new password with this code, which will not be shown again:\n\

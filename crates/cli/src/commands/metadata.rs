@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tidegate_base::shell;
 use tokio::{net::TcpListener, sync::watch};
 
-use super::{BoxError, GlobalOptions, output, report::UsageError, shutdown_signal};
+use super::{BoxError, GlobalOptions, output, report::usage_error, shutdown_signal};
 use crate::{
     files, http,
     login::random_hex,
@@ -143,7 +143,7 @@ fn read_secret(args: &ServeArgs) -> Result<String, BoxError> {
         (None, Some(path)) => files::read(path)?,
         (None, None) => {
             let message = "--instance-secret-file or TIDEGATE_INSTANCE_SECRET is required";
-            return Err(UsageError(message.to_owned()).into());
+            return Err(usage_error(message));
         }
     };
     Ok(text.trim().to_owned())
@@ -158,24 +158,21 @@ fn validate(args: &ServeArgs) -> Result<(Duration, Duration), BoxError> {
             "other machines may be able to reach {address} and obtain the role's credentials; \
              pass --allow-remote if this is intended"
         );
-        return Err(UsageError(message).into());
+        return Err(usage_error(message));
     }
     let duration = *args.duration;
     let allowed = Duration::from_secs(900)..=Duration::from_secs(21_600);
     if !allowed.contains(&duration) {
-        return Err(
-            UsageError("--duration must be between 15 minutes and 6 hours".to_owned()).into()
-        );
+        return Err(usage_error("--duration must be between 15 minutes and 6 hours"));
     }
     let interval = args.rotate_every.map_or(duration / 2, |interval| *interval);
     if interval < Duration::from_secs(1) || interval >= duration {
-        return Err(UsageError(
-            "--rotate-every must be at least 1 second and less than --duration".to_owned(),
-        )
-        .into());
+        return Err(usage_error(
+            "--rotate-every must be at least 1 second and less than --duration",
+        ));
     }
     if args.hop_limit == 0 {
-        return Err(UsageError("--hop-limit must be at least 1".to_owned()).into());
+        return Err(usage_error("--hop-limit must be at least 1"));
     }
     Ok((duration, interval))
 }
@@ -194,7 +191,11 @@ fn print_instructions(args: &ServeArgs, address: SocketAddr) {
 }
 
 /// Serves until a shutdown signal arrives.
-async fn serve(args: ServeArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+pub(crate) async fn run(
+    command: MetadataCommand,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let MetadataCommand::Serve(args) = command;
     let (duration, interval) = validate(&args)?;
     let secret = read_secret(&args)?;
     let (addresses, ca) = endpoints_and_ca(&args, globals)?;
@@ -243,14 +244,4 @@ async fn serve(args: ServeArgs, globals: &GlobalOptions) -> Result<ExitCode, Box
         () = http::serve(listener, Some(args.hop_limit), handler) => {}
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Runs a `tidegate metadata` subcommand.
-pub(crate) async fn run(
-    command: MetadataCommand,
-    globals: &GlobalOptions,
-) -> Result<ExitCode, BoxError> {
-    match command {
-        MetadataCommand::Serve(args) => serve(args, globals).await,
-    }
 }

@@ -49,6 +49,22 @@ pub(crate) fn to_dynamic(name: &str, message: &impl Message) -> Result<DynamicMe
     Ok(DynamicMessage::decode(descriptor, message.encode_to_vec().as_slice())?)
 }
 
+/// Returns the string at a dotted `path` in a message, unless it is missing or empty.
+pub(crate) fn string_field(message: &DynamicMessage, path: &str) -> Option<String> {
+    if let Some((head, rest)) = path.split_once('.') {
+        return string_field(message.get_field_by_name(head)?.as_message()?, rest);
+    }
+    message.get_field_by_name(path)?.as_str().filter(|text| !text.is_empty()).map(str::to_owned)
+}
+
+/// Merges the members of two JSON objects. Those of `extra` take precedence.
+pub(crate) fn merge(mut value: Value, extra: Value) -> Value {
+    if let (Value::Object(members), Value::Object(extra)) = (&mut value, extra) {
+        members.extend(extra);
+    }
+    value
+}
+
 /// Escapes what a terminal or a CI runner would interpret, and keeps line breaks.
 ///
 /// A name needs no line break to issue a command to a runner. GitHub Actions accepts `::name` at

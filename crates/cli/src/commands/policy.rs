@@ -28,7 +28,7 @@ use clap::{ArgMatches, FromArgMatches, Subcommand};
 use tidegate_policy::{PolicyKind, catalog::ServiceDefinitions};
 
 use self::{registry::Registry, services::ServiceArgs};
-use super::{BoxError, GlobalOptions, output::print, report::UsageError};
+use super::{BoxError, GlobalOptions, output::print, report::usage_error};
 
 /// Offline subcommands of `tidegate policy`.
 #[derive(Debug, Subcommand)]
@@ -169,44 +169,32 @@ pub(crate) async fn run(
     let is_live = matches!(&command, PolicyCommand::Escalation(c) if c.args.account.is_none());
     let is_online =
         is_live || uses_registry || command.service_args().is_some_and(|args| args.online);
-    for (is_set, option) in [
-        (!globals.at.is_empty() && !is_online, "--at"),
-        (globals.consistency.0.is_some() && !is_online, "--consistency"),
-        (globals.wait.is_some(), "--wait"),
-        (globals.dry_run && !supports_dry_run, "--dry-run"),
-        (globals.request_id.is_some(), "--request-id"),
-        (globals.show_token, "--show-token"),
-        (globals.save_profile.is_some(), "--save-profile"),
-    ] {
-        if is_set {
-            let mode = if is_live { "only reads" } else { "runs offline" };
-            let message = format!("this command {mode} and does not support {option}");
-            return Err(UsageError(message).into());
-        }
+    let mut supported = Vec::from_iter(is_online.then_some("--consistency"));
+    supported.extend(supports_dry_run.then_some("--dry-run"));
+    let unused_target = (!globals.at.is_empty() && !is_online).then_some("--at");
+    if let Some(option) = unused_target.or_else(|| globals.unsupported_option(&supported)) {
+        let mode = if is_live { "only reads" } else { "runs offline" };
+        return Err(usage_error(format!("this command {mode} and does not support {option}")));
     }
     let registry = if uses_registry { Some(Registry::connect(globals).await?) } else { None };
-    let registry = registry.as_ref();
+    let (registry, format) = (registry.as_ref(), globals.output);
     let services = &match command.service_args() {
         Some(args) => args.load(globals).await?,
         None => ServiceDefinitions::default(),
     };
     match command {
-        PolicyCommand::Check(args) => check::run(&args, globals.output),
+        PolicyCommand::Check(args) => check::run(&args, format),
         PolicyCommand::Lint(c) => lint::run(&c.args, services, globals),
-        PolicyCommand::Explain(c) => explain::run(&c.args, services, globals.output),
-        PolicyCommand::Simulate(c) => simulate::run(&c.args, services, globals.output),
-        PolicyCommand::ContextKeys(args) => simulate::context_keys(&args, globals.output),
-        PolicyCommand::Compare(c) => compare::run(&c.args, services, globals.output),
-        PolicyCommand::WhoCan(c) => who_can::run(&c.args, services, registry, globals.output).await,
-        PolicyCommand::WhatCan(c) => {
-            what_can::run(&c.args, services, registry, globals.output).await
-        }
-        PolicyCommand::External(c) => {
-            external::run(&c.args, services, registry, globals.output).await
-        }
+        PolicyCommand::Explain(c) => explain::run(&c.args, services, format),
+        PolicyCommand::Simulate(c) => simulate::run(&c.args, services, format),
+        PolicyCommand::ContextKeys(args) => simulate::context_keys(&args, format),
+        PolicyCommand::Compare(c) => compare::run(&c.args, services, format),
+        PolicyCommand::WhoCan(c) => who_can::run(&c.args, services, registry, format).await,
+        PolicyCommand::WhatCan(c) => what_can::run(&c.args, services, registry, format).await,
+        PolicyCommand::External(c) => external::run(&c.args, services, registry, format).await,
         PolicyCommand::Escalation(c) => escalation::run(&c.args, services, globals).await,
         PolicyCommand::ExportScript => print(crate::export::SCRIPT).map(|()| ExitCode::SUCCESS),
         PolicyCommand::Generate(args) => generate::run(args, globals),
-        PolicyCommand::Test(args) => test::run(&args, globals.output),
+        PolicyCommand::Test(args) => test::run(&args, format),
     }
 }

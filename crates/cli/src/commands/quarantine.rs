@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 use tidegate_base::text::escape;
-use tidegate_client::{CallError, Client, followers_scope};
+use tidegate_client::{Client, followers_scope};
 use tidegate_proto::region::v1::{
     LiftQuarantineRequest, ListQuarantinesRequest, Quarantine, QuarantineRequest,
     QuarantineResponse, RevokeSessionsBeforeRequest, Target, quarantine_response::Event,
@@ -16,8 +16,8 @@ use super::{
     call::{truncate_list, wire_duration},
     client::{format_arrival, format_targets, wait},
     human::{new_table, render_table},
-    output::{notice, print, print_structured, print_structured_item, proto_to_json},
-    report::{UsageError, WriteError, exit_code},
+    output::{notice, print, print_result, print_structured, print_structured_item, proto_to_json},
+    report::{WriteError, exit_code, usage_error},
     rpc,
 };
 
@@ -102,10 +102,10 @@ pub(crate) async fn run(
         QuarantineCommand::RevokeSessions { role_arn } => {
             let request = RevokeSessionsBeforeRequest { role_arn, issued_before: None };
             let (response, json) = rpc::send(client, request).await?;
-            if !print_structured(globals.output, &json)? {
-                let before = format_time(response.issued_before.as_ref());
-                print(&format!("revoked sessions issued before {before}\n"))?;
-            }
+            let before = format_time(response.issued_before.as_ref());
+            print_result(globals.output, &json, || {
+                format!("revoked sessions issued before {before}\n")
+            })?;
             Ok(ExitCode::SUCCESS)
         }
     }
@@ -122,14 +122,11 @@ async fn add(
 ) -> Result<ExitCode, BoxError> {
     let scope = globals.wait.as_ref().and_then(|scope| scope.0.as_ref());
     if scope.is_some_and(|scope| *scope != followers_scope()) {
-        let message = "this command supports only --wait=all and --wait=followers";
-        return Err(UsageError(message.to_owned()).into());
+        return Err(usage_error("this command supports only --wait=all and --wait=followers"));
     }
     let target = match parse_target(&args.target) {
         Whom::AccountId(id) if args.tenant => Whom::TenantAccountId(id),
-        _ if args.tenant => {
-            return Err(UsageError("--tenant needs a 12-digit account ID".to_owned()).into());
-        }
+        _ if args.tenant => return Err(usage_error("--tenant needs a 12-digit account ID")),
         target => target,
     };
     let request_id = globals.request_id_or_random();
@@ -266,15 +263,14 @@ async fn lift(
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let request_id = globals.request_id_or_random();
-    let request =
-        LiftQuarantineRequest { request_id: request_id.clone(), account_id, quarantine_ids };
-    let to_error = |source: CallError| WriteError { source, request_id: request_id.clone() };
+    let request = LiftQuarantineRequest { request_id, account_id, quarantine_ids };
     let response = client.send(&request).await.inspect_err(|error| {
         if request.account_id.is_empty() && error.reason() == "NO_SUCH_ENTITY" {
             notice!("to lift a quarantine in another account, pass --account ID");
         }
     });
-    let response = response.map_err(to_error)?;
+    let response =
+        response.map_err(|source| WriteError { source, request_id: request.request_id })?;
     let json = proto_to_json("tidegate.region.v1.LiftQuarantineResponse", &response)?;
     if !print_structured(globals.output, &json)? {
         print("lifted; takes effect on each node as it propagates\n")?;

@@ -4,13 +4,12 @@
 use std::{
     path::{Path, PathBuf},
     process::ExitCode,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime},
 };
 
 use bytes::Bytes;
 use clap::ArgMatches;
 use prost::Message;
-use serde_json::Value;
 use tidegate_authn::{RECOVERY_PURPOSE, RECOVERY_REQUEST_PURPOSE, RecoveryKey};
 use tidegate_client::{Client, Credentials, Retries};
 use tidegate_proto::membership::v1::{
@@ -21,12 +20,12 @@ use tidegate_proto::membership::v1::{
 use super::{
     BoxError, GlobalOptions, call, connect,
     human::{new_table, render_table},
-    output::{message_to_json, print_result, to_dynamic},
-    report::UsageError,
+    output::{print_result, proto_to_json},
+    report::usage_error,
     verbs::Verb,
 };
 use crate::{
-    files,
+    clock, files,
     profile::{self, Profile},
 };
 
@@ -44,41 +43,32 @@ pub(crate) fn handles(verb: &Verb) -> bool {
     verb.method.ends_with("/RecoverCluster")
 }
 
-fn format_value(value: &Value) -> String {
-    match value {
-        Value::String(text) => text.clone(),
-        Value::Array(all) => all.iter().map(format_value).collect::<Vec<_>>().join(" "),
-        other => other.to_string(),
-    }
-}
-
 /// Renders a recovery plan or result. The flag is `true` if a recovery key was given.
-fn to_text(response: &Value, has_recovery_key: bool) -> String {
-    let columns = ["group", "generation", "base", "seed", "source", "lost_voters"];
-    let mut groups = new_table(&columns);
-    let list =
-        |name: &str| response.get(name).and_then(Value::as_array).cloned().unwrap_or_default();
-    for group in list("groups") {
-        groups.add_row(columns.map(|c| group.get(c).map(format_value).unwrap_or_default()));
+fn to_text(response: &RecoverClusterResponse, has_recovery_key: bool) -> String {
+    let mut groups = new_table(&["group", "generation", "base", "seed", "source", "lost_voters"]);
+    for group in &response.groups {
+        let numbers = [group.group.into(), group.generation.into(), group.base, group.seed];
+        let lost: Vec<String> = group.lost_voters.iter().map(u64::to_string).collect();
+        let texts = [group.source.clone(), lost.join(" ")];
+        groups.add_row(numbers.iter().map(u64::to_string).chain(texts));
     }
-    let executed = response.get("executed").and_then(Value::as_bool).unwrap_or_default();
+    let executed = response.executed;
     let heading =
         if executed { "These Raft groups continue" } else { "These Raft groups would continue" };
     let mut text = format!("{heading} from their base position:\n{}", render_table(&groups));
-    let lost: Vec<String> = list("lost").iter().map(|n| format!("n{}", format_value(n))).collect();
+    let lost: Vec<String> = response.lost.iter().map(|id| format!("n{id}")).collect();
     if !lost.is_empty() {
         let evicted = if executed { "Evicted" } else { "To be evicted" };
         text.extend([evicted, ": ", &lost.join(" "), "\n"]);
     }
     text += if executed { "Possible data loss:\n" } else { "Possible permanent data loss:\n" };
-    for loss in list("losses") {
-        text.extend(["- ", &format_value(&loss), "\n"]);
+    for loss in &response.losses {
+        text.extend(["- ", loss.as_str(), "\n"]);
     }
     if !executed {
         text += "Nothing was changed. First restart every node that you can, then rerun with --yes";
-        let needs_key =
-            response.get("requires_signed_plan").and_then(Value::as_bool).unwrap_or_default();
-        text += if needs_key && !has_recovery_key { " and --recovery-key FILE.\n" } else { ".\n" };
+        let needs_key = response.requires_signed_plan && !has_recovery_key;
+        text += if needs_key { " and --recovery-key FILE.\n" } else { ".\n" };
     }
     text
 }
@@ -90,12 +80,7 @@ pub(super) fn read_key(path: &Path) -> Result<RecoveryKey, BoxError> {
 }
 
 /// Encodes the admin command that executes `plan`, and returns it with its signature.
-fn sign_plan(
-    key: &RecoveryKey,
-    plan: &RecoverClusterResponse,
-    voters: Vec<u64>,
-    now: SystemTime,
-) -> (Bytes, Bytes) {
+fn sign_plan(key: &RecoveryKey, plan: &RecoverClusterResponse, voters: Vec<u64>) -> (Bytes, Bytes) {
     let group = |g: &GroupRecovery| PlannedGroup {
         group: g.group,
         generation: g.generation,
@@ -103,13 +88,12 @@ fn sign_plan(
         resumes: g.resumes,
         seed_keys: g.seed_keys.clone(),
     };
-    let until = (now + SIGNATURE_VALIDITY).duration_since(UNIX_EPOCH).unwrap_or_default();
     let command = RecoveryPlan {
         cluster_id: plan.cluster_id.clone(),
         voters,
         groups: plan.groups.iter().map(group).collect(),
         coordinator: plan.coordinator,
-        not_after_ms: u64::try_from(until.as_millis()).unwrap_or_default(),
+        not_after_ms: clock::to_millis(SystemTime::now() + SIGNATURE_VALIDITY).0,
     };
     let command = command.encode_to_vec();
     let signature = key.sign(RECOVERY_PURPOSE, &[&command]);
@@ -175,8 +159,7 @@ async fn recover_with_key(
     if !request.execute {
         return Ok(plan);
     }
-    (request.plan, request.plan_signature) =
-        sign_plan(key, &plan, request.voters.clone(), SystemTime::now());
+    (request.plan, request.plan_signature) = sign_plan(key, &plan, request.voters.clone());
     send_with_key(&client, key, &request).await
 }
 
@@ -187,7 +170,7 @@ pub(crate) async fn run(
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     if globals.dry_run && matches.get_flag("yes") {
-        return Err(UsageError("--dry-run cannot be used with --yes".to_owned()).into());
+        return Err(usage_error("--dry-run cannot be used with --yes"));
     }
     let profile = profile::read(&globals.profile)?;
     let explicit_key = matches.get_one::<String>("recovery-key").map(PathBuf::from);
@@ -195,13 +178,12 @@ pub(crate) async fn run(
     // Without `--yes`, the request only returns a plan.
     let response = if let Some(path) = &path {
         let (key, request) = (read_key(path)?, call::request(verb, matches, globals)?);
-        let response = recover_with_key(&profile, &key, request, globals).await?;
-        to_dynamic("tidegate.membership.v1.RecoverClusterResponse", &response)?
+        recover_with_key(&profile, &key, request, globals).await?
     } else {
-        call::execute(&connect(globals).await?, verb, matches, globals).await?
+        call::execute(&connect(globals).await?, verb, matches, globals).await?.transcode_to()?
     };
-    let response = message_to_json(&response)?;
-    print_result(globals.output, &response, || to_text(&response, path.is_some()))?;
+    let json = proto_to_json("tidegate.membership.v1.RecoverClusterResponse", &response)?;
+    print_result(globals.output, &json, || to_text(&response, path.is_some()))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -211,13 +193,13 @@ mod tests {
 
     #[test]
     fn reports_possible_losses_before_and_after_recovery() {
-        let mut response = serde_json::json!({
-            "groups": [{
-                "group": 1, "generation": 0, "base": 40, "seed": 3, "source": "log",
-                "lost_voters": [1, 2],
-            }],
-            "lost": [1, 2], "losses": ["recent writes"], "executed": false,
-        });
+        let group = GroupRecovery { group: 1, lost_voters: vec![1, 2], ..Default::default() };
+        let mut response = RecoverClusterResponse {
+            groups: vec![group],
+            lost: vec![1, 2],
+            losses: vec!["recent writes".to_owned()],
+            ..Default::default()
+        };
         let text = to_text(&response, false);
         for part in
             ["would continue", "To be evicted: n1 n2", "- recent writes", "Nothing was changed"]
@@ -225,10 +207,10 @@ mod tests {
             assert!(text.contains(part), "{part} in {text}");
         }
         assert!(!text.contains("--recovery-key"), "{text}");
-        response["requires_signed_plan"] = true.into();
+        response.requires_signed_plan = true;
         assert!(to_text(&response, false).contains("--yes and --recovery-key FILE."));
         assert!(to_text(&response, true).contains("then rerun with --yes.\n"));
-        response["executed"] = true.into();
+        response.executed = true;
         let text = to_text(&response, false);
         assert!(text.contains("Evicted: n1 n2") && !text.contains("Nothing was changed"), "{text}");
     }

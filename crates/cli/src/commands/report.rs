@@ -37,6 +37,11 @@ pub(crate) fn decision_exit_code(allowed: bool) -> ExitCode {
 #[error("{0}")]
 pub struct UsageError(pub String);
 
+/// Returns a boxed [`UsageError`].
+pub(crate) fn usage_error(message: impl Into<String>) -> BoxError {
+    UsageError(message.into()).into()
+}
+
 /// A failed write request.
 #[derive(Debug, thiserror::Error)]
 #[error("{source}")]

@@ -1,7 +1,6 @@
 //! `tidegate service`: manages the definitions of an account's own services.
 
 use std::{
-    io,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -15,9 +14,10 @@ use super::{
     BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS, client, connect,
     document::pretty_print,
     human::{new_table, render_table},
-    output::{print, print_structured},
+    output::{print, print_result, print_structured},
     rpc,
 };
+use crate::files::read_input;
 
 /// Subcommands of `tidegate service`.
 #[derive(Debug, Subcommand)]
@@ -47,10 +47,7 @@ pub enum ServiceCommand {
 
 /// Reads and validates a definition file. Returns its text too.
 pub(super) fn read(path: &Path) -> Result<(ServiceDefinition, String), BoxError> {
-    let is_stdin = path == Path::new("-");
-    let text =
-        if is_stdin { io::read_to_string(io::stdin()) } else { tidegate_files::read_text(path) };
-    let text = text.map_err(|e| format!("failed to read `{}`: {e}", path.display()))?;
+    let text = read_input(path)?;
     let parsed = ServiceDefinition::parse(&text).map_err(|e| format!("{}: {e}", path.display()))?;
     Ok((parsed, text))
 }
@@ -108,10 +105,8 @@ pub(super) async fn finish_write(
     metadata: Option<ResponseMetadata>,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    if !print_structured(globals.output, json)? {
-        let summary = if globals.dry_run { "dry run: the change is valid" } else { summary };
-        print(&format!("{summary}\n"))?;
-    }
+    let summary = if globals.dry_run { "dry run: the change is valid" } else { summary };
+    print_result(globals.output, json, || format!("{summary}\n"))?;
     client::wait(client, metadata.map(|metadata| metadata.token), globals).await
 }
 

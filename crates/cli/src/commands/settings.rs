@@ -9,7 +9,10 @@ use tidegate_cluster::config::NodeConfig;
 use tidegate_store::check_data_directory;
 use toml::{Table, Value};
 
-use super::{BoxError, report::UsageError};
+use super::{
+    BoxError,
+    report::{UsageError, usage_error},
+};
 use crate::{
     files,
     redact::{self, REDACTED},
@@ -176,8 +179,7 @@ fn merge(sources: &Sources<'_>) -> Result<Value, BoxError> {
         set(&mut table, key, parse_value(key, text))?;
     }
     if table.is_empty() {
-        let message = "no configuration: pass a config file with --config";
-        return Err(UsageError(message.to_owned()).into());
+        return Err(usage_error("no configuration: pass a config file with --config"));
     }
     derive_node(&mut table, sources.hostname)?;
     let node = table.get("node").and_then(Value::as_integer).unwrap_or_default().to_string();

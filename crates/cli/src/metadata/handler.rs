@@ -53,16 +53,15 @@ fn not_found() -> HttpResponse {
 /// Returns `true` if the request is addressed to this machine and has no `Origin`. This defeats DNS
 /// rebinding, because a browser sends the page's host name.
 fn is_local_request(request: &HttpRequest, names: &[String]) -> bool {
-    let host = request.header("host").unwrap_or_default();
-    let address = host.parse::<SocketAddr>().map(|socket| socket.ip());
+    let (Some(host), None) = (request.header("host"), request.header("origin")) else {
+        return false;
+    };
     let bare = host.trim_start_matches('[').trim_end_matches(']');
-    if address.is_ok() || bare.parse::<IpAddr>().is_ok() {
-        return request.header("origin").is_none();
-    }
-    let name = host.split(':').next().unwrap_or_default();
-    let allowed = names.iter().map(String::as_str).chain(LOCAL_HOST_NAMES);
-    request.header("origin").is_none()
-        && allowed.into_iter().any(|allowed| allowed.eq_ignore_ascii_case(name))
+    let name = host.split_once(':').map_or(host, |(name, _port)| name);
+    let mut allowed = names.iter().map(String::as_str).chain(LOCAL_HOST_NAMES);
+    host.parse::<SocketAddr>().is_ok()
+        || bare.parse::<IpAddr>().is_ok()
+        || allowed.any(|allowed| allowed.eq_ignore_ascii_case(name))
 }
 
 /// Compares two strings without leaking the position of the first difference.

@@ -14,6 +14,8 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
+use crate::clock;
+
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Refresh interval for the short-lived, node-local credentials that a node issues when it cannot
@@ -69,12 +71,6 @@ pub(crate) struct CredentialSource {
     rotate_every: Duration,
 }
 
-fn millis(time: Option<prost_types::Timestamp>) -> u64 {
-    let time = time.unwrap_or_default();
-    let seconds = u64::try_from(time.seconds).unwrap_or_default();
-    seconds * 1_000 + u64::try_from(time.nanos).unwrap_or_default() / 1_000_000
-}
-
 impl CredentialSource {
     /// Creates a source for nodes at `https://host:port`. `duration` is the credential lifetime.
     ///
@@ -99,7 +95,7 @@ impl CredentialSource {
     }
 
     /// Tries each node in turn, starting with the last one that succeeded.
-    async fn fetch(&mut self) -> Result<GetRoleCredentialsResponse, FetchError> {
+    async fn fetch(&mut self) -> Result<Workload, FetchError> {
         let seconds = u32::try_from(self.duration.as_secs()).unwrap_or(u32::MAX);
         let (mut denial, mut last_error) = (None, "no nodes are configured".to_owned());
         for n in 0..self.nodes.len() {
@@ -109,12 +105,12 @@ impl CredentialSource {
                 duration_seconds: seconds,
             });
             match WorkloadServiceClient::new(channel).get_role_credentials(request).await {
-                Ok(response) if response.get_ref().credentials.is_none() => {
-                    "the response has no credentials".clone_into(&mut last_error);
-                }
                 Ok(response) => {
-                    self.nodes.rotate_left(n);
-                    return Ok(response.into_inner());
+                    if let Some(workload) = to_workload(response.into_inner()) {
+                        self.nodes.rotate_left(n);
+                        return Ok(workload);
+                    }
+                    "the response has no valid credentials".clone_into(&mut last_error);
                 }
                 Err(status) if is_final(&status) => {
                     return Err(FetchError::Denied(status.message().to_owned()));
@@ -135,9 +131,8 @@ impl CredentialSource {
         let mut expires_at = tokio::time::Instant::now();
         loop {
             let pause = match self.fetch().await {
-                Ok(response) => {
-                    let lifetime = Duration::from_secs(response.duration_seconds.into());
-                    let workload = to_workload(response, lifetime);
+                Ok(workload) => {
+                    let lifetime = Duration::from_millis(workload.expires - workload.issued);
                     tracing::info!(key = workload.access_key_id, "refreshed role credentials");
                     expires_at = tokio::time::Instant::now() + lifetime;
                     state.send_replace(CredentialState::Available(Arc::new(workload)));
@@ -173,11 +168,12 @@ fn is_final(status: &Status) -> bool {
     status.code() == Code::PermissionDenied || reason == "VALIDATION_ERROR"
 }
 
-fn to_workload(response: GetRoleCredentialsResponse, duration: Duration) -> Workload {
-    let credentials = response.credentials.unwrap_or_default();
-    let expires = millis(credentials.expiration);
-    let lifetime = u64::try_from(duration.as_millis()).unwrap_or_default();
-    Workload {
+/// Returns `None` if the response lacks the credentials or their expiry.
+fn to_workload(response: GetRoleCredentialsResponse) -> Option<Workload> {
+    let credentials = response.credentials?;
+    let expires = clock::to_millis(credentials.expiration?.try_into().ok()?).0;
+    let lifetime = u64::from(response.duration_seconds) * 1_000;
+    Some(Workload {
         account_id: response.account_id,
         instance_id: response.instance_id,
         region: response.region,
@@ -191,5 +187,5 @@ fn to_workload(response: GetRoleCredentialsResponse, duration: Duration) -> Work
         session_token: credentials.session_token,
         issued: expires.saturating_sub(lifetime),
         expires,
-    }
+    })
 }

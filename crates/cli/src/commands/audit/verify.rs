@@ -23,7 +23,7 @@ use tidegate_client::Retries;
 use tidegate_proto::audit::v1::{Digest, ListDigestsRequest, ListDigestsResponse};
 
 use crate::{
-    BoxError,
+    BoxError, clock,
     commands::{
         GlobalOptions,
         backup::location::StorageLocation,
@@ -132,16 +132,14 @@ async fn collect_digests(
 ) -> Result<Vec<Digest>, BoxError> {
     let profile = profile::read(&globals.profile)?;
     let endpoints = profile::status_endpoints(&profile, &globals.at)?;
-    let nodes: Vec<String> = endpoints.iter().map(|e| e.node.clone()).collect();
     let results =
         futures::future::join_all(endpoints.iter().map(|e| fetch_digests(&profile, e, args))).await;
     let all_failed = results.iter().all(Result::is_err);
-    let retained_since = results.iter().flatten().map(|(_, since)| *since).min();
-    args.since = args.since.max(retained_since.unwrap_or(UNIX_EPOCH));
     let retention_starts: Vec<SystemTime> =
         results.iter().flatten().map(|(_, since)| *since).collect();
+    args.since = args.since.max(retention_starts.iter().copied().min().unwrap_or(UNIX_EPOCH));
     let mut all = BTreeMap::new();
-    for (node, result) in nodes.into_iter().zip(results) {
+    for (node, result) in endpoints.iter().map(|e| e.node.clone()).zip(results) {
         let digests = match result {
             Ok((digests, _)) => digests,
             Err(error) if all_failed => return Err(error),
@@ -177,11 +175,8 @@ async fn collect_digests(
     for (digest, nodes) in
         unconfirmed.into_iter().filter(|(d, _)| end_time(d) < SystemTime::now() - GRACE_PERIOD)
     {
-        report.findings.push(format!(
-            "DISPUTED {}: only {} has this digest",
-            digest.key,
-            String::from_iter(nodes)
-        ));
+        let node = String::from_iter(nodes);
+        report.findings.push(format!("DISPUTED {}: only {node} has this digest", digest.key));
     }
     Ok(confirmed.into_iter().map(|(digest, _)| digest).collect())
 }
@@ -233,9 +228,7 @@ pub(crate) fn minute_from_key(key: &str) -> Option<String> {
 }
 
 fn format_system_time(time: SystemTime) -> String {
-    format_minute(
-        u64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(0),
-    )
+    format_minute(clock::to_millis(time).0)
 }
 
 pub(super) async fn run(
@@ -326,8 +319,8 @@ pub(crate) async fn find_signed_record(
                 continue;
             };
             let file: Value = serde_json::from_slice(&text)?;
-            let mut records = file.get("Records").and_then(Value::as_array).into_iter().flatten();
-            if let Some(record) = records.find(|record| is_match(record)) {
+            let records = super::items_at(&file, "/Records");
+            if let Some(record) = records.iter().find(|record| is_match(record)) {
                 return Ok(Some(record.clone()));
             }
         }

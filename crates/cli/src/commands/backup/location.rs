@@ -64,6 +64,11 @@ fn error_message(error: &object_store::Error) -> String {
         .map_or_else(|| text.lines().next().unwrap_or_default().to_owned(), |(m, _)| m.to_owned())
 }
 
+/// Describes an S3 request for `address` that failed.
+fn s3_error(verb: &str, address: &str, error: &object_store::Error) -> String {
+    format!("failed to {verb} `{address}`: {}", error_message(error))
+}
+
 async fn upload_parts(
     upload: &mut WriteMultipart,
     file: &Path,
@@ -94,7 +99,7 @@ fn restrict_http(builder: AmazonS3Builder) -> Result<AmazonS3Builder, BoxError> 
         Some("http") => {}
         _ => return Err(INVALID_ENDPOINT.into()),
     }
-    let host = endpoint.host().unwrap_or_default();
+    let host = endpoint.host().ok_or(INVALID_ENDPOINT)?;
     let is_loopback = host == "localhost"
         || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
     let setting = builder.get_config_value(&AmazonS3ConfigKey::Client(ClientConfigKey::AllowHttp));
@@ -170,8 +175,7 @@ impl StorageLocation {
             }
             Self::Bucket { store, prefix, .. } => {
                 let key = prefix.clone().join(name);
-                let to_error =
-                    |e| format!("failed to write `{}`: {}", self.address(name), error_message(&e));
+                let to_error = |e| s3_error("write", &self.address(name), &e);
                 let bytes = file.as_file().metadata()?.len();
                 let part_bytes = usize::try_from(bytes.div_ceil(PARTS_MAX).max(PART_BYTES_MIN))?;
                 let upload = store.put_multipart(&key).await.map_err(to_error)?;
@@ -206,13 +210,10 @@ impl StorageLocation {
             }
             Self::Bucket { store, prefix, .. } => {
                 let listed = store.list_with_delimiter(Some(prefix)).await;
-                let listed = listed.map_err(|e| {
-                    format!("failed to list `{}`: {}", self.address(""), error_message(&e))
-                })?;
+                let listed = listed.map_err(|e| s3_error("list", &self.address(""), &e))?;
                 for object in listed.objects {
-                    let name = object.location.filename().unwrap_or_default().to_owned();
-                    if name.ends_with(SUFFIX) {
-                        let written = object.last_modified.into();
+                    if let Some(name) = object.location.filename().filter(|n| n.ends_with(SUFFIX)) {
+                        let (name, written) = (name.to_owned(), object.last_modified.into());
                         found.push(BackupEntry { written, name, bytes: object.size });
                     }
                 }
@@ -249,16 +250,9 @@ impl StorageLocation {
             Self::Bucket { store, prefix, .. } => {
                 let mut objects = store.list(Some(&Key::from(format!("{prefix}/{path}"))));
                 while let Some(object) = objects.next().await {
-                    let key = object
-                        .map_err(|e| {
-                            format!("failed to list `{}`: {}", self.address(""), error_message(&e))
-                        })?
-                        .location;
-                    found.extend(
-                        key.as_ref()
-                            .strip_prefix(prefix.as_ref())
-                            .map(|rest| rest.trim_start_matches('/').to_owned()),
-                    );
+                    let key = object.map_err(|e| s3_error("list", &self.address(""), &e))?.location;
+                    let rest = key.as_ref().strip_prefix(prefix.as_ref());
+                    found.extend(rest.map(|rest| rest.trim_start_matches('/').to_owned()));
                 }
             }
         }
@@ -278,10 +272,7 @@ impl StorageLocation {
                 ))
             }
             Self::Bucket { store, prefix, .. } => {
-                let to_error = |e| {
-                    format!("failed to read `{path}`: {}", error_message(&e))
-                        .replace(char::is_control, " ")
-                };
+                let to_error = |e| s3_error("read", path, &e).replace(char::is_control, " ");
                 let Ok(key) = Key::parse(format!("{prefix}/{path}")) else {
                     return Ok(Default::default());
                 };
@@ -306,9 +297,7 @@ impl StorageLocation {
             }
             Self::Bucket { store, prefix, .. } => {
                 let deleted = store.delete(&prefix.clone().join(name)).await;
-                deleted.map_err(|e| {
-                    format!("failed to delete `{}`: {}", self.address(name), error_message(&e))
-                })?;
+                deleted.map_err(|e| s3_error("delete", &self.address(name), &e))?;
             }
         }
         Ok(())
@@ -323,8 +312,7 @@ pub(super) async fn open(address: &str) -> Result<File, BoxError> {
         }
         StorageLocation::Bucket { store, prefix, .. } => (store, prefix),
     };
-    let to_error =
-        |e: object_store::Error| format!("failed to read `{address}`: {}", error_message(&e));
+    let to_error = |e: object_store::Error| s3_error("read", address, &e);
     let mut chunks = store.get(&key).await.map_err(to_error)?.into_stream();
     let mut file = tempfile::tempfile()?;
     while let Some(chunk) = chunks.next().await {

@@ -18,7 +18,7 @@ use crate::{
     BoxError,
     commands::{
         audit::{minute_from_key, str_at},
-        human::{new_table, render_table},
+        human::{format_table, new_table, render_table},
         output::notice,
     },
 };
@@ -230,12 +230,9 @@ impl RevokedKeys {
             format!("A restore undoes these changes. Repeat them before clients connect:\n{table}")
         };
         if !self.account_changes.is_empty() {
-            let mut table = new_table(&["time", "by account", "change"]);
-            for AccountChange { time, by_account, change } in &self.account_changes {
-                table.add_row([time, by_account, change]);
-            }
+            let rows = self.account_changes.iter().map(|c| [&c.time, &c.by_account, &c.change]);
             text += "Check these changes to accounts and organizations, and repeat lost ones:\n";
-            text += &render_table(&table);
+            text += &format_table(&["time", "by account", "change"], rows);
         }
         let end = self.known_until.as_deref().unwrap_or("or before the backup");
         let unreadable = match self.unreadable_files {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::Subcommand;
-use serde_json::Value;
+use serde_json::json;
 use tidegate_base::text::escape;
 use tidegate_compliance::render::control_values;
 use tidegate_proto::{common::v1::Consistency, compliance::v1 as pb};
@@ -17,9 +17,9 @@ use crate::commands::{
     call::parse_consistency,
     compliance::to_json,
     connect,
-    human::{new_table, render_table},
-    output::{OutputFormat, eprint, notice, print, print_structured},
-    report::UsageError,
+    human::{format_table, new_table, render_table, whole_seconds},
+    output::{OutputFormat, eprint, merge, notice, print, print_structured},
+    report::usage_error,
     rpc,
     service::finish_write,
 };
@@ -107,7 +107,7 @@ pub(crate) async fn run(
     match command {
         ControlsCommand::Show { history } => show(history, globals).await,
         ControlsCommand::Set(args) if args.update().is_none() => {
-            Err(UsageError("specify --preset or at least one value".to_owned()).into())
+            Err(usage_error("specify --preset or at least one value"))
         }
         ControlsCommand::Set(args) => set(&args, globals).await,
         ControlsCommand::Minimum { args, .. } if args.update().is_none() => {
@@ -188,7 +188,7 @@ async fn set(args: &UpdateArgs, globals: &GlobalOptions) -> Result<ExitCode, Box
         validate_only: globals.dry_run,
     };
     let (response, json) = rpc::send(&client, request).await?;
-    let json = with_preview(json, &preview)?;
+    let json = merge(json, json!({ "preview": to_json("ControlPreview", &preview)? }));
     finish_write(&client, &json, "updated the controls", response.metadata, globals).await
 }
 
@@ -218,7 +218,7 @@ async fn set_minimum(
         validate_only: globals.dry_run,
     };
     let (response, json) = rpc::send(&client, request).await?;
-    let json = with_preview(json, &preview)?;
+    let json = merge(json, json!({ "preview": to_json("ControlPreview", &preview)? }));
     finish_write(&client, &json, "updated the minimum of every account", response.metadata, globals)
         .await
 }
@@ -251,7 +251,7 @@ fn confirm(args: &UpdateArgs, globals: &GlobalOptions) -> Result<(), BoxError> {
         return Ok(());
     }
     if !io::stdin().is_terminal() {
-        return Err(UsageError("nothing was changed; add --yes to confirm".to_owned()).into());
+        return Err(usage_error("nothing was changed; add --yes to confirm"));
     }
     eprint("Apply this change? [y/N] ");
     let mut answer = String::new();
@@ -271,12 +271,9 @@ fn render_preview(preview: &pb::ControlPreview) -> String {
     if preview.impacts.is_empty() {
         text.push_str("no users or access keys are affected now\n");
     } else {
-        let mut table = new_table(&["control", "subject", "access key", "effect"]);
-        for impact in &preview.impacts {
-            let row = [&impact.control, &impact.subject, &impact.access_key_id, &impact.effect];
-            table.add_row(row);
-        }
-        text.push_str(&render_table(&table));
+        let rows =
+            preview.impacts.iter().map(|i| [&i.control, &i.subject, &i.access_key_id, &i.effect]);
+        text += &format_table(&["control", "subject", "access key", "effect"], rows);
     }
     if usize::try_from(preview.impact_count).is_ok_and(|count| count > preview.impacts.len()) {
         let _ = writeln!(text, "showing {} of {}", preview.impacts.len(), preview.impact_count);
@@ -295,12 +292,5 @@ fn changes(before: Option<pb::ControlValues>, after: Option<pb::ControlValues>) 
 }
 
 pub(super) fn format_time(time: Option<prost_types::Timestamp>) -> String {
-    time.map_or("-".to_owned(), |time| prost_types::Timestamp { nanos: 0, ..time }.to_string())
-}
-
-fn with_preview(mut json: Value, preview: &pb::ControlPreview) -> Result<Value, BoxError> {
-    if let Some(object) = json.as_object_mut() {
-        object.insert("preview".to_owned(), to_json("ControlPreview", preview)?);
-    }
-    Ok(json)
+    time.map_or("-".to_owned(), whole_seconds)
 }

@@ -1,9 +1,6 @@
 //! `tidegate compliance exception`: exempts users from controls for a limited time.
 
-use std::{
-    process::ExitCode,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{process::ExitCode, time::SystemTime};
 
 use clap::{ArgGroup, Subcommand};
 use tidegate_base::ArnRef;
@@ -11,12 +8,15 @@ use tidegate_model::compliance::Control;
 use tidegate_proto::compliance::v1 as pb;
 
 use super::controls::format_time;
-use crate::commands::{
-    BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS, connect,
-    human::{new_table, render_table},
-    output::print_result,
-    rpc,
-    service::finish_write,
+use crate::{
+    clock,
+    commands::{
+        BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS, connect,
+        human::{new_table, render_table},
+        output::print_result,
+        rpc,
+        service::finish_write,
+    },
 };
 
 /// Subcommands of `tidegate compliance exception`.
@@ -65,10 +65,8 @@ pub struct CreateArgs {
     until: Option<SystemTime>,
 }
 
-fn parse_date(text: &str) -> Result<SystemTime, String> {
-    let time = tidegate_base::UnixMillis::parse(text).filter(|_| text.contains('-'));
-    let time = time.ok_or("expected a date such as 2027-03-31 or 2027-03-31T18:00:00Z")?;
-    Ok(UNIX_EPOCH + Duration::from_millis(time.0))
+fn parse_date(text: &str) -> Result<SystemTime, &'static str> {
+    clock::parse_date(text).ok_or("expected a date such as 2027-03-31 or 2027-03-31T18:00:00Z")
 }
 
 pub(crate) async fn run(

@@ -9,7 +9,7 @@ use crate::commands::{
     BoxError, GlobalOptions, READ_OPTIONS,
     compliance::to_json,
     connect,
-    human::print_list,
+    human::{print_list, whole_seconds},
     output::{print, print_structured, to_dynamic},
 };
 
@@ -65,7 +65,7 @@ fn print_text(response: &pb::ListInactiveIdentitiesResponse) -> Result<(), BoxEr
         ))?;
     }
     if let Some(time) = response.data_lost_until {
-        let time = prost_types::Timestamp { nanos: 0, ..time };
+        let time = whole_seconds(time);
         print(&format!("last-used data was lost, so all periods restarted at {time}\n"))?;
     }
     Ok(())

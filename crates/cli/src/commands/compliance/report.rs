@@ -10,7 +10,7 @@ use crate::commands::{
     BoxError, GlobalOptions, READ_OPTIONS, connect,
     human::{new_table, render_table},
     output::{OutputFormat, notice, print, print_result},
-    report::{UsageError, exit_code},
+    report::{exit_code, usage_error},
 };
 
 /// Maximum number of identities that the terminal output lists per finding.
@@ -43,9 +43,7 @@ enum Format {
 pub(super) async fn run(args: ReportArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     globals.allow_only(READ_OPTIONS)?;
     if args.format.is_some() && globals.output != OutputFormat::Table {
-        return Err(
-            UsageError("this command does not support --output with --format".into()).into()
-        );
+        return Err(usage_error("this command does not support --output with --format"));
     }
     let request = GetComplianceReportRequest {
         standard: args.standard,

@@ -269,11 +269,12 @@ async fn sign_off(
     };
     let (response, json) = rpc::send(&client, request).await?;
     let review = response.review.ok_or("the response has no review")?;
-    let counts = review.counts.unwrap_or_default();
-    let summary = format!(
-        "signed off review {}: {} kept, {} revoked\nresult digest {}",
-        review.review_id, counts.keep, counts.revoke, review.result_digest
-    );
+    let counts = match review.counts {
+        Some(counts) => format!("{} kept, {} revoked", counts.keep, counts.revoke),
+        None => "counts unknown".to_owned(),
+    };
+    let (id, digest) = (review.review_id, review.result_digest);
+    let summary = format!("signed off review {id}: {counts}\nresult digest {digest}");
     finish_write(&client, &json, &summary, response.metadata, globals).await
 }
 

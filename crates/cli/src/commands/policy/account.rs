@@ -16,14 +16,17 @@ use tidegate_policy_analysis::reachability::{
 };
 
 use super::{
-    super::{BoxError, report::UsageError},
     files::{self, is_policy_file},
     organization::LoadedExport,
     scenario::parse_pair,
 };
 use crate::{
+    commands::{
+        BoxError,
+        report::{UsageError, usage_error},
+    },
     export::is_export,
-    files::{read_error, sorted_entries},
+    files::{read_error, read_input, sorted_entries},
 };
 
 /// An account and its organization context.
@@ -90,7 +93,7 @@ impl AccountContextArgs {
         if path.is_dir() {
             return Ok((read_account_dir(path, self.account_id)?, None));
         }
-        let text = files::read(path)?;
+        let text = read_input(path)?;
         let details = AccountDetails::parse(&text).map_err(|e| {
             format!("`{}` is not a valid account export: {e}", files::display_name(path))
         })?;
@@ -112,7 +115,7 @@ impl AccountContextArgs {
         if has_policies || self.account_id.is_some() || self.org.is_some() {
             let message = "--account-id, --org, --scp and --rcp do not apply to an organization \
                            export; edit a copy of it instead";
-            return Err(UsageError(message.to_owned()).into());
+            return Err(usage_error(message));
         }
         LoadedExport::read(path, is_needed)
     }
@@ -138,7 +141,7 @@ pub(crate) fn is_account(path: &Path) -> Result<bool, BoxError> {
     if path.is_dir() {
         return Ok(true);
     }
-    let text = files::read(path)?;
+    let text = read_input(path)?;
     Ok(["\"UserDetailList\"", "\"RoleDetailList\"", "\"GroupDetailList\""]
         .iter()
         .any(|list| text.contains(list)))
@@ -156,7 +159,7 @@ pub(crate) fn compile_policy(
 }
 
 fn compile_levels(
-    compile_levels: &[String],
+    levels: &[String],
     kind: PolicyKind,
     source: fn(Arc<str>) -> PolicySource,
 ) -> Result<PolicyLevels, BoxError> {
@@ -166,7 +169,7 @@ fn compile_levels(
             .map(|file| compile_policy(Path::new(file), kind, source(file.into())))
             .collect()
     };
-    compile_levels.iter().map(level).collect()
+    levels.iter().map(level).collect()
 }
 
 /// Skips an entry that is not part of the layout, unless it could contain policies.
@@ -237,17 +240,16 @@ fn read_account_dir(path: &Path, id: Option<AccountId>) -> Result<AccountDetails
     let mut details = AccountDetails::default();
     let mut boundary = |name: &str, document: Option<Document>| {
         let arn = format!("arn:aws:iam::{id}:policy/{name}-boundary");
-        document.map(|document| {
-            let version =
-                VersionDetail { document, is_default_version: true, version_id: "v1".into() };
-            details
-                .policies
-                .push(ManagedPolicyDetail { arn: arn.clone(), policy_version_list: vec![version] });
-            BoundaryDetail { permissions_boundary_arn: arn }
-        })
+        let version = VersionDetail {
+            document: document?,
+            is_default_version: true,
+            version_id: "v1".into(),
+        };
+        let policy = ManagedPolicyDetail { arn: arn.clone(), policy_version_list: vec![version] };
+        details.policies.push(policy);
+        Some(BoundaryDetail { permissions_boundary_arn: arn })
     };
     let mut groups: Vec<(String, Vec<String>)> = Vec::new();
-    let mut group_list = Vec::new();
     let mut user_dirs = EntityDir::read_all(input, &path.join("users"))?;
     for (name, entity) in EntityDir::read_all(input, &path.join("groups"))? {
         // A user without policies of its own needs no directory.
@@ -255,16 +257,15 @@ fn read_account_dir(path: &Path, id: Option<AccountId>) -> Result<AccountDetails
             user_dirs.entry(member.clone()).or_default();
         }
         groups.push((name.clone(), entity.members));
-        group_list.push(GroupDetail {
+        details.group_detail_list.push(GroupDetail {
             group_name: name,
             group_policy_list: entity.policies,
             ..GroupDetail::default()
         });
     }
-    let (mut users, mut roles) = (Vec::new(), Vec::new());
     for (name, entity) in user_dirs {
         let user_groups = groups.iter().filter(|(_, members)| members.contains(&name));
-        users.push(UserDetail {
+        details.user_detail_list.push(UserDetail {
             arn: format!("arn:aws:iam::{id}:user/{name}"),
             user_policy_list: entity.policies,
             group_list: user_groups.map(|(group, _)| group.clone()).collect(),
@@ -273,7 +274,7 @@ fn read_account_dir(path: &Path, id: Option<AccountId>) -> Result<AccountDetails
         });
     }
     for (name, entity) in EntityDir::read_all(input, &path.join("roles"))? {
-        roles.push(RoleDetail {
+        details.role_detail_list.push(RoleDetail {
             arn: format!("arn:aws:iam::{id}:role/{name}"),
             assume_role_policy_document: entity.trust,
             role_policy_list: entity.policies,
@@ -281,7 +282,5 @@ fn read_account_dir(path: &Path, id: Option<AccountId>) -> Result<AccountDetails
             ..RoleDetail::default()
         });
     }
-    (details.user_detail_list, details.role_detail_list) = (users, roles);
-    details.group_detail_list = group_list;
     Ok(details)
 }

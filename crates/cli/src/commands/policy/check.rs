@@ -7,12 +7,13 @@ use tidegate_base::text::escape;
 use tidegate_policy::PolicyError;
 use tidegate_policy_analysis::cases;
 
-use super::{
-    super::{
+use super::{PolicyKindArg, files};
+use crate::{
+    commands::{
         BoxError,
-        output::{OutputFormat, print, print_structured},
+        output::{OutputFormat, print_result},
     },
-    PolicyKindArg, files,
+    files::read_input,
 };
 
 /// Arguments of `tidegate policy check`.
@@ -32,7 +33,7 @@ pub(crate) fn run(args: &PolicyCheckArgs, format: OutputFormat) -> Result<ExitCo
     for path in &args.files {
         let name = files::display_name(path);
         let policy =
-            cases::policy_text(&files::read(path)?).map_err(|e| format!("`{name}`: {e}"))?;
+            cases::policy_text(&read_input(path)?).map_err(|e| format!("`{name}`: {e}"))?;
         match files::parse(&policy, args.kind.map(Into::into)) {
             Ok(document) => {
                 let (statements, characters) =
@@ -64,9 +65,7 @@ pub(crate) fn run(args: &PolicyCheckArgs, format: OutputFormat) -> Result<ExitCo
             }
         }
     }
-    if !print_structured(format, &results.into())? {
-        print(&text)?;
-    }
+    print_result(format, &results.into(), || text)?;
     Ok(if all_valid { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

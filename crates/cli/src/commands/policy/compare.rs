@@ -23,17 +23,19 @@ use tidegate_policy_analysis::{
 };
 
 use super::{
-    super::{
-        BoxError,
-        output::{OutputFormat, notice, print, print_structured},
-        report::UsageError,
-    },
     PolicyKindArg,
     account::{self, AccountContextArgs},
     files,
     who_can::verdict_json,
 };
-use crate::export::is_export;
+use crate::{
+    commands::{
+        BoxError,
+        output::{OutputFormat, notice, print, print_structured},
+        report::{UsageError, usage_error},
+    },
+    export::is_export,
+};
 
 mod organizations;
 
@@ -110,17 +112,12 @@ fn compare_and_print(
             let new = Account { services: services.clone(), ..new };
             let only = args.principal.as_deref();
             if let Some(arn) = only.filter(|a| old.member(a).is_none() && new.member(a).is_none()) {
-                return Err(
-                    UsageError(format!("principal `{arn}` not found in either account")).into()
-                );
+                return Err(usage_error(format!("principal `{arn}` not found in either account")));
             }
             compare_accounts(&old, &new, only)
         }
         (false, false) => compare_files(args, services)?,
-        _ => {
-            let message = "cannot compare an account with a policy";
-            return Err(UsageError(message.to_owned()).into());
-        }
+        _ => return Err(usage_error("cannot compare an account with a policy")),
     };
     if !print_structured(format, &to_json(&comparison))? {
         print(&to_text(&comparison)?)?;
@@ -181,9 +178,9 @@ fn load_version(
 }
 
 /// Converts an example request to JSON.
-pub(crate) fn witness_json(witness_json: &Witness) -> Json {
+pub(crate) fn witness_json(witness: &Witness) -> Json {
     let mut context = serde_json::Map::new();
-    for (key, value) in witness_json.context_entries() {
+    for (key, value) in witness.context_entries() {
         let value = match value {
             Value::One(value) => value.into(),
             Value::Many(values) => values.into(),
@@ -191,17 +188,17 @@ pub(crate) fn witness_json(witness_json: &Witness) -> Json {
         context.insert(key, value);
     }
     json!({
-        "principal": &*witness_json.principal.arn,
-        "action": witness_json.action.as_str(),
-        "resource": witness_json.resource,
-        "resource_account": witness_json.resource_account.map(|account| account.to_string()),
-        "has_boundary": witness_json.has_boundary,
+        "principal": &*witness.principal.arn,
+        "action": witness.action.as_str(),
+        "resource": witness.resource,
+        "resource_account": witness.resource_account.map(|account| account.to_string()),
+        "has_boundary": witness.has_boundary,
         "context": context,
     })
 }
 
-fn change_name(change_name: AccessChange) -> &'static str {
-    match change_name {
+fn change_name(change: AccessChange) -> &'static str {
+    match change {
         AccessChange::Widened => "widened",
         AccessChange::Narrowed => "narrowed",
     }

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 use tidegate_policy::{Decision, Effect, Request, StatementRef};
 
 /// Returns the name that the AWS policy simulator uses for `effect`.
-pub(super) fn effect_name(effect_name: Effect) -> &'static str {
-    match effect_name {
+pub(super) fn effect_name(effect: Effect) -> &'static str {
+    match effect {
         Effect::Allow => "allowed",
         Effect::ImplicitDeny => "implicitDeny",
         Effect::ExplicitDeny => "explicitDeny",
@@ -23,12 +23,12 @@ pub(crate) fn statement_json(statement: &StatementRef) -> Value {
     })
 }
 
-pub(super) fn decision_json(decision_json: &Decision, request: &Request<'_>) -> Value {
+pub(super) fn decision_json(decision: &Decision, request: &Request<'_>) -> Value {
     json!({
         "action": request.action.as_str(),
         "resource": request.named_resource(),
-        "decision": effect_name(decision_json.effect),
-        "policy_type": decision_json.policy_type.map(|policy_type| policy_type.to_string()),
-        "statements": decision_json.statements.iter().map(statement_json).collect::<Vec<_>>(),
+        "decision": effect_name(decision.effect),
+        "policy_type": decision.policy_type.map(|policy_type| policy_type.to_string()),
+        "statements": decision.statements.iter().map(statement_json).collect::<Vec<_>>(),
     })
 }

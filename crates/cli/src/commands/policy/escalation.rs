@@ -18,7 +18,7 @@ use super::account::AccountContextArgs;
 use crate::commands::{
     BoxError, GlobalOptions,
     output::{OutputFormat, notice, print, print_structured},
-    report::{UsageError, exit_code},
+    report::{UsageError, exit_code, usage_error},
 };
 
 /// Arguments of `tidegate policy escalation`.
@@ -138,7 +138,7 @@ fn check_principals(args: &EscalationArgs, results: &Results) -> Result<(), BoxE
         return Err(format!("`{arn}` is unknown because its account was not read: {reason}").into());
     }
     let expected = "the ARN of a user, a role or a principal that a role trusts";
-    Err(UsageError(format!("`{arn}` was not found; pass {expected}")).into())
+    Err(usage_error(format!("`{arn}` was not found; pass {expected}")))
 }
 
 fn exit_code_for(results: &Results) -> ExitCode {

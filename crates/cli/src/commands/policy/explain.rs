@@ -19,15 +19,15 @@ use tidegate_policy::{
 };
 
 use super::{
-    super::{
-        BoxError,
-        output::{OutputFormat, print, print_structured, print_styled},
-        report::decision_exit_code,
-    },
     decision::{decision_json, effect_name, statement_json},
     files,
     organization::Gaps,
     scenario::ScenarioArgs,
+};
+use crate::commands::{
+    BoxError,
+    output::{OutputFormat, merge, print, print_structured, print_styled},
+    report::decision_exit_code,
 };
 
 mod export;
@@ -89,14 +89,6 @@ fn color(style: LineStyle, index: usize) -> &'static str {
     }
 }
 
-/// Merges the members of two JSON objects.
-fn merge(mut value: Value, extra: Value) -> Value {
-    if let (Value::Object(members), Value::Object(extra)) = (&mut value, extra) {
-        members.extend(extra);
-    }
-    value
-}
-
 fn explanation_json(explanation: &Explanation, request: &Request<'_>) -> Value {
     let changes = |all: &[Change]| all.iter().map(change_json).collect::<Vec<_>>();
     let suggestion =
@@ -139,10 +131,9 @@ fn check_json(check: &Check) -> Value {
 
 fn part_json(part: &PolicyGroupResult) -> Value {
     let compare = |all: &[ElementComparison]| all.iter().map(comparison_json).collect::<Vec<_>>();
-    let statement_entry = |statement_entry: &StatementRef, statement_effect: StatementEffect| {
-        let statement_effect =
-            if statement_effect == StatementEffect::Allow { "allow" } else { "deny" };
-        merge(statement_json(statement_entry), json!({ "effect": statement_effect }))
+    let statement_entry = |statement: &StatementRef, effect: StatementEffect| {
+        let effect = if effect == StatementEffect::Allow { "allow" } else { "deny" };
+        merge(statement_json(statement), json!({ "effect": effect }))
     };
     let matched = part.matched.iter().map(|matched| {
         let conditions = json!({ "conditions": compare(&matched.conditions) });
@@ -162,8 +153,8 @@ fn part_json(part: &PolicyGroupResult) -> Value {
     })
 }
 
-fn comparison_json(comparison_json: &ElementComparison) -> Value {
-    let hint = comparison_json.hint.as_ref().map(|hint| {
+fn comparison_json(comparison: &ElementComparison) -> Value {
+    let hint = comparison.hint.as_ref().map(|hint| {
         let kind = match hint {
             Hint::Case { .. } => "case",
             Hint::MissingContents { .. } => "inside",
@@ -175,15 +166,15 @@ fn comparison_json(comparison_json: &ElementComparison) -> Value {
         json!({ "kind": kind, "text": hint.to_string() })
     });
     json!({
-        "element": comparison_json.element.name(),
-        "negated": comparison_json.negated,
-        "condition": comparison_json.condition.as_ref().map(ToString::to_string),
-        "expected": comparison_json.expected,
-        "resolved": comparison_json.resolved,
-        "actual": comparison_json.actual,
-        "missing_keys": comparison_json.missing_keys,
+        "element": comparison.element.name(),
+        "negated": comparison.negated,
+        "condition": comparison.condition.as_ref().map(ToString::to_string),
+        "expected": comparison.expected,
+        "resolved": comparison.resolved,
+        "actual": comparison.actual,
+        "missing_keys": comparison.missing_keys,
         "hint": hint,
-        "span": span_json(comparison_json.location),
+        "span": span_json(comparison.location),
     })
 }
 
@@ -192,16 +183,16 @@ fn span_json(span: SourceRange) -> Value {
     json!({ "start": position(span.start), "end": position(span.end) })
 }
 
-fn change_json(change_json: &Change) -> Value {
-    let extra = match change_json {
-        Change::Policy(change_json) => policy_change_json(change_json),
-        Change::Request(change_json) => request_change_json(change_json),
+fn change_json(change: &Change) -> Value {
+    let extra = match change {
+        Change::Policy(change) => policy_change_json(change),
+        Change::Request(change) => request_change_json(change),
     };
-    merge(json!({ "text": change_json.to_string() }), extra)
+    merge(json!({ "text": change.to_string() }), extra)
 }
 
-fn policy_change_json(change_json: &PolicyChange) -> Value {
-    let edit = match change_json.edit {
+fn policy_change_json(change: &PolicyChange) -> Value {
+    let edit = match change.edit {
         Edit::AddStatement(_) => "add_statement",
         Edit::RemoveStatement => "remove_statement",
         Edit::RemovePolicy => "remove_policy",
@@ -215,18 +206,18 @@ fn policy_change_json(change_json: &PolicyChange) -> Value {
     json!({
         "changes": "policy",
         "edit": edit,
-        "policy_type": change_json.policy_type.to_string(),
-        "level": change_json.level.map(|level| level + 1),
-        "policy": change_json.source.as_ref().map(ToString::to_string),
-        "index": change_json.statement,
-        "sid": change_json.sid,
-        "span": change_json.location.map(span_json),
-        "new_policy": change_json.document,
+        "policy_type": change.policy_type.to_string(),
+        "level": change.level.map(|level| level + 1),
+        "policy": change.source.as_ref().map(ToString::to_string),
+        "index": change.statement,
+        "sid": change.sid,
+        "span": change.location.map(span_json),
+        "new_policy": change.document,
     })
 }
 
-fn request_change_json(change_json: &RequestChange) -> Value {
-    let source = match change_json.key_source {
+fn request_change_json(change: &RequestChange) -> Value {
+    let source = match change.key_source {
         KeySource::Request => "request",
         KeySource::Session => "session",
         KeySource::PrincipalTag => "principal_tag",
@@ -235,8 +226,8 @@ fn request_change_json(change_json: &RequestChange) -> Value {
     json!({
         "changes": "request",
         "source": source,
-        "key": change_json.key,
-        "value": change_json.value,
-        "pattern": change_json.pattern,
+        "key": change.key,
+        "value": change.value,
+        "pattern": change.pattern,
     })
 }

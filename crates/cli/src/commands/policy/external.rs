@@ -7,8 +7,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use tidegate_base::AccountId;
-use tidegate_base::text::escape;
+use tidegate_base::{AccountId, text::escape};
 use tidegate_policy::{PolicyKind, PolicySource, PrincipalKind, catalog::ServiceDefinitions};
 use tidegate_policy_analysis::reachability::{
     Account, Exposure, ExternalAccess, ExternalAccessReport, Outcome, Registered, SearchLimit,
@@ -16,11 +15,6 @@ use tidegate_policy_analysis::reachability::{
 };
 
 use super::{
-    super::{
-        BoxError, human,
-        output::{OutputFormat, print_result},
-        report::UsageError,
-    },
     account::{AccountContextArgs, compile_policy},
     compare::{truncated_list, witness_json},
     decision::statement_json,
@@ -30,7 +24,14 @@ use super::{
     scenario::parse_pair,
     who_can::{policy_must_allow, verdict_json},
 };
-use crate::export::is_export;
+use crate::{
+    commands::{
+        BoxError, human,
+        output::{OutputFormat, merge, print_result},
+        report::{UsageError, usage_error},
+    },
+    export::is_export,
+};
 
 /// Arguments of `tidegate policy external`.
 #[derive(Debug, clap::Args)]
@@ -87,8 +88,7 @@ pub(super) async fn run(
 ) -> Result<ExitCode, BoxError> {
     let (mut accounts, gaps) = match args.account.as_ref().filter(|path| is_export(path)) {
         Some(_) if registry.is_some() => {
-            let message = "--registry does not apply to an organization export";
-            return Err(UsageError(message.to_owned()).into());
+            return Err(usage_error("--registry does not apply to an organization export"));
         }
         Some(path) => {
             let export = args.context.read_organization(path, |_| true)?;
@@ -182,14 +182,12 @@ async fn load_account(
     }
     if args.resource_policy.is_empty() && registry.is_none() {
         let message = "--account or --resource-policy is required, unless --registry is given";
-        return Err(UsageError(message.to_owned()).into());
+        return Err(usage_error(message));
     }
     match (args.context.account_id, registry) {
         (Some(id), _) => args.context.empty(id),
         (None, Some(registry)) => args.context.empty(registry.own_account().await?),
-        (None, None) => {
-            Err(UsageError("--account-id is required without --account".to_owned()).into())
-        }
+        (None, None) => Err(usage_error("--account-id is required without --account")),
     }
 }
 
@@ -203,7 +201,7 @@ fn exposure_name(exposure: Exposure) -> &'static str {
 
 fn to_json(result: &ExternalAccessReport) -> Value {
     let access_json = |access: &ExternalAccess| {
-        let mut entry = json!({
+        let entry = json!({
             "resource": access.resource,
             "kind": access.caller.kind.name(),
             "principal": &*access.caller.name,
@@ -214,12 +212,7 @@ fn to_json(result: &ExternalAccessReport) -> Value {
                 .collect::<Vec<_>>(),
             "witness": witness_json(&access.witness),
         });
-        if let (Value::Object(members), Value::Object(extra)) =
-            (&mut entry, verdict_json(&access.when))
-        {
-            members.extend(extra);
-        }
-        entry
+        merge(entry, verdict_json(&access.when))
     };
     let unknown = result.unknown.iter().map(|(resource, exposure, reason)| {
         json!({

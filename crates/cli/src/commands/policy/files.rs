@@ -11,36 +11,13 @@ use tidegate_files::{Entry, InputDir};
 use tidegate_policy::{PolicyDocument, PolicyError, PolicyKind};
 use tidegate_policy_analysis::cases;
 
-use crate::commands::output::notice;
+use crate::{
+    commands::output::notice,
+    files::{read_error, read_input},
+};
 
 /// Maximum directory depth.
 const DEPTH_MAX: usize = 32;
-
-/// Failure to read a file.
-#[derive(Debug, thiserror::Error)]
-#[error("failed to read `{}`", path.display())]
-pub(crate) struct ReadFileError {
-    path: PathBuf,
-    source: io::Error,
-}
-
-/// A directory contains no files of the expected kind.
-#[derive(Debug, thiserror::Error)]
-#[error("no {kind} files found in `{}`", path.display())]
-pub(crate) struct NoFilesFound {
-    kind: &'static str,
-    path: PathBuf,
-}
-
-/// Reads a file, or stdin if `path` is `-`.
-pub(crate) fn read(path: &Path) -> Result<String, ReadFileError> {
-    let text = if path == Path::new("-") {
-        io::read_to_string(io::stdin())
-    } else {
-        tidegate_files::read_text(path)
-    };
-    text.map_err(|source| ReadFileError { path: path.to_owned(), source })
-}
 
 /// Writes a `JUnit` report. `path` can be stdout, where `##` would start a command to a CI runner.
 pub(super) fn write_junit(path: &Path, xml: &str) -> Result<(), String> {
@@ -59,8 +36,7 @@ pub(crate) fn pluralize(number: usize, singular: &str, plural: &str) -> String {
 
 /// Reads a JSON or YAML policy file and returns the policy as JSON text.
 pub(crate) fn read_policy(path: &Path) -> Result<String, String> {
-    let text = read(path).map_err(|e| format!("{e}: {}", e.source))?;
-    to_policy(path, &text)
+    to_policy(path, &read_input(path)?)
 }
 
 /// Converts the contents of a policy file to JSON text.
@@ -81,26 +57,22 @@ pub(crate) struct FoundFile {
     pub(crate) resolved: PathBuf,
     /// The directory that was searched, or the one that contains a file that the user named.
     pub(crate) root: PathBuf,
-    pub(crate) text: Result<String, ReadFileError>,
+    pub(crate) text: Result<String, String>,
 }
 
 /// Reads the given files, and the matching files under the given directories in sorted order. Files
 /// that are named explicitly are not filtered. An unreadable file counts as a match.
 pub(crate) fn find_each(
     paths: &[PathBuf],
-    kind: &'static str,
+    kind: &str,
     is_match: impl Fn(&Path, &str) -> bool,
-) -> Result<Vec<FoundFile>, NoFilesFound> {
+) -> Result<Vec<FoundFile>, String> {
     let mut found = Vec::new();
     for path in paths {
         if !path.is_dir() {
             let root = path.parent().map(Path::to_owned).unwrap_or_default();
-            found.push(FoundFile {
-                path: path.clone(),
-                resolved: path.clone(),
-                root,
-                text: read(path),
-            });
+            let text = read_input(path);
+            found.push(FoundFile { path: path.clone(), resolved: path.clone(), root, text });
             continue;
         }
         let mut search =
@@ -109,7 +81,7 @@ pub(crate) fn find_each(
             search.add(path, path.clone(), Err(error));
         }
         if search.found.is_empty() {
-            return Err(NoFilesFound { kind, path: path.clone() });
+            return Err(format!("no {kind} files found in `{}`", path.display()));
         }
         found.append(&mut search.found);
     }
@@ -133,7 +105,7 @@ struct Search<'a> {
 
 impl Search<'_> {
     fn add(&mut self, path: &Path, resolved: PathBuf, text: io::Result<String>) {
-        let text = text.map_err(|source| ReadFileError { path: path.to_owned(), source });
+        let text = text.map_err(read_error(path));
         self.found.push(FoundFile { path: path.into(), resolved, root: self.root.into(), text });
     }
 
@@ -188,7 +160,8 @@ pub(crate) fn infer_kind(text: &str) -> PolicyKind {
     let has_element = |elements: [&str; 2]| {
         statements.iter().any(|s| elements.iter().any(|element| s.get(element).is_some()))
     };
-    let assumes = statements.iter().flat_map(|s| one_or_many(s.get("Action"))).any(assumes_role);
+    let actions = statements.iter().flat_map(|s| one_or_many(s.get("Action")));
+    let assumes = actions.filter_map(Value::as_str).any(assumes_role);
     match (has_element(["Principal", "NotPrincipal"]), has_element(["Resource", "NotResource"])) {
         (_, false) if assumes => PolicyKind::Trust,
         (true, _) => PolicyKind::Resource,
@@ -204,11 +177,10 @@ fn one_or_many(value: Option<&Value>) -> Vec<&Value> {
 }
 
 /// Returns `true` if `action` is one that trust policies control.
-fn assumes_role(action: &Value) -> bool {
-    let action = action.as_str().unwrap_or_default().to_ascii_lowercase();
-    let display_name = action.strip_prefix("sts:").unwrap_or_default();
-    display_name.starts_with("assumerole")
-        || matches!(display_name, "tagsession" | "setsourceidentity" | "setcontext")
+fn assumes_role(action: &str) -> bool {
+    let action = action.to_ascii_lowercase();
+    action.starts_with("sts:assumerole")
+        || matches!(action.as_str(), "sts:tagsession" | "sts:setsourceidentity" | "sts:setcontext")
 }
 
 #[cfg(test)]

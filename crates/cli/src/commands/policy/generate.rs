@@ -16,6 +16,7 @@ use tidegate_base::text::escape;
 use crate::{
     BoxError,
     commands::{GlobalOptions, audit::parse_time, output},
+    files::read_error,
     profile::ACCESS_LOG_FILE,
 };
 
@@ -71,7 +72,7 @@ pub(super) fn run(args: GenerateArgs, globals: &GlobalOptions) -> Result<ExitCod
             let name = path.display().to_string();
             File::open(path).and_then(|file| read(BufReader::new(file), &name, &mut usage))
         };
-        result.map_err(|error| format!("failed to read `{}`: {error}", path.display()))?;
+        result.map_err(read_error(path))?;
     }
     if !is_development_log && !usage.has_node_records() {
         output::notice!(

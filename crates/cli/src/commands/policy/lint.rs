@@ -16,13 +16,11 @@ use tidegate_policy::{
 };
 use tidegate_policy_analysis::{AppliedFix, Finding, apply_fixes_with, cases, lint_text_with};
 
-use super::{
-    super::{
-        BoxError, GlobalOptions,
-        output::{notice, print, print_structured},
-        report::UsageError,
-    },
-    PolicyKindArg, files,
+use super::{PolicyKindArg, files};
+use crate::commands::{
+    BoxError, GlobalOptions,
+    output::{notice, print, print_structured},
+    report::usage_error,
 };
 
 /// Arguments of `tidegate policy lint`.
@@ -91,6 +89,10 @@ struct LintResult {
 }
 
 impl LintResult {
+    fn failed(file: String, error: String) -> Self {
+        Self { file, error: Some(error), ..Self::default() }
+    }
+
     fn fails(&self, threshold: LintLevel) -> bool {
         self.error.is_some() || self.findings.iter().any(|f| f.code.level() <= threshold)
     }
@@ -103,9 +105,8 @@ pub(crate) fn run(
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     if args.fix && args.paths.iter().any(|path| path == Path::new("-")) {
-        return Err(UsageError("--fix cannot be used with standard input".to_owned()).into());
+        return Err(usage_error("--fix cannot be used with standard input"));
     }
-    let kind = args.kind.map(PolicyKind::from);
     let contains_policies =
         |_: &Path, text: &str| text.contains("Statement") || account::looks_like_export(text);
     let catalog = &Catalog::new(services);
@@ -117,9 +118,7 @@ pub(crate) fn run(
         let text = match text {
             Ok(text) => text,
             Err(error) => {
-                let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}"));
-                let message = Some(format!("{error}{}", cause.unwrap_or_default()));
-                results.push(LintResult { file, error: message, ..LintResult::default() });
+                results.push(LintResult::failed(file, error));
                 continue;
             }
         };
@@ -131,18 +130,10 @@ pub(crate) fn run(
                 ..LintResult::default()
             })),
             Some(Err(cause)) => {
-                let message = Some(format!("`{file}` is not a valid account export: {cause}"));
-                results.push(LintResult { file, error: message, ..LintResult::default() });
+                let message = format!("`{file}` is not a valid account export: {cause}");
+                results.push(LintResult::failed(file, message));
             }
-            None => results.push(lint_file(
-                &resolved,
-                file,
-                &text,
-                kind,
-                args.fix,
-                globals.dry_run,
-                catalog,
-            )),
+            None => results.push(lint_file(&resolved, file, &text, args, globals.dry_run, catalog)),
         }
     }
     if let Some(path) = &args.junit {
@@ -161,31 +152,27 @@ pub(crate) fn run(
     Ok(if results.iter().any(fails) { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-/// Lints one policy file, and fixes it if `fix` is set.
+/// Lints one policy file, and fixes it if `--fix` is set.
 fn lint_file(
     path: &Path,
     file: String,
     text: &str,
-    kind: Option<PolicyKind>,
-    fix: bool,
+    args: &LintArgs,
     dry_run: bool,
     catalog: &Catalog<'_>,
 ) -> LintResult {
     let policy = match cases::policy_text(text) {
         Ok(policy) => policy,
         Err(cause) => {
-            let message = Some(format!("`{file}` does not contain a policy: {cause}"));
-            return LintResult { file, error: message, ..LintResult::default() };
+            let message = format!("`{file}` does not contain a policy: {cause}");
+            return LintResult::failed(file, message);
         }
     };
-    let kind = kind.unwrap_or_else(|| files::infer_kind(&policy));
+    let kind = args.kind.map_or_else(|| files::infer_kind(&policy), PolicyKind::from);
     // Never rewrite YAML, because finding positions refer to the converted JSON.
-    if !fix || policy != text {
-        return LintResult {
-            file,
-            findings: lint_text_with(&policy, kind, catalog),
-            ..LintResult::default()
-        };
+    if !args.fix || policy != text {
+        let findings = lint_text_with(&policy, kind, catalog);
+        return LintResult { file, findings, ..LintResult::default() };
     }
     let fixed = apply_fixes_with(text, kind, catalog);
     let findings = lint_text_with(&fixed.text, kind, catalog);
@@ -197,8 +184,7 @@ fn lint_file(
     if dry_run {
         result.diff = diff::unified(&result.file, text, &fixed.text);
     } else if let Err(cause) = save_fixed(path, &fixed.text) {
-        let message = Some(cause);
-        return LintResult { file: result.file, error: message, ..LintResult::default() };
+        return LintResult::failed(result.file, cause);
     }
     result
 }

@@ -9,8 +9,13 @@ use tidegate_policy_analysis::{
     reachability::{Account, Member, OrganizationAccounts},
 };
 
-use super::super::{BoxError, report::UsageError};
-use crate::export;
+use crate::{
+    commands::{
+        BoxError,
+        report::{UsageError, usage_error},
+    },
+    export,
+};
 
 /// An export and its compiled accounts.
 pub(super) struct LoadedExport {
@@ -41,7 +46,7 @@ impl LoadedExport {
                 Err(format!("`{arn}` is unknown because its account was not read: {reason}").into())
             }
             (None, None) => {
-                Err(UsageError(format!("`{arn}` is not a user or role in the export")).into())
+                Err(usage_error(format!("`{arn}` is not a user or role in the export")))
             }
         }
     }

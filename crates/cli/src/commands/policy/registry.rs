@@ -13,7 +13,7 @@ use tidegate_proto::{
     sts::v1::GetCallerIdentityRequest,
 };
 
-use super::super::{BoxError, GlobalOptions, connect, output::notice, report::UsageError};
+use crate::commands::{BoxError, GlobalOptions, connect, output::notice, report::UsageError};
 
 const ACTIVE: &str = "ACTIVE";
 

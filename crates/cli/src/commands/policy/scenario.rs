@@ -2,7 +2,7 @@
 
 use tidegate_policy_analysis::cases::{PrincipalSpec, Query};
 
-use super::super::{BoxError, report::UsageError};
+use crate::commands::{BoxError, report::UsageError};
 
 /// The principal, resource and policies of a simulated request. Each policy is a JSON or YAML file,
 /// or the ARN of an AWS managed policy.

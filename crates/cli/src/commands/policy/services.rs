@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use tidegate_policy::catalog::{ServiceDefinition, ServiceDefinitions};
 use tidegate_proto::definition::v1::ListServiceDefinitionsRequest;
 
-use super::super::{BoxError, GlobalOptions, connect, report::UsageError, service};
+use crate::commands::{BoxError, GlobalOptions, connect, report::usage_error, service};
 
 /// The sources of service definitions.
 #[derive(Debug, clap::Args)]
@@ -41,7 +41,7 @@ impl ServiceArgs {
             let (definition, _) = service::read(path)?;
             let prefix = definition.prefix().to_owned();
             if prefixes.contains(&prefix) {
-                return Err(UsageError(format!("two --service files define `{prefix}`")).into());
+                return Err(usage_error(format!("two --service files define `{prefix}`")));
             }
             prefixes.push(prefix);
             definitions.insert(definition);

@@ -17,14 +17,14 @@ use tidegate_policy::{
 };
 use tidegate_policy_analysis::cases;
 
-use super::{
-    super::{
+use super::{files, scenario::ScenarioArgs};
+use crate::{
+    commands::{
         BoxError, human,
         output::{OutputFormat, notice, print_result},
         report::decision_exit_code,
     },
-    files,
-    scenario::ScenarioArgs,
+    files::read_input,
 };
 
 /// Arguments that `--input` replaces.
@@ -96,7 +96,7 @@ pub(crate) fn run(
 }
 
 fn read_request(path: &Path) -> Result<SimulationRequest, BoxError> {
-    let text = files::read(path)?;
+    let text = read_input(path)?;
     let request = serde_json::from_str(&text);
     Ok(request.map_err(|e| {
         format!("`{}` is not a valid simulation request: {e}", files::display_name(path))
@@ -225,18 +225,12 @@ pub(crate) fn context_keys(
     args: &ContextKeysArgs,
     format: OutputFormat,
 ) -> Result<ExitCode, BoxError> {
-    let mut policies = Vec::new();
+    let mut all: Vec<String> = Vec::new();
     for path in &args.files {
         let name = files::display_name(path);
-        let text = cases::policy_text(&files::read(path)?).map_err(|e| format!("`{name}`: {e}"))?;
-        policies.push((name, text));
-    }
-    let mut all: Vec<String> = Vec::new();
-    for (name, text) in policies {
+        let text = cases::policy_text(&read_input(path)?).map_err(|e| format!("`{name}`: {e}"))?;
         // Process files one at a time so that errors can name the file.
-        let found = simulate::context_keys(&[text]);
-        let found = found.map_err(|e| format!("`{name}`: {e}"))?;
-        for key in found {
+        for key in simulate::context_keys(&[text]).map_err(|e| format!("`{name}`: {e}"))? {
             if !all.iter().any(|known| known.eq_ignore_ascii_case(&key)) {
                 all.push(key);
             }

@@ -9,14 +9,14 @@ use tidegate_base::text::escape;
 use tidegate_files::InputDir;
 use tidegate_policy_analysis::cases::{self, Report};
 
-use super::{
-    super::{
+use super::files;
+use crate::{
+    commands::{
         BoxError,
         output::{OutputFormat, print_result},
     },
-    files,
+    files::read_in,
 };
-use crate::files::read_in;
 
 /// Arguments of `tidegate policy test`.
 #[derive(Debug, clap::Args)]
@@ -117,8 +117,5 @@ fn to_text(reports: &[Report], all: bool) -> String {
     }
     let (cases, files) =
         (files::pluralize(ran, "case", "cases"), files::pluralize(reports.len(), "file", "files"));
-    text + &format!(
-        "{cases} in {files}: {failed} failed, {known} known to fail
-"
-    )
+    text + &format!("{cases} in {files}: {failed} failed, {known} known to fail\n")
 }

@@ -9,21 +9,20 @@ use tidegate_policy::{
     catalog::{Catalog, ServiceDefinitions},
 };
 use tidegate_policy_analysis::reachability::{
-    Account, Formula, Grant, LevelAccess, Outcome, ServiceAccess, StatementAccess, Verdict,
-    WhatCan, what_can,
+    Account, Formula, Grant, Outcome, ServiceAccess, StatementAccess, Verdict, WhatCan, what_can,
 };
 
 use super::{
-    super::{
-        BoxError, human,
-        output::{OutputFormat, print, print_structured},
-        report::{UsageError, exit_code},
-    },
     account::AccountArgs,
     decision::statement_json,
     organization::Gaps,
     registry::Registry,
-    who_can::{describe_access, verdict_json},
+    who_can::{access_verdict_json, describe_access, verdict_json},
+};
+use crate::commands::{
+    BoxError, human,
+    output::{OutputFormat, merge, print, print_structured},
+    report::{UsageError, exit_code},
 };
 
 /// Arguments of `tidegate policy what-can`.
@@ -89,17 +88,13 @@ fn effect_name(found: &StatementAccess) -> &'static str {
 }
 
 fn access_json(found: &StatementAccess) -> Value {
-    let mut entry = verdict_json(&found.access.verdict);
-    if let Value::Object(members) = &mut entry {
-        if found.access.outcome == Outcome::Unknown {
-            members.insert("verdict".into(), "unknown".into());
-        }
-        members.insert("action".into(), found.action.as_str().into());
-        members.insert("resource".into(), found.resource.as_str().into());
-        members.insert("effect".into(), effect_name(found).into());
-        members.insert("statement".into(), statement_json(&found.statement));
-    }
-    entry
+    let entry = json!({
+        "action": found.action,
+        "resource": found.resource,
+        "effect": effect_name(found),
+        "statement": statement_json(&found.statement),
+    });
+    merge(access_verdict_json(&found.access), entry)
 }
 
 fn statements_table(statements: &[StatementAccess]) -> String {
@@ -126,29 +121,18 @@ fn to_json(found: &WhatCan, expand: Option<&Catalog<'_>>) -> Value {
             "resource": grant.resource,
             "statement": grant.statement.as_ref().map(statement_json),
         });
-        if let (Value::Object(members), Value::Object(extra)) =
-            (&mut entry, verdict_json(&Verdict::from(grant.when.clone())))
-        {
-            members.extend(extra);
-            if let Some(catalog) = expand {
-                members.insert("actions".to_owned(), action_names(grant, catalog).into());
-            }
+        if let Some(catalog) = expand {
+            entry = merge(entry, json!({ "actions": action_names(grant, catalog) }));
         }
-        entry
+        merge(entry, verdict_json(&Verdict::from(grant.when.clone())))
     };
     let service = |service: &ServiceAccess| {
-        let level = |level: &LevelAccess| {
-            json!({
-                "total": level.total,
-                "full": level.full,
-                "limited": level.limited,
-            })
-        };
-        let levels: Map<String, Value> = service
-            .levels
-            .iter()
-            .map(|(name, found)| (name.to_string().replace(' ', "_"), level(found)))
-            .collect();
+        let mut levels = Map::new();
+        for (name, level) in &service.levels {
+            let counts =
+                json!({"total": level.total, "full": level.full, "limited": level.limited});
+            levels.insert(name.to_string().replace(' ', "_"), counts);
+        }
         json!({ "service": service.service, "levels": levels })
     };
     json!({

@@ -1,11 +1,7 @@
 //! `tidegate policy who-can`: lists the principals, inside or outside an account, that can perform
 //! an action on a resource.
 
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::{collections::BTreeSet, path::PathBuf, process::ExitCode};
 
 use serde_json::{Value, json};
 use tidegate_base::{AccountId, ArnRef};
@@ -19,16 +15,16 @@ use tidegate_policy_analysis::{
 };
 
 use super::{
-    super::{
-        BoxError, human,
-        output::{OutputFormat, notice, print, print_structured},
-        report::{UsageError, exit_code},
-    },
     account::{AccountArgs, compile_policy},
     compare::witness_json,
     decision::statement_json,
     organization::{Gaps, LoadedExport},
     registry::{Registry, note_restriction},
+};
+use crate::commands::{
+    BoxError, human,
+    output::{OutputFormat, merge, notice, print, print_structured},
+    report::{UsageError, exit_code},
 };
 
 /// Arguments of `tidegate policy who-can`.
@@ -86,7 +82,7 @@ pub(super) async fn run(
         let name = args.resource.as_str().into();
         let source =
             if is_trust { PolicySource::Trust(name) } else { PolicySource::Resource(name) };
-        compile_policy(Path::new(path), PolicyKind::Resource, source)
+        compile_policy(path, PolicyKind::Resource, source)
     };
     let resource_policy = args.resource_policy.as_ref().map(read).transpose()?;
     let target = Target {
@@ -105,11 +101,7 @@ pub(super) async fn run(
         let resource = registry.containing(&args.resource).await?;
         note_restriction(&resource);
         if resource.owner != account.id {
-            notice!(
-                "note: account {} owns the resource; the access that its own policies grant is not \
-                 listed",
-                resource.owner
-            );
+            note_other_owner(resource.owner);
         }
         resource.who_can(&account, &args.action, &args.resource)
     } else {
@@ -178,16 +170,20 @@ fn report(
     })
 }
 
+fn note_other_owner(owner: AccountId) {
+    notice!(
+        "note: account {owner} owns the resource; the access that its own policies grant is not \
+         listed"
+    );
+}
+
 /// Says which access is not listed because the resource's policy was not given.
 fn note_missing_policy(target: &Target<'_>, account: AccountId, rows: &[PrincipalAccess]) {
     let action = target.action.to_ascii_lowercase();
     let has_no_policy = ["iam:", "sts:", "tidegate:"].iter().any(|s| action.starts_with(s));
     let is_assumed = rows.iter().any(|row| row.requires_resource_policy_allow);
     if let Some(owner) = target.known_owner().filter(|owner| *owner != account) {
-        notice!(
-            "note: account {owner} owns the resource; the access that its own policies grant is \
-             not listed"
-        );
+        note_other_owner(owner);
     } else if target.is_policy_unknown && !has_no_policy && !is_assumed {
         notice!(
             "note: a resource policy can grant more access; to include it, pass --resource-policy"
@@ -204,8 +200,8 @@ fn note_missing_policy(target: &Target<'_>, account: AccountId, rows: &[Principa
 }
 
 /// Converts a verdict to JSON.
-pub(crate) fn verdict_json(verdict_json: &Verdict) -> Value {
-    let (label, when) = match verdict_json {
+pub(crate) fn verdict_json(verdict: &Verdict) -> Value {
+    let (label, when) = match verdict {
         Verdict::Always => ("always", Value::Null),
         Verdict::Never => ("never", Value::Null),
         Verdict::When(formula) => ("when", formula.to_string().into()),
@@ -214,7 +210,7 @@ pub(crate) fn verdict_json(verdict_json: &Verdict) -> Value {
 }
 
 fn access_json(access: &PrincipalAccess) -> Value {
-    let mut entry = json!({
+    let entry = json!({
         "kind": access.caller.kind.name(),
         "principal": &*access.caller.name,
         "role": access.role,
@@ -226,15 +222,16 @@ fn access_json(access: &PrincipalAccess) -> Value {
             .map(|part| statement_json(&part.statement))
             .collect::<Vec<_>>(),
     });
-    if let (Value::Object(members), Value::Object(extra)) =
-        (&mut entry, verdict_json(&access.verdict))
-    {
-        members.extend(extra);
-        if access.outcome == Outcome::Unknown {
-            members.insert("verdict".to_owned(), "unknown".into());
-        }
+    merge(entry, access_verdict_json(access))
+}
+
+/// Like [`verdict_json`], but the verdict is `unknown` if it is only an upper bound.
+pub(super) fn access_verdict_json(access: &PrincipalAccess) -> Value {
+    let verdict = verdict_json(&access.verdict);
+    match access.outcome {
+        Outcome::Unknown => merge(verdict, json!({ "verdict": "unknown" })),
+        _ => verdict,
     }
-    entry
 }
 
 /// Describes a verdict, and says so if it is only an upper bound.

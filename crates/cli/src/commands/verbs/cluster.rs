@@ -40,7 +40,7 @@ verbs! {
                 "Raft groups to change, such as 0,3 [default: all]"),
         ] NO_LIST;
     "cluster" "remove-node" "Permanently remove a node"
-        Cluster/RemoveNode [f("id", "NODE", ArgKind::Required, "Node ID")] NO_LIST;
+        Cluster/RemoveNode [NODE] NO_LIST;
     "cluster" "members" "List nodes and their membership state"
         Membership/DescribeMembership []
         ("nodes", &["id", "region", "state", "voter_of", "role"]);
@@ -105,7 +105,7 @@ verbs! {
         "Set whether sessions issued by a node are accepted\n\nWithout --allowed, the node's \
          sessions are rejected."
         Cluster/SetIssuing [
-            f("id", "NODE", ArgKind::Required, "Node ID"),
+            NODE,
             f("allowed", "allowed", ArgKind::Flag, "Accept the node's sessions"),
             f("everywhere", "everywhere", ArgKind::Flag,
                 "Accept a non-voter's sessions on all nodes; secure it like a voter"),

@@ -7,7 +7,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     path::Path,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -17,7 +17,7 @@ use tidegate_authn::payload_hash;
 use tidegate_proto::audit::v1::Digest;
 
 use super::{VerifyArgs, VerifyReport, end_time, format_system_time, minute_from_key};
-use crate::{BoxError, commands::report::UsageError};
+use crate::{BoxError, clock::parse_date, commands::report::UsageError, files::read_error};
 
 const DEFAULT_DIGEST_PERIOD: Duration = Duration::from_hours(1);
 
@@ -35,8 +35,7 @@ pub(super) struct DigestSet {
 /// Reads PKCS #1 keys from the output of `aws cloudtrail list-public-keys`.
 fn read_public_keys(file: &Path) -> Result<Vec<Vec<u8>>, UsageError> {
     let name = file.display();
-    let text =
-        fs::read(file).map_err(|error| UsageError(format!("failed to read `{name}`: {error}")))?;
+    let text = fs::read(file).map_err(read_error(file)).map_err(UsageError)?;
     let listed: Value = serde_json::from_slice(&text).unwrap_or_default();
     let decoded = |key: &Value| BASE64_STANDARD.decode(key.get("Value")?.as_str()?).ok();
     let keys = listed.get("PublicKeyList").and_then(Value::as_array).filter(|all| !all.is_empty());
@@ -54,16 +53,12 @@ fn sink_name(path: &str) -> Option<&str> {
     name.split('_').nth(3).filter(|_| kind == "CloudTrail-Digest" && name.ends_with(".json.gz"))
 }
 
-fn parse_time(text: &str) -> Option<SystemTime> {
-    Some(UNIX_EPOCH + Duration::from_millis(tidegate_base::UnixMillis::parse(text)?.0))
-}
-
 fn digest(path: &str, hash: String, end: &str) -> Option<Digest> {
     Some(Digest {
         sink_name: sink_name(path)?.to_owned(),
         key: path.to_owned(),
         hash,
-        end_time: Some(parse_time(end)?.into()),
+        end_time: Some(parse_date(end)?.into()),
         ..Digest::default()
     })
 }
@@ -130,7 +125,7 @@ pub(super) async fn collect_digests(
             Some([from, _]) => from.clone_from(start),
             None => report.chains.push([start.clone(), end.clone()]),
         }
-        let period = || parse_time(end)?.duration_since(parse_time(start)?).ok();
+        let period = || parse_date(end)?.duration_since(parse_date(start)?).ok();
         found.period.get_or_insert_with(|| period().unwrap_or_default().max(DEFAULT_DIGEST_PERIOD));
         let before = previous(&file).filter(|before| end_time(before) > args.since);
         let both = digest(&path, hash, end).into_iter().chain(before);

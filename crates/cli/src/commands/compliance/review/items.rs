@@ -9,7 +9,7 @@ use tidegate_model::compliance::reviews::BATCH_MAX;
 use tidegate_proto::{common::v1::ResponseMetadata, compliance::v1 as pb};
 
 use super::render::{self, emit, finish_write};
-use crate::commands::{BoxError, GlobalOptions, connect, output::notice, report::UsageError};
+use crate::commands::{BoxError, GlobalOptions, connect, output::notice, report::usage_error};
 
 /// Conditions on items, all of which must hold.
 #[derive(Debug, Args)]
@@ -150,11 +150,10 @@ async fn fetch(
         all.next_page_token = page.next_page_token;
     }
     if let Some(missing) = names.iter().find(|n| !all.items.iter().any(|item| is_named(item, n))) {
-        return Err(UsageError(format!(
+        return Err(usage_error(format!(
             "no item of review {review} matches `{missing}`: use user/NAME, role/NAME, an ARN or \
              a unique ID"
-        ))
-        .into());
+        )));
     }
     if !names.is_empty() {
         all.items.retain(|item| names.iter().any(|name| is_named(item, name)));

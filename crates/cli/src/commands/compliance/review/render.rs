@@ -11,7 +11,7 @@ use crate::commands::{
     BoxError, GlobalOptions, client,
     compliance::to_json,
     human::{new_table, render_table, short_arn},
-    output::{print, print_result, print_structured},
+    output::print_result,
 };
 
 /// Prints a message in the requested format. `text` is its human-readable form.
@@ -33,10 +33,8 @@ pub(super) async fn finish_write(
     metadata: Option<ResponseMetadata>,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    if !print_structured(globals.output, json)? {
-        let prefix = if globals.dry_run { "dry run, nothing changed: " } else { "" };
-        print(&format!("{prefix}{summary}\n"))?;
-    }
+    let prefix = if globals.dry_run { "dry run, nothing changed: " } else { "" };
+    print_result(globals.output, json, || format!("{prefix}{summary}\n"))?;
     client::wait(client, metadata.map(|metadata| metadata.token), globals).await
 }
 
@@ -63,7 +61,8 @@ fn date(time: Option<Timestamp>) -> String {
     time.map(|time| format!("{:.10}", time.to_string())).unwrap_or_default()
 }
 
-fn progress(counts: pb::ReviewCounts) -> String {
+fn progress(counts: Option<pb::ReviewCounts>) -> String {
+    let Some(counts) = counts else { return "unknown".to_owned() };
     let pb::ReviewCounts { total, pending, keep, revoke, changed } = counts;
     let noun = if total == 1 { "item" } else { "items" };
     format!("{total} {noun}: {pending} pending, {keep} keep, {revoke} revoke; {changed} changed")
@@ -144,7 +143,7 @@ pub(super) fn review(review: &pb::AccessReview) -> String {
         ("started", format!("{} by {started_by}", date(review.start_time))),
         ("due", date(review.due_time)),
         ("reviewers", short_names(&review.reviewer_arns)),
-        ("progress", progress(review.counts.unwrap_or_default())),
+        ("progress", progress(review.counts)),
         ("closed", date(review.close_time)),
         ("closed by", review.closed_by.clone()),
         ("comment", review.comment.clone()),
@@ -177,7 +176,7 @@ pub(super) fn items(list: &pb::ListAccessReviewItemsResponse) -> String {
         ]);
     }
     let table = if list.items.is_empty() { String::new() } else { render_table(&table) };
-    format!("{table}{}\n", progress(list.matching.unwrap_or_default()))
+    format!("{table}{}\n", progress(list.matching))
 }
 
 pub(super) fn item(item: &pb::ReviewItem) -> String {

@@ -13,15 +13,18 @@ use std::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tidegate_authn::payload_hash;
-use tidegate_proto::audit::v1::{LookupAttribute, LookupEventsRequest};
+use tidegate_proto::audit::v1::LookupEventsRequest;
 
-use crate::commands::{
-    BoxError, GlobalOptions,
-    audit::{find_signed_record, str_at},
-    backup::location::StorageLocation,
-    connect,
-    output::{print, print_result, print_structured},
-    report::exit_code,
+use crate::{
+    commands::{
+        BoxError, GlobalOptions,
+        audit::{attribute, find_signed_record, str_at},
+        backup::location::StorageLocation,
+        connect,
+        output::{print, print_result, print_structured},
+        report::exit_code,
+    },
+    files::read_error,
 };
 
 const EVENT_NAME: &str = "SignOffAccessReview";
@@ -81,10 +84,7 @@ async fn find_in_cluster(
     let client = connect(globals).await?;
     let mut request = LookupEventsRequest {
         account_id: header.account.clone(),
-        lookup_attributes: vec![LookupAttribute {
-            attribute_key: "EventName".to_owned(),
-            attribute_value: EVENT_NAME.to_owned(),
-        }],
+        lookup_attributes: vec![attribute("EventName", EVENT_NAME)],
         start_time: Some(header.search_start().into()),
         ..LookupEventsRequest::default()
     };
@@ -100,8 +100,7 @@ async fn find_in_cluster(
 }
 
 pub(super) async fn run(args: VerifyArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    let result = fs::read(&args.file)
-        .map_err(|error| format!("failed to read `{}`: {error}", args.file.display()))?;
+    let result = fs::read(&args.file).map_err(read_error(&args.file))?;
     let digest = payload_hash(&result);
     let first_line = result.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let Ok(header) = serde_json::from_slice::<Header>(first_line) else {

@@ -28,7 +28,7 @@ use crate::{
     commands::{
         output::{OutputFormat, print, print_structured},
         policy::{files::pluralize, organization::Gaps},
-        report::UsageError,
+        report::usage_error,
     },
 };
 
@@ -43,7 +43,7 @@ pub(super) fn run(
 ) -> Result<[Outcome; 2], BoxError> {
     if args.kind.is_some() || args.resource_account.is_some() {
         let message = "--kind and --resource-account do not apply to an organization export";
-        return Err(UsageError(message.to_owned()).into());
+        return Err(usage_error(message));
     }
     let old = args.context.read_organization(&args.old, |_| true)?;
     let new = args.context.read_organization(&args.new, |_| true)?;

@@ -11,7 +11,7 @@ use super::{
     EscalationArgs,
     results::{Results, Row},
 };
-use crate::{BoxError, commands::report::UsageError, files};
+use crate::{BoxError, commands::report::usage_error, files};
 
 /// The accepted results of one search.
 #[derive(Default, Serialize, Deserialize)]
@@ -83,7 +83,7 @@ impl Baseline {
             .map_err(|error| format!("`{name}` is not a valid baseline: {error}"))?;
         if baseline.goal != goal {
             let message = format!("`{name}` is a baseline for {}, not for {goal}", baseline.goal);
-            return Err(UsageError(message).into());
+            return Err(usage_error(message));
         }
         Ok(baseline)
     }

@@ -11,11 +11,8 @@ use tidegate_policy_analysis::escalation::{
     Finding, Limit, NotExamined, Outcome, Path, Report, StartKind, StatementId,
 };
 
-use super::{
-    super::{files::pluralize, organization::Gaps},
-    EscalationArgs,
-    baseline::Comparison,
-};
+use super::{EscalationArgs, baseline::Comparison};
+use crate::commands::policy::{files::pluralize, organization::Gaps};
 
 const NO_PATH_NOTE: &str =
     "\"no path\" means none among the documented steps; see docs/guides/escalation.md";

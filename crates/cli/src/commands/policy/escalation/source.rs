@@ -12,8 +12,9 @@ use tidegate_proto::iam::v1::{
 
 use super::{EscalationArgs, results::Results};
 use crate::{
-    commands::{BoxError, GlobalOptions, connect, report::UsageError},
-    export, login,
+    clock,
+    commands::{BoxError, GlobalOptions, connect, report::usage_error},
+    export,
 };
 
 const RPC: &str = "/tidegate.iam.v1.AnalysisService/FindEscalationPaths";
@@ -24,7 +25,7 @@ const NODE_WORK_MAX: Duration = Duration::from_mins(2);
 type Loaded = (Input, Option<Sandbox>);
 
 pub(super) fn search_files(args: &EscalationArgs, path: &Path) -> Result<Results, BoxError> {
-    let now = UnixMillis(login::now().as_millis().try_into()?);
+    let now = clock::now();
     let is_organization = export::is_export(path);
     let load = if is_organization { load_organization } else { load_account };
     let (input, sandbox) = load(args, path, now)?;
@@ -32,7 +33,7 @@ pub(super) fn search_files(args: &EscalationArgs, path: &Path) -> Result<Results
         && !input.unread.contains_key(&id)
         && input.accounts.iter().all(|account| account.id != id)
     {
-        return Err(UsageError(format!("{id} is not an active account in the export")).into());
+        return Err(usage_error(format!("{id} is not an active account in the export")));
     }
     let mut options = Options::new(args.goal(), now);
     options.account = args.in_account;
@@ -67,7 +68,7 @@ fn load_account(args: &EscalationArgs, path: &Path, now: UnixMillis) -> Result<L
         Some(text) => Some(Sandbox::from_details(&text, &account, now)?),
         None => {
             let message = "--verify needs an export or a live account, not a policy directory";
-            return Err(UsageError(message.to_owned()).into());
+            return Err(usage_error(message));
         }
     };
     let input = AccountInput {

@@ -5,10 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidegate_base::{ArnRef, text::escape};
 use tidegate_policy_analysis::escalation::{Outcome, Path, Step};
 
-use super::{
-    super::files::pluralize,
-    results::{Results, Row},
-};
+use super::results::{Results, Row};
+use crate::commands::policy::files::pluralize;
 
 /// Maximum entries in the ranking and in the list of unexamined steps, by default.
 const LIST_MAX: usize = 10;

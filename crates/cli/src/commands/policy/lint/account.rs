@@ -16,9 +16,8 @@ pub(super) struct AccountPolicy {
     pub(super) text: String,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-#[derive(Default)]
 struct AccountExport {
     user_detail_list: Vec<Entity>,
     group_detail_list: Vec<Entity>,

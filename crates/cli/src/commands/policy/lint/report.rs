@@ -7,10 +7,8 @@ use tidegate_policy_analysis::{
     cases::{self, CaseResult, Mismatch, Report, Verdict},
 };
 
-use super::{
-    super::{super::human, files},
-    LintResult,
-};
+use super::LintResult;
+use crate::commands::{human, policy::files};
 
 impl LintResult {
     /// Formats a position as `file[ policy]:line:column`.
@@ -108,17 +106,17 @@ fn finding_json(finding: &Finding) -> Value {
 /// above `fail_on`.
 pub(super) fn junit(results: &[LintResult], fail_on: LintLevel) -> String {
     let mut reports: Vec<Report> = Vec::new();
-    for looked in results {
-        let result = CaseResult {
-            name: if looked.policy.is_empty() { "lint".to_owned() } else { looked.policy.clone() },
+    for result in results {
+        let case = CaseResult {
+            name: if result.policy.is_empty() { "lint".to_owned() } else { result.policy.clone() },
             line: 0,
             source: None,
             covers: Vec::new(),
-            verdict: verdict(looked, fail_on),
+            verdict: verdict(result, fail_on),
         };
-        match reports.last_mut().filter(|report| report.file == looked.file) {
-            Some(report) => report.results.push(result),
-            None => reports.push(Report { file: looked.file.clone(), results: vec![result] }),
+        match reports.last_mut().filter(|report| report.file == result.file) {
+            Some(report) => report.results.push(case),
+            None => reports.push(Report { file: result.file.clone(), results: vec![case] }),
         }
     }
     cases::junit(&reports)
