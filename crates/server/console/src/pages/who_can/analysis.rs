@@ -277,9 +277,13 @@ fn has_hidden_test(formula: &Formula) -> bool {
 /// Returns `false` if `action` belongs to another service than the resource, whose policy then does
 /// not apply.
 fn applies_to(action: &str, arn: &str) -> bool {
-    let service = action.split(':').next().unwrap_or_default();
-    is_pattern(service)
-        || ArnRef::parse(arn).is_some_and(|arn| arn.service.eq_ignore_ascii_case(service))
+    ArnRef::parse(arn).is_some_and(|arn| is_of_service(action, arn.service))
+}
+
+/// Returns `true` if `action`, which can be a pattern, may belong to `service`.
+fn is_of_service(action: &str, service: &str) -> bool {
+    let prefix = action.split_once(':').map_or(action, |(prefix, _)| prefix);
+    is_pattern(prefix) || prefix.eq_ignore_ascii_case(service)
 }
 
 /// Returns `false` if such a caller cannot make the request, whatever the policies allow.
@@ -289,6 +293,18 @@ fn can_send(kind: CallerKind, action: &str) -> bool {
         "sts:AssumeRoleWithWebIdentity" | "sts:AssumeRoleWithSAML" => {
             matches!(kind, CallerKind::Provider | CallerKind::AnyAccount)
         }
-        _ => kind != CallerKind::Anonymous || applies_to(action, "arn::s3"),
+        _ => kind != CallerKind::Anonymous || is_of_service(action, "s3"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn anonymous_callers_can_send_only_s3_requests() {
+        assert!(can_send(CallerKind::Anonymous, "s3:GetObject"));
+        assert!(can_send(CallerKind::Anonymous, "*"));
+        assert!(!can_send(CallerKind::Anonymous, "sqs:SendMessage"));
     }
 }
