@@ -241,20 +241,24 @@ pub(crate) async fn search(
     ctx.require("cloudtrail:LookupEvents", "*")?;
     let response: LookupEventsResponse =
         ctx.grpc("/tidegate.audit.v1.AuditService/LookupEvents", &request).await?;
-    let events = response.events.iter().map(|event| Event {
-        record: serde_json::from_str(&event.record).unwrap_or_default(),
-        is_from_revoked_node: event.node_revoked,
-    });
+    let (mut events, mut malformed) = (Vec::new(), None);
+    for event in &response.events {
+        match serde_json::from_str(&event.record) {
+            Ok(record) => events.push(Event { record, is_from_revoked_node: event.node_revoked }),
+            Err(_) => malformed = Some("Some records are malformed and were left out.".to_owned()),
+        }
+    }
     let gaps: Vec<_> =
         response.gaps.iter().map(|gap| format!("{} in {}", gap.node, gap.region)).collect();
     let gaps = (!gaps.is_empty())
         .then(|| format!("The latest events of {} may be missing.", humanize::join_names(&gaps)));
+    let reported = response.caveats.iter().map(|caveat| sentence(caveat));
     let covered_since = response.covered_since.ok_or_else(decode_error)?;
     Ok(EventPage {
-        events: events.collect(),
+        events,
         next: response.next_page_token,
         covered_since: humanize::from_proto_timestamp(covered_since).0,
-        caveats: gaps.into_iter().chain(response.caveats.iter().map(|c| sentence(c))).collect(),
+        caveats: gaps.into_iter().chain(reported).chain(malformed).collect(),
     })
 }
 

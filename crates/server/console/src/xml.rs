@@ -58,7 +58,8 @@ impl Xml {
     }
 
     /// Returns a policy document, decoding IAM's percent-encoding.
-    pub(crate) fn document(&self, name: &str) -> String {
-        percent_decode(self.get(name)).unwrap_or_default()
+    pub(crate) fn document(&self, name: &str) -> Result<String, ConsoleError> {
+        percent_decode(self.get(name))
+            .ok_or_else(|| ConsoleError::new("InternalFailure", "Failed to decode the policy."))
     }
 }

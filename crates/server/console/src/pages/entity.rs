@@ -319,10 +319,8 @@ impl<'a> Entity<'a> {
 
     fn trust(&self) -> Html {
         let mut section = Section::new("Trust policy");
-        section.body = code::listing(
-            &code::indent_if_minified(&self.details().document("AssumeRolePolicyDocument")),
-            |_| false,
-        );
+        let policy = section.or_note(self.details().document("AssumeRolePolicyDocument"));
+        section.body = code::listing(&code::indent_if_minified(&policy), |_| false);
         let edit = Link::new(
             "Edit trust policy",
             link("/edit", &[("kind", "trust"), ("name", self.name())]),

@@ -24,7 +24,7 @@ pub(crate) async fn document(
     let response = ctx
         .iam_if_permitted("GetPolicyVersion", arn, &[("PolicyArn", arn), ("VersionId", version)])
         .await?;
-    Ok(response.child("PolicyVersion").document("Document"))
+    response.child("PolicyVersion").document("Document")
 }
 
 pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {

@@ -122,6 +122,7 @@ async fn arrivals(ctx: &PageContext<'_>, token: &str) -> NodeDurations {
         .collect()
 }
 
+/// Returns no times if the voter fails. The page then reports them as not available.
 async fn arrivals_from(
     ctx: &PageContext<'_>,
     target: TargetNode,

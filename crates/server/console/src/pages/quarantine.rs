@@ -10,7 +10,7 @@ use tidegate_proto::region::v1::{self as pb, quarantine_response::Event, target:
 use super::entity::Entity;
 use crate::{
     command::Command,
-    context::PageContext,
+    context::{PageContext, decode_error},
     form::{Field, Form},
     html::Html,
     humanize::{self, short_name},
@@ -151,15 +151,18 @@ pub(crate) async fn create(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
     };
     let responses =
         ctx.stream(TargetNode::Local, &format!("{SERVICE}/Quarantine"), &request).await?;
-    Ok(Outcome::Show(receipt(ctx, responses).into()))
+    Ok(Outcome::Show(receipt(ctx, responses)?.into()))
 }
 
-fn receipt(ctx: &PageContext<'_>, responses: Vec<pb::QuarantineResponse>) -> DetailPage {
-    let (mut quarantine, mut missing) = (pb::Quarantine::default(), Vec::new());
+fn receipt(
+    ctx: &PageContext<'_>,
+    responses: Vec<pb::QuarantineResponse>,
+) -> Result<DetailPage, ConsoleError> {
+    let (mut quarantine, mut missing) = (None, Vec::new());
     let mut nodes = Section::new("Status by node");
     for event in responses.into_iter().filter_map(|response| response.event) {
         match event {
-            Event::Accepted(accepted) => quarantine = accepted,
+            Event::Accepted(accepted) => quarantine = Some(accepted),
             Event::Acknowledged(arrival) => {
                 let after = humanize::from_proto_duration(arrival.estimate)
                     .map(|time| format!(" after {}", humanize::duration(time)));
@@ -174,6 +177,7 @@ fn receipt(ctx: &PageContext<'_>, responses: Vec<pb::QuarantineResponse>) -> Det
             Event::Finished(finished) => missing = finished.missing,
         }
     }
+    let quarantine = quarantine.ok_or_else(decode_error)?;
     let (name, reached) = (short_name(&quarantine.target_arn), nodes.rows.len());
     let retry_command = Command::new("tidegate quarantine add")
         .value("", &quarantine.target_arn)
@@ -211,18 +215,18 @@ fn receipt(ctx: &PageContext<'_>, responses: Vec<pb::QuarantineResponse>) -> Det
     );
     let mut receipt_section = Section::new("Quarantine ID");
     receipt_section.notes.push(quarantine.quarantine_id.clone());
-    DetailPage {
-        heading: match missing.len() {
-            0 => format!("{name} is quarantined on all nodes"),
-            unconfirmed => {
-                format!("{name} is quarantined on {reached} of {} nodes", reached + unconfirmed)
-            }
-        },
+    let heading = match missing.len() {
+        0 => format!("{name} is quarantined on all nodes"),
+        rest => format!("{name} is quarantined on {reached} of {} nodes", reached + rest),
+    };
+    let page = DetailPage {
+        heading,
         lead: describe(&quarantine),
         links: vec![(ctx.request.url_with("saved", ""), format!("Back to {name}"))],
         sections: vec![nodes.into_html(), next.into_html(), receipt_section.into_html()],
         ..DetailPage::default()
-    }
+    };
+    Ok(page)
 }
 
 pub(crate) async fn lift(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {

@@ -77,7 +77,14 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     if input.resource.is_empty() && input.action.is_empty() {
         let lead =
             "Enter a bucket’s name, role/NAME or any ARN to see who has access to it, and why.";
-        return Ok(Page::new(TITLE, &blank(TITLE, lead, examples(ctx).await)));
+        let page = match examples(ctx).await {
+            Ok(examples) => blank(TITLE, lead, examples),
+            Err(error) => {
+                let lead = format!("{lead} Failed to list resources: {}", error.message);
+                blank(TITLE, &lead, Vec::new())
+            }
+        };
+        return Ok(Page::new(TITLE, &page));
     }
     let snapshot = ctx.node.snapshot("GetAccountAuthorizationDetails", None).await?;
     let question = Question::parse(input, &snapshot.account, &Catalog::new(&ctx.viewer.services));
@@ -88,9 +95,11 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     Ok(Page::new(TITLE, &page))
 }
 
-async fn examples(ctx: &PageContext<'_>) -> Vec<(String, &'static str, String)> {
+async fn examples(
+    ctx: &PageContext<'_>,
+) -> Result<Vec<(String, &'static str, String)>, ConsoleError> {
     if !ctx.is_allowed("tidegate:ListResources", "*") {
-        return Vec::new();
+        return Ok(Vec::new());
     }
     let request = ListResourcesRequest {
         account_id: ctx.viewer.account.to_string(),
@@ -98,12 +107,12 @@ async fn examples(ctx: &PageContext<'_>) -> Vec<(String, &'static str, String)> 
         ..ListResourcesRequest::default()
     };
     let path = "/tidegate.resource.v1.ResourceService/ListResources";
-    let response: ListResourcesResponse = ctx.grpc(path, &request).await.unwrap_or_default();
+    let response: ListResourcesResponse = ctx.grpc(path, &request).await?;
     let example = |resource: &Resource| {
         let (kind, name) = resources::describe(&resource.arn);
         (name.to_owned(), kind, link("/who-can", &[("resource", &resource.arn)]))
     };
-    response.resources.iter().map(example).collect()
+    Ok(response.resources.iter().map(example).collect())
 }
 
 /// Reads a resource from the registry. The error says why its policy is unknown.

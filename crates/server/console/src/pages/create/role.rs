@@ -95,7 +95,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         hidden: Vec::new(),
         sections: vec![
             section("Role", role),
-            trust_section(ctx, trust).await,
+            trust_section(ctx, trust).await?,
             section_requiring(ctx, "iam:AttachRolePolicy", "Permissions", policies),
         ],
         submit: ("Review role", "PreviewRole"),
@@ -106,7 +106,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     Ok(Page::new("Create role", &form))
 }
 
-async fn trust_section(ctx: &PageContext<'_>, trust: Trust) -> Html {
+async fn trust_section(ctx: &PageContext<'_>, trust: Trust) -> Result<Html, ConsoleError> {
     let mut section = Section::new("Trust");
     let mfa = Control::checkbox("mfa", "Require MFA", false);
     let wildcards = Control::checkbox("wildcards", "Allow wildcards", false)
@@ -149,12 +149,12 @@ async fn trust_section(ctx: &PageContext<'_>, trust: Trust) -> Html {
             ctx.is_offered("iam:CreateInstanceProfile").then_some(create).into_iter().collect()
         }
         Trust::Custom => {
-            let example = build_policy(ctx, Trust::ThisAccount).unwrap_or_default().0;
+            let example = build_policy(ctx, Trust::ThisAccount)?.0;
             vec![Control::new("document", "Trust policy", Input::Json).initially(&example)]
         }
     };
     section.body = all.into_iter().map(|control| control.into_html(ctx)).collect();
-    section.into_html()
+    Ok(section.into_html())
 }
 
 fn github_arn(ctx: &PageContext<'_>) -> String {

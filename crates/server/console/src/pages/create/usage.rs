@@ -39,7 +39,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         heading: format!("Use the role {name}"),
         lead: "Copy the settings for the principals that the role trusts.".to_owned(),
         links: vec![(Kind::Role.page_url(name), format!("View {name}"))],
-        sections: sections(ctx, arn, &role.document("AssumeRolePolicyDocument")),
+        sections: sections(ctx, arn, &role.document("AssumeRolePolicyDocument")?),
         ..DetailPage::default()
     };
     Ok(page.into())

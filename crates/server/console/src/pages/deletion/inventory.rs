@@ -388,7 +388,7 @@ async fn managed_has_deny(ctx: &PageContext<'_>, arn: &str) -> Result<bool, Cons
     let policy = ctx.iam_strong("GetPolicy", &[("PolicyArn", arn)]).await?;
     let input = [("PolicyArn", arn), ("VersionId", policy.child("Policy").get("DefaultVersionId"))];
     let version = ctx.iam_strong("GetPolicyVersion", &input).await?;
-    Ok(document_has_deny(&version.child("PolicyVersion").document("Document")))
+    Ok(document_has_deny(&version.child("PolicyVersion").document("Document")?))
 }
 
 /// Returns whether an attached or inline policy of `owner` has a Deny statement.
@@ -407,7 +407,7 @@ async fn has_deny(ctx: &PageContext<'_>, owner: &Subject) -> Result<bool, Consol
             ctx.require(&format!("iam:{get}"), &owner.arn)?;
             let input =
                 [(owner.kind.parameter(), owner.identifier()), ("PolicyName", name.text.as_str())];
-            if document_has_deny(&ctx.iam_strong(&get, &input).await?.document("PolicyDocument")) {
+            if document_has_deny(&ctx.iam_strong(&get, &input).await?.document("PolicyDocument")?) {
                 return Ok(true);
             }
         }

@@ -44,7 +44,7 @@ impl Target {
             ("policy", "") => Ok(Self::new_policy()),
             ("policy", _) => Self::managed(&Entity::get(ctx, Kind::Policy).await?).await,
             ("trust", "") => Ok(Self::new_role(ctx)),
-            ("trust", _) => Ok(Self::trust(&Entity::get(ctx, Kind::Role).await?)),
+            ("trust", _) => Self::trust(&Entity::get(ctx, Kind::Role).await?),
             (kind_name, _) => {
                 let kind = Kind::parse(kind_name)
                     .ok_or_else(|| ConsoleError::invalid("The URL does not specify a policy."))?;
@@ -110,13 +110,13 @@ impl Target {
         Ok(target)
     }
 
-    fn trust(role: &Entity<'_>) -> Self {
-        Self {
+    fn trust(role: &Entity<'_>) -> Result<Self, ConsoleError> {
+        Ok(Self {
             heading: format!("Trust policy for {}", role.name()),
-            text: role.details().document("AssumeRolePolicyDocument"),
+            text: role.details().document("AssumeRolePolicyDocument")?,
             source: Some(PolicySource::Trust(role.name().into())),
             ..Self::for_entity(role, "UpdateAssumeRolePolicy")
-        }
+        })
     }
 
     async fn inline(entity: &Entity<'_>) -> Result<Self, ConsoleError> {
@@ -148,7 +148,7 @@ impl Target {
                 )
                 .await?;
             target.heading = format!("Inline policy {name} of {owner}");
-            target.text = response.document("PolicyDocument");
+            target.text = response.document("PolicyDocument")?;
             target.hidden_fields.push(("PolicyName", name.to_owned()));
         }
         let (owner, name) = (owner.into(), name.into());

@@ -1,7 +1,6 @@
 //! Calls to the access review service, and conversions that all review pages share.
 
 use prost::Message;
-use tidegate_base::UnixMillis;
 use tidegate_proto::compliance::v1 as pb;
 
 use crate::{context::PageContext, humanize, node::ConsoleError};
@@ -54,10 +53,6 @@ pub(super) fn short_form(arn: &str) -> String {
     }
 }
 
-pub(super) fn time(timestamp: Option<prost_types::Timestamp>) -> UnixMillis {
-    humanize::from_proto_timestamp(timestamp.unwrap_or_default())
-}
-
 /// Formats the day of a timestamp, such as `2026-03-14`.
 pub(super) fn day(timestamp: Option<prost_types::Timestamp>) -> String {
     let time = timestamp.map(humanize::from_proto_timestamp);
@@ -90,7 +85,8 @@ pub(super) fn title(review: &pb::AccessReview) -> String {
 }
 
 pub(super) fn is_overdue(ctx: &PageContext<'_>, review: &pb::AccessReview) -> bool {
-    review.state() == pb::ReviewState::Open && time(review.due_time).0 < ctx.viewer.now.0
+    let due = review.due_time.map(humanize::from_proto_timestamp);
+    review.state() == pb::ReviewState::Open && due.is_some_and(|due| due < ctx.viewer.now)
 }
 
 /// Summarizes the scope and state of a review.

@@ -89,7 +89,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         ),
         review: &review,
         is_overdue: api::is_overdue(ctx, &review),
-        progress: has_items.then(|| progress(&review)),
+        progress: has_items.then(|| progress(&review)).transpose()?,
         tools: tools(ctx, &review),
         selects: selects(ctx, &review),
         results,
@@ -98,8 +98,8 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     Ok(Page::new(&campaign.title, &campaign))
 }
 
-fn progress(review: &pb::AccessReview) -> Progress {
-    let counts = review.counts.unwrap_or_default();
+fn progress(review: &pb::AccessReview) -> Result<Progress, ConsoleError> {
+    let counts = review.counts.ok_or_else(decode_error)?;
     let decided = counts.total.saturating_sub(counts.pending);
     let is_open = review.state() == ReviewState::Open;
     let links = [
@@ -117,7 +117,7 @@ fn progress(review: &pb::AccessReview) -> Progress {
         with_separators(decided.into()),
         with_separators(counts.total.into())
     );
-    Progress { decided, total: counts.total, summary, links: links.into() }
+    Ok(Progress { decided, total: counts.total, summary, links: links.into() })
 }
 
 fn selects<'a>(ctx: &PageContext<'a>, review: &'a pb::AccessReview) -> Vec<Select<'a>> {
@@ -190,7 +190,7 @@ async fn results<'a>(
 }
 
 fn tools(ctx: &PageContext<'_>, review: &pb::AccessReview) -> Vec<Html> {
-    let (id, counts) = (review.review_id.as_str(), review.counts.unwrap_or_default());
+    let id = review.review_id.as_str();
     if review.state() == ReviewState::SignedOff {
         let download = Link::new("Download result", link(api::DOWNLOAD_PATH, &[("id", id)]));
         return vec![download.requiring(ctx, "tidegate:ExportAccessReview", None).into_html()];
@@ -204,7 +204,7 @@ fn tools(ctx: &PageContext<'_>, review: &pb::AccessReview) -> Vec<Html> {
         form.hidden("id", id).field(comment.optional()).command(command).into_html(ctx)
     };
     let mut tools = Vec::new();
-    if counts.pending == 0 {
+    if let Some(counts) = review.counts.filter(|counts| counts.pending == 0) {
         let text = format!(
             "This keeps the access of {} and revokes that of {}. Revoked users are disabled and \
              revoked roles are cut off immediately. The decisions can no longer be changed.",

@@ -127,7 +127,8 @@ impl Selection {
             return;
         }
         let last_used = item.usage.as_ref().and_then(|usage| usage.last_used);
-        let is_unused = humanize::is_old(api::time(last_used), ctx.viewer.now);
+        let last_used = last_used.map(humanize::from_proto_timestamp);
+        let is_unused = last_used.is_none_or(|time| humanize::is_old(time, ctx.viewer.now));
         let applies = [
             item.access.as_ref().is_some_and(table::is_administrator),
             item.access.as_ref().is_none_or(table::is_administrator_unknown),

@@ -160,7 +160,7 @@ fn describe_credentials(access: &pb::ReviewAccess) -> String {
 }
 
 fn describe_last_use(ctx: &PageContext<'_>, usage: &pb::ReviewUsage) -> String {
-    let ago = usage.last_used.map(|time| humanize::ago(api::time(Some(time)), ctx.viewer.now));
+    let ago = usage.last_used.map(|time| ctx.ago(Some(humanize::from_proto_timestamp(time))));
     match (ago, usage.complete) {
         (Some(ago), true) => ago,
         (Some(ago), false) => format!("{ago}, possibly later"),
