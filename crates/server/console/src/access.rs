@@ -11,14 +11,13 @@ pub(crate) fn can_open(ctx: &PageContext<'_>, url: &str) -> bool {
         let found = form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == name);
         found.map(|(_, value)| value.into_owned()).unwrap_or_default()
     };
-    let may = |action: &str, arn: &str| ctx.require(action, arn).is_ok();
     // Checks an operation, in which `*` is the kind, on the entity with this name.
     let may_on = |action: &str, kind: Kind, name: &str| {
         let arn = match kind {
             Kind::Policy => Some(name.to_owned()),
             _ => ctx.node.entity_arn(kind.collection(), name),
         };
-        arn.is_some_and(|arn| may(&action.replace('*', kind.title()), &arn))
+        arn.is_some_and(|arn| ctx.may(&kind.operation(action), &arn))
     };
     if let Some(kind) = path.strip_prefix('/').and_then(Kind::parse) {
         return may_on("iam:Get*", kind, &field("name"));
@@ -27,9 +26,9 @@ pub(crate) fn can_open(ctx: &PageContext<'_>, url: &str) -> bool {
         "/edit" if !field("inline").is_empty() => Kind::parse(&field("kind")).is_some_and(|kind| {
             ["iam:Get*", "iam:Get*Policy"].iter().all(|action| may_on(action, kind, &field("name")))
         }),
-        "/versions" => may("iam:GetPolicyVersion", &field("name")),
-        "/resource" => may("tidegate:GetResource", "*"),
-        "/services" => may("tidegate:ListServiceDefinitions", "*"),
+        "/versions" => ctx.may("iam:GetPolicyVersion", &field("name")),
+        "/resource" => ctx.may("tidegate:GetResource", "*"),
+        "/services" => ctx.may("tidegate:ListServiceDefinitions", "*"),
         "/service" => ctx.is_offered("tidegate:GetServiceDefinition"),
         "/users/new" => ctx.is_offered("iam:CreateUser"),
         "/roles/new" => ctx.is_offered("iam:CreateRole"),
@@ -37,9 +36,9 @@ pub(crate) fn can_open(ctx: &PageContext<'_>, url: &str) -> bool {
             let principal = field("principal");
             match principal.split_once('/').map(|(kind, name)| (Kind::parse(kind), name)) {
                 Some((Some(kind), name)) => may_on("tidegate:Explain", kind, name),
-                _ if principal.starts_with("arn:") => may("tidegate:Explain", &principal),
+                _ if principal.starts_with("arn:") => ctx.may("tidegate:Explain", &principal),
                 _ if principal.is_empty() => ctx.is_offered("tidegate:Explain"),
-                _ => may("tidegate:Explain", "*"),
+                _ => ctx.may("tidegate:Explain", "*"),
             }
         }
         _ => !menu::has_entry(path) || menu::is_offered(ctx, path),

@@ -204,8 +204,7 @@ impl Event {
             return format!("{caller} called {name}, which failed");
         }
         let mut all = SUMMARY_TEMPLATES.iter().flat_map(|row| Kind::ALL.map(|kind| (row, kind)));
-        let Some(((_, pattern), kind)) =
-            all.find(|((key, _), kind)| key.replace('*', kind.title()) == name)
+        let Some(((_, pattern), kind)) = all.find(|((key, _), kind)| kind.operation(key) == name)
         else {
             return format!("{caller} called {name}");
         };

@@ -19,6 +19,11 @@ pub(crate) fn listing(text: &str, is_marked: impl Fn(usize) -> bool) -> Html {
     Html::render(&CodeListing { lines: text.lines().zip((1..).map(is_marked)).collect() })
 }
 
+/// Renders a stored policy with line numbers.
+pub(crate) fn policy(json: &str) -> Html {
+    listing(&indent_if_minified(json), |_| false)
+}
+
 /// Indents single-line JSON. Multi-line JSON keeps its author's formatting.
 pub(crate) fn indent_if_minified(json: &str) -> String {
     if json.trim().contains('\n') { json.to_owned() } else { indent_json(json) }

@@ -14,7 +14,7 @@ pub(crate) struct Command {
     condition: &'static str,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Part {
     prefix: String,
     field: &'static str,
@@ -35,12 +35,7 @@ impl Command {
     }
 
     pub(crate) fn literal(mut self, text: &str) -> Self {
-        self.parts.push(Part {
-            prefix: String::new(),
-            field: "",
-            value: text.to_owned(),
-            is_hidden: false,
-        });
+        self.parts.push(Part { value: text.to_owned(), ..Part::default() });
         self
     }
 

@@ -20,8 +20,9 @@ use tidegate_policy::{PrincipalKind, iam_arn};
 
 use crate::{
     Request, humanize,
-    node::{ConsoleError, Node, PermissionHint, ReplicationState, TargetNode, Viewer},
-    request::encode_fields,
+    kind::Kind,
+    node::{ConsoleError, Node, PermissionHint, ReplicationState, Snapshot, TargetNode, Viewer},
+    request::encode_iam,
     xml::Xml,
 };
 
@@ -92,29 +93,46 @@ impl<'a> PageContext<'a> {
         self.node.permission_hint(action, Some(arn)) == PermissionHint::Allowed
     }
 
+    /// Returns whether `action` is certain to be denied on `arn`, or on all resources if `None`.
+    pub(crate) fn is_denied(&self, action: &str, arn: Option<&str>) -> bool {
+        self.node.permission_hint(action, arn) == PermissionHint::Denied
+    }
+
+    /// Returns whether the user may be allowed `action` on `arn`.
+    pub(crate) fn may(&self, action: &str, arn: &str) -> bool {
+        !self.is_denied(action, Some(arn))
+    }
+
     /// Returns whether the user may be allowed `action` on some resource.
     pub(crate) fn is_offered(&self, action: &str) -> bool {
-        self.node.permission_hint(action, None) != PermissionHint::Denied
+        !self.is_denied(action, None)
     }
 
     /// Fails early if a read is certain to be denied. Making the call would log a denial that the
     /// user did not cause, and many of those raise an alarm.
     pub(crate) fn require(&self, action: &str, arn: &str) -> Result<(), ConsoleError> {
-        if self.node.permission_hint(action, Some(arn)) == PermissionHint::Denied {
-            return Err(ConsoleError::missing_permission(action));
-        }
-        Ok(())
+        if self.may(action, arn) { Ok(()) } else { Err(ConsoleError::missing_permission(action)) }
+    }
+
+    /// Like [`Self::require`], for a request whose resource is not known yet.
+    pub(crate) fn require_offered(&self, action: &str) -> Result<(), ConsoleError> {
+        if self.is_offered(action) { Ok(()) } else { Err(ConsoleError::missing_permission(action)) }
+    }
+
+    /// Returns a snapshot for listing `kind`, if [`Self::require`] passes for its list operation.
+    pub(crate) async fn list_snapshot(&self, kind: Kind) -> Result<Snapshot, ConsoleError> {
+        let operation = kind.list_operation();
+        self.require(&format!("iam:{operation}"), &self.arn(&format!("{}/*", kind.as_str())))?;
+        self.node.snapshot(operation, Some(kind.collection())).await
     }
 
     /// Calls an IAM operation and returns its result and consistency token.
     pub(crate) async fn iam_write(
         &self,
         operation: &str,
-        input: &[(&str, &str)],
+        input: &[(&str, String)],
     ) -> Result<(Xml, String), ConsoleError> {
-        let form =
-            encode_fields([("Action", operation), ("Version", "2010-05-08")].iter().chain(input));
-        let response = self.node.iam(form).await?;
+        let response = self.node.iam(encode_iam(operation, input)).await?;
         Ok((Xml::parse_response(&response.xml, &response.hint)?, response.token))
     }
 
@@ -125,7 +143,8 @@ impl<'a> PageContext<'a> {
         input: &[(&str, &str)],
     ) -> Result<Xml, ConsoleError> {
         let input: Vec<_> = input.iter().copied().filter(|(_, value)| !value.is_empty()).collect();
-        Ok(self.iam_write(operation, &input).await?.0)
+        let response = self.node.iam(encode_iam(operation, &input)).await?;
+        Xml::parse_response(&response.xml, &response.hint)
     }
 
     /// Calls an IAM read operation with strong consistency.
@@ -134,9 +153,7 @@ impl<'a> PageContext<'a> {
         operation: &str,
         input: &[(&str, &str)],
     ) -> Result<Xml, ConsoleError> {
-        let form =
-            encode_fields([("Action", operation), ("Version", "2010-05-08")].iter().chain(input));
-        let response = self.node.iam_strong(form).await?;
+        let response = self.node.iam_strong(encode_iam(operation, input)).await?;
         Xml::parse_response(&response.xml, &response.hint)
     }
 

@@ -6,7 +6,6 @@ use crate::{
     command::{Command, option},
     context::PageContext,
     html::Html,
-    node::PermissionHint,
 };
 
 /// The input control of a field.
@@ -74,6 +73,7 @@ pub(crate) struct Form {
     permission: String,
     resource: Option<String>,
     label: String,
+    is_destructive: bool,
     /// If set, the form opens in a dialog with this title. Otherwise it is rendered inline.
     dialog_title: String,
     dialog_text: String,
@@ -96,6 +96,11 @@ impl Form {
         Self::new(operation, &format!("iam:{operation}"), label)
     }
 
+    /// Creates a form for an operation that requires the `tidegate:` action of the same name.
+    pub(crate) fn tidegate(operation: &str, label: &str) -> Self {
+        Self::new(operation, &format!("tidegate:{operation}"), label)
+    }
+
     /// Creates a form for any operation that `submit::handle_form` supports. An empty `permission`
     /// means that none is required.
     pub(crate) fn new(operation: &str, permission: &str, label: &str) -> Self {
@@ -103,6 +108,7 @@ impl Form {
             operation: operation.to_owned(),
             permission: permission.to_owned(),
             label: label.to_owned(),
+            is_destructive: is_destructive(operation),
             ..Self::default()
         }
     }
@@ -135,11 +141,9 @@ impl Form {
         self
     }
 
-    /// Returns whether the button should be styled as destructive.
-    fn is_destructive(&self) -> bool {
-        ["Deactivate", "Delete", "Detach", "Disable", "Discard", "Quarantine", "Remove", "Revoke"]
-            .iter()
-            .any(|verb| self.label.starts_with(verb))
+    /// Styles the button as destructive, for an operation whose name does not imply that.
+    pub(crate) fn destructive(self) -> Self {
+        Self { is_destructive: true, ..self }
     }
 
     fn aws_command(&self) -> Command {
@@ -174,8 +178,7 @@ impl Form {
             self.commands.insert(0, self.aws_command());
         }
         let is_permitted = self.permission.is_empty()
-            || ctx.node.permission_hint(&self.permission, self.resource.as_deref())
-                != PermissionHint::Denied;
+            || !ctx.is_denied(&self.permission, self.resource.as_deref());
         Html::render(&FormView {
             form: self,
             id: ctx.next_id(),
@@ -187,4 +190,11 @@ impl Form {
 
 pub(crate) fn is_parameter(field: &str) -> bool {
     field.starts_with(|c: char| c.is_ascii_uppercase()) && field != "Action"
+}
+
+/// Returns whether an API operation always removes something or takes access away.
+pub(crate) fn is_destructive(operation: &str) -> bool {
+    ["Deactivate", "Delete", "Detach", "Disable", "Quarantine", "Remove", "Revoke", "Untag"]
+        .iter()
+        .any(|verb| operation.starts_with(verb))
 }

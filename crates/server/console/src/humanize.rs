@@ -4,8 +4,7 @@ use std::time::Duration;
 
 pub(crate) use tidegate_base::units::duration;
 use tidegate_base::{ArnRef, UnixMillis};
-
-pub(crate) const DAY_MILLIS: u64 = 86_400_000;
+pub(crate) use tidegate_model::sign_in::DAY_MILLIS;
 
 /// Formats a count, such as `1 user`, `10,000 users` or `2 policies`.
 pub(crate) fn count(number: impl TryInto<u64>, noun: &str) -> String {
@@ -69,6 +68,11 @@ pub(crate) fn short_name(arn: &str) -> &str {
 /// Returns the resource part of an ARN, such as `role/ci/deploy`, or `None` for other text.
 pub(crate) fn resource_part(arn: &str) -> Option<&str> {
     ArnRef::parse(arn).map(|arn| arn.resource)
+}
+
+/// Returns a provider's name. That of an OIDC provider is its URL without the scheme.
+pub(crate) fn provider_name(arn: &str) -> &str {
+    arn.split_once('/').map_or(arn, |(_, name)| name)
 }
 
 /// Joins names, as in `ada and tom` or `ada, mia, tom and 4 more`.

@@ -50,6 +50,11 @@ impl Kind {
         }
     }
 
+    /// Replaces the `*` in a name such as `Attach*Policy` with this kind.
+    pub(crate) fn operation(self, pattern: &str) -> String {
+        pattern.replace('*', self.title())
+    }
+
     /// Returns the request parameter that identifies an entity of this kind.
     pub(crate) fn parameter(self) -> &'static str {
         match self {
@@ -86,6 +91,11 @@ impl Kind {
         link(&format!("/{}", self.as_str()), &[("name", name)])
     }
 
+    /// Returns the editor's URL for an inline policy of `owner`. An empty `name` creates one.
+    pub(crate) fn inline_policy_url(self, owner: &str, name: &str) -> String {
+        link("/edit", &[("kind", self.as_str()), ("name", owner), ("inline", name)])
+    }
+
     /// Returns the URL of the page that confirms an entity's deletion.
     pub(crate) fn deletion_url(self, name: &str) -> String {
         link(&format!("/{}/delete", self.as_str()), &[("name", name)])
@@ -105,4 +115,10 @@ pub(crate) fn page_url_for_arn(arn: &str, account: &str) -> String {
         Some(kind) => kind.page_url(short_name(arn)),
         None => String::new(),
     }
+}
+
+/// Returns whether `name` has the syntax of a user's or role's name.
+pub(crate) fn is_valid_name(name: &str) -> bool {
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || "+=,.@_-".contains(c);
+    (1..=64).contains(&name.len()) && name.chars().all(is_valid)
 }

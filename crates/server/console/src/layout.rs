@@ -44,6 +44,22 @@ pub(crate) struct DetailPage {
     pub(crate) aside: Html,
 }
 
+impl DetailPage {
+    pub(crate) fn new(
+        heading: impl Into<String>,
+        lead: impl Into<String>,
+        sections: Vec<Html>,
+    ) -> Self {
+        Self { heading: heading.into(), lead: lead.into(), sections, ..Self::default() }
+    }
+
+    /// Adds a link below the summary.
+    pub(crate) fn link(mut self, url: String, label: impl Into<String>) -> Self {
+        self.links.push((url, label.into()));
+        self
+    }
+}
+
 impl From<DetailPage> for Page {
     fn from(detail: DetailPage) -> Self {
         Self::new(&detail.heading, &detail)
@@ -146,7 +162,7 @@ fn error_page(error: ConsoleError) -> Page {
         409 => "Your identity has changed",
         _ => "This page is temporarily unavailable",
     };
-    DetailPage { heading: heading.to_owned(), lead: error.message, ..DetailPage::default() }.into()
+    DetailPage::new(heading, error.message, Vec::new()).into()
 }
 
 pub(crate) fn render_page(

@@ -1,6 +1,6 @@
 //! The main menu and its submenus. A page that the user is not allowed to view is not listed.
 
-use crate::{context::PageContext, node::PermissionHint};
+use crate::context::PageContext;
 
 /// The permission that a page cannot be shown without.
 #[derive(Clone, Copy)]
@@ -93,14 +93,11 @@ pub(crate) struct Menu {
 
 impl Requires {
     fn may_be_met(self, ctx: &PageContext<'_>) -> bool {
-        let may = |action, arn: Option<&str>| {
-            ctx.node.permission_hint(action, arn) != PermissionHint::Denied
-        };
         match self {
-            Self::Action(action) => may(action, Some("*")),
-            Self::List(action, kind) => may(action, Some(&ctx.arn(&format!("{kind}/*")))),
-            Self::AnyResource(action) => may(action, None),
-            Self::Operator(action) => ctx.viewer.is_operator && may(action, Some("*")),
+            Self::Action(action) => ctx.may(action, "*"),
+            Self::List(action, kind) => ctx.may(action, &ctx.arn(&format!("{kind}/*"))),
+            Self::AnyResource(action) => ctx.is_offered(action),
+            Self::Operator(action) => ctx.viewer.is_operator && ctx.may(action, "*"),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use tidegate_proto::common::v1::ResponseMetadata;
 
-use crate::{context::PageContext, layout::Page};
+use crate::{context::PageContext, layout::Page, request::link};
 
 /// The result of a successful form submission.
 pub(crate) enum Outcome {
@@ -12,6 +12,11 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
+    /// Redirects to `url`, which waits until the change covered by `token` is visible.
+    pub(crate) fn redirect(url: &str, token: &str) -> Self {
+        Self::Redirect(link(url, &[("saved", token)]))
+    }
+
     /// Redirects to the form's page, which waits until the change covered by `token` is visible.
     pub(crate) fn back(ctx: &PageContext<'_>, token: &str) -> Self {
         Self::Redirect(ctx.request.url_with("saved", token))

@@ -85,13 +85,17 @@ impl core::fmt::Debug for Fields {
     }
 }
 
-pub(crate) fn encode_fields<'a>(fields: impl Iterator<Item = &'a (&'a str, &'a str)>) -> String {
-    form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish()
+/// Encodes an IAM Query request.
+pub(crate) fn encode_iam(operation: &str, input: &[(&str, impl AsRef<str>)]) -> String {
+    let mut form = form_urlencoded::Serializer::new(String::new());
+    form.append_pair("Action", operation).append_pair("Version", "2010-05-08");
+    form.extend_pairs(input).finish()
 }
 
 /// Appends the non-empty `fields` to a URL's query string.
 pub(crate) fn link(url: &str, fields: &[(&str, &str)]) -> String {
-    let query = encode_fields(fields.iter().filter(|(_, value)| !value.is_empty()));
+    let fields = fields.iter().filter(|(_, value)| !value.is_empty());
+    let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
     let separator = if url.contains('?') { '&' } else { '?' };
     if query.is_empty() { url.to_owned() } else { format!("{url}{separator}{query}") }
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use tidegate_base::{ArnRef, text::is_unprintable};
 use tidegate_policy::iam_arn;
 
-use crate::request::link;
+use crate::{kind::is_valid_name, request::link};
 
 /// Longer display names are truncated.
 const DISPLAY_NAME_CHARS_MAX: usize = 64;
@@ -49,12 +49,10 @@ impl RoleLink {
 
     /// Returns true if the role's name and path have IAM's syntax.
     pub fn has_valid_role(&self) -> bool {
-        let is_name_char = |c: char| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c);
         self.role.len() <= ROLE_BYTES_MAX
             && self.role.bytes().all(|b| b.is_ascii_graphic())
             && !self.role.starts_with("arn:")
-            && (1..=64).contains(&self.name().len())
-            && self.name().chars().all(is_name_char)
+            && is_valid_name(self.name())
     }
 
     /// Returns true if both links lead to the same role.

@@ -2,12 +2,7 @@
 
 use askama::Template;
 
-use crate::{
-    access,
-    context::PageContext,
-    html::Html,
-    node::{ConsoleError, PermissionHint},
-};
+use crate::{access, context::PageContext, form, html::Html, node::ConsoleError};
 
 #[derive(Default, Template)]
 #[template(path = "parts/section.html")]
@@ -34,6 +29,19 @@ pub(crate) struct Row {
 impl Section {
     pub(crate) fn new(title: &str) -> Self {
         Self { title: title.to_owned(), ..Self::default() }
+    }
+
+    pub(crate) fn with_rows(self, rows: Vec<Row>) -> Self {
+        Self { rows, ..self }
+    }
+
+    pub(crate) fn with_note(mut self, note: impl Into<String>) -> Self {
+        self.notes.push(note.into());
+        self
+    }
+
+    pub(crate) fn with_body(self, body: Html) -> Self {
+        Self { body, ..self }
     }
 
     /// Unwraps `result`, or adds its error as a note and returns the default value.
@@ -71,20 +79,28 @@ impl Row {
         self.linked(access::link_if_open(ctx, url))
     }
 
-    pub(crate) fn warning_if(self, applies: bool, warning: &str) -> Self {
-        self.status_if(applies, "status-warning", warning)
+    pub(crate) fn success(self, label: &str) -> Self {
+        Self { status: label.to_owned(), status_class: "status-ok", ..self }
+    }
+
+    pub(crate) fn warning(self, label: &str) -> Self {
+        Self { status: label.to_owned(), status_class: "status-warning", ..self }
+    }
+
+    pub(crate) fn error(self, label: &str) -> Self {
+        Self { status: label.to_owned(), status_class: "status-error", ..self }
     }
 
     pub(crate) fn success_if(self, applies: bool, label: &str) -> Self {
-        self.status_if(applies, "status-ok", label)
+        if applies { self.success(label) } else { self }
+    }
+
+    pub(crate) fn warning_if(self, applies: bool, label: &str) -> Self {
+        if applies { self.warning(label) } else { self }
     }
 
     pub(crate) fn error_if(self, applies: bool, label: &str) -> Self {
-        self.status_if(applies, "status-error", label)
-    }
-
-    fn status_if(self, applies: bool, status_class: &'static str, label: &str) -> Self {
-        if applies { Self { status: label.to_owned(), status_class, ..self } } else { self }
+        if applies { self.error(label) } else { self }
     }
 
     pub(crate) fn action(mut self, action: Html) -> Self {
@@ -100,11 +116,13 @@ pub(crate) struct Link<'a> {
     label: &'a str,
     url: String,
     missing_permission: Option<&'a str>,
+    /// True if the required action is destructive.
+    is_destructive: bool,
 }
 
 impl<'a> Link<'a> {
     pub(crate) fn new(label: &'a str, url: String) -> Self {
-        Self { label, url, missing_permission: None }
+        Self { label, url, missing_permission: None, is_destructive: false }
     }
 
     /// Renders the link, or nothing if the user cannot open it.
@@ -119,14 +137,18 @@ impl<'a> Link<'a> {
         action: &'a str,
         arn: Option<&str>,
     ) -> Self {
-        Self {
-            missing_permission: (ctx.node.permission_hint(action, arn) == PermissionHint::Denied)
-                .then_some(action),
-            ..self
-        }
+        let missing_permission = ctx.is_denied(action, arn).then_some(action);
+        let is_destructive = action.strip_prefix("iam:").is_some_and(form::is_destructive);
+        Self { missing_permission, is_destructive, ..self }
     }
 
     pub(crate) fn into_html(self) -> Html {
         Html::render(&self)
     }
+}
+
+/// Renders a link that sets the query field `field` to `marker`, unless the marker is empty.
+pub(crate) fn next_page_link(ctx: &PageContext<'_>, field: &str, marker: &str) -> Option<Html> {
+    let link = Link::new("Next page", ctx.request.url_with(field, marker));
+    (!marker.is_empty()).then(|| link.into_html())
 }

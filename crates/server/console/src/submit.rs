@@ -14,7 +14,6 @@ use crate::{
         instance_profiles, password_policy, providers, quarantine, reviews, sign_in_settings,
         user_security, user_status,
     },
-    request::link,
     xml::Xml,
 };
 
@@ -110,21 +109,18 @@ pub(crate) async fn handle_form(ctx: &PageContext<'_>) -> Result<Outcome, Consol
 
 async fn handle_iam_form(ctx: &PageContext<'_>, operation: &str) -> Result<Outcome, ConsoleError> {
     let mut allowed = OPERATIONS.iter().flat_map(|name| Kind::ALL.map(|kind| (*name, kind)));
-    let Some((pattern, kind)) =
-        allowed.find(|(name, kind)| name.replace('*', kind.title()) == operation)
+    let Some((pattern, kind)) = allowed.find(|(name, kind)| kind.operation(name) == operation)
     else {
         return Err(ConsoleError::invalid("Unknown form action."));
     };
     editor::check_base(ctx).await?;
     let input = parameters(ctx)?;
-    let input: Vec<(&str, &str)> =
-        input.iter().map(|(name, value)| (*name, value.as_str())).collect();
     let (result, token) = ctx.iam_write(operation, &input).await?;
     if operation == "CreateAccessKey" {
         return Ok(Outcome::Show(credentials::new_key_page(ctx, &result, &token)));
     }
     Ok(match next_page(ctx, pattern, kind, &result) {
-        Some(page) => Outcome::Redirect(link(&page, &[("saved", &token)])),
+        Some(page) => Outcome::redirect(&page, &token),
         None => Outcome::back(ctx, &token),
     })
 }

@@ -170,7 +170,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         certificates(&findings),
         backups(ctx, &samples),
     ];
-    Ok(DetailPage { heading: heading.to_owned(), lead, sections, ..DetailPage::default() }.into())
+    Ok(DetailPage::new(heading, lead, sections).into())
 }
 
 /// Merges identical findings about several nodes or Raft groups into one row.

@@ -21,11 +21,7 @@ pub(crate) fn page(ctx: &PageContext<'_>) -> Page {
             section.rows.push(Row::new(label, description).linked(path.to_owned()));
         }
     }
-    let page = DetailPage {
-        heading: "Compliance".to_owned(),
-        lead: "Review access, enforce controls and collect evidence for an assessor.".to_owned(),
-        sections: vec![section.into_html_or("You are not allowed to view any compliance page.")],
-        ..DetailPage::default()
-    };
-    page.into()
+    let lead = "Review access, enforce controls and collect evidence for an assessor.";
+    let sections = vec![section.into_html_or("You are not allowed to view any compliance page.")];
+    DetailPage::new("Compliance", lead, sections).into()
 }

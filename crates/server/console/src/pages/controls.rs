@@ -13,7 +13,6 @@ use crate::{
     layout::{DetailPage, Page},
     node::ConsoleError,
     outcome::{Outcome, write_token},
-    request::link,
     section::{Row, Section},
 };
 
@@ -43,27 +42,19 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let request = pb::GetControlsRequest::default();
     let controls: pb::GetControlsResponse =
         ctx.grpc(&format!("{SERVICE}/GetControls"), &request).await?;
-    let page = DetailPage {
-        heading: "Controls".to_owned(),
-        lead: "Rules that are enforced on this account’s users and access keys.".to_owned(),
-        sections: vec![
-            settings(ctx, &controls),
-            exceptions::section(ctx).await,
-            history(&controls.history),
-        ],
-        ..DetailPage::default()
-    };
-    Ok(page.into())
+    let lead = "Rules that are enforced on this account’s users and access keys.";
+    let sections =
+        vec![settings(ctx, &controls), exceptions::section(ctx).await, history(&controls.history)];
+    Ok(DetailPage::new("Controls", lead, sections).into())
 }
 
 fn settings(ctx: &PageContext<'_>, controls: &pb::GetControlsResponse) -> Html {
     let mut section = Section::new("Settings");
-    let mut edit = Form::new("PreviewControls", "tidegate:PreviewControls", "Change controls")
-        .dialog(
-            "Change controls",
-            "Leave a field empty to keep its value, or enter 0 to turn it off. You will see who is \
-             affected before anything changes.",
-        );
+    let mut edit = Form::tidegate("PreviewControls", "Change controls").dialog(
+        "Change controls",
+        "Leave a field empty to keep its value, or enter 0 to turn it off. You will see who is \
+         affected before anything changes.",
+    );
     let values =
         control_values(controls.effective).into_iter().zip(control_values(controls.minimum));
     for ((name, label, control), (value, minimum)) in SETTINGS.into_iter().zip(values) {
@@ -73,7 +64,7 @@ fn settings(ctx: &PageContext<'_>, controls: &pb::GetControlsResponse) -> Html {
             .map(|time| format!("since {}", proto_date(Some(time))));
         let minimum = (minimum != "off").then(|| format!("(cluster-wide minimum: {minimum})"));
         let text = since.into_iter().chain(minimum).collect::<Vec<_>>().join(" ");
-        let row = Row::new(label, text).success_if(true, &value);
+        let row = Row::new(label, text).success(&value);
         section.rows.push(row.warning_if(value == "off", "off"));
         edit = edit.field(if name.starts_with("require-") {
             Field::choice(name, label, &["unchanged", "on", "off"])
@@ -82,13 +73,13 @@ fn settings(ctx: &PageContext<'_>, controls: &pb::GetControlsResponse) -> Html {
         });
     }
     section.rows.push(if controls.has_pci_sign_in_rules {
-        Row::new("Sign-in rules", "").success_if(true, "pci")
+        Row::new("Sign-in rules", "").success("pci")
     } else {
         Row::new("Sign-in rules", "PCI DSS also needs: tidegate sign-in set-rules pci")
-            .warning_if(true, "modern")
+            .warning("modern")
     });
-    let preset = Form::new("PreviewControls", "tidegate:PreviewControls", "Preview PCI DSS preset")
-        .hidden("preset", "pci-dss");
+    let preset =
+        Form::tidegate("PreviewControls", "Preview PCI DSS preset").hidden("preset", "pci-dss");
     section.actions = vec![edit.into_html(ctx), preset.into_html(ctx)];
     section.into_html()
 }
@@ -135,7 +126,7 @@ fn posted_update(ctx: &PageContext<'_>) -> Result<pb::ControlUpdate, ConsoleErro
 
 /// Returns the form that applies the posted change.
 fn confirmation(ctx: &PageContext<'_>) -> Form {
-    let mut form = Form::new("SetControls", "tidegate:SetControls", "Apply change");
+    let mut form = Form::tidegate("SetControls", "Apply change");
     let mut command = Command::new("tidegate compliance controls set");
     for name in SETTINGS.map(|(name, ..)| name).into_iter().chain(["preset"]) {
         let posted = ctx.posted(name).trim();
@@ -168,7 +159,7 @@ pub(crate) async fn preview(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErr
     } else {
         let text = "This would lock out the last administrator. First give an administrator or \
                     the root user a new access key or a password.";
-        summary.rows.push(Row::new("Lockout", text).error_if(true, "Not allowed."));
+        summary.rows.push(Row::new("Lockout", text).error("Not allowed."));
     }
     let mut affected = Section::new("Affected users and access keys");
     affected.rows.extend(preview.impacts.iter().map(|impact| {
@@ -179,13 +170,9 @@ pub(crate) async fn preview(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErr
         let all = count(preview.impact_count, "effect");
         affected.notes.push(format!("Showing the first {} of {all}.", preview.impacts.len()));
     }
-    let page = DetailPage {
-        heading: "Review this change".to_owned(),
-        lead: "Nothing has changed yet.".to_owned(),
-        links: vec![(PATH.to_owned(), "Cancel".to_owned())],
-        sections: vec![summary.into_html(), affected.into_html_or("Nobody is affected now.")],
-        ..DetailPage::default()
-    };
+    let sections = vec![summary.into_html(), affected.into_html_or("Nobody is affected now.")];
+    let page = DetailPage::new("Review this change", "Nothing has changed yet.", sections)
+        .link(PATH.to_owned(), "Cancel");
     Ok(Outcome::Show(page.into()))
 }
 
@@ -194,5 +181,5 @@ pub(crate) async fn set(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> 
         pb::SetControlsRequest { update: Some(posted_update(ctx)?), ..Default::default() };
     let response: pb::SetControlsResponse =
         ctx.grpc(&format!("{SERVICE}/SetControls"), &request).await?;
-    Ok(Outcome::Redirect(link(PATH, &[("saved", &write_token(response.metadata))])))
+    Ok(Outcome::redirect(PATH, &write_token(response.metadata)))
 }

@@ -5,6 +5,6 @@ pub(crate) mod password;
 mod permissions;
 pub(crate) mod role;
 mod steps;
-mod trust;
+pub(crate) mod trust;
 pub(crate) mod usage;
 pub(crate) mod user;

@@ -37,7 +37,7 @@ pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
     for key in keys {
         let id = key.get("AccessKeyId");
         let toggle = if key.get("Status") == "Active" {
-            form("UpdateAccessKey", "Deactivate").hidden("Status", "Inactive").dialog(
+            form("UpdateAccessKey", "Deactivate").destructive().hidden("Status", "Inactive").dialog(
                 "Deactivate this access key?",
                 "Applications that use it will stop working. You can reactivate it later.",
             )
@@ -80,8 +80,7 @@ pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
         .session
         .as_ref()
         .is_some_and(|session| session.get("aws:MultiFactorAuthAge").is_none());
-    let may_need_mfa =
-        *principal.arn == *arn && lacks_mfa && ctx.require("iam:CreateAccessKey", arn).is_err();
+    let may_need_mfa = *principal.arn == *arn && lacks_mfa && !ctx.may("iam:CreateAccessKey", arn);
     section.into_html_or(if may_need_mfa {
         "No access keys. Your policies may allow creating one after you sign in with MFA."
     } else {
@@ -170,16 +169,12 @@ pub(crate) fn new_key_page(ctx: &PageContext<'_>, result: &Xml, token: &str) -> 
         Row::new("Access key ID", key.get("AccessKeyId")),
         Row::new("Secret access key", key.get("SecretAccessKey")),
     ];
-    DetailPage {
-        heading: "Copy the secret access key now".to_owned(),
-        lead: "This is the only time it is shown. If you lose it, delete the key and create a \
-             new one."
-            .to_owned(),
-        links: vec![(ctx.request.url_with("saved", token), "Done".to_owned())],
-        sections: vec![section.into_html()],
-        ..DetailPage::default()
-    }
-    .into()
+    let heading = "Copy the secret access key now";
+    let lead = "This is the only time it is shown. If you lose it, delete the key and create a \
+        new one.";
+    DetailPage::new(heading, lead, vec![section.into_html()])
+        .link(ctx.request.url_with("saved", token), "Done")
+        .into()
 }
 
 pub(crate) async fn password(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
@@ -199,7 +194,7 @@ pub(crate) async fn password(ctx: &PageContext<'_>, user: &str, arn: &str) -> Ht
                 "PasswordResetRequired",
                 "Require a new password at next sign-in",
             ));
-        if ctx.require(MFA_ACTION, arn).is_ok() {
+        if ctx.may(MFA_ACTION, arn) {
             let require = Command::new("tidegate user require-mfa").value("", user);
             form = form
                 .field(Field::flag("require_mfa", "Also require MFA from now on", false))

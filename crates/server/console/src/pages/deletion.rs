@@ -159,7 +159,7 @@ pub(crate) async fn submit(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
             }
         }
     }
-    Ok(Outcome::Redirect(link(kind.list_path(), &[("saved", &token)])))
+    Ok(Outcome::redirect(kind.list_path(), &token))
 }
 
 /// Reads the entity that the form names, and checks that it is the one that the page showed.
@@ -193,21 +193,19 @@ async fn run(
         let response: pb::DisableUserResponse = ctx.grpc(path, &request).await?;
         return Ok(write_token(response.metadata));
     }
-    let input: Vec<_> = step.input.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    Ok(ctx.iam_write(&step.operation, &input).await?.1)
+    Ok(ctx.iam_write(&step.operation, &step.input).await?.1)
 }
 
 /// Reports a run that ended after `done` steps, with an error or at the time limit.
 fn incomplete(plan: &Plan, done: usize, error: Option<ConsoleError>) -> Page {
     let (subject, mut steps) = (&plan.subject, plan.steps.iter());
     let mut completed = Section::new("Completed");
-    completed.rows =
-        steps.by_ref().take(done).map(|step| row(step).success_if(true, "Done:")).collect();
+    completed.rows = steps.by_ref().take(done).map(|step| row(step).success("Done:")).collect();
     let mut remaining = Section::new("Remaining");
     if error.is_some() {
-        remaining.rows.extend(steps.next().map(|step| row(step).error_if(true, "Failed:")));
+        remaining.rows.extend(steps.next().map(|step| row(step).error("Failed:")));
     }
-    remaining.rows.extend(steps.map(|step| row(step).warning_if(true, "Not started:")));
+    remaining.rows.extend(steps.map(|step| row(step).warning("Not started:")));
     // Once the boundary is replaced, no page shows the previous one.
     let replaces_boundary = plan.steps.first().is_some_and(Step::sets_boundary);
     let warning = (replaces_boundary && !subject.boundary.is_empty()).then(|| {

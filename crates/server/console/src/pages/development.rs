@@ -70,16 +70,11 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let mut clock = Section::new("Clock");
     clock.rows = clock.or_note(clock_rows(ctx).await);
     sections.push(clock.into_html());
-    Ok(DetailPage {
-        heading: "Fault injection".to_owned(),
-        lead: "Add latency, partition a region or hold its changes. Then make a change and watch \
-             it propagate."
-            .to_owned(),
-        links: vec![("/propagation".to_owned(), "View propagation".to_owned())],
-        sections,
-        ..DetailPage::default()
-    }
-    .into())
+    let lead = "Add latency, partition a region or hold its changes. Then make a change and watch \
+        it propagate.";
+    Ok(DetailPage::new("Fault injection", lead, sections)
+        .link("/propagation".to_owned(), "View propagation")
+        .into())
 }
 
 /// Renders a button that acts on a region without confirmation, with the equivalent
@@ -119,22 +114,15 @@ fn link_rows(ctx: &PageContext<'_>, link: &Link) -> Vec<Row> {
         .command(command(home, region))
         .command(command(region, home));
     let latency = humanize::duration(humanize::from_proto_duration(link.delay).unwrap_or_default());
-    let connection = if link.partitioned {
-        Row::new("Link", "").warning_if(true, "Partitioned").action(action_button(
-            ctx,
-            region,
-            ("Heal", "Reconnect", "heal"),
-        ))
+    let row = Row::new("Link", "");
+    let (row, button) = if link.partitioned {
+        (row.warning("Partitioned"), ("Heal", "Reconnect", "heal"))
     } else {
-        Row::new("Link", "").success_if(true, "Connected").action(action_button(
-            ctx,
-            region,
-            ("Partition", "Partition", "partition"),
-        ))
+        (row.success("Connected"), ("Partition", "Partition", "partition"))
     };
     vec![
         Row::new("Latency", format!("{latency} from the home region")).action(form.into_html(ctx)),
-        connection,
+        row.action(action_button(ctx, region, button)),
     ]
 }
 
@@ -145,14 +133,11 @@ async fn held_rows(ctx: &PageContext<'_>, member: &Member) -> Result<Vec<Row>, C
         ctx.grpc_at(target, &method("ListHeldChanges"), &()).await?;
     let state = if node.propagation_frozen {
         Row::new("Changes", humanize::count(held.changes.len(), "change"))
-            .warning_if(true, "Held:")
+            .warning("Held:")
             .action(action_button(ctx, region, ("Thaw", "Release changes", "thaw --at")))
     } else {
-        Row::new("Changes", "Not held").action(action_button(
-            ctx,
-            region,
-            ("Freeze", "Hold changes", "freeze --at"),
-        ))
+        let hold = action_button(ctx, region, ("Freeze", "Hold changes", "freeze --at"));
+        Row::new("Changes", "Not held").action(hold)
     };
     let waiting = held
         .changes
@@ -244,13 +229,8 @@ async fn update_links(
             } else {
                 link.partitioned = action == "Partition" || other_home_link.partitioned;
             }
-            call_each(
-                ctx,
-                &ctx.replication.members,
-                "SetLink",
-                &pb::SetLinkRequest { link: Some(link) },
-            )
-            .await?;
+            let request = pb::SetLinkRequest { link: Some(link) };
+            call_each(ctx, &ctx.replication.members, "SetLink", &request).await?;
         }
     }
     Ok(())

@@ -20,7 +20,7 @@ use crate::{
     code,
     context::PageContext,
     layout::{DetailPage, Page},
-    node::{ConsoleError, PermissionHint},
+    node::ConsoleError,
     section::Section,
 };
 
@@ -144,15 +144,9 @@ fn unsaved_draft_page(ctx: &PageContext<'_>, error: ConsoleError) -> Result<Page
     let Some((_, draft)) = texts.next().filter(|(_, draft)| !is_too_long(draft)) else {
         return Err(error);
     };
-    let mut section = Section::new("Your draft");
-    section.body = code::listing(draft, |_| false);
-    let page = DetailPage {
-        heading: "Your draft was not saved".to_owned(),
-        lead: error.into_user_facing().message,
-        sections: vec![section.into_html()],
-        ..DetailPage::default()
-    };
-    Ok(page.into())
+    let section = Section::new("Your draft").with_body(code::listing(draft, |_| false));
+    let lead = error.into_user_facing().message;
+    Ok(DetailPage::new("Your draft was not saved", lead, vec![section.into_html()]).into())
 }
 
 pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
@@ -163,9 +157,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let saved = code::indent_if_minified(&target.text);
     let posted = ctx.request.form.iter().find(|(field, _)| *field == target.text_field);
     let draft = posted.map_or_else(|| saved.clone(), |(_, text)| text.to_owned());
-    let can_save =
-        ctx.node.permission_hint(&format!("iam:{}", target.operation), target.arn.as_deref())
-            != PermissionHint::Denied;
+    let can_save = !ctx.is_denied(&format!("iam:{}", target.operation), target.arn.as_deref());
     let (draft, format_error) = match ctx.request.form.has("format").then(|| format_draft(&draft)) {
         Some(Ok(formatted)) => (formatted, None),
         Some(Err(error)) => (draft, Some(error)),

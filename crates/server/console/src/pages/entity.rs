@@ -17,7 +17,7 @@ use crate::{
     layout::{DetailPage, Page},
     node::ConsoleError,
     request::link,
-    section::{Link, Row, Section},
+    section::{Link, Row, Section, next_page_link},
     xml::Xml,
 };
 
@@ -78,7 +78,7 @@ impl<'a> Entity<'a> {
         }
         let marker = if kind == Kind::Group { ctx.query("after") } else { "" };
         let input = [(kind.parameter(), ctx.query("name")), ("Marker", marker)];
-        Ok(Self { ctx, kind, response: ctx.iam(&format!("Get{}", kind.title()), &input).await? })
+        Ok(Self { ctx, kind, response: ctx.iam(&kind.operation("Get*"), &input).await? })
     }
 
     pub(crate) fn details(&self) -> &Xml {
@@ -101,7 +101,7 @@ impl<'a> Entity<'a> {
     /// Creates a form that acts on this entity. A `*` in `operation` is replaced by the entity
     /// kind.
     pub(crate) fn form(&self, operation: &str, label: &str) -> Form {
-        Form::iam(&operation.replace('*', self.kind.title()), label)
+        Form::iam(&self.kind.operation(operation), label)
             .resource(self.arn())
             .hidden(self.kind.parameter(), self.identifier())
     }
@@ -109,9 +109,7 @@ impl<'a> Entity<'a> {
     /// Calls a list operation whose results quotas limit to one page.
     pub(crate) async fn list(&self, operation: &str) -> Result<Xml, ConsoleError> {
         let input = [(self.kind.parameter(), self.identifier()), ("MaxItems", "1000")];
-        self.ctx
-            .iam_if_permitted(&operation.replace('*', self.kind.title()), self.arn(), &input)
-            .await
+        self.ctx.iam_if_permitted(&self.kind.operation(operation), self.arn(), &input).await
     }
 
     /// Builds the page from `sections` plus the sections common to all entities.
@@ -135,8 +133,7 @@ impl<'a> Entity<'a> {
             ctx.ago(details.time("CreateDate")),
             details.get("Description")
         );
-        let mut page =
-            DetailPage { heading: name.to_owned(), lead, sections, ..DetailPage::default() };
+        let mut page = DetailPage::new(name, lead, sections);
         if matches!(self.kind, Kind::User | Kind::Role) {
             let panel = quarantine::QuarantinePanel::load(self).await;
             let mut quarantine_label = format!("Quarantine {name}");
@@ -155,7 +152,7 @@ impl<'a> Entity<'a> {
                     format!("View activity of {name}"),
                 ),
             ];
-            if panel.is_quarantined() || ctx.require("tidegate:Quarantine", arn).is_ok() {
+            if panel.is_quarantined() || ctx.may("tidegate:Quarantine", arn) {
                 page.links.push(("#quarantine".to_owned(), quarantine_label));
             }
             if self.kind == Kind::Role {
@@ -194,9 +191,7 @@ impl<'a> Entity<'a> {
                     .action(detach.into_html(ctx)),
             );
         }
-        let editor = |inline: &str| {
-            link("/edit", &[("kind", self.kind.as_str()), ("name", name), ("inline", inline)])
-        };
+        let editor = |inline: &str| self.kind.inline_policy_url(name, inline);
         for policy in section.or_note(self.list("List*Policies").await).list("PolicyNames") {
             let policy = &policy.text;
             let delete = self
@@ -216,7 +211,7 @@ impl<'a> Entity<'a> {
                 "Start typing a name, then select the policy.",
             )
             .field(Field::new("PolicyArn", "Policy", Input::Autocomplete("policy")));
-        let put = format!("iam:Put{}Policy", self.kind.title());
+        let put = self.kind.operation("iam:Put*Policy");
         section.actions = vec![
             attach.into_html(ctx),
             Link::new("Create inline policy", editor(""))
@@ -303,24 +298,15 @@ impl<'a> Entity<'a> {
                 "The group’s policies will apply to this user.",
             )
             .field(Field::new("UserName", "User", Input::Autocomplete("user")));
-        section.actions = vec![add.into_html(self.ctx), self.next_page_link(&self.response)];
+        section.actions.push(add.into_html(self.ctx));
+        section.actions.extend(next_page_link(self.ctx, "after", self.response.get("Marker")));
         section.into_html_or("No members.")
-    }
-
-    /// Returns a link to the next page of a list, if there is one.
-    pub(crate) fn next_page_link(&self, list: &Xml) -> Html {
-        match list.get("Marker") {
-            "" => Html::default(),
-            marker => {
-                Link::new("Next page", self.ctx.request.url_with("after", marker)).into_html()
-            }
-        }
     }
 
     fn trust(&self) -> Html {
         let mut section = Section::new("Trust policy");
         let policy = section.or_note(self.details().document("AssumeRolePolicyDocument"));
-        section.body = code::listing(&code::indent_if_minified(&policy), |_| false);
+        section.body = code::policy(&policy);
         let edit = Link::new(
             "Edit trust policy",
             link("/edit", &[("kind", "trust"), ("name", self.name())]),
@@ -411,8 +397,8 @@ impl<'a> Entity<'a> {
 
     fn settings(&self) -> Html {
         let (name, details) = (self.name(), self.details());
-        let mut section = Section::new(&format!("Manage {}", self.kind.as_str()));
-        section.notes.push(self.arn().to_owned());
+        let mut section =
+            Section::new(&format!("Manage {}", self.kind.as_str())).with_note(self.arn());
         let rename = |field| {
             self.form("Update*", "Rename")
                 .dialog(
@@ -442,7 +428,7 @@ impl<'a> Entity<'a> {
         let action = if iam_arn::is_service_linked_role(self.arn()) {
             "iam:DeleteServiceLinkedRole".to_owned()
         } else {
-            format!("iam:Delete{}", self.kind.title())
+            self.kind.operation("iam:Delete*")
         };
         let label = format!("Delete {}", self.kind.as_str());
         let delete = Link::new(&label, self.kind.deletion_url(self.identifier()));

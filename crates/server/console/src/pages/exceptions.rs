@@ -37,18 +37,17 @@ fn row(ctx: &PageContext<'_>, exception: &pb::ControlException) -> Row {
     let row = Row::new(format!("{subject}: {}", exception.control), text);
     match exception.state.as_str() {
         "ACTIVE" => {
-            let permission = "tidegate:DeleteControlException";
-            let revoke = Form::new("DeleteControlException", permission, "Revoke")
+            let revoke = Form::tidegate("DeleteControlException", "Revoke")
                 .hidden("id", id)
                 .dialog(
                     format!("Revoke the exception for {subject}?"),
                     "The control will apply to them again. The exception stays listed as evidence.",
                 )
                 .command(Command::new("tidegate compliance exception delete").value("", id));
-            row.warning_if(true, "Active until").action(revoke.into_html(ctx))
+            row.warning("Active until").action(revoke.into_html(ctx))
         }
-        "REVOKED" => row.success_if(true, "Revoked"),
-        _ => row.success_if(true, "Expired"),
+        "REVOKED" => row.success("Revoked"),
+        _ => row.success("Expired"),
     }
 }
 
@@ -56,8 +55,7 @@ pub(super) async fn section(ctx: &PageContext<'_>) -> Html {
     let mut section = Section::new("Exceptions");
     let exceptions = section.or_note(list(ctx).await);
     section.rows.extend(exceptions.iter().map(|exception| row(ctx, exception)));
-    let permission = "tidegate:CreateControlException";
-    let create = Form::new("CreateControlException", permission, "Create exception")
+    let create = Form::tidegate("CreateControlException", "Create exception")
         .dialog(
             "Create an exception",
             "You are recorded as the approver. You cannot approve an exception for yourself, or \

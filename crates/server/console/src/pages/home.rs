@@ -79,12 +79,6 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         let timeline = audit_log::timeline(ctx, "", &audit_log::changes(ctx, "").await);
         aside = Html::render(&RecentChanges { timeline });
     }
-    Ok(DetailPage {
-        heading: format!("Signed in as {}", ctx.name()),
-        lead,
-        links: Vec::new(),
-        sections,
-        aside,
-    }
-    .into())
+    let heading = format!("Signed in as {}", ctx.name());
+    Ok(DetailPage { heading, lead, links: Vec::new(), sections, aside }.into())
 }

@@ -4,7 +4,6 @@ use crate::{
     context::PageContext,
     kind::Kind,
     node::ConsoleError,
-    request::link,
     section::{Row, Section},
     xml::Xml,
 };
@@ -35,7 +34,7 @@ pub(super) async fn add_rows(
                 .push(row.linked_if_open(ctx, Kind::Policy.page_url(policy.get("PolicyArn"))));
         }
         for policy in inline.iter().flat_map(|response| response.list("PolicyNames")) {
-            let url = link("/edit", &[("kind", "group"), ("name", name), ("inline", &policy.text)]);
+            let url = Kind::Group.inline_policy_url(name, &policy.text);
             let row = Row::new(&policy.text, format!("Inherited from group {name} (inline)"));
             section.rows.push(row.linked_if_open(ctx, url));
         }

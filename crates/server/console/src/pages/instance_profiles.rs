@@ -9,7 +9,7 @@ use crate::{
     layout::{DetailPage, Page},
     node::ConsoleError,
     request::link,
-    section::{Link, Row, Section},
+    section::{Row, Section, next_page_link},
     xml::Xml,
 };
 
@@ -23,13 +23,8 @@ pub(crate) fn page_url(name: &str) -> String {
 
 fn profile_row(ctx: &PageContext<'_>, profile: &Xml, text: String) -> Row {
     let row = Row::new(profile.get(NAME), text);
-    let may_view = ctx.require("iam:GetInstanceProfile", profile.get("Arn")).is_ok();
+    let may_view = ctx.may("iam:GetInstanceProfile", profile.get("Arn"));
     if may_view { row.linked(page_url(profile.get(NAME))) } else { row }
-}
-
-fn next_page_link(ctx: &PageContext<'_>, listed: &Xml, field: &str) -> Option<Html> {
-    let marker = Some(listed.get("Marker")).filter(|marker| !marker.is_empty())?;
-    Some(Link::new("Next page", ctx.request.url_with(field, marker)).into_html())
 }
 
 fn profile_form(operation: &str, label: &str, profile: &Xml) -> Form {
@@ -60,18 +55,13 @@ pub(crate) async fn list(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         .field(Field::text(NAME, "Name"))
         .field(Field::text("Path", "Path").value("/"));
     section.actions.push(create.into_html(ctx));
-    section.actions.extend(next_page_link(ctx, &listed, "after"));
-    let page = DetailPage {
-        heading: "Instance profiles".to_owned(),
-        lead: "An instance profile passes a role to the machines that are registered with it."
-            .to_owned(),
-        sections: vec![
-            section.into_html_or("No instance profiles."),
-            Html::render(&Command::iam("ListInstanceProfiles")),
-        ],
-        ..DetailPage::default()
-    };
-    Ok(page.into())
+    section.actions.extend(next_page_link(ctx, "after", listed.get("Marker")));
+    let lead = "An instance profile passes a role to the machines that are registered with it.";
+    let sections = vec![
+        section.into_html_or("No instance profiles."),
+        Html::render(&Command::iam("ListInstanceProfiles")),
+    ];
+    Ok(DetailPage::new("Instance profiles", lead, sections).into())
 }
 
 pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
@@ -86,7 +76,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     if let Some(role) = profile.list("Roles").first() {
         let (role, arn) = (role.get("RoleName"), role.get("Arn"));
         let row = Row::new(role, arn).action(remove_role_form(ctx, profile, role));
-        let may_view = ctx.require("iam:GetRole", arn).is_ok();
+        let may_view = ctx.may("iam:GetRole", arn);
         roles.rows.push(if may_view { row.linked(Kind::Role.page_url(role)) } else { row });
         manage.notes.push("To delete this instance profile, first remove its role.".to_owned());
     } else {
@@ -101,21 +91,17 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
             .dialog(format!("Delete {name}?"), "This can’t be undone.");
         manage.actions.push(delete.into_html(ctx));
     }
-    let mut register = Section::new("Instances");
-    register.notes.push("To give a machine the role, register it with this profile.".to_owned());
+    let mut register = Section::new("Instances")
+        .with_note("To give a machine the role, register it with this profile.");
     register.body =
         Html::render(&Command::new("tidegate instance register").value("--profile-name ", name));
-    let page = DetailPage {
-        heading: name.to_owned(),
-        lead: format!("Instance profile, created {}.", ctx.ago(profile.time("CreateDate"))),
-        sections: vec![
-            roles.into_html_or("No role, so its instances get no credentials."),
-            register.into_html(),
-            manage.into_html(),
-        ],
-        ..DetailPage::default()
-    };
-    Ok(page.into())
+    let lead = format!("Instance profile, created {}.", ctx.ago(profile.time("CreateDate")));
+    let sections = vec![
+        roles.into_html_or("No role, so its instances get no credentials."),
+        register.into_html(),
+        manage.into_html(),
+    ];
+    Ok(DetailPage::new(name, lead, sections).into())
 }
 
 /// Lists the instance profiles that contain a role.
@@ -136,6 +122,6 @@ pub(crate) async fn of_role(ctx: &PageContext<'_>, role: &str, arn: &str) -> Htm
         )
         .field(Field::text(NAME, "Instance profile"));
     section.actions.push(add.into_html(ctx));
-    section.actions.extend(next_page_link(ctx, &listed, "profiles"));
+    section.actions.extend(next_page_link(ctx, "profiles", listed.get("Marker")));
     section.into_html_or("Not in any instance profile.")
 }

@@ -84,7 +84,8 @@ fn without_organization() -> Page {
             .to_owned(),
     );
     section.body = Html::render(&Command::new("aws organizations create-organization"));
-    summary_page("This account is not in an organization.", vec![section.into_html()])
+    DetailPage::new(TITLE, "This account is not in an organization.", vec![section.into_html()])
+        .into()
 }
 
 /// Shows only what `DescribeOrganization` returns, and the `reason` why there is no more.
@@ -96,17 +97,11 @@ fn without_tree(ctx: &PageContext<'_>, organization: &OrganizationState, reason:
         Row::new("Management account", management_account.to_string()),
     ];
     summary.body = Html::render(&Command::new("aws organizations describe-organization"));
-    let mut tree = Section::new("Tree and policies");
-    tree.notes.push(reason);
+    let tree = Section::new("Tree and policies").with_note(reason);
     let lead = if management_account == ctx.viewer.account {
         "This account manages an organization."
     } else {
         "This account is a member of an organization."
     };
-    summary_page(lead, vec![summary.into_html(), tree.into_html()])
-}
-
-fn summary_page(lead: &str, sections: Vec<Html>) -> Page {
-    let (heading, lead) = (TITLE.to_owned(), lead.to_owned());
-    DetailPage { heading, lead, sections, ..DetailPage::default() }.into()
+    DetailPage::new(TITLE, lead, vec![summary.into_html(), tree.into_html()]).into()
 }

@@ -42,15 +42,10 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
             .dialog("Delete the password policy?", "The default policy will apply instead.");
         section.actions.push(delete.into_html(ctx));
     }
-    let page = DetailPage {
-        heading: "Password policy".to_owned(),
-        lead: "The requirements for the passwords of this account’s IAM users. They do not apply \
-               to the root user."
-            .to_owned(),
-        sections: vec![section.into_html(), rule_set(ctx).await],
-        ..DetailPage::default()
-    };
-    Ok(page.into())
+    let lead = "The requirements for the passwords of this account’s IAM users. They do not apply \
+        to the root user.";
+    let sections = vec![section.into_html(), rule_set(ctx).await];
+    Ok(DetailPage::new("Password policy", lead, sections).into())
 }
 
 fn default_rows() -> Vec<Row> {

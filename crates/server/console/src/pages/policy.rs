@@ -13,7 +13,7 @@ use crate::{
     layout::Page,
     node::ConsoleError,
     request::link,
-    section::{Link, Row, Section},
+    section::{Link, Row, Section, next_page_link},
 };
 
 pub(crate) async fn document(
@@ -32,7 +32,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let (arn, default_version) = (policy.arn(), policy.details().get("DefaultVersionId"));
     let mut text = Section::new("Policy document");
     let policy_text = text.or_note(document(ctx, arn, default_version).await);
-    text.body = code::listing(&code::indent_if_minified(&policy_text), |_| false);
+    text.body = code::policy(&policy_text);
     if !policy.is_aws_managed() {
         let edit = Link::new("Edit policy", link("/edit", &[("kind", "policy"), ("name", arn)]));
         text.actions.push(edit.requiring(ctx, "iam:CreatePolicyVersion", Some(arn)).into_html());
@@ -59,7 +59,7 @@ async fn attached_entities(policy: &Entity<'_>) -> Html {
                 .push(Row::new(name, kind.title()).linked_if_open(policy.ctx, kind.page_url(name)));
         }
     }
-    section.actions.push(policy.next_page_link(&found));
+    section.actions.extend(next_page_link(policy.ctx, "after", found.get("Marker")));
     section.into_html_or("Not attached. You can attach it from the page of a user, group or role.")
 }
 

@@ -1,29 +1,29 @@
 //! OIDC and SAML identity providers, and the roles that trust them.
 
-use tidegate_model::{AccountState, Collection};
+use tidegate_model::AccountState;
 use tidegate_policy::{
     ConditionEntry, PolicyDocument, PolicyKind, PrincipalBlock, Statement, StatementEffect,
     iam_arn,
     internals::{Comparison, Qualifier},
 };
 
-use super::sign_in_settings;
+use super::{
+    create::trust::{DEFAULT_AUDIENCE, GITHUB_HOST},
+    sign_in_settings,
+};
 use crate::{
     context::PageContext,
     form::{Field, Form, Input},
     html::Html,
-    humanize,
+    humanize::{self, provider_name},
     kind::Kind,
     layout::{DetailPage, Page},
     node::ConsoleError,
     request::link,
-    section::{Link, Row, Section},
+    section::{Link, Row, Section, next_page_link},
     xml::Xml,
 };
 
-const GITHUB: &str = "token.actions.githubusercontent.com";
-/// The audience that `aws-actions/configure-aws-credentials` requests.
-const GITHUB_AUDIENCE: &str = "sts.amazonaws.com";
 /// Roles per page.
 const ROLES_MAX: usize = 50;
 const METADATA: Input = Input::TextArea { file: "metadata.xml" };
@@ -32,32 +32,18 @@ pub(crate) fn page_url(arn: &str) -> String {
     link("/provider", &[("name", arn)])
 }
 
-/// Returns a provider's name. That of an OIDC provider is its URL without the scheme.
-fn name_of(arn: &str) -> &str {
-    arn.split_once('/').map_or(arn, |(_, name)| name)
-}
-
 /// Creates a provider's row, with a link if the user may perform the action `get` on it.
 fn provider_row(ctx: &PageContext<'_>, arn: &str, get: &str, text: &str) -> Row {
-    let row = Row::new(name_of(arn), text);
-    if ctx.require(get, arn).is_ok() { row.linked(page_url(arn)) } else { row }
+    let row = Row::new(provider_name(arn), text);
+    if ctx.may(get, arn) { row.linked(page_url(arn)) } else { row }
 }
 
 pub(crate) async fn list(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
-    let page = DetailPage {
-        heading: "Identity providers".to_owned(),
-        lead:
-            "Let workloads and people assume roles with an identity from another system, without \
-               an access key."
-                .to_owned(),
-        sections: vec![
-            oidc_list(ctx).await,
-            saml_list(ctx).await,
-            sign_in_settings::overview(ctx).await,
-        ],
-        ..DetailPage::default()
-    };
-    Ok(page.into())
+    let lead = "Let workloads and people assume roles with an identity from another system, \
+        without an access key.";
+    let sections =
+        vec![oidc_list(ctx).await, saml_list(ctx).await, sign_in_settings::overview(ctx).await];
+    Ok(DetailPage::new("Identity providers", lead, sections).into())
 }
 
 async fn oidc_list(ctx: &PageContext<'_>) -> Html {
@@ -67,7 +53,7 @@ async fn oidc_list(ctx: &PageContext<'_>) -> Html {
     let mut has_github = false;
     for provider in listed.list("OpenIDConnectProviderList") {
         let arn = provider.get("Arn");
-        let is_github = name_of(arn) == GITHUB;
+        let is_github = provider_name(arn) == GITHUB_HOST;
         has_github |= is_github;
         let text = if is_github { "GitHub Actions" } else { "" };
         section.rows.push(provider_row(ctx, arn, "iam:GetOpenIDConnectProvider", text));
@@ -78,13 +64,13 @@ async fn oidc_list(ctx: &PageContext<'_>) -> Html {
     let audience = Field::text("ClientIDList.member.1", "Audience (client ID)");
     if !has_github {
         let github = create("Add GitHub Actions", "github")
-            .resource(&ctx.arn(&format!("oidc-provider/{GITHUB}")))
-            .hidden("Url", &format!("https://{GITHUB}"))
+            .resource(&ctx.arn(&format!("oidc-provider/{GITHUB_HOST}")))
+            .hidden("Url", &format!("https://{GITHUB_HOST}"))
             .dialog(
                 "Add GitHub Actions",
                 "This grants no access yet. Next, create a role that trusts one repository.",
             )
-            .field(audience.clone().value(GITHUB_AUDIENCE));
+            .field(audience.clone().value(DEFAULT_AUDIENCE));
         section.actions.push(github.into_html(ctx));
     }
     let other = create("Add OIDC provider", "none")
@@ -135,7 +121,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let form = |operation: &str, label: &str| {
         Form::iam(operation, label).resource(arn).hidden(parameter, arn)
     };
-    let name = name_of(arn);
+    let name = provider_name(arn);
     let mut sections = vec![trusting_roles(ctx, arn).await];
     if is_oidc {
         let audiences: Vec<&str> =
@@ -143,15 +129,14 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         sections
             .extend([audience_section(ctx, &audiences, form), thumbprints(ctx, &details, form)]);
         // GitHub issues these tokens only to workflows.
-        if name != GITHUB {
+        if name != GITHUB_HOST {
             sections.push(sign_in_settings::section(ctx, arn, Some(&audiences)).await);
         }
     } else {
         sections.push(metadata(ctx, &details, form));
         sections.push(sign_in_settings::section(ctx, arn, None).await);
     }
-    let mut manage = Section::new("Manage provider");
-    manage.notes.push(arn.to_owned());
+    let mut manage = Section::new("Manage provider").with_note(arn);
     let delete = form(&format!("Delete{kind}Provider"), "Delete provider").dialog(
         format!("Delete {name}?"),
         "No one will be able to assume a role or sign in through it, and its console sessions \
@@ -161,7 +146,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     sections.push(manage.into_html());
     let protocol = if is_oidc { "OpenID Connect" } else { "SAML" };
     let lead = format!("{protocol} provider, created {}.", ctx.ago(details.time("CreateDate")));
-    Ok(DetailPage { heading: name.to_owned(), lead, sections, ..DetailPage::default() }.into())
+    Ok(DetailPage::new(name, lead, sections).into())
 }
 
 fn audience_section(
@@ -296,8 +281,7 @@ async fn load_trusting_roles(
     arn: &str,
 ) -> Result<Vec<TrustingRole>, ConsoleError> {
     // `ListRoles` returns the trust policies.
-    ctx.require("iam:ListRoles", &ctx.arn("role/*"))?;
-    let account = ctx.node.snapshot("ListRoles", Some(Collection::Roles)).await?.account;
+    let account = ctx.list_snapshot(Kind::Role).await?.account;
     let (arn, start) = (arn.to_owned(), ctx.query("from").to_ascii_lowercase());
     ctx.compute(move || find_trusting_roles(&account, &arn, &start)).await
 }
@@ -309,22 +293,21 @@ async fn trusting_roles(ctx: &PageContext<'_>, arn: &str) -> Html {
         let row = Row::new(&*role.name, role.conditions.join("; "))
             .warning_if(role.allows_any_identity, "Not limited to specific identities");
         let role_arn = ctx.arn(&format!("role{}{}", role.path, role.name));
-        let may_view = ctx.require("iam:GetRole", &role_arn).is_ok();
+        let may_view = ctx.may("iam:GetRole", &role_arn);
         section.rows.push(if may_view { row.linked(Kind::Role.page_url(&role.name)) } else { row });
     }
     if ctx.is_offered("iam:CreateRole") {
         section.actions.push(Link::new("Create role", new_role_url(arn)).into_html());
     }
     if let Some(next) = roles.get(ROLES_MAX) {
-        let url = ctx.request.url_with("from", &next.name);
-        section.actions.push(Link::new("Next page", url).into_html());
+        section.actions.extend(next_page_link(ctx, "from", &next.name));
     }
     section.into_html_or("No role’s trust policy names this provider.")
 }
 
 fn new_role_url(arn: &str) -> String {
-    let template = match name_of(arn) {
-        GITHUB => "github",
+    let template = match provider_name(arn) {
+        GITHUB_HOST => "github",
         _ if iam_arn::has_type(arn, "oidc-provider") => "oidc",
         _ => "saml",
     };

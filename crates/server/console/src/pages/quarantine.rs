@@ -75,7 +75,7 @@ impl<'a> QuarantinePanel<'a> {
             let id = &quarantine.quarantine_id;
             let is_own = AccountId::in_arn(&quarantine.issued_by) == Some(ctx.viewer.account);
             let can_lift = ctx.viewer.is_operator || (is_root && is_own);
-            let lift = Form::new("LiftQuarantine", "tidegate:LiftQuarantine", "Lift quarantine")
+            let lift = Form::tidegate("LiftQuarantine", "Lift quarantine")
                 .resource(arn)
                 .hidden("id", id)
                 .dialog(
@@ -89,7 +89,7 @@ impl<'a> QuarantinePanel<'a> {
                 quarantine,
             });
         }
-        let form = Form::new("Quarantine", "tidegate:Quarantine", &format!("Quarantine {name}"))
+        let form = Form::tidegate("Quarantine", &format!("Quarantine {name}"))
             .resource(arn)
             .hidden("arn", arn)
             .field(Field::text("reason", "Reason (visible to the target)"))
@@ -166,13 +166,8 @@ fn receipt(
             Event::Acknowledged(arrival) => {
                 let after = humanize::from_proto_duration(arrival.estimate)
                     .map(|time| format!(" after {}", humanize::duration(time)));
-                nodes.rows.push(
-                    Row::new(
-                        format!("{} {}", arrival.node, arrival.region),
-                        after.unwrap_or_default(),
-                    )
-                    .success_if(true, "Enforced"),
-                );
+                let label = format!("{} {}", arrival.node, arrival.region);
+                nodes.rows.push(Row::new(label, after.unwrap_or_default()).success("Enforced"));
             }
             Event::Finished(finished) => missing = finished.missing,
         }
@@ -183,49 +178,30 @@ fn receipt(
         .value("", &quarantine.target_arn)
         .value("--reason ", &quarantine.reason)
         .value("--for ", ctx.posted("duration"));
-    for node in &missing {
-        nodes.rows.push(
-            Row::new(
-                node,
-                "It will apply the quarantine once it is reachable. To apply it there now, run \
-                 the command below.",
-            )
-            .warning_if(true, "Not confirmed."),
-        );
-    }
+    let advice = "It will apply the quarantine once it is reachable. To apply it there now, run \
+                  the command below.";
+    nodes.rows.extend(missing.iter().map(|node| Row::new(node, advice).warning("Not confirmed.")));
     nodes.body = missing
         .iter()
         .map(|node| Html::render(&retry_command.clone().value("--at ", node)))
         .collect();
-    let mut next = Section::new("Next steps");
-    next.rows = quarantine
-        .remaining
-        .iter()
-        .map(|access| {
-            Row::new(
-                "Still valid",
-                format!("{}. To revoke or review it, run: {}", access.description, access.command),
-            )
-        })
-        .collect();
-    next.notes.push(
+    let mut next = Section::new("Next steps").with_note(
         "Deactivate access keys, reset the password or detach policies as needed. \
-         Then lift the quarantine."
-            .to_owned(),
+         Then lift the quarantine.",
     );
-    let mut receipt_section = Section::new("Quarantine ID");
-    receipt_section.notes.push(quarantine.quarantine_id.clone());
+    for access in &quarantine.remaining {
+        let text =
+            format!("{}. To revoke or review it, run: {}", access.description, access.command);
+        next.rows.push(Row::new("Still valid", text));
+    }
+    let receipt_section = Section::new("Quarantine ID").with_note(&quarantine.quarantine_id);
     let heading = match missing.len() {
         0 => format!("{name} is quarantined on all nodes"),
         rest => format!("{name} is quarantined on {reached} of {} nodes", reached + rest),
     };
-    let page = DetailPage {
-        heading,
-        lead: describe(&quarantine),
-        links: vec![(ctx.request.url_with("saved", ""), format!("Back to {name}"))],
-        sections: vec![nodes.into_html(), next.into_html(), receipt_section.into_html()],
-        ..DetailPage::default()
-    };
+    let sections = vec![nodes.into_html(), next.into_html(), receipt_section.into_html()];
+    let page = DetailPage::new(heading, describe(&quarantine), sections)
+        .link(ctx.request.url_with("saved", ""), format!("Back to {name}"));
     Ok(page)
 }
 
@@ -240,7 +216,7 @@ pub(crate) async fn lift(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError>
 }
 
 pub(crate) fn revoke_sessions_form(role: &Entity<'_>) -> Html {
-    Form::new("RevokeSessionsBefore", "tidegate:RevokeSessionsBefore", "Revoke active sessions")
+    Form::tidegate("RevokeSessionsBefore", "Revoke active sessions")
         .resource(role.arn())
         .hidden("arn", role.arn())
         .dialog(
@@ -260,14 +236,12 @@ pub(crate) async fn revoke_sessions(ctx: &PageContext<'_>) -> Result<Outcome, Co
     let response: pb::RevokeSessionsBeforeResponse =
         ctx.grpc(&format!("{SERVICE}/RevokeSessionsBefore"), &request).await?;
     let name = short_name(&request.role_arn);
-    let page = DetailPage {
-        heading: format!("Sessions for {name} were revoked"),
-        lead: format!(
-            "Each node rejects sessions issued before {} as soon as the revocation reaches it.",
-            humanize::proto_date(response.issued_before)
-        ),
-        links: vec![(ctx.request.url_with("saved", ""), format!("Back to {name}"))],
-        ..DetailPage::default()
-    };
+    let heading = format!("Sessions for {name} were revoked");
+    let lead = format!(
+        "Each node rejects sessions issued before {} as soon as the revocation reaches it.",
+        humanize::proto_date(response.issued_before)
+    );
+    let page = DetailPage::new(heading, lead, Vec::new())
+        .link(ctx.request.url_with("saved", ""), format!("Back to {name}"));
     Ok(Outcome::Show(page.into()))
 }

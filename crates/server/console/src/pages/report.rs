@@ -126,8 +126,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
 }
 
 fn overview(ctx: &PageContext<'_>, report: &pb::ComplianceReport) -> DetailPage {
-    let mut about = Section::new("About this report");
-    about.notes.push(render::DISCLAIMER.to_owned());
+    let mut about = Section::new("About this report").with_note(render::DISCLAIMER);
     about.notes.extend_from_slice(&report.limitations);
     about.body = Html::render(&Command::new("tidegate compliance report --standard pci-dss"));
     let mut sections = vec![about.into_html()];

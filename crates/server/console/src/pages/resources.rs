@@ -16,7 +16,7 @@ use crate::{
     layout::{DetailPage, Page},
     node::ConsoleError,
     request::link,
-    section::{Link, Row, Section},
+    section::{Row, Section, next_page_link},
 };
 
 /// Rows per page.
@@ -97,10 +97,7 @@ pub(crate) async fn list(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let mut section =
         Section::new(if ctx.viewer.is_operator { "All accounts" } else { "This account" });
     section.rows.extend(response.resources.iter().map(|resource| row(ctx, resource)));
-    if !response.next_page_token.is_empty() {
-        let url = link("/resources", &[("after", &response.next_page_token)]);
-        section.actions.push(Link::new("Next page", url).into_html());
-    }
+    section.actions.extend(next_page_link(ctx, "after", &response.next_page_token));
     let rows = section.into_html_or("No resources. Create a bucket through a gateway to add one.");
     let page = DetailPage {
         heading: "Resources".to_owned(),
@@ -123,7 +120,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     if resource.policy.is_empty() {
         policy.notes.push("No policy. Other accounts and anonymous clients have no access.".into());
     } else {
-        policy.body = code::listing(&code::indent_if_minified(&resource.policy), |_| false);
+        policy.body = code::policy(&resource.policy);
     }
     let mut sections = vec![summary(ctx, &resource), policy.into_html()];
     let mut links = Vec::new();
@@ -146,13 +143,13 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
 fn summary(ctx: &PageContext<'_>, resource: &Resource) -> Html {
     let access = |text| Row::new("Public access", text);
     let access = match (resource.is_public, is_restricted(resource)) {
-        (false, _) => access("").success_if(true, "Not public"),
+        (false, _) => access("").success("Not public"),
         (true, true) => {
             access("The policy is public, so RestrictPublicBuckets denies all other accounts.")
-                .warning_if(true, "Blocked")
+                .warning("Blocked")
         }
         (true, false) => access("The policy allows public access, or could not be proved not to.")
-            .error_if(true, "Public"),
+            .error("Public"),
     };
     let registered = ctx.ago(resource.create_date.map(from_proto_timestamp));
     let mut section = Section::new("Summary");

@@ -65,16 +65,11 @@ fn search_text(query: &str) -> &str {
 }
 
 async fn search_entities(ctx: &PageContext<'_>, kind: Kind, text: &str) -> Html {
-    let operation = kind.list_operation();
     let mut section = Section::new(match kind {
         Kind::Policy => "Managed policies",
-        _ => operation.trim_start_matches("List"),
+        _ => kind.list_operation().trim_start_matches("List"),
     });
-    let read = async {
-        ctx.require(&format!("iam:{operation}"), &ctx.arn(&format!("{}/*", kind.as_str())))?;
-        ctx.node.snapshot(operation, Some(kind.collection())).await
-    };
-    let snapshot = match read.await {
+    let snapshot = match ctx.list_snapshot(kind).await {
         Ok(snapshot) => snapshot,
         Err(error) => return section.into_html_or(&format!("Not searched. {}", error.message)),
     };

@@ -36,17 +36,12 @@ pub(crate) async fn list(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
             .rows
             .push(Row::new(&stored.prefix, parse(stored)?.description()).linked_if_open(ctx, url));
     }
-    let page = DetailPage {
-        heading: "Service definitions".to_owned(),
-        lead: "Your own services. Policies for them are checked like policies for AWS services."
-            .to_owned(),
-        sections: vec![
-            section.into_html_or("No service definitions. Add one with tidegate service put."),
-            Html::render(&Command::new("tidegate service list")),
-        ],
-        ..DetailPage::default()
-    };
-    Ok(page.into())
+    let lead = "Your own services. Policies for them are checked like policies for AWS services.";
+    let sections = vec![
+        section.into_html_or("No service definitions. Add one with tidegate service put."),
+        Html::render(&Command::new("tidegate service list")),
+    ];
+    Ok(DetailPage::new("Service definitions", lead, sections).into())
 }
 
 pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
@@ -70,16 +65,11 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         let list = if key.multivalued { "ArrayOf" } else { "" };
         Row::new(key.name, described(&format!("{list}{}", key.value_type), description))
     }));
-    let page = DetailPage {
-        heading: prefix.to_owned(),
-        lead: definition.description().to_owned(),
-        sections: vec![
-            actions.into_html(),
-            types.into_html_or("No resource types."),
-            keys.into_html_or("No condition keys."),
-            Html::render(&Command::new("tidegate service get").value("", prefix)),
-        ],
-        ..DetailPage::default()
-    };
-    Ok(page.into())
+    let sections = vec![
+        actions.into_html(),
+        types.into_html_or("No resource types."),
+        keys.into_html_or("No condition keys."),
+        Html::render(&Command::new("tidegate service get").value("", prefix)),
+    ];
+    Ok(DetailPage::new(prefix, definition.description(), sections).into())
 }

@@ -7,6 +7,7 @@ use crate::{
     context::PageContext,
     form::{Field, Form, Input},
     html::Html,
+    humanize::provider_name,
     node::ConsoleError,
     outcome::Outcome,
     section::{Row, Section},
@@ -23,7 +24,7 @@ pub(super) async fn get(
 }
 
 fn disable_form(ctx: &PageContext<'_>, name: &str) -> Html {
-    Form::new("DeleteSignInProvider", "tidegate:DeleteSignInProvider", "Disable sign-in")
+    Form::tidegate("DeleteSignInProvider", "Disable sign-in")
         .resource("*")
         .hidden("name", name)
         .dialog(
@@ -38,7 +39,7 @@ fn disable_form(ctx: &PageContext<'_>, name: &str) -> Html {
 pub(super) async fn overview(ctx: &PageContext<'_>) -> Html {
     let mut section = Section::new("Console sign-in");
     for provider in section.or_note(get(ctx).await).providers {
-        let name = provider.provider_arn.split_once('/').unwrap_or_default().1;
+        let name = provider_name(&provider.provider_arn);
         let text = format!("Through {name}, at {}", provider.sign_in_url);
         section
             .rows
@@ -56,7 +57,7 @@ pub(super) async fn section(ctx: &PageContext<'_>, arn: &str, audiences: Option<
         let redirect = if audiences.is_some() { "Redirect URI" } else { "ACS URL and entity ID" };
         section.rows.extend([
             Row::new(&*provider.name, text)
-                .success_if(true, "Enabled")
+                .success("Enabled")
                 .action(disable_form(ctx, &provider.name)),
             Row::new("Sign-in link", &*provider.sign_in_url),
             Row::new(redirect, &*provider.redirect_url),
@@ -64,7 +65,7 @@ pub(super) async fn section(ctx: &PageContext<'_>, arn: &str, audiences: Option<
     }
     let command =
         Command::new("tidegate sign-in put-provider").field("", "name", "").value("", arn);
-    let form = Form::new("PutSignInProvider", "tidegate:PutSignInProvider", "Enable sign-in")
+    let form = Form::tidegate("PutSignInProvider", "Enable sign-in")
         .resource("*")
         .hidden("arn", arn)
         .dialog(

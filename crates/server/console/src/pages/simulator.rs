@@ -10,7 +10,7 @@ use tidegate_policy::{
 };
 use tidegate_service::{ANONYMOUS, AuthorizationRequest};
 
-use super::resources;
+use super::{policy, resources};
 use crate::{
     access, code,
     command::Command,
@@ -22,7 +22,6 @@ use crate::{
     layout::Page,
     node::{ConsoleError, ExplainedDecision, Member},
     replication::region_of,
-    request::link,
     xml::Xml,
 };
 
@@ -104,16 +103,13 @@ async fn get(
     operation: &str,
     input: &[(&str, &str)],
 ) -> Result<Xml, ConsoleError> {
-    let action = format!("iam:{operation}");
-    if !ctx.is_offered(&action) {
-        return Err(ConsoleError::missing_permission(&action));
-    }
+    ctx.require_offered(&format!("iam:{operation}"))?;
     ctx.iam(operation, input).await
 }
 
 /// Looks up an entity's ARN, which includes its path.
 async fn arn_of(ctx: &PageContext<'_>, kind: Kind, name: &str) -> Result<String, ConsoleError> {
-    let response = get(ctx, &format!("Get{}", kind.title()), &[(kind.parameter(), name)]).await?;
+    let response = get(ctx, &kind.operation("Get*"), &[(kind.parameter(), name)]).await?;
     Ok(response.child(kind.title()).get("Arn").to_owned())
 }
 
@@ -440,14 +436,10 @@ async fn statement_view(
 async fn readable_policy_url(ctx: &PageContext<'_>, source: &PolicySource) -> Option<String> {
     let (kind, owner, name) = match source {
         PolicySource::Managed(arn) | PolicySource::Boundary(arn) => {
-            let (arn, arn_param) = (arn.as_str(), ("PolicyArn", arn.as_str()));
-            let policy = ctx.iam_if_permitted("GetPolicy", arn, &[arn_param]).await.ok()?;
-            let version = ("VersionId", policy.child("Policy").get("DefaultVersionId"));
-            return ctx
-                .iam_if_permitted("GetPolicyVersion", arn, &[arn_param, version])
-                .await
-                .ok()
-                .map(|_| Kind::Policy.page_url(arn));
+            let arn = arn.as_str();
+            let found = ctx.iam_if_permitted("GetPolicy", arn, &[("PolicyArn", arn)]).await.ok()?;
+            policy::document(ctx, arn, found.child("Policy").get("DefaultVersionId")).await.ok()?;
+            return Some(Kind::Policy.page_url(arn));
         }
         PolicySource::UserInline { user, name } => (Kind::User, user, name),
         PolicySource::GroupInline { group, name } => (Kind::Group, group, name),
@@ -459,8 +451,8 @@ async fn readable_policy_url(ctx: &PageContext<'_>, source: &PolicySource) -> Op
         _ => return None,
     };
     let input = [(kind.parameter(), &**owner), ("PolicyName", &**name)];
-    get(ctx, &format!("Get{}Policy", kind.title()), &input).await.ok()?;
-    Some(link("/edit", &[("kind", kind.as_str()), ("name", owner), ("inline", name)]))
+    get(ctx, &kind.operation("Get*Policy"), &input).await.ok()?;
+    Some(kind.inline_policy_url(owner, name))
 }
 
 /// Renders a policy with one statement highlighted. The policy is parsed again because indenting

@@ -104,16 +104,14 @@ fn mfa_device_row(ctx: &PageContext<'_>, device: &pb::MfaDevice, suffix: &str) -
 }
 
 fn lockout_row(profile: &pb::GetSignInProfileResponse) -> Option<Row> {
-    let until = profile.locked_until.map(|until| {
-        format!(
-            " Unrecognized browsers are locked out until {}.",
-            humanize::date(from_proto_timestamp(until))
-        )
-    });
-    let text = format!("{} of 10.{}", profile.failed_attempts, until.unwrap_or_default());
-    (profile.failed_attempts > 0).then(|| {
-        Row::new("Failed attempts", text).warning_if(profile.locked_until.is_some(), "Locked.")
-    })
+    let mut text = format!("{} of 10.", profile.failed_attempts);
+    let is_locked = profile.locked_until.is_some();
+    if is_locked {
+        let until = humanize::proto_date(profile.locked_until);
+        text = format!("{text} Unrecognized browsers are locked out until {until}.");
+    }
+    let row = Row::new("Failed attempts", text).warning_if(is_locked, "Locked.");
+    (profile.failed_attempts > 0).then_some(row)
 }
 
 /// Shows a user's MFA devices and lockout status to an administrator.
@@ -135,7 +133,7 @@ pub(crate) async fn mfa_devices(ctx: &PageContext<'_>, user: &str, arn: &str) ->
             );
         section.rows.push(mfa_device_row(ctx, device, "").action(remove.into_html(ctx)));
     }
-    let unlock = Form::new("UnlockUser", "tidegate:UnlockUser", "Unlock")
+    let unlock = Form::tidegate("UnlockUser", "Unlock")
         .resource(arn)
         .hidden("user", user)
         .dialog(
@@ -153,10 +151,9 @@ fn root_recovery(ctx: &PageContext<'_>, due: prost_types::Timestamp) -> Html {
         "The recovery can be completed after {}. Only the root user can cancel it.",
         humanize::date(from_proto_timestamp(due))
     );
-    section.rows.push(
-        Row::new("Recovery", text)
-            .warning_if(true, "The operator has started a root user recovery."),
-    );
+    section
+        .rows
+        .push(Row::new("Recovery", text).warning("The operator has started a root user recovery."));
     if ctx.viewer.principal.kind == PrincipalKind::Root {
         let cancel = Form::new("CancelRootRecovery", "", "Cancel recovery")
             .dialog("Cancel the root user recovery?", "Its recovery code will stop working.");
@@ -180,7 +177,7 @@ fn sign_in_again_row(ctx: &PageContext<'_>) -> Option<Row> {
     let row =
         Row::new("This session", "Policies that require MFA deny it until you sign in again.");
     let again = Link::new("Sign in with MFA", url).into_html();
-    Some(row.warning_if(true, "Started without MFA.").action(again))
+    Some(row.warning("Started without MFA.").action(again))
 }
 
 /// Returns the signed-in user's sections for the home page. The sign-in endpoint serves the pages
@@ -234,8 +231,6 @@ pub(crate) async fn own_sections(ctx: &PageContext<'_>) -> Vec<Html> {
             "/me/recovery-codes",
             "iam:EnableMFADevice",
         )));
-    }
-    if !profile.mfa_devices.is_empty() {
         section.rows.extend(sign_in_again_row(ctx));
     }
     section.rows.extend(lockout_row(&profile));

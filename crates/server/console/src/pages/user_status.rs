@@ -38,7 +38,7 @@ pub(crate) async fn section(ctx: &PageContext<'_>, user: &str, arn: &str) -> Htm
 }
 
 fn form(operation: &str, label: &str, user: &str, arn: &str) -> Form {
-    Form::new(operation, &format!("tidegate:{operation}"), label).resource(arn).hidden("user", user)
+    Form::tidegate(operation, label).resource(arn).hidden("user", user)
 }
 
 fn command(verb: &str, user: &str) -> Command {
@@ -61,10 +61,9 @@ fn access_row(ctx: &PageContext<'_>, status: &pb::UserStatus, arn: &str) -> Row 
     if status.state != "disabled" {
         let is_active = status.state == "active";
         let row = if is_active {
-            Row::new("Access", "").success_if(true, "Active")
+            Row::new("Access", "").success("Active")
         } else {
-            Row::new("Access", "Extend or remove the end date to restore access.")
-                .error_if(true, "Ended.")
+            Row::new("Access", "Extend or remove the end date to restore access.").error("Ended.")
         };
         return row.action(disable_form(user, arn).into_html(ctx));
     }
@@ -78,7 +77,7 @@ fn access_row(ctx: &PageContext<'_>, status: &pb::UserStatus, arn: &str) -> Row 
         )
         .command(command("enable", user));
     Row::new("Access", format!("By {by}, {when}: “{}”", status.reason))
-        .error_if(true, "Disabled.")
+        .error("Disabled.")
         .action(enable.into_html(ctx))
 }
 
@@ -100,6 +99,7 @@ fn end_date_row(ctx: &PageContext<'_>, status: &pb::UserStatus, arn: &str) -> Ro
         return row;
     }
     let remove = form("UpdateUserStatus", "Remove end date", user, arn)
+        .destructive()
         .hidden("setting", "no_end_date")
         .dialog(format!("Remove the end date of {user}?"), "The user’s access will not expire.")
         .command(command("set", user).literal("--no-end-date"));
@@ -167,7 +167,7 @@ fn mfa_row(ctx: &PageContext<'_>, status: &pb::UserStatus, arn: &str) -> Row {
         )
         .command(command("require-mfa", user).literal("--clear"));
     Row::new("MFA", "Without a device, the user must add one at the next sign-in.")
-        .success_if(true, "MFA is required.")
+        .success("MFA is required.")
         .action(stop.into_html(ctx))
 }
 

@@ -12,10 +12,11 @@ use crate::{
     context::PageContext,
     form::{Field, Form},
     html::Html,
+    kind::is_valid_name,
     layout::{DetailPage, Page},
     node::{AccessKey, ConsoleError},
     outcome::{Outcome, write_token},
-    request::{encode_fields, link},
+    request::{encode_iam, link},
     section::{Row, Section},
     xml::Xml,
 };
@@ -33,7 +34,7 @@ struct RootKey {
 
 pub(super) fn form(ctx: &PageContext<'_>) -> Html {
     let partition = &ctx.viewer.partition;
-    let mut form = Form::new("CreateAccount", "tidegate:CreateAccount", "Create account")
+    let mut form = Form::tidegate("CreateAccount", "Create account")
         .resource("*")
         .dialog(
             "Create an account",
@@ -58,8 +59,7 @@ pub(super) fn form(ctx: &PageContext<'_>) -> Html {
 
 /// Rejects a role that could not be created or used, before the account exists.
 fn check_role(ctx: &PageContext<'_>, role: &str) -> Result<(), ConsoleError> {
-    let is_valid = |c: char| c.is_ascii_alphanumeric() || "+=,.@_-".contains(c);
-    if role.len() > 64 || !role.chars().all(is_valid) {
+    if !role.is_empty() && !is_valid_name(role) {
         return Err(ConsoleError::invalid(
             "A role name has up to 64 letters, digits and characters from +=,.@_-",
         ));
@@ -99,35 +99,30 @@ pub(crate) async fn submit(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
             Ok(latest) => {
                 token = latest;
                 let text = format!("{role} has AdministratorAccess, and trusts your account.");
-                section.rows.push(Row::new("Role", text).success_if(true, "Created."));
+                section.rows.push(Row::new("Role", text).success("Created."));
                 offer_switch(ctx, &mut section, &account, &role);
             }
             Err(error) => {
                 let text = format!("{} Finish {role} with the root user’s key.", error.message);
-                section.rows.push(Row::new("Role", text).error_if(true, "Incomplete."));
+                section.rows.push(Row::new("Role", text).error("Incomplete."));
             }
         }
         sections.push(section.into_html());
     }
     sections.push(root_sign_in(&account));
-    let page = DetailPage {
-        heading: format!("Account {} was created", account.name),
-        lead: format!(
-            "Its ID is {}. Copy the root user’s secret access key now: it is shown only once.",
-            account.id
-        ),
-        links: vec![(link(&page_url(&account.id), &[("saved", &token)]), "Done".to_owned())],
-        sections,
-        ..DetailPage::default()
-    };
+    let heading = format!("Account {} was created", account.name);
+    let lead = format!(
+        "Its ID is {}. Copy the root user’s secret access key now: it is shown only once.",
+        account.id
+    );
+    let page = DetailPage::new(heading, lead, sections)
+        .link(link(&page_url(&account.id), &[("saved", &token)]), "Done");
     Ok(Outcome::Show(Page::from(page)))
 }
 
 fn root_key(key: AccessKey<'_>) -> Html {
-    let mut section = Section::new("Root access key");
-    section.rows =
-        vec![Row::new("Access key ID", key.id), Row::new("Secret access key", key.secret)];
-    Html::render(&RootKey { content: section.into_html() })
+    let rows = vec![Row::new("Access key ID", key.id), Row::new("Secret access key", key.secret)];
+    Html::render(&RootKey { content: Section::new("Root access key").with_rows(rows).into_html() })
 }
 
 fn root_sign_in(account: &Account) -> Html {
@@ -172,8 +167,7 @@ async fn call(
     operation: &str,
     input: [(&str, &str); 2],
 ) -> Result<String, ConsoleError> {
-    let form =
-        encode_fields([("Action", operation), ("Version", "2010-05-08")].iter().chain(&input));
+    let form = encode_iam(operation, &input);
     let mut retries = 0;
     loop {
         let response = ctx.node.iam_with_key(key, form.clone()).await?;

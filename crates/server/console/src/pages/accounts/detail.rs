@@ -13,7 +13,6 @@ use crate::{
     layout::{DetailPage, Page},
     node::ConsoleError,
     outcome::{Outcome, write_token},
-    request::link,
     section::{Row, Section},
 };
 
@@ -61,7 +60,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         sections.push(manage(ctx, &account, &arn));
     }
     let lead = format!("Account {}{}.", account.id, if is_own { ", your own" } else { "" });
-    Ok(DetailPage { heading: account.name, lead, sections, ..DetailPage::default() }.into())
+    Ok(DetailPage::new(account.name, lead, sections).into())
 }
 
 async fn quotas(ctx: &PageContext<'_>, id: &str, arn: &str) -> Html {
@@ -69,14 +68,14 @@ async fn quotas(ctx: &PageContext<'_>, id: &str, arn: &str) -> Html {
     let request = pb::ListQuotasRequest { account_id: id.to_owned(), consistency: None };
     let response: pb::ListQuotasResponse =
         section.or_note(ctx.grpc(&format!("{SERVICE}/ListQuotas"), &request).await);
-    let may_change = ctx.viewer.is_operator && ctx.require("tidegate:SetQuota", arn).is_ok();
+    let may_change = ctx.viewer.is_operator && ctx.may("tidegate:SetQuota", arn);
     for quota in &response.quotas {
         let [value, default, max] = [quota.value, quota.default_value, quota.max_value]
             .map(|number| with_separators(number.into()));
         let label = quota.name.trim_end_matches("PerAccount");
         let row = Row::new(label, format!("{value} (default {default}, maximum {max})"));
         let value = quota.value.to_string();
-        let change = Form::new("SetQuota", "tidegate:SetQuota", "Change")
+        let change = Form::tidegate("SetQuota", "Change")
             .resource(arn)
             .hidden("id", id)
             .hidden("name", &quota.name)
@@ -104,7 +103,7 @@ fn manage(ctx: &PageContext<'_>, account: &pb::Account, arn: &str) -> Html {
          delete them.",
         account.id
     );
-    let delete = Form::new("DeleteAccount", "tidegate:DeleteAccount", "Delete account")
+    let delete = Form::tidegate("DeleteAccount", "Delete account")
         .resource(arn)
         .hidden("id", &account.id)
         .dialog(format!("Delete {}?", account.name), &text)
@@ -136,5 +135,5 @@ pub(crate) async fn delete(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
     let response: pb::DeleteAccountResponse =
         ctx.grpc(&format!("{SERVICE}/DeleteAccount"), &request).await?;
     let token = write_token(response.metadata);
-    Ok(Outcome::Redirect(link("/accounts", &[("saved", &token)])))
+    Ok(Outcome::redirect("/accounts", &token))
 }

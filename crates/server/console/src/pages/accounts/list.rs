@@ -35,7 +35,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let (accounts, next) = find(ctx).await?;
     let rows = accounts.into_iter().map(|account| {
         let arn = format!("arn:{}:iam::{}:root", account.partition, account.id);
-        let url = ctx.require("tidegate:GetAccount", &arn).is_ok().then(|| page_url(&account.id));
+        let url = ctx.may("tidegate:GetAccount", &arn).then(|| page_url(&account.id));
         (account, url)
     });
     let list = AccountList {

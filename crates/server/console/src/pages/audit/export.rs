@@ -171,16 +171,9 @@ pub(crate) async fn download(ctx: &PageContext<'_>) -> Result<Page, ConsoleError
         Link::new("Change the search", filter::url(ctx, "/audit")).into_html(),
         Link::new("Export anyway", anyway).into_html(),
     ];
-    let page = DetailPage {
-        heading: "The export would be incomplete".to_owned(),
-        lead: format!(
-            "Nothing was downloaded. The file would have {}.",
-            count(export.events, "event")
-        ),
-        sections: vec![section.into_html()],
-        ..DetailPage::default()
-    };
-    Ok(page.into())
+    let lead =
+        format!("Nothing was downloaded. The file would have {}.", count(export.events, "event"));
+    Ok(DetailPage::new("The export would be incomplete", lead, vec![section.into_html()]).into())
 }
 
 #[cfg(test)]

@@ -29,7 +29,9 @@ pub(super) struct FormPage<'a> {
     pub(super) commands: Html,
 }
 
+#[derive(Default)]
 pub(super) enum Input {
+    #[default]
     Text,
     Password,
     Checkbox,
@@ -40,7 +42,7 @@ pub(super) enum Input {
     Choice(Vec<(String, String)>),
 }
 
-#[derive(Template)]
+#[derive(Default, Template)]
 #[template(path = "create/control.html")]
 pub(super) struct Control {
     name: String,
@@ -54,15 +56,7 @@ pub(super) struct Control {
 
 impl Control {
     pub(super) fn new(name: &str, label: &str, input: Input) -> Self {
-        Self {
-            name: name.to_owned(),
-            label: label.to_owned(),
-            hint: String::new(),
-            input,
-            value: String::new(),
-            is_required: false,
-            has_focus: false,
-        }
+        Self { name: name.to_owned(), label: label.to_owned(), input, ..Self::default() }
     }
 
     pub(super) fn text(name: &str, label: &str) -> Self {
@@ -134,9 +128,7 @@ pub(super) fn list(ctx: &PageContext<'_>, kind: &'static str, label: &str) -> Ht
 }
 
 pub(super) fn section(title: &str, controls: impl IntoIterator<Item = Html>) -> Html {
-    let mut section = Section::new(title);
-    section.body = controls.into_iter().collect();
-    section.into_html()
+    Section::new(title).with_body(controls.into_iter().collect()).into_html()
 }
 
 /// Like [`section`], but shows the missing permission if the user is denied `action`.

@@ -121,13 +121,9 @@ pub(crate) async fn submit(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
         return Err(error);
     }
     let done = link(&Kind::User.page_url(user), &[("saved", &token)]);
-    let page = DetailPage {
-        heading: format!("{user} has a new password"),
-        lead: password.lead().to_owned(),
-        links: vec![(done, "Done".to_owned())],
-        sections: vec![password.instructions(ctx, user)],
-        ..DetailPage::default()
-    };
+    let heading = format!("{user} has a new password");
+    let sections = vec![password.instructions(ctx, user)];
+    let page = DetailPage::new(heading, password.lead(), sections).link(done, "Done");
     Ok(Outcome::Show(page.into()))
 }
 

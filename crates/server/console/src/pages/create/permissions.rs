@@ -4,7 +4,10 @@ use tidegate_policy::aws_managed;
 
 use super::{controls::list_values, steps::Step};
 use crate::{
-    context::PageContext, humanize::short_name, kind::Kind, managed_policies::policy_arn,
+    context::PageContext,
+    humanize::short_name,
+    kind::{Kind, is_valid_name},
+    managed_policies::policy_arn,
     node::ConsoleError,
 };
 
@@ -23,8 +26,7 @@ pub(super) fn name_and_arn<'a>(
     kind: Kind,
 ) -> Result<(&'a str, String), ConsoleError> {
     let name = ctx.posted(kind.parameter()).trim();
-    let is_valid = |c: char| c.is_ascii_alphanumeric() || "+=,.@_-".contains(c);
-    if !(1..=64).contains(&name.len()) || !name.chars().all(is_valid) {
+    if !is_valid_name(name) {
         return Err(ConsoleError::invalid(
             "The name must have 1 to 64 letters, digits or any of +=,.@_- and no spaces.",
         ));
@@ -34,8 +36,7 @@ pub(super) fn name_and_arn<'a>(
 
 /// Returns the ARN of the account's policy with this name, or `Err` if the user cannot find out.
 async fn own_policy(ctx: &PageContext<'_>, name: &str) -> Result<Option<String>, ConsoleError> {
-    ctx.require("iam:ListPolicies", &ctx.arn("policy/*"))?;
-    let snapshot = ctx.node.snapshot("ListPolicies", Some(Kind::Policy.collection())).await?;
+    let snapshot = ctx.list_snapshot(Kind::Policy).await?;
     let mut all = snapshot.account.policies().map(|policy| &policy.meta);
     let found = all.find(|policy| policy.name.eq_ignore_ascii_case(name));
     Ok(found.map(|policy| ctx.arn(&format!("policy{}{}", policy.path, policy.name))))

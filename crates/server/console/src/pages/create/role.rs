@@ -14,6 +14,7 @@ use super::{
 use crate::{
     context::PageContext,
     html::Html,
+    humanize::provider_name,
     kind::Kind,
     layout::{DetailPage, Page},
     node::ConsoleError,
@@ -75,9 +76,7 @@ fn cancel_url(ctx: &PageContext<'_>) -> &'static str {
 }
 
 pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
-    if !ctx.is_offered("iam:CreateRole") {
-        return Err(ConsoleError::missing_permission("iam:CreateRole"));
-    }
+    ctx.require_offered("iam:CreateRole")?;
     let trust = selected(ctx)?;
     let role = [
         Control::text("RoleName", "Name").required().into_html(ctx),
@@ -181,7 +180,7 @@ async fn github_controls(ctx: &PageContext<'_>, wildcards: Control) -> Vec<Contr
         wildcards,
     ];
     let arn = github_arn(ctx);
-    let can_create = ctx.require("iam:CreateOpenIDConnectProvider", &arn).is_ok();
+    let can_create = ctx.may("iam:CreateOpenIDConnectProvider", &arn);
     if can_create && oidc_provider(ctx, &arn).await.is_err() {
         let label = "Add GitHub as an identity provider";
         let hint = "The account needs this once, for all roles that trust GitHub.";
@@ -199,7 +198,7 @@ async fn provider_control(ctx: &PageContext<'_>, trust: Trust, section: &mut Sec
     let listed = ctx.iam_if_permitted(operation, "*", &[]).await;
     let choice = |provider: &Xml| {
         let arn = provider.get("Arn");
-        (arn.to_owned(), arn.split_once('/').map_or(arn, |(_, name)| name).to_owned())
+        (arn.to_owned(), provider_name(arn).to_owned())
     };
     let choices: Vec<_> = listed.iter().flat_map(|list| list.list(member)).map(choice).collect();
     if listed.is_ok() && choices.is_empty() {
@@ -323,7 +322,7 @@ async fn findings(ctx: &PageContext<'_>, policy: &str) -> Result<Vec<Row>, Conso
     findings.sort_by_key(|finding| finding.code.level());
     let rows = findings.iter().take(FINDINGS_MAX).map(|finding| {
         Row::new(format!("Line {}", finding.line), finding.message.replace('`', ""))
-            .warning_if(true, "Security warning.")
+            .warning("Security warning.")
             .error_if(finding.code.level() == LintLevel::Error, "Error.")
     });
     Ok(rows.collect())
@@ -338,7 +337,7 @@ pub(crate) async fn preview(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErr
     let all = || [&plan.creation].into_iter().chain(&plan.rest);
     let mut changes = Section::new("Changes");
     changes.rows = all().map(|step| Row::new(&*step.description, step.detail())).collect();
-    let warnings = plan.warnings.iter().map(|text| Row::new("Note", "").warning_if(true, text));
+    let warnings = plan.warnings.iter().map(|text| Row::new("Note", "").warning(text));
     changes.rows.extend(warnings);
     let fields = FIELDS.into_iter().chain(controls::POLICY_FIELDS);
     let form = FormPage {
@@ -361,9 +360,9 @@ pub(crate) async fn submit(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
     let mut token = String::new();
     plan.creation.run(ctx, &mut token).await?;
     let failures = steps::run_all(ctx, &plan.rest, Vec::new(), &mut token).await;
-    let can_view = ctx.require("iam:GetRole", &arn).is_ok();
+    let can_view = ctx.may("iam:GetRole", &arn);
     if failures.is_empty() && can_view {
-        return Ok(Outcome::Redirect(link(&usage::page_url(name), &[("saved", &token)])));
+        return Ok(Outcome::redirect(&usage::page_url(name), &token));
     }
     let mut page = DetailPage { heading: format!("{name} was created"), ..DetailPage::default() };
     if !failures.is_empty() {

@@ -4,7 +4,7 @@ use crate::{
     command::{Command, option},
     context::PageContext,
     html::Html,
-    node::{ConsoleError, Permission, PermissionHint, PermissionTarget},
+    node::{ConsoleError, Permission, PermissionTarget},
     section::{Row, Section},
 };
 
@@ -47,12 +47,8 @@ impl Step {
 
     /// Fails if the step is certain to be denied.
     pub(super) fn check(&self, ctx: &PageContext<'_>) -> Result<(), ConsoleError> {
-        require(
-            ctx,
-            &self.description,
-            &format!("iam:{}", self.operation),
-            self.resource.as_deref(),
-        )
+        let action = format!("iam:{}", self.operation);
+        require(ctx, &self.description, &action, self.resource.as_deref())
     }
 
     /// Makes the call, and replaces `token` with its consistency token.
@@ -61,8 +57,7 @@ impl Step {
         ctx: &PageContext<'_>,
         token: &mut String,
     ) -> Result<(), ConsoleError> {
-        let input: Vec<_> = self.input.iter().map(|(name, value)| (*name, &**value)).collect();
-        match ctx.iam_write(self.operation, &input).await {
+        match ctx.iam_write(self.operation, &self.input).await {
             Ok((_, new_token)) => *token = new_token,
             Err(error) if self.may_exist && error.code == "EntityAlreadyExists" => {}
             Err(error) => return Err(error),
@@ -98,10 +93,10 @@ pub(super) fn require(
     action: &str,
     resource: Option<&str>,
 ) -> Result<(), ConsoleError> {
-    if ctx.node.permission_hint(action, resource) != PermissionHint::Denied {
-        return Ok(());
+    if ctx.is_denied(action, resource) {
+        return Err(denial(description, action, resource));
     }
-    Err(denial(description, action, resource))
+    Ok(())
 }
 
 /// Like [`require`], for a request whose condition keys are all known.
@@ -131,7 +126,7 @@ fn denial(description: &str, action: &str, resource: Option<&str>) -> ConsoleErr
 
 /// Returns the row for a step that failed.
 pub(super) fn failure_row(description: &str, error: ConsoleError) -> Row {
-    Row::new(description, error.into_user_facing().message).error_if(true, "Failed.")
+    Row::new(description, error.into_user_facing().message).error("Failed.")
 }
 
 /// Runs the steps until one fails, or none if there are earlier `failures`. Returns the failures,
@@ -144,7 +139,7 @@ pub(super) async fn run_all(
 ) -> Vec<Row> {
     for step in steps {
         if !failures.is_empty() {
-            failures.push(Row::new(&*step.description, "").warning_if(true, "Skipped."));
+            failures.push(Row::new(&*step.description, "").warning("Skipped."));
         } else if let Err(error) = step.run(ctx, token).await {
             failures.push(failure_row(&step.description, error));
         }
@@ -153,7 +148,5 @@ pub(super) async fn run_all(
 }
 
 pub(super) fn failure_section(failures: Vec<Row>) -> Html {
-    let mut section = Section::new("Remaining steps");
-    section.rows = failures;
-    section.into_html()
+    Section::new("Remaining steps").with_rows(failures).into_html()
 }

@@ -4,9 +4,9 @@ use serde_json::{Map, Value, json};
 
 use crate::{code, node::ConsoleError};
 
-pub(super) const GITHUB_HOST: &str = "token.actions.githubusercontent.com";
+pub(crate) const GITHUB_HOST: &str = "token.actions.githubusercontent.com";
 /// The audience that `aws-actions/configure-aws-credentials` requests by default.
-pub(super) const DEFAULT_AUDIENCE: &str = "sts.amazonaws.com";
+pub(crate) const DEFAULT_AUDIENCE: &str = "sts.amazonaws.com";
 pub(super) const INSTANCE_SERVICE: &str = "ec2.amazonaws.com";
 /// Maximum length of a claim.
 const CLAIM_BYTES_MAX: usize = 255;

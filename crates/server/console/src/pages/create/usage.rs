@@ -35,13 +35,11 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let response = ctx.iam("GetRole", &[("RoleName", ctx.query("name"))]).await?;
     let role = response.child("Role");
     let (name, arn) = (role.get("RoleName"), role.get("Arn"));
-    let page = DetailPage {
-        heading: format!("Use the role {name}"),
-        lead: "Copy the settings for the principals that the role trusts.".to_owned(),
-        links: vec![(Kind::Role.page_url(name), format!("View {name}"))],
-        sections: sections(ctx, arn, &role.document("AssumeRolePolicyDocument")?),
-        ..DetailPage::default()
-    };
+    let heading = format!("Use the role {name}");
+    let lead = "Copy the settings for the principals that the role trusts.";
+    let sections = sections(ctx, arn, &role.document("AssumeRolePolicyDocument")?);
+    let page = DetailPage::new(heading, lead, sections)
+        .link(Kind::Role.page_url(name), format!("View {name}"));
     Ok(page.into())
 }
 

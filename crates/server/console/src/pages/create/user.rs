@@ -36,9 +36,7 @@ const STARTER_POLICIES: [(&str, &str, &str, &str); 2] = [
 ];
 
 pub(crate) fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
-    if !ctx.is_offered("iam:CreateUser") {
-        return Err(ConsoleError::missing_permission("iam:CreateUser"));
-    }
+    ctx.require_offered("iam:CreateUser")?;
     let name = Control::text("UserName", "Name").required().into_html(ctx);
     let starters = STARTER_POLICIES.map(|(field, policy, label, text)| {
         Control::checkbox(field, label, true).hint(&format!("{policy}: {text}")).into_html(ctx)
@@ -142,7 +140,7 @@ pub(crate) async fn submit(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
     }
     let failures = steps::run_all(ctx, &rest, failures, &mut token).await;
     let url = link(&Kind::User.page_url(name), &[("saved", &token)]);
-    let can_view = ctx.require("iam:GetUser", &arn).is_ok();
+    let can_view = ctx.may("iam:GetUser", &arn);
     let mut page = DetailPage { heading: format!("{name} was created"), ..DetailPage::default() };
     if !failures.is_empty() {
         page.heading = format!("{name} was created, but is not fully set up");

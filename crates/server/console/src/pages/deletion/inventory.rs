@@ -13,7 +13,6 @@ use tidegate_proto::{
 
 use super::plan::{Plan, Step, Subject};
 use crate::{
-    access,
     context::PageContext,
     humanize::{self, short_name},
     kind::Kind,
@@ -70,7 +69,7 @@ pub(super) async fn subject(
     }
     let mut input = vec![(kind.parameter(), identifier)];
     input.extend((kind == Kind::Group).then_some(("MaxItems", "1")));
-    let response = ctx.iam_strong(&format!("Get{}", kind.title()), &input).await?;
+    let response = ctx.iam_strong(&kind.operation("Get*"), &input).await?;
     Ok(parse_subject(kind, response.child(kind.title())))
 }
 
@@ -129,7 +128,7 @@ async fn pages(
     operation: &str,
     filter: Option<(&str, &str)>,
 ) -> Result<Vec<Xml>, ConsoleError> {
-    let operation = operation.replace('*', owner.kind.title());
+    let operation = owner.kind.operation(operation);
     ctx.require(&format!("iam:{operation}"), &owner.arn)?;
     let (mut pages, mut marker) = (Vec::new(), String::new());
     while pages.len() < PAGES_MAX {
@@ -156,8 +155,8 @@ fn items<'a>(pages: &'a [Xml], element: &'a str) -> impl Iterator<Item = &'a Xml
 impl Inventory<'_> {
     /// Returns whether the user may perform a read action, and remembers it if not.
     fn can_read(&mut self, operation: &str) -> bool {
-        let action = format!("iam:{}", operation.replace('*', self.subject.kind.title()));
-        let is_allowed = self.ctx.require(&action, &self.subject.arn).is_ok();
+        let action = format!("iam:{}", self.subject.kind.operation(operation));
+        let is_allowed = self.ctx.may(&action, &self.subject.arn);
         if !is_allowed && !self.unreadable.contains(&action) {
             self.unreadable.push(action);
         }
@@ -183,9 +182,7 @@ impl Inventory<'_> {
         for group in items(&listed, "Groups").map(|group| parse_subject(Kind::Group, group)) {
             let step = group.step("RemoveUserFromGroup").input("UserName", &user.name);
             let step = step.shown("Groups", &group.name, "Remove the user from the group");
-            plan.push(
-                step.linked(access::link_if_open(self.ctx, Kind::Group.page_url(&group.name))),
-            );
+            plan.push(step.linked(self.ctx, Kind::Group.page_url(&group.name)));
             owners.push(group);
         }
         self.policies(plan).await?;
@@ -251,10 +248,7 @@ impl Inventory<'_> {
             let arn = policy.get("PolicyArn");
             let step = subject.step("Detach*Policy").input("PolicyArn", arn);
             let step = step.shown("Policies", short_name(arn), "Detach the managed policy");
-            plan.push(
-                step.key(POLICY_ARN_KEY, arn)
-                    .linked(access::link_if_open(self.ctx, Kind::Policy.page_url(arn))),
-            );
+            plan.push(step.key(POLICY_ARN_KEY, arn).linked(self.ctx, Kind::Policy.page_url(arn)));
         }
         for policy in items(&self.list("List*Policies", None).await?, "PolicyNames") {
             let step = subject.step("Delete*Policy").input("PolicyName", &policy.text);
@@ -309,7 +303,7 @@ impl Inventory<'_> {
             let name = user.get("UserName");
             let step = group.step("RemoveUserFromGroup").input("UserName", name);
             let step = step.shown("Members", name, "Remove the user from the group");
-            plan.push(step.linked(access::link_if_open(self.ctx, Kind::User.page_url(name))));
+            plan.push(step.linked(self.ctx, Kind::User.page_url(name)));
         }
         if !plan.removals().is_empty() && has_deny(self.ctx, group).await.unwrap_or(true) {
             plan.warnings.push(
@@ -337,12 +331,12 @@ impl Inventory<'_> {
             for name in items(&attached, &element).map(|entity| entity.get(parameter)) {
                 let target = PermissionTarget::Entity(entity_kind, name.to_owned());
                 plan.push(
-                    Step::new(&format!("Detach{}Policy", kind.title()), target)
+                    Step::new(&kind.operation("Detach*Policy"), target)
                         .input(parameter, name)
                         .input("PolicyArn", arn)
                         .key(POLICY_ARN_KEY, arn)
                         .shown("Attached to", name, effect)
-                        .linked(access::link_if_open(self.ctx, kind.page_url(name))),
+                        .linked(self.ctx, kind.page_url(name)),
                 );
             }
         }
@@ -401,7 +395,7 @@ async fn has_deny(ctx: &PageContext<'_>, owner: &Subject) -> Result<bool, Consol
             }
         }
     }
-    let get = format!("Get{}Policy", owner.kind.title());
+    let get = owner.kind.operation("Get*Policy");
     for page in &pages(ctx, owner, "List*Policies", None).await? {
         for name in page.list("PolicyNames") {
             ctx.require(&format!("iam:{get}"), &owner.arn)?;

@@ -3,7 +3,9 @@
 use aws_lc_rs::digest::{SHA256, digest};
 
 use crate::{
+    access::link_if_open,
     command::{Command, option},
+    context::PageContext,
     humanize::short_name,
     kind::Kind,
     node::{Permission, PermissionTarget},
@@ -35,7 +37,7 @@ impl Subject {
 
     /// Creates a step that acts on this entity. A `*` in `operation` is replaced by its kind.
     pub(super) fn step(&self, operation: &str) -> Step {
-        let operation = operation.replace('*', self.kind.title());
+        let operation = self.kind.operation(operation);
         Step::new(&operation, PermissionTarget::Arn(self.arn.clone()))
             .input(self.kind.parameter(), self.identifier())
     }
@@ -91,8 +93,9 @@ impl Step {
         Self { section, label: label.to_owned(), effect, ..self }
     }
 
-    pub(super) fn linked(self, url: String) -> Self {
-        Self { url, ..self }
+    /// Links the step to its item, unless the user cannot open `url`.
+    pub(super) fn linked(self, ctx: &PageContext<'_>, url: String) -> Self {
+        Self { url: link_if_open(ctx, url), ..self }
     }
 
     pub(super) fn sets_boundary(&self) -> bool {
@@ -156,7 +159,7 @@ impl Plan {
     pub(super) fn deny_all_first(&mut self, deny_all: &str) {
         let subject = &self.subject;
         let with_boundary_key = ["Detach*Policy", "Delete*Policy", "DeleteRole"]
-            .map(|operation| operation.replace('*', subject.kind.title()));
+            .map(|operation| subject.kind.operation(operation));
         for step in self.steps.iter_mut().filter(|s| with_boundary_key.contains(&s.operation)) {
             step.permission.keys.push((BOUNDARY_KEY, deny_all.to_owned()));
         }

@@ -17,6 +17,7 @@ const EXAMPLE: &str = concat!(
     r#""Resource":"arn:aws:s3:::example-bucket/*"}]}"#,
 );
 
+#[derive(Default)]
 pub(super) struct Target {
     pub(super) heading: String,
     /// URL of the page that the editor was opened from.
@@ -58,14 +59,10 @@ impl Target {
             heading: "Create policy".to_owned(),
             back_url: Kind::Policy.list_path().to_owned(),
             text: EXAMPLE.to_owned(),
-            source: None,
             operation: "CreatePolicy".to_owned(),
-            arn: None,
-            hidden_fields: Vec::new(),
             text_field: "PolicyDocument",
             name_field: Some("PolicyName"),
-            existing_name: None,
-            list_error: None,
+            ..Self::default()
         }
     }
 
@@ -121,7 +118,7 @@ impl Target {
 
     async fn inline(entity: &Entity<'_>) -> Result<Self, ConsoleError> {
         let (ctx, kind, owner) = (entity.ctx, entity.kind, entity.name());
-        let mut target = Self::for_entity(entity, &format!("Put{}Policy", kind.title()));
+        let mut target = Self::for_entity(entity, &kind.operation("Put*Policy"));
         let mut name = ctx.query("inline");
         if name.is_empty() {
             // Reusing a name replaces that policy, and the comparison must reflect this.
@@ -141,12 +138,8 @@ impl Target {
                 };
             }
         } else {
-            let response = ctx
-                .iam(
-                    &format!("Get{}Policy", kind.title()),
-                    &[(kind.parameter(), owner), ("PolicyName", name)],
-                )
-                .await?;
+            let input = [(kind.parameter(), owner), ("PolicyName", name)];
+            let response = ctx.iam(&kind.operation("Get*Policy"), &input).await?;
             target.heading = format!("Inline policy {name} of {owner}");
             target.text = response.document("PolicyDocument")?;
             target.hidden_fields.push(("PolicyName", name.to_owned()));

@@ -91,6 +91,6 @@ async fn document(
     let authorized = ctx.node.organization(OrganizationRead::Policy(id.to_owned())).await?;
     let missing = || ConsoleError::new("NoSuchEntity", "The policy was not found.");
     let policy = authorized.and(snapshot.state.policy(id)).ok_or_else(missing)?.clone();
-    let listing = code::listing(&code::indent_if_minified(&policy.document), |_| false);
+    let listing = code::policy(&policy.document);
     Ok(Document { policy, listing })
 }

@@ -211,12 +211,13 @@ fn tools(ctx: &PageContext<'_>, review: &pb::AccessReview) -> Vec<Html> {
             count(counts.keep, "identity"),
             count(counts.revoke, "identity")
         );
-        let form = Form::new("SignOffAccessReview", "tidegate:SignOffAccessReview", "Sign off")
+        let form = Form::tidegate("SignOffAccessReview", "Sign off")
             .hidden("digest", &review.result_digest)
             .dialog("Sign off this review?", &text);
         tools.push(close(form, "tidegate compliance review sign-off"));
     }
-    let form = Form::new("CancelAccessReview", "tidegate:CancelAccessReview", "Discard review")
+    let form = Form::tidegate("CancelAccessReview", "Discard review")
+        .destructive()
         .dialog("Discard this review?", "It is canceled, and all of its decisions are lost.");
     tools.push(close(form, "tidegate compliance review cancel"));
     tools
@@ -244,7 +245,7 @@ pub(crate) async fn cancel(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
     };
     let response: pb::CancelAccessReviewResponse =
         api::call(ctx, "CancelAccessReview", &request).await?;
-    Ok(Outcome::Redirect(link(api::LIST_PATH, &[("saved", &write_token(response.metadata))])))
+    Ok(Outcome::redirect(api::LIST_PATH, &write_token(response.metadata)))
 }
 
 /// Returns the result of a signed-off review, in a file that is named after its digest.

@@ -169,7 +169,7 @@ impl Selection {
     }
 }
 
-#[derive(Template)]
+#[derive(Default, Template)]
 #[template(path = "reviews/confirm.html")]
 struct Confirmation {
     heading: String,
@@ -188,12 +188,8 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let mut page = Confirmation {
         heading: "Nothing is selected".to_owned(),
         lead: "Go back and select at least one identity.",
-        notes: Vec::new(),
-        warnings: Vec::new(),
-        form: Html::default(),
         back: filter::url(ctx, api::CAMPAIGN_PATH, &[]),
-        caption: String::new(),
-        table: Html::default(),
+        ..Confirmation::default()
     };
     let is_all = ctx.request.query.has("all");
     if is_all {
@@ -227,10 +223,10 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         ),
     };
     let label = format!("{label} {subject}");
-    let form = Form::new(verb.operation(), &format!("tidegate:{}", verb.operation()), &label)
-        .hidden("digest", &selection.digest())
-        .field(field);
+    let form =
+        Form::tidegate(verb.operation(), &label).hidden("digest", &selection.digest()).field(field);
     let form = if is_all { form } else { form.command(command(ctx, verb, &selection)) };
+    let form = if verb == Verb::Revoke { form.destructive() } else { form };
     page.form = form.into_html(ctx);
     (page.heading, page.lead) = (format!("{label}?"), lead);
     let warnings = WARNINGS.iter().zip(selection.warnings).filter(|(_, number)| *number > 0);

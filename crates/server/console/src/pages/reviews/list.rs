@@ -39,20 +39,15 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     schedules.rows.extend(listed.schedules.iter().map(|schedule| schedule_row(ctx, schedule)));
     let default = pb::ReviewSchedule { interval_days: 180, due_days: 30, ..Default::default() };
     schedules.actions.push(schedule_form(ctx, "Set schedule", &default));
-    let page = DetailPage {
-        heading: "Access reviews".to_owned(),
-        lead: "Reviewers keep or revoke each identity’s access. Revocations take effect when the \
-               review is signed off."
-            .to_owned(),
-        sections: vec![
-            open.into_html_or("No open reviews."),
-            schedules.into_html_or("No schedules. PCI DSS requires a review every six months."),
-            closed.into_html_or("No closed reviews."),
-            Html::render(&Command::new("tidegate compliance review list")),
-        ],
-        ..DetailPage::default()
-    };
-    Ok(page.into())
+    let lead = "Reviewers keep or revoke each identity’s access. Revocations take effect when the \
+        review is signed off.";
+    let sections = vec![
+        open.into_html_or("No open reviews."),
+        schedules.into_html_or("No schedules. PCI DSS requires a review every six months."),
+        closed.into_html_or("No closed reviews."),
+        Html::render(&Command::new("tidegate compliance review list")),
+    ];
+    Ok(DetailPage::new("Access reviews", lead, sections).into())
 }
 
 fn review_row(ctx: &PageContext<'_>, review: &pb::AccessReview) -> Row {
@@ -76,7 +71,8 @@ fn schedule_row(ctx: &PageContext<'_>, schedule: &pb::ReviewSchedule) -> Row {
         api::day(schedule.next_start_time),
         api::describe_reviewers(&schedule.reviewer_arns)
     );
-    let remove = Form::new(SCHEDULE, "tidegate:PutAccessReviewSchedule", "Remove")
+    let remove = Form::tidegate(SCHEDULE, "Remove")
+        .destructive()
         .hidden("scope", scope)
         .hidden("interval_days", "0")
         .dialog("Remove this schedule?", "Reviews that have already started stay open.")
@@ -104,7 +100,7 @@ fn with_assignment(form: Form, command: Command, due_days: &str, reviewers: &str
 }
 
 fn start_form(ctx: &PageContext<'_>) -> Html {
-    let form = Form::new("StartAccessReview", "tidegate:StartAccessReview", "Start review")
+    let form = Form::tidegate("StartAccessReview", "Start review")
         .dialog("Start an access review", SCOPE_HELP)
         .field(Field::text("name", "Name"))
         .field(scope_field());
@@ -117,7 +113,7 @@ fn start_form(ctx: &PageContext<'_>) -> Html {
 /// Renders the form for a schedule. If its scope is unspecified, the form asks for one.
 fn schedule_form(ctx: &PageContext<'_>, label: &str, schedule: &pb::ReviewSchedule) -> Html {
     let (scope, interval) = (scope_name(schedule.scope()), schedule.interval_days.to_string());
-    let form = Form::new(SCHEDULE, "tidegate:PutAccessReviewSchedule", label)
+    let form = Form::tidegate(SCHEDULE, label)
         .dialog("Schedule access reviews", SCOPE_HELP)
         .hidden("form", label);
     let form = match schedule.scope() {
@@ -181,5 +177,5 @@ pub(crate) async fn schedule(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleEr
         ..Default::default()
     };
     let response: pb::PutAccessReviewScheduleResponse = api::call(ctx, SCHEDULE, &request).await?;
-    Ok(Outcome::Redirect(link(api::LIST_PATH, &[("saved", &write_token(response.metadata))])))
+    Ok(Outcome::redirect(api::LIST_PATH, &write_token(response.metadata)))
 }

@@ -24,6 +24,7 @@ const CONDITION_CHARS_MAX: usize = 1_000;
 /// Maximum number of granting statements that are shown for each group of actions.
 const STATEMENTS_MAX: usize = 10;
 
+#[derive(Default)]
 pub(super) struct PrincipalRow {
     pub(super) name: String,
     pub(super) url: String,
@@ -109,12 +110,9 @@ impl RowBuilder<'_> {
             !is_own && caller.principal.account.is_some() && caller.kind != CallerKind::AnyAccount;
         let mut row = PrincipalRow {
             name: name.to_owned(),
-            url: String::new(),
             kind: if is_foreign { format!("{kind} in another account") } else { kind.to_owned() },
             is_outside: !is_own,
-            marks: Vec::new(),
-            assume_url: String::new(),
-            grants: Vec::new(),
+            ..PrincipalRow::default()
         };
         let (id, entity) = (&*caller.principal.entity_id, &*caller.principal.principal_arn);
         if is_own && self.quarantined.contains(id) {
@@ -201,8 +199,7 @@ impl RowBuilder<'_> {
     fn statement(&self, statement: &StatementRef) -> (String, String) {
         let inline = |kind: Kind, owner: &str, name: &str| {
             let text = format!("{name} (inline in {} {owner})", kind.as_str());
-            let url = link("/edit", &[("kind", kind.as_str()), ("name", owner), ("inline", name)]);
-            (text, url)
+            (text, kind.inline_policy_url(owner, name))
         };
         let (policy, url) = match statement.policy.source() {
             PolicySource::Managed(arn) => {
