@@ -216,7 +216,7 @@ fn reauthorize_within(
             .check()
             .map_err(|error| Rejection::new(RejectionKind::LimitExceeded, error.to_string()))?;
         if let Some(message) = denial {
-            return Err(Rejection::new(RejectionKind::AccessDenied, message));
+            return Err(Rejection::denied(message));
         }
     }
     Ok(())

@@ -22,7 +22,6 @@ pub use self::compliance::{
     ControlMinimum, Controls, DisableCause, Disabled, InactivityWarning, UserStatus,
 };
 pub use self::placement::{MemberLog, Placement, Roster, SignedRoster};
-use prost::Message;
 
 messages! {
     /// A key-value tag on an entity.
@@ -253,150 +252,101 @@ messages! {
         /// The management account can create task-scoped root sessions.
         root_sessions: bool = (bool, tag = "2");
     }
-}
-
-/// An account.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Account {
-    /// Account ID.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    #[prost(string, tag = "2")]
-    pub name: String,
-    /// Email address of the root user.
-    #[prost(string, tag = "3")]
-    pub email: String,
-    /// Creation time, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "4")]
-    pub created: u64,
-    /// AWS partition, or empty for `aws`.
-    #[prost(string, tag = "120")]
-    pub partition: String,
-    /// Directory log index of the latest alias reservation that was applied. Earlier reservations
-    /// are superseded.
-    #[prost(uint64, tag = "160")]
-    pub aliases_up_to: u64,
-    /// Quotas that an operator has raised.
-    #[prost(message, repeated, tag = "200")]
-    pub quotas: Vec<RaisedQuota>,
-    /// The resets of the time of the account's Raft group, oldest first.
-    #[prost(message, repeated, tag = "220")]
-    pub time_resets: Vec<TimeReset>,
-}
-
-/// An IAM user.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct User {
-    /// Name, in its original case.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    #[prost(string, tag = "2")]
-    pub path: String,
-    /// Unique ID (`AIDA...`).
-    #[prost(string, tag = "3")]
-    pub id: String,
-    /// Creation time, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "4")]
-    pub created: u64,
-    /// ARN of the permissions boundary, or empty for none.
-    #[prost(string, tag = "5")]
-    pub boundary: String,
-    #[prost(message, repeated, tag = "6")]
-    pub tags: Vec<Tag>,
-    /// The creator's unique ID. For a session this is `ID:name`, and for the root user it is the
-    /// account ID.
-    #[prost(string, tag = "180")]
-    pub created_by: String,
-    /// The other users who were behind the creator's credentials, such as the one who assumed its
-    /// role. They are recorded here because the links to them can be deleted.
-    #[prost(string, repeated, tag = "181")]
-    pub origins: Vec<String>,
-    /// `None` until the status is first changed.
-    #[prost(message, optional, boxed, tag = "90")]
-    pub status: Option<Box<UserStatus>>,
-}
-
-/// A role.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Role {
-    /// Name, in its original case.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    #[prost(string, tag = "2")]
-    pub path: String,
-    /// Unique ID (`AROA...`).
-    #[prost(string, tag = "3")]
-    pub id: String,
-    /// Creation time, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "4")]
-    pub created: u64,
-    /// Trust policy document, as submitted.
-    #[prost(string, tag = "5")]
-    pub trust_policy: String,
-    #[prost(string, tag = "6")]
-    pub description: String,
-    /// Maximum session duration, in seconds.
-    #[prost(uint32, tag = "7")]
-    pub session_seconds_max: u32,
-    /// ARN of the permissions boundary, or empty for none.
-    #[prost(string, tag = "8")]
-    pub boundary: String,
-    #[prost(message, repeated, tag = "9")]
-    pub tags: Vec<Tag>,
-    /// Unique IDs of the users, roles and sessions named in the trust policy.
-    ///
-    /// A principal that is missing here is matched by name. That happens when a seed file names a
-    /// principal that does not exist yet.
-    #[prost(message, repeated, tag = "190")]
-    pub trusted: Vec<TrustedPrincipal>,
-    /// The lineages of the callers who wrote the trust policy's grants. See [`crate::authors`].
-    #[prost(string, repeated, tag = "191")]
-    pub trust_authors: Vec<String>,
-}
-
-/// Cluster-wide settings.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Cluster {
-    #[prost(string, tag = "1")]
-    pub id: String,
-    #[prost(string, tag = "2")]
-    pub name: String,
-    /// `true` if the cluster was created in development mode. This cannot be changed.
-    #[prost(bool, tag = "3")]
-    pub development: bool,
-    /// ID of the operator account.
-    #[prost(uint64, tag = "4")]
-    pub operator: u64,
-    /// Creation time, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "5")]
-    pub created: u64,
-    /// The virtual clock, if one was set. Development mode only.
-    #[prost(message, optional, tag = "150")]
-    pub clock: Option<VirtualClock>,
-    /// ID of the cluster whose backup this one was restored from, or empty if it was bootstrapped.
-    #[prost(string, tag = "192")]
-    pub restored_from: String,
-    /// Time of that backup, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "193")]
-    pub backup_taken: u64,
-    /// Time of this cluster's last complete backup, in milliseconds since the Unix epoch, or 0.
-    #[prost(uint64, tag = "210")]
-    pub last_backup: u64,
-    /// `true` from a restore until an operator resumes delivery to the audit sinks.
-    #[prost(bool, tag = "211")]
-    pub sinks_paused: bool,
-    /// The periods whose audit events a restore may have lost, oldest first.
-    #[prost(message, repeated, tag = "212")]
-    pub audit_gaps: Vec<AuditGap>,
-    /// Nodes that were revoked before a restore. Their IDs now belong to other nodes.
-    #[prost(uint64, repeated, tag = "213")]
-    pub formerly_revoked: Vec<u64>,
-    /// The minimum for every account's controls, if one was set.
-    #[prost(message, optional, tag = "310")]
-    pub control_minimum: Option<ControlMinimum>,
-    /// Time of the restore, in milliseconds since the Unix epoch, or 0 if there was none.
-    #[prost(uint64, tag = "214")]
-    pub restored_at: u64,
+    /// An account.
+    Account {
+        /// Account ID.
+        id: u64 = (uint64, tag = "1");
+        name: String = (string, tag = "2");
+        /// Email address of the root user.
+        email: String = (string, tag = "3");
+        /// Creation time, in milliseconds since the Unix epoch.
+        created: u64 = (uint64, tag = "4");
+        /// AWS partition, or empty for `aws`.
+        partition: String = (string, tag = "120");
+        /// Directory log index of the latest alias reservation that was applied. Earlier
+        /// reservations are superseded.
+        aliases_up_to: u64 = (uint64, tag = "160");
+        /// Quotas that an operator has raised.
+        quotas: Vec<RaisedQuota> = (message, repeated, tag = "200");
+        /// The resets of the time of the account's Raft group, oldest first.
+        time_resets: Vec<TimeReset> = (message, repeated, tag = "220");
+    }
+    /// An IAM user.
+    User {
+        /// Name, in its original case.
+        name: String = (string, tag = "1");
+        path: String = (string, tag = "2");
+        /// Unique ID (`AIDA...`).
+        id: String = (string, tag = "3");
+        /// Creation time, in milliseconds since the Unix epoch.
+        created: u64 = (uint64, tag = "4");
+        /// ARN of the permissions boundary, or empty for none.
+        boundary: String = (string, tag = "5");
+        tags: Vec<Tag> = (message, repeated, tag = "6");
+        /// The creator's unique ID. For a session this is `ID:name`, and for the root user it is
+        /// the account ID.
+        created_by: String = (string, tag = "180");
+        /// The other users who were behind the creator's credentials, such as the one who assumed
+        /// its role. They are recorded here because the links to them can be deleted.
+        origins: Vec<String> = (string, repeated, tag = "181");
+        /// `None` until the status is first changed.
+        status: Option<Box<UserStatus>> = (message, optional, boxed, tag = "90");
+    }
+    /// A role.
+    Role {
+        /// Name, in its original case.
+        name: String = (string, tag = "1");
+        path: String = (string, tag = "2");
+        /// Unique ID (`AROA...`).
+        id: String = (string, tag = "3");
+        /// Creation time, in milliseconds since the Unix epoch.
+        created: u64 = (uint64, tag = "4");
+        /// Trust policy document, as submitted.
+        trust_policy: String = (string, tag = "5");
+        description: String = (string, tag = "6");
+        /// Maximum session duration, in seconds.
+        session_seconds_max: u32 = (uint32, tag = "7");
+        /// ARN of the permissions boundary, or empty for none.
+        boundary: String = (string, tag = "8");
+        tags: Vec<Tag> = (message, repeated, tag = "9");
+        /// Unique IDs of the users, roles and sessions named in the trust policy.
+        ///
+        /// A principal that is missing here is matched by name. That happens when a seed file names
+        /// a principal that does not exist yet.
+        trusted: Vec<TrustedPrincipal> = (message, repeated, tag = "190");
+        /// The lineages of the callers who wrote the trust policy's grants. See [`crate::authors`].
+        trust_authors: Vec<String> = (string, repeated, tag = "191");
+    }
+    /// Cluster-wide settings.
+    Cluster {
+        id: String = (string, tag = "1");
+        name: String = (string, tag = "2");
+        /// `true` if the cluster was created in development mode. This cannot be changed.
+        development: bool = (bool, tag = "3");
+        /// ID of the operator account.
+        operator: u64 = (uint64, tag = "4");
+        /// Creation time, in milliseconds since the Unix epoch.
+        created: u64 = (uint64, tag = "5");
+        /// The virtual clock, if one was set. Development mode only.
+        clock: Option<VirtualClock> = (message, optional, tag = "150");
+        /// ID of the cluster whose backup this one was restored from, or empty if it was
+        /// bootstrapped.
+        restored_from: String = (string, tag = "192");
+        /// Time of that backup, in milliseconds since the Unix epoch.
+        backup_taken: u64 = (uint64, tag = "193");
+        /// Time of this cluster's last complete backup, in milliseconds since the Unix epoch, or 0.
+        last_backup: u64 = (uint64, tag = "210");
+        /// `true` from a restore until an operator resumes delivery to the audit sinks.
+        sinks_paused: bool = (bool, tag = "211");
+        /// The periods whose audit events a restore may have lost, oldest first.
+        audit_gaps: Vec<AuditGap> = (message, repeated, tag = "212");
+        /// Nodes that were revoked before a restore. Their IDs now belong to other nodes.
+        formerly_revoked: Vec<u64> = (uint64, repeated, tag = "213");
+        /// The minimum for every account's controls, if one was set.
+        control_minimum: Option<ControlMinimum> = (message, optional, tag = "310");
+        /// Time of the restore, in milliseconds since the Unix epoch, or 0 if there was none.
+        restored_at: u64 = (uint64, tag = "214");
+    }
 }
 
 impl Tag {
@@ -413,36 +363,28 @@ impl VirtualClock {
     }
 }
 
-/// A cluster member.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Node {
-    /// Node ID.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    #[prost(string, tag = "2")]
-    pub region: String,
-    /// Address that peers connect to.
-    #[prost(string, tag = "3")]
-    pub peer_address: String,
-    /// Address that clients connect to.
-    #[prost(string, tag = "4")]
-    pub client_address: String,
-    /// One of [`node_state`].
-    #[prost(uint32, tag = "10")]
-    pub state: u32,
-    /// Highest apply version that the node has announced support for, or 0 if it has not announced
-    /// one.
-    #[prost(uint32, tag = "180")]
-    pub apply_version_max: u32,
-    /// IDs of the sealing keys that the node has announced, newest first.
-    #[prost(fixed32, repeated, tag = "183")]
-    pub sealing_keys: Vec<u32>,
-    /// True if the node is configured as a standby and has proved that it has the sealing key.
-    #[prost(bool, tag = "184")]
-    pub standby: bool,
-    /// Port of the AWS endpoint on the host of `client_address`, or 0 if none was announced.
-    #[prost(uint32, tag = "5")]
-    pub aws_port: u32,
+messages! {
+    /// A cluster member.
+    Node {
+        /// Node ID.
+        id: u64 = (uint64, tag = "1");
+        region: String = (string, tag = "2");
+        /// Address that peers connect to.
+        peer_address: String = (string, tag = "3");
+        /// Address that clients connect to.
+        client_address: String = (string, tag = "4");
+        /// One of [`node_state`].
+        state: u32 = (uint32, tag = "10");
+        /// Highest apply version that the node has announced support for, or 0 if it has not
+        /// announced one.
+        apply_version_max: u32 = (uint32, tag = "180");
+        /// IDs of the sealing keys that the node has announced, newest first.
+        sealing_keys: Vec<u32> = (fixed32, repeated, tag = "183");
+        /// True if the node is configured as a standby and has proved that it has the sealing key.
+        standby: bool = (bool, tag = "184");
+        /// Port of the AWS endpoint on the host of `client_address`, or 0 if none was announced.
+        aws_port: u32 = (uint32, tag = "5");
+    }
 }
 
 /// Values of [`Node::state`].
@@ -456,70 +398,51 @@ pub mod node_state {
     pub const LEAVING: u32 = 2;
 }
 
-/// An account's directory entry: its Raft group and lifecycle state.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct AccountPlacement {
-    #[prost(uint64, tag = "1")]
-    pub account: u64,
-    /// The Raft group that stores the account.
-    #[prost(uint32, tag = "2")]
-    pub group: u32,
-    /// Email address of the root user, in its original case.
-    #[prost(string, tag = "3")]
-    pub email: String,
-    #[prost(string, tag = "4")]
-    pub name: String,
-    /// `true` once the account exists in its Raft group. Until then, the directory leader drives
-    /// the creation.
-    #[prost(bool, tag = "5")]
-    pub active: bool,
-    /// The root user's first access key, kept until the account is active.
-    #[prost(message, optional, tag = "6")]
-    pub root_key: Option<AccessKey>,
-    /// Reservation time, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "7")]
-    pub created: u64,
-    /// The role to create with the account, kept until the account is active.
-    #[prost(message, optional, tag = "20")]
-    pub access_role: Option<AccessRole>,
-    /// The account whose principal created this one, or 0 if the cluster did.
-    #[prost(uint64, tag = "21")]
-    pub creator_account: u64,
-    /// The principals and access keys behind that request, as `creator_account` names them.
-    #[prost(string, repeated, tag = "22")]
-    pub creators: Vec<String>,
-    /// For an account that an organization created, the account whose limit it counts against.
-    #[prost(uint64, optional, tag = "30")]
-    pub sponsor: Option<u64>,
-    /// The number of accounts that this one can create, if an operator has set it.
-    #[prost(uint32, optional, tag = "31")]
-    pub account_limit: Option<u32>,
-    /// Placement epoch. Each migration starts a greater one.
-    #[prost(uint64, tag = "10")]
-    pub epoch: u64,
-    /// During a migration, the placement epoch of the source's copy.
-    #[prost(uint64, tag = "32")]
-    pub previous_epoch: u64,
-    /// The source Raft group during a migration, or 0 otherwise.
-    #[prost(uint32, tag = "11")]
-    pub previous: u32,
-    /// During a migration, `true` once the destination has the whole account and only cleanup of
-    /// the source remains.
-    #[prost(bool, tag = "12")]
-    pub moved: bool,
-    /// AWS partition, or empty for `aws`.
-    #[prost(string, tag = "120")]
-    pub partition: String,
-    /// `true` if the account is being deleted. Its credentials are no longer accepted.
-    #[prost(bool, tag = "121")]
-    pub closing: bool,
-    /// Time the deletion finished in milliseconds since the Unix epoch, or 0. The record then only
-    /// prevents reuse of the account ID.
-    #[prost(uint64, tag = "190")]
-    pub closed: u64,
-    /// Voters of the account's former Raft groups whose sessions may still be valid.
-    #[prost(message, repeated, tag = "200")]
-    pub former_voters: Vec<FormerVoter>,
+messages! {
+    /// An account's directory entry: its Raft group and lifecycle state.
+    AccountPlacement {
+        account: u64 = (uint64, tag = "1");
+        /// The Raft group that stores the account.
+        group: u32 = (uint32, tag = "2");
+        /// Email address of the root user, in its original case.
+        email: String = (string, tag = "3");
+        name: String = (string, tag = "4");
+        /// `true` once the account exists in its Raft group. Until then, the directory leader
+        /// drives the creation.
+        active: bool = (bool, tag = "5");
+        /// The root user's first access key, kept until the account is active.
+        root_key: Option<AccessKey> = (message, optional, tag = "6");
+        /// Reservation time, in milliseconds since the Unix epoch.
+        created: u64 = (uint64, tag = "7");
+        /// The role to create with the account, kept until the account is active.
+        access_role: Option<AccessRole> = (message, optional, tag = "20");
+        /// The account whose principal created this one, or 0 if the cluster did.
+        creator_account: u64 = (uint64, tag = "21");
+        /// The principals and access keys behind that request, as `creator_account` names them.
+        creators: Vec<String> = (string, repeated, tag = "22");
+        /// For an account that an organization created, the account whose limit it counts against.
+        sponsor: Option<u64> = (uint64, optional, tag = "30");
+        /// The number of accounts that this one can create, if an operator has set it.
+        account_limit: Option<u32> = (uint32, optional, tag = "31");
+        /// Placement epoch. Each migration starts a greater one.
+        epoch: u64 = (uint64, tag = "10");
+        /// During a migration, the placement epoch of the source's copy.
+        previous_epoch: u64 = (uint64, tag = "32");
+        /// The source Raft group during a migration, or 0 otherwise.
+        previous: u32 = (uint32, tag = "11");
+        /// During a migration, `true` once the destination has the whole account and only cleanup
+        /// of the source remains.
+        moved: bool = (bool, tag = "12");
+        /// AWS partition, or empty for `aws`.
+        partition: String = (string, tag = "120");
+        /// `true` if the account is being deleted. Its credentials are no longer accepted.
+        closing: bool = (bool, tag = "121");
+        /// Time the deletion finished in milliseconds since the Unix epoch, or 0. The record then
+        /// only prevents reuse of the account ID.
+        closed: u64 = (uint64, tag = "190");
+        /// Voters of the account's former Raft groups whose sessions may still be valid.
+        former_voters: Vec<FormerVoter> = (message, repeated, tag = "200");
+    }
 }
 
 impl AccountPlacement {

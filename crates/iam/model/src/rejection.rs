@@ -90,7 +90,7 @@ impl Rejection {
 
     /// Creates an `InvalidInput` error: "ARN X is not valid."
     pub fn invalid_arn(arn: &str) -> Self {
-        Self::new(RejectionKind::InvalidInput, format!("ARN {arn} is not valid."))
+        Self::invalid_input(format!("ARN {arn} is not valid."))
     }
 
     /// Creates the `MalformedPolicyDocument` error for an invalid policy.
@@ -108,24 +108,17 @@ impl Rejection {
 
     /// Creates the `NoSuchEntity` error for an MFA device.
     pub fn no_such_device(serial: &str) -> Self {
-        let message = format!("MFA Device with serial number {serial} does not exist.");
-        Self::new(RejectionKind::NoSuchEntity, message)
+        Self::not_found(format!("MFA Device with serial number {serial} does not exist."))
     }
 
     /// Creates a `NoSuchEntity` error: "The user with name X cannot be found."
     pub fn no_such(entity: &str, name: &str) -> Self {
-        Self::new(
-            RejectionKind::NoSuchEntity,
-            format!("The {entity} with name {name} cannot be found."),
-        )
+        Self::not_found(format!("The {entity} with name {name} cannot be found."))
     }
 
     /// Creates an `EntityAlreadyExists` error: "User with name X already exists."
     pub fn exists(entity: &str, name: &str) -> Self {
-        Self::new(
-            RejectionKind::EntityAlreadyExists,
-            format!("{entity} with name {name} already exists."),
-        )
+        Self::duplicate(format!("{entity} with name {name} already exists."))
     }
 
     /// Creates a `LimitExceeded` error: "Cannot exceed quota for X: n"
@@ -141,6 +134,26 @@ impl Rejection {
     /// Creates a `ValidationError`.
     pub fn invalid(message: impl Into<String>) -> Self {
         Self::new(RejectionKind::ValidationError, message)
+    }
+
+    /// Creates an `AccessDenied` error.
+    pub(crate) fn denied(message: impl Into<String>) -> Self {
+        Self::new(RejectionKind::AccessDenied, message)
+    }
+
+    /// Creates a `NoSuchEntity` error.
+    pub(crate) fn not_found(message: impl Into<String>) -> Self {
+        Self::new(RejectionKind::NoSuchEntity, message)
+    }
+
+    /// Creates an `InvalidInput` error.
+    pub(crate) fn invalid_input(message: impl Into<String>) -> Self {
+        Self::new(RejectionKind::InvalidInput, message)
+    }
+
+    /// Creates an `EntityAlreadyExists` error.
+    pub(crate) fn duplicate(message: impl Into<String>) -> Self {
+        Self::new(RejectionKind::EntityAlreadyExists, message)
     }
 }
 

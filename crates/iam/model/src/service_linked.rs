@@ -1,7 +1,7 @@
 //! Service-linked roles. AWS defines their names, paths, trust policies and permissions, and
 //! customers cannot change them.
 
-use crate::{Rejection, RejectionKind};
+use crate::Rejection;
 
 /// Path prefix of service-linked roles. It is reserved because roles under it are exempt from
 /// organization policies.
@@ -49,10 +49,6 @@ pub fn services() -> impl Iterator<Item = &'static str> {
     service_entries().map(|entry| entry.service)
 }
 
-fn invalid(message: String) -> Rejection {
-    Rejection::new(RejectionKind::InvalidInput, message)
-}
-
 /// Returns the definition of a service's role. `suffix` can be empty.
 ///
 /// # Errors
@@ -60,10 +56,13 @@ fn invalid(message: String) -> Rejection {
 /// Returns `InvalidInput` if the service is unknown or its role does not accept a suffix.
 pub fn role(service: &str, suffix: &str) -> Result<ServiceLinkedRole, Rejection> {
     let row = service_entries().find(|row| row.service == service);
-    let row =
-        row.ok_or_else(|| invalid(format!("The AWS service name {service} is not valid.")))?;
+    let row = row.ok_or_else(|| {
+        Rejection::invalid_input(format!("The AWS service name {service} is not valid."))
+    })?;
     if !suffix.is_empty() && !row.takes_suffix {
-        return Err(invalid(format!("Custom suffix is not allowed for {service}")));
+        return Err(Rejection::invalid_input(format!(
+            "Custom suffix is not allowed for {service}"
+        )));
     }
     let name =
         if suffix.is_empty() { row.role.to_owned() } else { format!("{}_{suffix}", row.role) };
@@ -92,6 +91,7 @@ mod tests {
     use tidegate_policy::aws_managed;
 
     use super::*;
+    use crate::RejectionKind;
 
     #[test]
     fn every_service_has_one_role_with_aws_managed_policies() {

@@ -16,12 +16,11 @@ pub(crate) fn name(parameter: &str, text: &str, max: usize) -> Result<String, Re
     if well_formed {
         Ok(text.to_ascii_lowercase())
     } else {
-        let truncated: String = text.chars().take(140).collect();
         let message = format!(
             "The specified value for {parameter} is invalid. It must contain only alphanumeric \
              characters and/or the following: +=,.@_-"
         );
-        let hint = format!("(expected 1 to {max} such characters, found `{truncated}`)");
+        let hint = format!("(expected 1 to {max} such characters, found `{text:.140}`)");
         Err(Rejection::invalid(message).with_hint(hint))
     }
 }
@@ -52,12 +51,11 @@ pub(crate) fn device_path(text: &str) -> Result<String, Rejection> {
 }
 
 fn invalid_path(text: &str) -> Rejection {
-    let truncated: String = text.chars().take(140).collect();
     Rejection::invalid(
         "The specified value for path is invalid. It must begin and end with / and contain only \
          alphanumeric characters and/or / characters.",
     )
-    .with_hint(format!("The path is `{truncated}`."))
+    .with_hint(format!("The path is `{text:.140}`."))
 }
 
 /// Validates an account alias: lowercase letters, digits and single hyphens, and not in the form of
@@ -70,15 +68,11 @@ pub(crate) fn alias(text: &str) -> Result<(), Rejection> {
     if is_length_valid && text.chars().all(allowed) && !has_bad_hyphens && !is_account_id {
         return Ok(());
     }
-    let truncated: String = text.chars().take(140).collect();
-    Err(Rejection::new(
-        RejectionKind::InvalidInput,
-        format!(
-            "The account alias `{truncated}` is invalid. It must be 3 to 63 lowercase letters, \
-             digits and non-consecutive hyphens, must not begin or end with a hyphen, and must \
-             not be a 12-digit number."
-        ),
-    ))
+    Err(Rejection::invalid_input(format!(
+        "The account alias `{text:.140}` is invalid. It must be 3 to 63 lowercase letters, \
+         digits and non-consecutive hyphens, must not begin or end with a hyphen, and must \
+         not be a 12-digit number."
+    )))
 }
 
 /// AWS's error message for tag keys that are equal when case is ignored.
@@ -101,7 +95,7 @@ fn check_not_a_setting(key: &str) -> Result<(), Rejection> {
     let message = "Tag keys that begin with `tidegate:` are reserved, because security controls \
                    are not tags. To require MFA for a user, run `tidegate user require-mfa USER`, \
                    or set `require_mfa = true` in a seed file.";
-    Err(Rejection::new(RejectionKind::InvalidInput, message))
+    Err(Rejection::invalid_input(message))
 }
 
 /// Validates tags against AWS's limits, and checks that their keys are unique and not reserved.
@@ -121,7 +115,7 @@ pub(crate) fn tags(tags: &[Tag], case: TagKeyCase) -> Result<(), Rejection> {
                 TagKeyCase::Ignored => DUPLICATE_TAG_KEYS,
                 TagKeyCase::Distinct => "Duplicate tag keys found.",
             };
-            return Err(Rejection::new(RejectionKind::InvalidInput, message));
+            return Err(Rejection::invalid_input(message));
         }
         if !is_length_valid {
             let message = format!(
@@ -129,7 +123,7 @@ pub(crate) fn tags(tags: &[Tag], case: TagKeyCase) -> Result<(), Rejection> {
                  values at most 256.",
                 tag.key
             );
-            return Err(Rejection::new(RejectionKind::InvalidInput, message));
+            return Err(Rejection::invalid_input(message));
         }
     }
     Ok(())

@@ -30,7 +30,7 @@ use crate::{
     AccountState, CallerRef, EntityKind, Key, Rejection, RejectionKind, Reply, RequiredPermission,
     ResourceKind, TargetResource,
     record::{
-        Tag,
+        Tag, User,
         resource::{Resource, ResourceBody},
     },
     state::caller::origins::Origins,
@@ -186,7 +186,19 @@ impl ApplyContext<'_> {
         );
     }
 
+    /// Writes a user under its lowercase name.
+    fn put_user(&mut self, user: &User) {
+        self.changes.put(Key::User(self.account_id, user.name.to_ascii_lowercase()), user);
+    }
+
     fn delete_named(&mut self, kind: ResourceKind, name: &str) {
         self.changes.delete(Key::Resource(self.account_id, kind, name.to_ascii_lowercase()));
+    }
+
+    /// Checks that the quota of `kind` leaves room for one more resource besides the `used` ones.
+    fn check_resource_quota(&self, kind: ResourceKind, used: usize) -> Result<(), Rejection> {
+        let (quota, default) = kind.quota();
+        let max = self.account.raised_quota(quota).unwrap_or(default);
+        if used < max { Ok(()) } else { Err(Rejection::limit(quota, max)) }
     }
 }

@@ -113,7 +113,7 @@ pub(super) fn check_caller(
     time: u64,
 ) -> Result<(), Rejection> {
     let Some(caller) = &envelope.caller else {
-        return Err(Rejection::new(RejectionKind::AccessDenied, "The request has no caller."));
+        return Err(Rejection::denied("The request has no caller."));
     };
     let is_sign_in_endpoint =
         caller.kind == caller_kind::SIGN_IN_ENDPOINT && matches!(command, Command::SignIn(_));
@@ -130,7 +130,7 @@ pub(super) fn check_caller(
             "The caller's account {:012} is not the account {:012}.",
             caller.account, envelope.account
         );
-        return Err(Rejection::new(RejectionKind::AccessDenied, message));
+        return Err(Rejection::denied(message));
     }
     if caller.account != envelope.account {
         return Ok(());
@@ -180,7 +180,7 @@ fn check_permissions(
 }
 
 pub(super) fn cluster_only() -> Rejection {
-    Rejection::new(RejectionKind::AccessDenied, "Only the cluster itself may do this.")
+    Rejection::denied("Only the cluster itself may do this.")
 }
 
 /// Checks that the caller owns the MFA device and is using long-term credentials or a user session.
@@ -201,10 +201,7 @@ fn check_device_owner(
     if uses_own_identity && caller_name.is_some() && caller_name == user {
         return Ok(());
     }
-    Err(Rejection::new(
-        RejectionKind::AccessDenied,
-        "The MFA device does not belong to the caller.",
-    ))
+    Err(Rejection::denied("The MFA device does not belong to the caller."))
 }
 
 /// Rejects an attempt to change another user's password.
@@ -213,7 +210,7 @@ fn check_own_password(user: Option<&str>, resolved: &ResolvedCaller) -> Result<(
     if caller_name.zip(user).is_some_and(|(name, user)| name.eq_ignore_ascii_case(user)) {
         return Ok(());
     }
-    Err(Rejection::new(RejectionKind::AccessDenied, "Users can change only their own password."))
+    Err(Rejection::denied("Users can change only their own password."))
 }
 
 /// Rejects a caller that is covered by a previously imported quarantine or session revocation.
@@ -224,13 +221,8 @@ fn check_not_quarantined_or_revoked(
     resolved: &ResolvedCaller,
     time: u64,
 ) -> Result<(), Rejection> {
-    if let Some(q) = find_quarantine(
-        None,
-        account,
-        &QuarantineSubject::from_caller(caller, resolved),
-        time,
-        &|_| true,
-    ) {
+    let subject = QuarantineSubject::from_caller(caller, resolved);
+    if let Some(q) = find_quarantine(None, account, &subject, time, &|_| true) {
         return Err(Rejection::new(
             RejectionKind::Quarantined,
             format!("The caller is quarantined by {}: {}", q.id, q.reason),
@@ -276,10 +268,7 @@ fn check_caller_is_root(caller: &CallerRef) -> Result<(), Rejection> {
     let is_root = caller.kind == caller_kind::ROOT
         || caller.kind == caller_kind::USER_SESSION && caller.id.is_empty();
     if !is_root {
-        return Err(Rejection::new(
-            RejectionKind::AccessDenied,
-            "Only the root user can perform this operation.",
-        ));
+        return Err(Rejection::denied("Only the root user can perform this operation."));
     }
     Ok(())
 }
@@ -310,7 +299,7 @@ fn check_recent_sign_in(
         });
     if changes_factor && !session.is_fresh(now) {
         let message = "This change requires a sign-in within the last five minutes. Sign in again.";
-        return Err(Rejection::new(RejectionKind::AccessDenied, message));
+        return Err(Rejection::denied(message));
     }
     Ok(())
 }

@@ -2,9 +2,7 @@
 
 use tidegate_policy::{PolicyKind, aws};
 
-use crate::{
-    Command, DOCUMENT_BYTES_MAX, MANAGED_POLICY_MAX, Rejection, RejectionKind, record::Tag,
-};
+use crate::{Command, DOCUMENT_BYTES_MAX, MANAGED_POLICY_MAX, Rejection, record::Tag};
 
 /// The parts of a command that the checks in this module apply to.
 #[derive(Default)]
@@ -40,7 +38,7 @@ impl Content<'_> {
             |key: &str| key.get(..4).is_some_and(|start| start.eq_ignore_ascii_case("aws:"));
         if keys.any(|key| is_reserved(key)) {
             let message = "Tag keys that begin with `aws:` are reserved for system use.";
-            return Err(Rejection::new(RejectionKind::InvalidInput, message));
+            return Err(Rejection::invalid_input(message));
         }
         Ok(())
     }

@@ -93,12 +93,7 @@ impl TargetResource {
 
     /// Looks up an IAM group by name, ignoring case.
     pub fn group(account: &AccountState, name: &str) -> Self {
-        match account.group(name) {
-            Some(group) => {
-                Self::untagged(account.arn(EntityKind::Group, &group.value.path, &group.value.name))
-            }
-            None => Self::absent(account, EntityKind::Group, "/", name),
-        }
+        Self::untagged(account.entity_arn(EntityKind::Group, name))
     }
 
     /// Looks up a role by name, ignoring case.

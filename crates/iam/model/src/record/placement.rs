@@ -1,7 +1,6 @@
 //! The placement of a Raft group: its voters, and the Raft IDs of their logs. See ADR 42.
 
 use bytes::Bytes;
-use prost::Message;
 use tidegate_replica::{NodeId, RaftId};
 
 use super::{FormerVoter, Node, SigningKey};
@@ -59,40 +58,31 @@ impl SignedRoster {
     }
 }
 
-/// The home region and voters of a Raft group.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Placement {
-    #[prost(uint32, tag = "1")]
-    pub group: u32,
-    #[prost(string, tag = "2")]
-    pub region: String,
-    /// The voters. During a membership change, these are the target voters.
-    #[prost(uint64, repeated, tag = "3")]
-    pub voters: Vec<u64>,
-    /// Outgoing voters during a membership change.
-    #[prost(uint64, repeated, tag = "4")]
-    pub leaving: Vec<u64>,
-    /// Number of membership changes requested so far, including replaced logs. It is also the
-    /// incarnation of the Raft IDs that the latest change allocated. A recovery of the directory
-    /// makes it skip ahead.
-    #[prost(uint64, tag = "5")]
-    pub changes: u64,
-    /// Number of the latest completed membership change. All earlier ones are complete too.
-    #[prost(uint64, tag = "6")]
-    pub settled: u64,
-    /// The voters as of the change `settled`.
-    #[prost(uint64, repeated, tag = "7")]
-    pub settled_voters: Vec<u64>,
-    /// One Raft ID for each member.
-    #[prost(message, repeated, tag = "8")]
-    pub logs: Vec<MemberLog>,
-    /// Index of the last log entry of each past generation, or 0 if none of it was kept. The length
-    /// is the current generation.
-    #[prost(uint64, repeated, tag = "180")]
-    pub generation_ends: Vec<u64>,
-    /// Former voters whose sessions may still be valid.
-    #[prost(message, repeated, tag = "200")]
-    pub former_voters: Vec<FormerVoter>,
+messages! {
+    /// The home region and voters of a Raft group.
+    Placement {
+        group: u32 = (uint32, tag = "1");
+        region: String = (string, tag = "2");
+        /// The voters. During a membership change, these are the target voters.
+        voters: Vec<u64> = (uint64, repeated, tag = "3");
+        /// Outgoing voters during a membership change.
+        leaving: Vec<u64> = (uint64, repeated, tag = "4");
+        /// Number of membership changes requested so far, including replaced logs. It is also the
+        /// incarnation of the Raft IDs that the latest change allocated. A recovery of the
+        /// directory makes it skip ahead.
+        changes: u64 = (uint64, tag = "5");
+        /// Number of the latest completed membership change. All earlier ones are complete too.
+        settled: u64 = (uint64, tag = "6");
+        /// The voters as of the change `settled`.
+        settled_voters: Vec<u64> = (uint64, repeated, tag = "7");
+        /// One Raft ID for each member.
+        logs: Vec<MemberLog> = (message, repeated, tag = "8");
+        /// Index of the last log entry of each past generation, or 0 if none of it was kept. The
+        /// length is the current generation.
+        generation_ends: Vec<u64> = (uint64, repeated, tag = "180");
+        /// Former voters whose sessions may still be valid.
+        former_voters: Vec<FormerVoter> = (message, repeated, tag = "200");
+    }
 }
 
 impl Placement {

@@ -14,7 +14,7 @@ use std::{
 
 use tidegate_base::UnixMillis;
 use tidegate_policy::{
-    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal, SessionContext,
+    CompiledPolicy, PolicyKind, PolicySet, PolicySource, Principal, SessionContext,
 };
 
 use self::{
@@ -22,13 +22,13 @@ use self::{
     stamps::Slot,
 };
 use crate::{
-    AccountState, CallerRef, EntityKind, Rejection, RejectionKind, ResolvedCaller, ResourceKind,
+    AccountState, CallerRef, EntityKind, Rejection, RejectionKind, ResolvedCaller,
     record::{
         Tag,
         caller::caller_kind,
         node_local::{CLOCK_SKEW_MAX_MILLIS, ROOT_ENTITY},
-        resource::ResourceBody,
     },
+    validate::compile_policy,
 };
 
 fn invalid_token(access_key: &str) -> Rejection {
@@ -43,8 +43,7 @@ fn invalid_token(access_key: &str) -> Rejection {
 fn deny_everything() -> Option<Arc<CompiledPolicy>> {
     let text =
         r#"{"Version":"2012-10-17","Statement":{"Effect":"Deny","Action":"*","Resource":"*"}}"#;
-    let document = PolicyDocument::parse(text, PolicyKind::Identity).ok()?;
-    Some(Arc::new(CompiledPolicy::compile(PolicySource::Session(usize::MAX), &document)))
+    compile_policy(text, PolicyKind::Identity, PolicySource::Session(usize::MAX))
 }
 
 /// Tags as key-value pairs, with the keys in their original case.
@@ -87,8 +86,7 @@ fn compile_session_policies(
         if let Some(managed) = account.canonical_aws_policy(text) {
             return managed.compiled();
         }
-        let document = PolicyDocument::parse(text, PolicyKind::Session).ok()?;
-        Some(Arc::new(CompiledPolicy::compile(PolicySource::Session(n), &document)))
+        compile_policy(text, PolicyKind::Session, PolicySource::Session(n))
     };
     texts.iter().enumerate().map(compile).collect()
 }
@@ -98,8 +96,7 @@ fn compile_session_policies(
 fn allow_everything() -> Option<Arc<CompiledPolicy>> {
     let text =
         r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
-    let document = PolicyDocument::parse(text, PolicyKind::Identity).ok()?;
-    Some(Arc::new(CompiledPolicy::compile(PolicySource::Session(usize::MAX), &document)))
+    compile_policy(text, PolicyKind::Identity, PolicySource::Session(usize::MAX))
 }
 
 impl AccountState {
@@ -273,17 +270,11 @@ impl AccountState {
                 r#""Action":["iam:ChangePassword","iam:GetAccountPasswordPolicy"],"#,
                 r#""Resource":"*"}}"#,
             );
-            let document = PolicyDocument::parse(text, PolicyKind::Identity).ok()?;
             let name = "AllowUsersToChangePassword".into();
             let source = PolicySource::UserInline { user: "*".into(), name };
-            Some(Arc::new(CompiledPolicy::compile(source, &document)))
+            compile_policy(text, PolicyKind::Identity, source)
         });
-        let policy = self.resource(ResourceKind::PasswordPolicy, self.id().as_str())?;
-        let allows = matches!(
-            &policy.value.body,
-            Some(ResourceBody::PasswordPolicy(p)) if p.users_can_change
-        );
-        if allows { POLICY.clone() } else { None }
+        if self.password_policy()?.users_can_change { POLICY.clone() } else { None }
     }
 
     /// Returns the permissions boundary. If its policy is missing, the boundary denies everything.

@@ -11,7 +11,7 @@
 pub(crate) mod reviews;
 mod user_status;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use crate::{
     AccountState, CallerRef, EntityKind, Rejection, RejectionKind, ResourceKind,
@@ -160,11 +160,8 @@ impl AccountState {
         control: Control,
         entity_id: &str,
     ) -> impl Iterator<Item = &Exception> + use<'_> {
-        let prefix = name_prefix(control as u32, entity_id);
-        self.resources
-            .range((KIND, Arc::from(prefix.as_str()))..)
-            .take_while(move |((kind, name), _)| *kind == KIND && name.starts_with(&prefix))
-            .filter_map(|(_, stored)| Exception::of(&stored.value))
+        self.resources_with_prefix(KIND, name_prefix(control as u32, entity_id))
+            .filter_map(|stored| Exception::of(&stored.value))
     }
 
     /// Returns `true` if an active exception exempts an entity from `control`. `entity_id` is a

@@ -83,7 +83,7 @@ fn is_last_use_obsolete(used: &LastUsed, exists: bool, now: u64) -> bool {
 }
 
 fn decode<M: Message + Default>(value: &Bytes) -> Result<Arc<M>, BadRecord> {
-    M::decode(value.clone()).map(Arc::new).map_err(|e| BadRecord(e.to_string()))
+    super::decode(value).map(Arc::new)
 }
 
 /// Sets a cell to the greater of its current value and `value`.

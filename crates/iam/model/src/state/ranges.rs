@@ -68,6 +68,18 @@ impl AccountState {
         resources.take_while(move |((k, _), _)| *k == kind).map(|(_, resource)| resource)
     }
 
+    /// Returns the resources of a kind whose lowercase name starts with `prefix`.
+    pub(super) fn resources_with_prefix(
+        &self,
+        kind: ResourceKind,
+        prefix: String,
+    ) -> impl Iterator<Item = &Arc<Entity<Resource>>> {
+        self.resources
+            .range((kind, Arc::<str>::from(prefix.as_str()))..)
+            .take_while(move |((k, name), _)| *k == kind && name.starts_with(&prefix))
+            .map(|(_, resource)| resource)
+    }
+
     /// Returns the lowercase names of an IAM group's users, from the name `start` on.
     pub fn members_from<'a>(
         &'a self,

@@ -140,14 +140,11 @@ impl AccountState {
 
     /// Returns the secrets that do not belong to access keys.
     fn other_secrets(&self) -> impl Iterator<Item = SealedSecret<'_>> {
-        let devices = self.resources(ResourceKind::MfaDevice).filter_map(|entity| {
-            let resource = &entity.value;
-            Some(SealedSecret {
-                kind: secret_kind::MFA_DEVICE,
-                id: &resource.name,
-                owner: self.mfa_arn(resource),
-                sealed: &as_mfa_device(resource)?.sealed_seed,
-            })
+        let devices = self.mfa_devices().map(|(resource, device)| SealedSecret {
+            kind: secret_kind::MFA_DEVICE,
+            id: &resource.name,
+            owner: self.mfa_arn(resource),
+            sealed: &device.sealed_seed,
         });
         let outbound = self.outbound().into_iter().flat_map(|outbound| &outbound.keys);
         let outbound = outbound.map(|key| SealedSecret {
@@ -156,14 +153,11 @@ impl AccountState {
             owner: key.id.clone(),
             sealed: &key.sealed,
         });
-        let sinks = self.resources(ResourceKind::AuditSink).filter_map(|entity| {
-            let Some(ResourceBody::AuditSink(sink)) = &entity.value.body else { return None };
-            Some(SealedSecret {
-                kind: secret_kind::AUDIT_SINK,
-                id: &entity.value.name,
-                owner: entity.value.id.clone(),
-                sealed: &sink.sealed,
-            })
+        let sinks = self.all_sinks().map(|(resource, sink)| SealedSecret {
+            kind: secret_kind::AUDIT_SINK,
+            id: &resource.name,
+            owner: resource.id.clone(),
+            sealed: &sink.sealed,
         });
         let providers = self.sign_in_providers().map(|(resource, provider)| SealedSecret {
             kind: secret_kind::SIGN_IN_PROVIDER,
@@ -180,12 +174,7 @@ impl AccountState {
         kind: ResourceKind,
         user: &str,
     ) -> impl Iterator<Item = &'a Arc<Entity<Resource>>> {
-        let prefix = owned_name(&user.to_ascii_lowercase(), "");
-        let from = (kind, Arc::from(prefix.as_str()));
-        self.resources
-            .range(from..)
-            .take_while(move |((k, name), _)| *k == kind && name.starts_with(&prefix))
-            .map(|(_, r)| r)
+        self.resources_with_prefix(kind, owned_name(&user.to_ascii_lowercase(), ""))
     }
 
     /// Returns a device's serial number: the number on a hardware token, or a virtual device's ARN.

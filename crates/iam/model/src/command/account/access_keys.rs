@@ -2,8 +2,8 @@
 
 use super::{Apply, ApplyContext, ApplyResult, iam};
 use crate::{
-    ACCESS_KEYS_MAX, AccountState, Key, Rejection, RejectionKind, Reply, RequiredPermission,
-    TargetResource, ids, record::AccessKey,
+    ACCESS_KEYS_MAX, AccountState, Key, Rejection, Reply, RequiredPermission, TargetResource, ids,
+    record::AccessKey,
 };
 
 /// Checks that `user`, a lowercase name, has room for another key, and that `id` is unused.
@@ -108,8 +108,7 @@ impl Apply for UpdateAccessKey {
         let user = cx.owner_name(&self.user)?;
         let key = cx.account.access_key(&self.id).filter(|k| k.user == user);
         let key = key.ok_or_else(|| {
-            let message = format!("The Access Key with id {} cannot be found.", self.id);
-            Rejection::new(RejectionKind::NoSuchEntity, message)
+            Rejection::not_found(format!("The Access Key with id {} cannot be found.", self.id))
         })?;
         let record_key = Key::AccessKey(cx.account_id, self.id.clone());
         if self.delete {

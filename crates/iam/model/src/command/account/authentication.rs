@@ -5,7 +5,7 @@ use prost::Oneof;
 
 use super::{Apply, ApplyContext, ApplyResult, kind_mismatch};
 use crate::{
-    AccountState, Key, Rejection, RejectionKind, Reply, RequiredPermission, ResourceKind,
+    AccountState, Key, Rejection, Reply, RequiredPermission, ResourceKind,
     command::{ChangePassword, DeactivateMfaDevice, NewDevice, UseMfaCode},
     record::{
         node_local::ROOT_ENTITY,
@@ -27,7 +27,7 @@ const SWEEP_MAX: usize = 64;
 
 /// Returns the same error for every failure, so that it reveals nothing about the cause.
 fn sign_in_failed() -> Rejection {
-    Rejection::new(RejectionKind::AccessDenied, "Sign-in failed.")
+    Rejection::denied("Sign-in failed.")
 }
 
 fn require(condition: bool) -> Result<(), Rejection> {
@@ -381,8 +381,7 @@ impl ApplyContext<'_> {
             self.set_root_password(state, &c.new_password);
             return Ok(());
         }
-        let old_hash =
-            self.account.password(user).map(|login| login.hash.clone()).unwrap_or_default();
+        let old_hash = self.account.password(user).ok_or_else(sign_in_failed)?.hash.clone();
         ChangePassword { user: user.to_owned(), old_hash, hash: c.new_password.clone() }
             .apply(self)
             .map(drop)

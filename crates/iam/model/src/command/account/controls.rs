@@ -305,7 +305,7 @@ impl ApplyContext<'_> {
                     "The exception {} already covers this period. To shorten it, delete it first.",
                     old.id
                 );
-                return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+                return Err(Rejection::duplicate(message));
             }
             self.mark_revoked(old);
         }

@@ -87,12 +87,19 @@ impl ApplyContext<'_> {
         check_etag(&c.etag, user.revision)?;
         let lower = c.name.to_ascii_lowercase();
         self.check_unattached(EntityKind::User, &lower)?;
-        self.check_no_login(&lower)?;
-        self.check_no_mfa_device(&lower)?;
+        if self.account.resource(ResourceKind::LoginProfile, &lower).is_some() {
+            return Err(Rejection::conflict("must delete login profile first"));
+        }
+        if self.account.mfa_devices_of(&lower).next().is_some() {
+            return Err(Rejection::conflict("must remove tokens from principal first"));
+        }
         if self.account.access_keys(&lower).next().is_some() {
             return Err(Rejection::conflict("must delete access keys first"));
         }
-        self.check_no_credentials(&lower)?;
+        let owns = |kind| self.account.owned_by(kind, &lower).next().is_some();
+        if ResourceKind::USER_OWNED.into_iter().any(owns) {
+            return Err(Rejection::conflict("must remove referenced objects first"));
+        }
         if self.account.groups_of(&lower).next().is_some() {
             return Err(Rejection::conflict("must remove users from group first"));
         }
@@ -172,36 +179,6 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    /// Checks that the user has no login profile.
-    fn check_no_login(&self, user: &str) -> Result<(), Rejection> {
-        match self.account.resource(ResourceKind::LoginProfile, user) {
-            Some(_) => Err(Rejection::conflict("must delete login profile first")),
-            None => Ok(()),
-        }
-    }
-
-    /// Rejects the deletion of a user who still has an MFA device.
-    fn check_no_mfa_device(&self, user: &str) -> Result<(), Rejection> {
-        match self.account.mfa_devices_of(user).next() {
-            Some(_) => Err(Rejection::conflict("must remove tokens from principal first")),
-            None => Ok(()),
-        }
-    }
-
-    /// Checks that a user has no certificates, SSH keys or service-specific credentials left before
-    /// deletion.
-    fn check_no_credentials(&self, user: &str) -> Result<(), Rejection> {
-        let kinds = [
-            ResourceKind::SigningCertificate,
-            ResourceKind::SshPublicKey,
-            ResourceKind::ServiceCredential,
-        ];
-        if kinds.into_iter().any(|kind| self.account.owned_by(kind, user).next().is_some()) {
-            return Err(Rejection::conflict("must remove referenced objects first"));
-        }
-        Ok(())
-    }
-
     /// Records the deletion of a user whose status has ended sessions or would end them later.
     fn record_deleted_user(&mut self, user: &User) -> Result<(), Rejection> {
         if user.status.as_ref().is_none_or(|status| status.epoch == 0 && status.end_date == 0) {
@@ -211,10 +188,7 @@ impl ApplyContext<'_> {
         let (expired, current): (Vec<_>, Vec<_>) = account
             .resources(kind)
             .partition(|old| now >= old.value.created.saturating_add(DELETED_USER_MILLIS));
-        let (quota, max) = kind.quota();
-        if current.len() >= max {
-            return Err(Rejection::limit(quota, max));
-        }
+        self.check_resource_quota(kind, current.len())?;
         for old in expired.into_iter().take(SWEEP_MAX) {
             self.delete_named(kind, &old.value.name);
         }

@@ -2,7 +2,7 @@
 
 use super::{Apply, ApplyContext, ApplyResult, iam};
 use crate::{
-    AccountState, Key, Rejection, RejectionKind, Reply, RequiredPermission, TargetResource,
+    AccountState, Key, Rejection, Reply, RequiredPermission, TargetResource,
     record::federation::{Outbound, OutboundKey},
 };
 
@@ -24,11 +24,11 @@ impl Apply for ChangeOutbound {
         let outbound = match (old.enabled, self.enabled) {
             (true, true) => {
                 let message = "Outbound web identity federation is already enabled.";
-                return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+                return Err(Rejection::duplicate(message));
             }
             (false, false) => {
                 let message = "Outbound web identity federation is not enabled.";
-                return Err(Rejection::new(RejectionKind::NoSuchEntity, message));
+                return Err(Rejection::not_found(message));
             }
             (true, false) => Outbound { enabled: false, ..old },
             (false, true) => {

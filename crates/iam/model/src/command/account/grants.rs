@@ -119,8 +119,7 @@ impl Apply for PutBoundary {
         match self.kind() {
             Some(EntityKind::User) => {
                 let user = cx.account.require_user(&self.name)?;
-                let user = User { boundary: self.arn.clone(), ..user.value.clone() };
-                cx.changes.put(Key::User(cx.account_id, lower), &user);
+                cx.put_user(&User { boundary: self.arn.clone(), ..user.value.clone() });
             }
             Some(EntityKind::Role) => {
                 let role = cx.account.require_role(&self.name)?;
@@ -129,8 +128,7 @@ impl Apply for PutBoundary {
                 cx.changes.put(Key::Role(cx.account_id, lower), &role);
             }
             _ => {
-                return Err(Rejection::new(
-                    RejectionKind::InvalidInput,
+                return Err(Rejection::invalid_input(
                     "Only users and roles can have a permissions boundary.",
                 ));
             }
@@ -176,8 +174,7 @@ impl Apply for Attach {
                 return Err(Rejection::invalid_arn(&self.arn));
             }
             (false, false) => {
-                let message = format!("Policy {} was not found.", self.arn);
-                return Err(Rejection::new(RejectionKind::NoSuchEntity, message));
+                return Err(Rejection::not_found(format!("Policy {} was not found.", self.arn)));
             }
         }
         Ok(Reply::Done(true))
@@ -209,7 +206,7 @@ impl Apply for PutInline {
                     kind.as_str(),
                     self.policy
                 );
-                return Err(Rejection::new(RejectionKind::NoSuchEntity, message));
+                return Err(Rejection::not_found(message));
             }
             cx.changes.delete(key);
             return Ok(Reply::Done(true));
@@ -249,10 +246,7 @@ fn no_policy(arn: &str) -> Rejection {
         let kind = RejectionKind::ValidationError.into();
         return Rejection { kind, ..Rejection::invalid_arn(arn) };
     }
-    Rejection::new(
-        RejectionKind::NoSuchEntity,
-        format!("Policy {arn} does not exist or is not attachable."),
-    )
+    Rejection::not_found(format!("Policy {arn} does not exist or is not attachable."))
 }
 
 /// Rejects managed policies that are reserved for service-linked roles.
@@ -274,19 +268,12 @@ impl ApplyContext<'_> {
         name: &str,
     ) -> Result<(EntityKind, String), Rejection> {
         let kind = kind.ok_or_else(|| Rejection::invalid("Unknown entity type."))?;
-        let exists = match kind {
-            EntityKind::User => self.account.user(name).is_some(),
-            EntityKind::Group => self.account.group(name).is_some(),
-            EntityKind::Role => self.account.role(name).is_some(),
-        };
-        if let (EntityKind::Role, Some(role)) = (kind, self.account.role(name)) {
-            check_unprotected(&role.value)?;
+        match kind {
+            EntityKind::User => self.account.require_user(name).map(drop)?,
+            EntityKind::Group => self.account.require_group(name).map(drop)?,
+            EntityKind::Role => check_unprotected(&self.account.require_role(name)?.value)?,
         }
-        if exists {
-            Ok((kind, name.to_ascii_lowercase()))
-        } else {
-            Err(Rejection::no_such(kind.as_str(), name))
-        }
+        Ok((kind, name.to_ascii_lowercase()))
     }
 
     pub(super) fn check_boundary(&self, arn: &str) -> Result<(), Rejection> {
@@ -297,9 +284,6 @@ impl ApplyContext<'_> {
         if policy_name(arn).is_none() {
             return Err(Rejection::invalid_arn(arn));
         }
-        Err(Rejection::new(
-            RejectionKind::NoSuchEntity,
-            format!("Scope ARN: {arn} does not exist or is not attachable."),
-        ))
+        Err(Rejection::not_found(format!("Scope ARN: {arn} does not exist or is not attachable.")))
     }
 }

@@ -140,7 +140,7 @@ impl ApplyContext<'_> {
         } else {
             let status = UserStatus { inactivity_warning, ..self.account.user_status(&user.id) };
             let user = User { status: Some(Box::new(status)), ..user.clone() };
-            self.changes.put(Key::User(self.account_id, user.name.to_ascii_lowercase()), &user);
+            self.put_user(&user);
         }
     }
 

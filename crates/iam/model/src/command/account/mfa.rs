@@ -7,7 +7,7 @@
 
 use super::{Apply, ApplyContext, ApplyResult, iam};
 use crate::{
-    AccountState, Key, Rejection, RejectionKind, Reply, RequiredPermission, ResourceKind,
+    AccountState, Rejection, RejectionKind, Reply, RequiredPermission, ResourceKind,
     TargetResource,
     record::{
         mfa::{MFA_DEVICES_PER_USER_MAX, MfaDevice, as_mfa_device},
@@ -46,8 +46,7 @@ impl Apply for EnableMfaDevice {
         let user = cx.owner_name(&self.user)?;
         let (mut resource, mut device) = cx.mfa_device(&self.name, &self.id)?;
         if device.user.is_some() {
-            let message = "MFA Device is already in use.";
-            return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+            return Err(Rejection::duplicate("MFA Device is already in use."));
         }
         if cx.account.factor_count(&user) >= MFA_DEVICES_PER_USER_MAX {
             return Err(Rejection::limit("MFADevicesPerUser", MFA_DEVICES_PER_USER_MAX));
@@ -133,12 +132,12 @@ impl Apply for ChangePassword {
 
     fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
         let kind = ResourceKind::LoginProfile;
-        let found = cx.account.resource(kind, &self.user).map(|r| r.value.clone());
-        let Some(Resource { body: Some(ResourceBody::LoginProfile(mut login)), name, .. }) =
-            found.clone()
+        let found = cx.account.resource(kind, &self.user).map(|r| &r.value);
+        let Some(old @ Resource { body: Some(ResourceBody::LoginProfile(login)), name, .. }) =
+            found
         else {
             let message = format!("Login Profile for User {} cannot be found.", self.user);
-            return Err(Rejection::new(RejectionKind::NoSuchEntity, message));
+            return Err(Rejection::not_found(message));
         };
         // The password changed after the serving node verified the old one.
         if login.hash != self.old_hash || self.hash.is_empty() {
@@ -147,15 +146,13 @@ impl Apply for ChangePassword {
                 format!("Login Profile for User {name} was modified concurrently. Try again."),
             ));
         }
+        let mut login = login.clone();
         login.archive_hash();
         login.hash.clone_from(&self.hash);
         login.changed = cx.time;
         login.reset_required = Some(false);
         let body = Some(ResourceBody::LoginProfile(login));
-        let creators = cx.creators.clone();
-        let changed = Resource { body, creators, ..found.unwrap_or_default() };
-        cx.changes
-            .put(Key::Resource(cx.account_id, kind, self.user.to_ascii_lowercase()), &changed);
+        cx.put_resource(kind, Resource { body, creators: cx.creators.clone(), ..old.clone() });
         Ok(Reply::Done(true))
     }
 
@@ -244,19 +241,14 @@ impl ApplyContext<'_> {
             let serial = self.account.mfa_serial(&resource);
             let message =
                 format!("MFA Device with serial number {serial} is not assigned to this user.");
-            return Err(Rejection::new(RejectionKind::NoSuchEntity, message));
+            return Err(Rejection::not_found(message));
         }
         Ok((resource, device))
     }
 
     pub(super) fn put_device(&mut self, mut resource: Resource, device: MfaDevice) {
-        let key = Key::Resource(
-            self.account_id,
-            ResourceKind::MfaDevice,
-            resource.name.to_ascii_lowercase(),
-        );
         resource.body = Some(ResourceBody::MfaDevice(device));
-        self.changes.put(key, &resource);
+        self.put_resource(ResourceKind::MfaDevice, resource);
     }
 }
 

@@ -35,7 +35,7 @@ impl Apply for CreatePolicy {
                 "A policy called {} already exists. Duplicate names are not allowed.",
                 self.name
             );
-            return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+            return Err(Rejection::duplicate(message));
         }
         cx.account.check_quota(Quota::POLICIES, cx.account.policies.len())?;
         let policy = Policy {
@@ -117,7 +117,7 @@ impl Apply for PolicyVersion {
                 "Policy {} version v{} does not exist or is not attachable.",
                 self.arn, self.version
             );
-            Rejection::new(RejectionKind::NoSuchEntity, message)
+            Rejection::not_found(message)
         };
         let change = if self.delete { "delete policy versions for" } else { "update" };
         let policy = cx.policy(&self.arn, change).map_err(|error| match error.kind() {
@@ -186,13 +186,10 @@ impl ApplyContext<'_> {
         let aws_arn = self.account.aws_managed(arn);
         if aws_arn.is_some_and(|arn| arn.starts_with("arn:aws:iam::aws:policy/")) {
             let message = format!("Cannot {change} policies outside your own account.");
-            return Err(Rejection::new(RejectionKind::AccessDenied, message));
+            return Err(Rejection::denied(message));
         }
         self.account.policy(arn).map(|p| &**p).ok_or_else(|| match policy_name(arn) {
-            Some(_) => {
-                let message = format!("Policy {arn} was not found.");
-                Rejection::new(RejectionKind::NoSuchEntity, message)
-            }
+            Some(_) => Rejection::not_found(format!("Policy {arn} was not found.")),
             None => Rejection::invalid_arn(arn),
         })
     }

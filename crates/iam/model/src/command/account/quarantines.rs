@@ -203,22 +203,18 @@ impl ApplyContext<'_> {
 
     fn delete_expired(&mut self, time: u64) {
         let (account, number) = (self.account, self.account_id);
-        let tombstones = |keys: Vec<Key>| keys.into_iter().map(|key| (key, None));
         let lifted = account.lifted.iter().filter(|(_, l)| is_quarantine_obsolete(l.until, time));
-        let lifted = lifted.map(|(id, _)| Key::Lift(number, id.to_string())).collect();
+        let lifted = lifted.map(|(id, _)| Key::Lift(number, id.to_string()));
         let imported =
             account.imported.iter().filter(|(_, q)| is_quarantine_obsolete(q.until, time));
-        let imported =
-            imported.map(|(id, _)| Key::ImportedQuarantine(number, id.to_string())).collect();
+        let imported = imported.map(|(id, _)| Key::ImportedQuarantine(number, id.to_string()));
         let revocations = account.revocations.iter().filter(|(_, v)| self.can_forget(v));
         let revocations =
-            revocations.map(|(role, _)| Key::SessionRevocation(number, role.to_string())).collect();
-        let writes = &mut self.changes.writes;
-        for (key, value) in
-            tombstones(lifted).chain(tombstones(imported)).chain(tombstones(revocations))
-        {
-            if !writes.iter().any(|(other, _)| *other == key) {
-                writes.push((key, value));
+            revocations.map(|(role, _)| Key::SessionRevocation(number, role.to_string()));
+        let expired: Vec<Key> = lifted.chain(imported).chain(revocations).collect();
+        for key in expired {
+            if !self.changes.writes.iter().any(|(other, _)| *other == key) {
+                self.changes.delete(key);
             }
         }
     }

@@ -115,7 +115,7 @@ pub fn no_such_resource(account: &AccountState, kind: ResourceKind, name: &str) 
         }
         _ => format!("The {} with id {} cannot be found.", kind.title(), split_owned_name(name).1),
     };
-    Rejection::new(RejectionKind::NoSuchEntity, message)
+    Rejection::not_found(message)
 }
 
 pub(super) fn already_exists(kind: ResourceKind, name: &str) -> Rejection {
@@ -128,7 +128,7 @@ pub(super) fn already_exists(kind: ResourceKind, name: &str) -> Rejection {
         ResourceKind::MfaDevice => "MFA device already exists.".to_owned(),
         _ => format!("{} {name} already exists.", kind.title()),
     };
-    Rejection::new(RejectionKind::EntityAlreadyExists, message)
+    Rejection::duplicate(message)
 }
 
 fn check_lists(body: &ResourceBody) -> Result<(), Rejection> {
@@ -138,7 +138,7 @@ fn check_lists(body: &ResourceBody) -> Result<(), Rejection> {
     }
     if provider.thumbprints.len() > THUMBPRINTS_MAX {
         let message = format!("Thumbprint list must contain fewer than {THUMBPRINTS_MAX} entries.");
-        return Err(Rejection::new(RejectionKind::InvalidInput, message));
+        return Err(Rejection::invalid_input(message));
     }
     Ok(())
 }
@@ -327,7 +327,7 @@ fn remove(
         ResourceBody::InstanceProfile(_) => {
             account.require_role(item)?;
             let message = format!("Role {item} in Instance Profile {name} cannot be found.");
-            return Err(Rejection::new(RejectionKind::NoSuchEntity, message));
+            return Err(Rejection::not_found(message));
         }
         ResourceBody::OidcProvider(provider) => provider.client_ids.retain(|id| id != item),
         _ => return Err(kind_mismatch()),
@@ -382,11 +382,7 @@ impl ApplyContext<'_> {
         } else if kind == ResourceKind::AccessReport {
             self.evict_oldest(kind);
         } else if !kind.is_user_owned() {
-            let (quota, default) = kind.quota();
-            let max = self.account.raised_quota(quota).unwrap_or(default);
-            if self.account.resource_count(kind) >= max {
-                return Err(Rejection::limit(quota, max));
-            }
+            self.check_resource_quota(kind, self.account.resource_count(kind))?;
         }
         let path = match kind {
             ResourceKind::InstanceProfile
@@ -430,10 +426,8 @@ impl ApplyContext<'_> {
             let account = Account { aliases_up_to: reserved, ..account.clone() };
             self.changes.put(Key::Account(self.account_id), &account);
         }
-        let old: Vec<String> =
-            self.account.resources(kind).map(|r| r.value.name.to_ascii_lowercase()).collect();
-        for name in old {
-            self.changes.delete(Key::Resource(self.account_id, kind, name));
+        for old in self.account.resources(kind) {
+            self.delete_named(kind, &old.value.name);
         }
         true
     }
@@ -451,7 +445,7 @@ impl ApplyContext<'_> {
                 }
                 _ => return Err(no_such_resource(self.account, kind, name)),
             };
-            return Err(Rejection::new(RejectionKind::NoSuchEntity, message));
+            return Err(Rejection::not_found(message));
         };
         if let Some(ResourceBody::InstanceProfile(profile)) = &old.value.body
             && !profile.role.is_empty()
@@ -462,7 +456,7 @@ impl ApplyContext<'_> {
             let message = "MFA VirtualDevice in use. Must deactivate first.";
             return Err(Rejection::new(RejectionKind::DeleteConflict, message));
         }
-        self.changes.delete(Key::Resource(self.account_id, kind, name.to_ascii_lowercase()));
+        self.delete_named(kind, name);
         if kind == ResourceKind::AccountAlias {
             // The caller uses this to release the account's unused alias reservations.
             let reserved = self.account.account().map_or(0, |a| a.aliases_up_to);

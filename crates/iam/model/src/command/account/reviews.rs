@@ -236,7 +236,7 @@ impl<'a> ApplyContext<'a> {
         });
         reviewer.ok_or_else(|| {
             let message = format!("The reviewer {text:.700} is not a user or role of the account.");
-            Rejection::new(RejectionKind::NoSuchEntity, message)
+            Rejection::not_found(message)
         })
     }
 
@@ -264,8 +264,7 @@ impl<'a> ApplyContext<'a> {
 
     fn delete_items(&mut self, review: &Review) {
         for item in self.account.review_items(review) {
-            let name = review.item_name(&item.id);
-            self.changes.delete(Key::Resource(self.account_id, ResourceKind::ReviewItem, name));
+            self.delete_named(ResourceKind::ReviewItem, &review.item_name(&item.id));
         }
     }
 
@@ -306,7 +305,7 @@ impl<'a> ApplyContext<'a> {
                  it first.",
                 open.id
             );
-            return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+            return Err(Rejection::duplicate(message));
         }
         let id = account.reviews().next_back().map_or(0, |latest| latest.id) + 1;
         let review = Review { id, started: self.time, ..review };
@@ -336,8 +335,7 @@ impl<'a> ApplyContext<'a> {
         let oldest = canceled.or_else(|| reviews.iter().find(is_superseded));
         if let Some(oldest) = oldest.filter(|_| reviews.len() >= REVIEWS_MAX) {
             self.delete_items(oldest);
-            let (kind, name) = (ResourceKind::AccessReview, oldest.id.to_string());
-            self.changes.delete(Key::Resource(self.account_id, kind, name));
+            self.delete_named(ResourceKind::AccessReview, &oldest.id.to_string());
         }
     }
 
@@ -355,8 +353,7 @@ impl<'a> ApplyContext<'a> {
         let mut inspector = Inspector::new(account);
         let entry = |id: &&String| {
             inspector.entry(review, id).ok_or_else(|| {
-                let message = format!("Access review {} has no item {id:.128}.", review.id);
-                Rejection::new(RejectionKind::NoSuchEntity, message)
+                Rejection::not_found(format!("Access review {} has no item {id:.128}.", review.id))
             })
         };
         ids.iter().map(entry).collect()
@@ -387,8 +384,7 @@ impl<'a> ApplyContext<'a> {
             entry.set_administrator(seen.administrator.clone());
             let arn = &entry.item.arn;
             if let Some(objection) = decider.objection(review, &entry) {
-                let message = format!("You cannot decide on {arn}: {objection}.");
-                return Err(Rejection::new(RejectionKind::AccessDenied, message));
+                return Err(Rejection::denied(format!("You cannot decide on {arn}: {objection}.")));
             }
             if !entry.was_listed_as(&seen.fingerprint) {
                 return Err(conflict(format!(

@@ -90,8 +90,7 @@ impl ApplyContext<'_> {
         };
         if *sealed == secret.from {
             sealed.clone_from(&secret.sealed);
-            let name = resource.name.to_ascii_lowercase();
-            self.changes.put(Key::Resource(self.account_id, kind, name), &resource);
+            self.put_resource(kind, resource);
         }
     }
 }

@@ -34,7 +34,7 @@ pub(super) fn check_unprotected(role: &Role) -> Result<(), Rejection> {
 pub(super) fn check_path(path: &str) -> Result<(), Rejection> {
     if path.starts_with(PATH) {
         let message = format!("The path {PATH} is reserved for service-linked roles.");
-        return Err(Rejection::new(RejectionKind::InvalidInput, message));
+        return Err(Rejection::invalid_input(message));
     }
     Ok(())
 }
@@ -59,7 +59,7 @@ impl Apply for CreateServiceLinkedRole {
                  suffix.",
                 template.name
             );
-            return Err(Rejection::new(RejectionKind::InvalidInput, message));
+            return Err(Rejection::invalid_input(message));
         }
         cx.account.check_quota(Quota::ROLES, cx.account.roles.len())?;
         let role = Role {

@@ -288,7 +288,7 @@ impl ApplyContext<'_> {
         if self.account.resource(kind, &new.name).is_some() {
             return Err(already_exists(kind, &new.name));
         }
-        self.check_resource_quota(kind)?;
+        self.check_resource_quota(kind, self.account.resource_count(kind))?;
         let device = MfaDevice {
             sealed_seed: new.sealed_seed.clone(),
             user: Some(user.to_ascii_lowercase()),
@@ -312,15 +312,6 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    fn check_resource_quota(&self, kind: ResourceKind) -> Result<(), Rejection> {
-        let (quota, max) = kind.quota();
-        if self.account.resource_count(kind) < max {
-            Ok(())
-        } else {
-            Err(Rejection::limit(quota, max))
-        }
-    }
-
     fn put_provider(&mut self, new: &NewProvider) -> Result<(), Rejection> {
         let kind = ResourceKind::SignInProvider;
         let is_valid_char = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
@@ -331,7 +322,7 @@ impl ApplyContext<'_> {
         }
         let name = validate::name("name", &new.name, 32)?;
         if self.account.resource(kind, &name).is_none() {
-            self.check_resource_quota(kind)?;
+            self.check_resource_quota(kind, self.account.resource_count(kind))?;
         }
         let (arn, client) = (&new.provider.arn, &new.provider.client_id);
         if self

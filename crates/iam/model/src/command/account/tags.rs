@@ -5,8 +5,8 @@ use tidegate_policy::TagKeyCase;
 
 use super::{Apply, ApplyContext, ApplyResult, iam};
 use crate::{
-    AccountState, EntityKind, Key, ObjectKind, Rejection, RejectionKind, Reply, RequiredPermission,
-    ResourceKind, TargetResource,
+    AccountState, EntityKind, Key, ObjectKind, Rejection, Reply, RequiredPermission, ResourceKind,
+    TargetResource,
     command::content::Content,
     no_such_resource,
     record::{Role, Tag, User, resource::Resource},
@@ -73,41 +73,32 @@ impl Apply for ChangeTags {
 
     fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
         let lower = self.name.to_ascii_lowercase();
-        let not_found = || {
-            let message = format!("The resource {} cannot be found.", self.name);
-            Rejection::new(RejectionKind::NoSuchEntity, message)
-        };
+        let not_found =
+            || Rejection::not_found(format!("The resource {} cannot be found.", self.name));
+        let updated = |old: &[Tag], case| updated_tags(old, &self.put, &self.remove, case);
         match self.kind().ok_or_else(not_found)? {
             ObjectKind::Entity(EntityKind::Group) => return Err(not_found()),
             ObjectKind::Entity(EntityKind::User) => {
                 let user = cx.account.require_user(&self.name)?;
-                let tags =
-                    updated_tags(&user.value.tags, &self.put, &self.remove, TagKeyCase::Ignored)?;
-                cx.changes
-                    .put(Key::User(cx.account_id, lower), &User { tags, ..user.value.clone() });
+                let tags = updated(&user.value.tags, TagKeyCase::Ignored)?;
+                cx.put_user(&User { tags, ..user.value.clone() });
             }
             ObjectKind::Entity(EntityKind::Role) => {
                 let role = cx.account.require_role(&self.name)?;
-                let tags =
-                    updated_tags(&role.value.tags, &self.put, &self.remove, TagKeyCase::Ignored)?;
+                let tags = updated(&role.value.tags, TagKeyCase::Ignored)?;
                 cx.changes
                     .put(Key::Role(cx.account_id, lower), &Role { tags, ..role.value.clone() });
             }
             ObjectKind::Policy => {
                 let mut meta = cx.policy(&self.name, "update")?.meta.clone();
-                meta.tags =
-                    updated_tags(&meta.tags, &self.put, &self.remove, TagKeyCase::Distinct)?;
+                meta.tags = updated(&meta.tags, TagKeyCase::Distinct)?;
                 cx.changes.put(Key::Policy(cx.account_id, meta.name.to_ascii_lowercase()), &meta);
             }
             ObjectKind::Resource(kind) => {
                 let old = cx.account.resource(kind, &lower);
                 let old = old.ok_or_else(|| no_such_resource(cx.account, kind, &self.name))?;
-                let tags =
-                    updated_tags(&old.value.tags, &self.put, &self.remove, TagKeyCase::Distinct)?;
-                cx.changes.put(
-                    Key::Resource(cx.account_id, kind, lower),
-                    &Resource { tags, ..old.value.clone() },
-                );
+                let tags = updated(&old.value.tags, TagKeyCase::Distinct)?;
+                cx.put_resource(kind, Resource { tags, ..old.value.clone() });
             }
         }
         Ok(Reply::Done(true))

@@ -223,7 +223,7 @@ impl ApplyContext<'_> {
             }
         }
         let user = User { status: Some(Box::new(new)), ..user.clone() };
-        self.changes.put(Key::User(self.account_id, user.name.to_ascii_lowercase()), &user);
+        self.put_user(&user);
         Ok(user)
     }
 

@@ -71,7 +71,7 @@ impl Apply for CreateUser {
             origins: cx.account.user_origins(&cx.creators, &cx.author),
             status: None,
         };
-        cx.changes.put(Key::User(cx.account_id, lower), &user);
+        cx.put_user(&user);
         Ok(Reply::User(user))
     }
 
@@ -101,7 +101,7 @@ impl Apply for UpdateUser {
             user.path = validate::path(&self.new_path)?;
         }
         if self.new_name.is_empty() {
-            cx.changes.put(Key::User(cx.account_id, lower), &user);
+            cx.put_user(&user);
             return Ok(Reply::User(user));
         }
         let renamed = validate::name("newUserName", &self.new_name, 64)?;
@@ -115,7 +115,7 @@ impl Apply for UpdateUser {
             cx.move_credentials(&lower, &renamed);
             cx.move_mfa_devices(&lower, &renamed);
         }
-        cx.changes.put(Key::User(cx.account_id, renamed), &user);
+        cx.put_user(&user);
         Ok(Reply::User(user))
     }
 
@@ -155,9 +155,8 @@ impl ApplyContext<'_> {
     fn move_credentials(&mut self, from: &str, to: &str) {
         for kind in ResourceKind::USER_OWNED {
             for credential in self.account.owned_by(kind, from) {
-                let old = credential.value.name.to_ascii_lowercase();
                 let name = owned_name(to, split_owned_name(&credential.value.name).1);
-                self.changes.delete(Key::Resource(self.account_id, kind, old));
+                self.delete_named(kind, &credential.value.name);
                 self.put_resource(kind, Resource { name, ..credential.value.clone() });
             }
         }

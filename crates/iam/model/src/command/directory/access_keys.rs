@@ -7,13 +7,10 @@
 use tidegate_base::AccountId;
 
 use super::{ApplyToDirectory, DirectoryContext};
-use crate::{
-    Key, Rejection, RejectionKind, Reply, command::account::ApplyResult, ids, record::KeyOwner,
-};
+use crate::{Key, Rejection, Reply, command::account::ApplyResult, ids, record::KeyOwner};
 
 fn key_id_in_use(id: &str) -> Rejection {
-    let message = format!("The access key ID {id} belongs to another account.");
-    Rejection::new(RejectionKind::EntityAlreadyExists, message)
+    Rejection::duplicate(format!("The access key ID {id} belongs to another account."))
 }
 
 impl ApplyToDirectory for ReserveAccessKey {

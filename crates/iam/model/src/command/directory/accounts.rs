@@ -7,7 +7,7 @@ use tidegate_base::AccountId;
 
 use super::{ApplyToDirectory, DirectoryContext};
 use crate::{
-    Key, Rejection, RejectionKind, Reply,
+    Key, Rejection, Reply,
     command::{NewMember, account::ApplyResult, group::Changes},
     record::{AccountPlacement, EmailOwner},
     validate,
@@ -82,14 +82,9 @@ impl ApplyToDirectory for ReserveAlias {
     fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
         validate::alias(&self.alias)?;
         cx.directory.require_account(self.account)?;
-        if cx
-            .directory
-            .aliases
-            .get(self.alias.as_str())
-            .is_some_and(|(owner, _)| *owner != self.account)
-        {
+        if cx.directory.alias(&self.alias).is_some_and(|owner| owner != self.account) {
             let message = format!("The account alias {} already exists.", self.alias);
-            return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+            return Err(Rejection::duplicate(message));
         }
         cx.changes.put(Key::Alias(self.alias.clone()), &EmailOwner { account: self.account });
         Ok(Reply::Done(true))
@@ -243,12 +238,12 @@ impl DirectoryContext<'_> {
         if self.directory.closed.contains(&requested.account) {
             let message =
                 format!("The account ID {id} belonged to a closed account and cannot be reused.");
-            return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+            return Err(Rejection::duplicate(message));
         }
         if self.directory.is_encoded_in_reserved_key(requested.account) {
             let message =
                 format!("The account ID {id} is encoded in an access key ID of another account.");
-            return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+            return Err(Rejection::duplicate(message));
         }
         if !PARTITIONS.contains(&requested.partition.as_str()) {
             let message = format!(
@@ -257,10 +252,10 @@ impl DirectoryContext<'_> {
             );
             return Err(Rejection::invalid(message));
         }
-        if self.directory.emails.contains_key(requested.email.to_ascii_lowercase().as_str()) {
+        if self.directory.email(&requested.email).is_some() {
             let message =
                 format!("The email address {} belongs to another account.", requested.email);
-            return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+            return Err(Rejection::duplicate(message));
         }
         let group = self
             .directory

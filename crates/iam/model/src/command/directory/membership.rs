@@ -262,8 +262,7 @@ impl DirectoryContext<'_> {
     }
 
     fn readmit_node(&mut self, c: &ReadmitNode) -> ApplyResult {
-        let departure =
-            self.directory.departed.get(&c.node).filter(|departure| departure.can_rejoin);
+        let departure = self.directory.departed(c.node).filter(|departure| departure.can_rejoin);
         let Some(node) = departure.and_then(|departure| departure.node.as_ref()) else {
             self.directory.require_node(c.node)?;
             // A retry: the node has already been readmitted.
@@ -302,13 +301,8 @@ impl DirectoryContext<'_> {
 
     fn retire_node(&mut self, c: &RetireNode) -> ApplyResult {
         let node = self.directory.require_node(c.node)?;
-        let voting_in: Vec<&Placement> = self
-            .directory
-            .placements
-            .values()
-            .filter(|p| p.voters.contains(&c.node))
-            .map(|placement| &**placement)
-            .collect();
+        let voting_in: Vec<&Placement> =
+            self.directory.placements().filter(|p| p.voters.contains(&c.node)).collect();
         match (voting_in.first(), c.replacement) {
             (Some(placement), 0) => {
                 return Err(Rejection::invalid(format!(

@@ -7,7 +7,6 @@
 
 use std::collections::BTreeSet;
 
-use prost::Message;
 use tidegate_replica::GroupId;
 
 use super::{ApplyToDirectory, DirectoryContext, check_voters, voters::updated_former_voters};
@@ -58,21 +57,16 @@ impl ApplyToDirectory for RecoverGroups {
     fn clear_generated(&mut self) {}
 }
 
-/// A Raft group that continues in a new generation.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct RecoveredGroup {
-    #[prost(uint32, tag = "1")]
-    pub group: u32,
-    /// The new value of [`Placement::generation_ends`]. It adds several generations if earlier
-    /// attempts lost their seed.
-    #[prost(uint64, repeated, tag = "2")]
-    pub ended: Vec<u64>,
-    /// The node that bootstrapped the new generation as its only voter.
-    #[prost(uint64, tag = "4")]
-    pub seed: u64,
-}
-
 messages! {
+    /// A Raft group that continues in a new generation.
+    RecoveredGroup {
+        group: u32 = (uint32, tag = "1");
+        /// The new value of [`Placement::generation_ends`]. It adds several generations if earlier
+        /// attempts lost their seed.
+        ended: Vec<u64> = (uint64, repeated, tag = "2");
+        /// The node that bootstrapped the new generation as its only voter.
+        seed: u64 = (uint64, tag = "4");
+    }
     /// Recovers Raft groups whose voters are lost.
     RecoverGroups {
         groups: Vec<RecoveredGroup> = (message, repeated, tag = "1");

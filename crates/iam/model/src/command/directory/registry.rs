@@ -160,8 +160,7 @@ fn require_claim(
     let is_same =
         |r: &&Registration| r.arn == c.arn && r.owner == c.owner && r.claim_id == c.claim_id;
     let record = current.filter(is_same).ok_or_else(|| {
-        let message = format!("The resource {} has no claim with this ID and owner.", c.arn);
-        Rejection::new(RejectionKind::NoSuchEntity, message)
+        Rejection::not_found(format!("The resource {} has no claim with this ID and owner.", c.arn))
     })?;
     let is_removal = matches!(
         c.change,
@@ -169,7 +168,7 @@ fn require_claim(
     );
     if record.state() == ClaimState::Orphaned && !is_removal {
         let message = format!("The bucket {} belongs to a closed account. Adopt it first.", c.arn);
-        return Err(Rejection::new(RejectionKind::NoSuchEntity, message));
+        return Err(Rejection::not_found(message));
     }
     if record.state() < at_least {
         let is_pending = record.state() == ClaimState::Pending;
@@ -304,17 +303,12 @@ impl DirectoryContext<'_> {
         } else if let Some(current) = current {
             if current.owner != c.owner {
                 let message = format!("The resource {} belongs to another account.", c.arn);
-                return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+                return Err(Rejection::duplicate(message));
             }
             return Ok(current.clone());
         }
-        if self
-            .directory
-            .registry
-            .by_owner
-            .get(&c.owner)
-            .is_some_and(|owned| owned.len() >= RESOURCES_MAX)
-        {
+        let owned = self.directory.registry.by_owner.get(&c.owner);
+        if owned.is_some_and(|owned| owned.len() >= RESOURCES_MAX) {
             return Err(Rejection::limit("ResourcesPerAccount", RESOURCES_MAX));
         }
         Ok(new)

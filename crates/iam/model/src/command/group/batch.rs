@@ -3,15 +3,12 @@
 use tidegate_replica::Record;
 
 use super::{ApplyToGroup, GroupResult, LogEntry};
-use crate::{
-    BadRecord, Command, DirectoryState, Envelope, GroupState, Rejection, RejectionKind, Reply,
-};
+use crate::{BadRecord, Command, DirectoryState, Envelope, GroupState, Rejection, Reply};
 
 /// Rejects nested batches and batches that were not proposed by the cluster itself.
 fn check_batch(envelope: &Envelope, batch: &Batch) -> Result<(), Rejection> {
     if !envelope.is_from_cluster() {
-        let message = "Only the cluster itself can perform this operation.";
-        return Err(Rejection::new(RejectionKind::AccessDenied, message));
+        return Err(Rejection::denied("Only the cluster itself can perform this operation."));
     }
     if batch.commands.iter().any(|e| matches!(e.command, Some(Command::Batch(_)))) {
         return Err(Rejection::invalid("Batches cannot be nested."));

@@ -104,8 +104,7 @@ impl GroupState {
 
     fn run_migration_step(&mut self, index: u64, envelope: &Envelope, c: &Migrate) -> StepResult {
         if !envelope.is_from_cluster() {
-            let message = "Only the cluster itself can perform this operation.";
-            return Err(Rejection::new(RejectionKind::AccessDenied, message));
+            return Err(Rejection::denied("Only the cluster itself can perform this operation."));
         }
         let account = envelope.account;
         let id = AccountId::from_u64(account).map_err(|e| Rejection::invalid(e.to_string()))?;

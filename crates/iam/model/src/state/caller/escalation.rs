@@ -5,6 +5,7 @@
 
 use std::sync::LazyLock;
 
+use tidegate_base::ArnRef;
 use tidegate_policy::{CompiledPolicy, ResourceBlock, StatementEffect, wildcard_matches};
 
 use super::administrator::GRANTING_ACTIONS;
@@ -77,7 +78,7 @@ pub fn is_escalation_action(action: &str) -> bool {
 
 /// Returns `true` if a resource pattern can match no user other than the caller.
 fn is_own(pattern: &str, holder: &str) -> bool {
-    let resource = pattern.splitn(6, ':').nth(5).unwrap_or_default();
+    let Some(ArnRef { resource, .. }) = ArnRef::parse(pattern) else { return pattern == holder };
     pattern == holder
         || resource.ends_with("/${aws:username}")
         || ["mfa/", "sms-mfa/", "u2f/"].iter().any(|kind| resource.starts_with(kind))

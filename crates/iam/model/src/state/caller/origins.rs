@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    AccountState, CallerRef, Rejection, RejectionKind, ResourceKind,
+    AccountState, CallerRef, Rejection, ResourceKind,
     ids::{UNKNOWN, entity_of, is_long_term_key_id},
     record::{caller::caller_kind, node_local::ROOT_ENTITY, sign_in::sign_in_session_name},
 };
@@ -95,8 +95,7 @@ impl Origins {
         } else {
             "an independent administrator or the root user"
         };
-        let message = format!("You cannot {action}: {conflict}. Ask {other}.");
-        Err(Rejection::new(RejectionKind::AccessDenied, message))
+        Err(Rejection::denied(format!("You cannot {action}: {conflict}. Ask {other}.")))
     }
 }
 

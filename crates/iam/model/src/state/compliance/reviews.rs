@@ -4,7 +4,7 @@ pub(crate) mod access;
 pub(crate) mod decider;
 pub(crate) mod result;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use self::access::{CUT_OFF_TRUST_POLICY, Identity, Inspector};
 use crate::{
@@ -235,11 +235,8 @@ impl AccountState {
 
     /// Returns the stored items of a review.
     pub fn review_items<'a>(&'a self, review: &Review) -> impl Iterator<Item = &'a Item> + use<'a> {
-        let (kind, prefix) = (ResourceKind::ReviewItem, review.item_name(""));
-        self.resources
-            .range((kind, Arc::<str>::from(prefix.as_str()))..)
-            .take_while(move |((k, name), _)| *k == kind && name.starts_with(&prefix))
-            .filter_map(|(_, stored)| as_item(stored.value.body.as_ref()))
+        self.resources_with_prefix(ResourceKind::ReviewItem, review.item_name(""))
+            .filter_map(|stored| as_item(stored.value.body.as_ref()))
     }
 
     /// Returns an open review that shares identities with `scope`.

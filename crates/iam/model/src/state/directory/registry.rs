@@ -100,9 +100,7 @@ impl Registry {
         }
         if let Some(resource) = resource {
             let (key, owner) = (Arc::<str>::from(key), resource.record().owner);
-            let mut owned = self.by_owner.remove(&owner).unwrap_or_default();
-            owned.insert(Arc::clone(&key), Arc::clone(&resource));
-            self.by_owner.insert(owner, owned);
+            self.by_owner.entry(owner).or_default().insert(Arc::clone(&key), Arc::clone(&resource));
             self.all.insert(key, resource);
         }
         Ok(())

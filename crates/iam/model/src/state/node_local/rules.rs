@@ -4,7 +4,7 @@ use tidegate_base::AccountId;
 
 use super::{NodeLocalState, status::QuarantineSubject};
 use crate::{
-    DirectoryState, Rejection, RejectionKind,
+    DirectoryState, Rejection,
     record::node_local::{
         QUARANTINE_MILLIS_MAX, Quarantine, REASON_CHARS_MAX, Target, target_kind,
     },
@@ -26,10 +26,6 @@ const RESERVED_FOR_MANAGEMENT: usize = 200;
 const RESERVED_FOR_OPERATORS: usize = 1_000;
 /// Maximum number of quarantines that one command can lift.
 pub const LIFTS_PER_COMMAND_MAX: usize = 100;
-
-fn denied(message: impl Into<String>) -> Rejection {
-    Rejection::new(RejectionKind::AccessDenied, message)
-}
 
 /// The rank of one account in the incidents of another, from lowest to highest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,7 +68,7 @@ pub fn check_can_quarantine(
     if authority < Authority::Operator
         && (is_operator_account || target.kind == target_kind::TENANT)
     {
-        return Err(denied(
+        return Err(Rejection::denied(
             "Only a cluster operator can quarantine a tenant or a cluster operator.",
         ));
     }
@@ -83,7 +79,7 @@ pub fn check_can_quarantine(
         ));
     }
     if authority == Authority::Account && (is_root_key || !is_below_root(target)) {
-        return Err(denied(
+        return Err(Rejection::denied(
             "Only a cluster operator can quarantine an account or its root user. A management \
              account can also do so in its members.",
         ));
@@ -106,14 +102,16 @@ pub fn check_can_lift(
 ) -> Result<(), Rejection> {
     let id = &quarantine.id;
     if quarantine.covers(lifter) {
-        return Err(denied(format!("The quarantine {id} cannot be lifted by its own target.")));
+        return Err(Rejection::denied(format!(
+            "The quarantine {id} cannot be lifted by its own target."
+        )));
     }
     if outranks_account {
         return Ok(());
     }
     let issuer = quarantine.issuer_account();
     if issuer != quarantine.account {
-        return Err(denied(format!(
+        return Err(Rejection::denied(format!(
             "The quarantine {id} was issued by the account {issuer:012}, so the target's account \
              cannot lift it."
         )));
@@ -122,7 +120,7 @@ pub fn check_can_lift(
     if is_own_root && quarantine.target.as_ref().is_some_and(is_below_root) {
         return Ok(());
     }
-    Err(denied(format!(
+    Err(Rejection::denied(format!(
         "The quarantine {id} can be lifted only by a cluster operator, by the organization's \
          management account, or by the account's root user if it is not the target."
     )))

@@ -222,19 +222,11 @@ impl AccountState {
     /// Returns `true` if the access key, role or other entity that a last-used record refers to
     /// exists.
     pub fn has_credential(&self, id: &str) -> bool {
+        let has_entity = |id: &str| self.user_ids.contains_key(id) || self.has_role(id);
         // Per-service records are named by the entity's unique ID, a slash and the service.
         match id.split_once('/') {
-            Some((entity, _)) => {
-                entity == ROOT_ENTITY
-                    || self.user_ids.contains_key(entity)
-                    || self.role_ids.contains_key(entity)
-            }
-            None => {
-                id == UNTRACKED_USE
-                    || self.access_key(id).is_some()
-                    || self.user_ids.contains_key(id)
-                    || self.role_ids.contains_key(id)
-            }
+            Some((entity, _)) => entity == ROOT_ENTITY || has_entity(entity),
+            None => id == UNTRACKED_USE || self.access_key(id).is_some() || has_entity(id),
         }
     }
 

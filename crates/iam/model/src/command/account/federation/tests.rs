@@ -4,7 +4,7 @@ use tidegate_base::AccountId;
 
 use super::*;
 use crate::{
-    CallerRef, Command,
+    CallerRef, Command, RejectionKind,
     command::{
         CreateRole,
         tests::{ACCOUNT, TRUST, World},

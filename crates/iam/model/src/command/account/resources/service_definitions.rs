@@ -48,9 +48,8 @@ impl ApplyContext<'_> {
                 if definition.prefix() != prefix {
                     return Err(kind_mismatch());
                 }
-                let (quota, max) = KIND.quota();
-                if old.is_none() && self.account.resources(KIND).count() >= max {
-                    return Err(Rejection::limit(quota, max));
+                if old.is_none() {
+                    self.check_resource_quota(KIND, self.account.resource_count(KIND))?;
                 }
                 let resource = Resource {
                     name: prefix.to_owned(),

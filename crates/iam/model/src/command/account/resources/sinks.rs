@@ -4,7 +4,7 @@ use core::cmp::Reverse;
 
 use super::already_exists;
 use crate::{
-    Key, Rejection, Reply, ResourceKind,
+    Reply, ResourceKind,
     command::{
         ResourceChange,
         account::{ApplyContext, ApplyResult, kind_mismatch},
@@ -40,11 +40,7 @@ impl ApplyContext<'_> {
         if self.account.resource(KIND, name).is_some() {
             return Err(already_exists(KIND, name));
         }
-        let (quota, default) = KIND.quota();
-        let max = self.account.raised_quota(quota).unwrap_or(default);
-        if self.account.sinks().count() >= max {
-            return Err(Rejection::limit(quota, max));
-        }
+        self.check_resource_quota(KIND, self.account.sinks().count())?;
         self.prune_deleted_sinks(DELETED_SINKS_MAX);
         let creators = self.account.trace_creators(self.creators.clone());
         let suspended_by = self.suspending_quarantine(&creators, &[], &[]).unwrap_or_default();
@@ -94,7 +90,7 @@ impl ApplyContext<'_> {
         let sink =
             AuditSink { deletion: Some(SinkDeletion { time: self.time, caller }), ..sink.clone() };
         self.prune_deleted_sinks(DELETED_SINKS_MAX - 1);
-        self.changes.delete(Key::Resource(self.account_id, KIND, name.to_ascii_lowercase()));
+        self.delete_named(KIND, name);
         let (name, body) = (deleted_sink_name(&stored.id), Some(ResourceBody::AuditSink(sink)));
         self.put_resource(KIND, Resource { name, body, ..stored.clone() });
         Ok(Reply::Done(true))
@@ -113,8 +109,7 @@ impl ApplyContext<'_> {
         });
         for (index, (stored, deletion)) in deleted.into_iter().enumerate() {
             if index >= keep || deletion.has_expired(now) {
-                let name = stored.name.to_ascii_lowercase();
-                self.changes.delete(Key::Resource(self.account_id, KIND, name));
+                self.delete_named(KIND, &stored.name);
             }
         }
     }

@@ -57,7 +57,7 @@ fn check_properties_count(body: &ResourceBody) -> Result<(), Rejection> {
     match body {
         ResourceBody::AccountProperties(p) if p.properties.len() > PROPERTIES_MAX => {
             let message = format!("An account can have at most {PROPERTIES_MAX} properties.");
-            Err(Rejection::new(RejectionKind::InvalidInput, message))
+            Err(Rejection::invalid_input(message))
         }
         _ => Ok(()),
     }
@@ -67,7 +67,7 @@ fn check_properties_count(body: &ResourceBody) -> Result<(), Rejection> {
 /// AWS's `PutAccountProperties` requires.
 pub(super) fn check_properties(body: &ResourceBody) -> Result<(), Rejection> {
     let ResourceBody::AccountProperties(change) = body else { return Err(kind_mismatch()) };
-    let reject = |message: String| Err(Rejection::new(RejectionKind::InvalidInput, message));
+    let reject = |message: String| Err(Rejection::invalid_input(message));
     let mut namespaces: Vec<&str> = Vec::new();
     for key in change.properties.keys() {
         match key.split('/').collect::<Vec<_>>().as_slice() {
@@ -104,7 +104,6 @@ impl ApplyContext<'_> {
         }
         self.check_owner_exists(kind, name)?;
         self.check_not_duplicate(kind, user, body)?;
-        let (quota, max) = kind.quota();
         let same_service = |r: &Resource| match (&r.body, body) {
             (Some(ResourceBody::ServiceCredential(old)), ResourceBody::ServiceCredential(new)) => {
                 old.service == new.service
@@ -112,7 +111,7 @@ impl ApplyContext<'_> {
             _ => true,
         };
         let count = self.account.owned_by(kind, user).filter(|r| same_service(&r.value)).count();
-        if count >= max { Err(Rejection::limit(quota, max)) } else { Ok(()) }
+        self.check_resource_quota(kind, count)
     }
 
     /// Checks that the user who owns the resource exists.

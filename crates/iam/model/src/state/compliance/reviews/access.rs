@@ -138,9 +138,8 @@ impl<'a> Inspector<'a> {
         *self.managed.entry(arn).or_insert_with(|| {
             let mut hasher = Context::new(&SHA256);
             add(&mut hasher, "arn", arn);
-            let policy = account.policy(arn);
-            if let Some(version) = policy.and_then(|p| p.versions.get(&p.meta.default_version)) {
-                add(&mut hasher, "document", &version.document);
+            if let Some(document) = account.policy(arn).and_then(|policy| policy.document()) {
+                add(&mut hasher, "document", document);
             }
             hasher.finish()
         })
@@ -216,8 +215,7 @@ impl<'a> Inspector<'a> {
         let login = account.resource(ResourceKind::LoginProfile, &name);
         access.has_password =
             login.is_some_and(|r| matches!(r.value.body, Some(ResourceBody::LoginProfile(_))));
-        access.has_mfa = account.mfa_devices_of(&name).next().is_some()
-            || account.sign_in_state(&name).is_some_and(|state| !state.passkeys.is_empty());
+        access.has_mfa = account.factor_count(&name) > 0;
         access.is_disabled = status.disabled.is_some();
         let flags = [access.has_password, access.has_mfa, access.is_disabled, status.is_service];
         add(&mut hasher, "flags", flags.map(u8::from));
