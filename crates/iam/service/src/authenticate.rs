@@ -47,9 +47,8 @@ pub struct Caller {
 
 /// Returns the error for an access key that this node does not know.
 pub fn unknown_key_error(id: &str) -> ServiceError {
-    let truncated: String = id.chars().take(24).collect();
     let message = format!(
-        "the access key `{truncated}` is inactive or unknown to this node; it may not have \
+        "the access key `{id:.24}` is inactive or unknown to this node; it may not have \
          propagated yet"
     );
     ServiceError::new(Reason::InvalidClientTokenId, message)
@@ -129,11 +128,8 @@ pub fn authenticate(
 ) -> Result<(Caller, CachedKey), ServiceError> {
     let id = &presented.access_key_id;
     let account = view.directory.account_of_key(id).ok_or_else(|| unknown_key_error(id))?;
-    let state = view.account(account).map_err(|error| match error.reason {
-        // The key may be valid; this node just cannot verify it.
-        Reason::AccountFenced => error,
-        _ => unknown_key_error(id),
-    })?;
+    // If the account is fenced, the key may be valid; this node just cannot verify it.
+    let state = view.find_account(account)?.ok_or_else(|| unknown_key_error(id))?;
     let (reference, key) = match &presented.session_token {
         None => {
             let stored =
@@ -286,11 +282,11 @@ pub(crate) fn check_permissions_within(
             }
             let Some(message) = decision.access_denied_message(request) else { return Ok(()) };
             let denial = Denial::new(request, &decision);
-            Err(ServiceError::new(Reason::AccessDenied, message).with_denial(denial))
+            Err(ServiceError::denied(message).with_denial(denial))
         };
         let result = permission
             .with_request(&caller.resolved.principal, &caller.context, evaluate)
-            .unwrap_or_else(|error| Err(ServiceError::new(Reason::Internal, error.to_string())));
+            .unwrap_or_else(|error| Err(ServiceError::internal(error)));
         tracing::debug!(
             target: "tidegate::needs",
             caller = &*caller.resolved.principal.arn,

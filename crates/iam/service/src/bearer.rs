@@ -70,10 +70,7 @@ impl BearerToken {
         context: Context,
     ) -> Result<Caller, ServiceError> {
         let account = AccountId::from_u64(self.reference.account).map_err(|_| unknown_key())?;
-        let state = view.account(account).map_err(|error| match error.reason {
-            Reason::AccountFenced => error,
-            _ => unknown_key(),
-        })?;
+        let state = view.find_account(account)?.ok_or_else(unknown_key)?;
         if !is_signed_by(&self.signing_key(state).ok_or_else(unknown_key)?.jwk) {
             return Err(invalid("has an invalid signature"));
         }

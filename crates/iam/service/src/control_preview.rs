@@ -56,8 +56,8 @@ pub fn impacts(view: &View, account: &AccountState, after: Controls, now: u64) -
     for control in after.stricter_than(account.controls()) {
         let mut add = |user: &str, access_key: &str, effect: String| {
             let subject = account.user_id(user).and_then(|id| account.subject_arn(id));
-            let (subject, access_key) = (subject.unwrap_or_default(), access_key.to_owned());
-            all.push(Impact { control, subject, access_key, effect });
+            let subject = subject.unwrap_or_else(|| "unknown".to_owned());
+            all.push(Impact { control, subject, access_key: access_key.to_owned(), effect });
         };
         match control {
             Control::Inactivity => {

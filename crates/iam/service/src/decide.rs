@@ -84,7 +84,7 @@ pub fn detail_level(caller: &Caller, budget: Budget<'_>) -> Result<DetailLevel, 
         Effect::ExplicitDeny => {
             let message = decision.access_denied_message(&request).unwrap_or_default();
             let denial = Denial::new(&request, &decision);
-            Err(ServiceError::new(Reason::AccessDenied, message).with_denial(denial))
+            Err(ServiceError::denied(message).with_denial(denial))
         }
     }
 }
@@ -301,7 +301,7 @@ pub fn decide(
         evaluation(view, caller, &subject.resolved, request, now, budget)?.run()?;
     let mut response = AuthorizationResponse::new(subject, (decision, is_unknown, message));
     if response.is_unknown {
-        return Err(ServiceError::new(Reason::AccessDenied, response.message.unwrap_or_default()));
+        return Err(ServiceError::denied(response.message.unwrap_or_default()));
     }
     if request.omit_message {
         response.omit_message();

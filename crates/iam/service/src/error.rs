@@ -121,6 +121,11 @@ impl ServiceError {
         Self::new(Reason::Internal, cause.to_string())
     }
 
+    /// Creates a [`Reason::AccessDenied`] error.
+    pub(crate) fn denied(message: impl Into<String>) -> Self {
+        Self::new(Reason::AccessDenied, message)
+    }
+
     /// Adds details to a message that must remain exactly AWS's.
     #[must_use]
     pub fn with_hint(self, hint: impl Into<String>) -> Self {

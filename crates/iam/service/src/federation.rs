@@ -2,8 +2,7 @@
 //! caller, so only the role's trust policy and its account's RCPs are evaluated.
 
 use tidegate_authn::{
-    ClusterKey, FederatedIdentity, SessionAttributes, SessionFederation, SessionKind, SessionTag,
-    payload_hash,
+    ClusterKey, FederatedIdentity, SessionAttributes, SessionFederation, SessionTag, payload_hash,
 };
 use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{
@@ -17,7 +16,7 @@ use tidegate_model::{
 use tidegate_policy::{Action, Budget, Context, PolicySet, Principal, Request, WorkLimit};
 
 use crate::{
-    AssumedRole, Reason, ServiceError, View,
+    AssumedRole, ServiceError, View,
     authenticate::ENFORCEMENT_STEPS,
     authenticate::guardrails::role_guardrails,
     error::invalid,
@@ -26,7 +25,7 @@ use crate::{
     sts::{
         DERIVED_NAME_HASH_DIGITS, DERIVED_NAME_MARKER, IssuedSession, SESSION_SECONDS_MIN,
         SessionSpec, add_session_context_keys, check_policies, check_session_name, foreign_name,
-        is_derived_name, issue, lineage_of, min_issue_time, role_facts,
+        is_derived_name, issue, lineage_of, role_facts,
     },
 };
 
@@ -124,7 +123,7 @@ fn trust_context(mut context: Context, identity: &FederatedIdentity) -> Context 
 }
 
 fn not_authorized(action: &str) -> ServiceError {
-    ServiceError::new(Reason::AccessDenied, format!("Not authorized to perform {action}"))
+    ServiceError::denied(format!("Not authorized to perform {action}"))
 }
 
 /// Checks that the trust policy of `role` accepts the assertion, with its tags and source identity.
@@ -264,17 +263,11 @@ pub fn assume_federated(
         .requester
         .map_or(Ok(Vec::new()), |requester| requester_lineage(view, requester, state, now))?;
     let spec = SessionSpec {
-        kind: SessionKind::Role,
-        account: account.as_u64(),
-        entity: role.value.id.clone(),
-        name: name.to_owned(),
-        issued: now.0,
-        min_issue_time: min_issue_time(view, state, &role.value.id, now),
-        expires: now.0 + duration_ms,
         policies: (!request.policies.is_empty()).then(|| request.policies.clone()),
         lineage,
         attributes: attributes(assertion.identity),
         federation: Some(SessionFederation::new(assertion.provider, assertion.identity)),
+        ..SessionSpec::for_role(view, state, &role.value, name, now, duration_ms)
     };
     let IssuedSession { session, token } = issue(view, spec, entropy, key)?;
     let arn = state.session_arn(&role.value.name, name);

@@ -53,9 +53,8 @@ pub struct QuarantineRequest {
 }
 
 fn not_found(entity_kind: &str, name: &str) -> ServiceError {
-    let truncated: String = name.chars().take(140).collect();
     let message = format!(
-        "the {entity_kind} `{truncated}` is unknown to this node; it may not have propagated yet"
+        "the {entity_kind} `{name:.140}` is unknown to this node; it may not have propagated yet"
     );
     ServiceError::new(Reason::NoSuchEntity, message)
 }
@@ -84,7 +83,7 @@ fn authority(
     found.ok_or_else(|| {
         let message = "Only a cluster operator can manage quarantines in another account or of a \
                        tenant. A management account can manage those in its current members.";
-        ServiceError::new(Reason::AccessDenied, message)
+        ServiceError::denied(message)
     })
 }
 
@@ -271,7 +270,7 @@ pub fn quarantine(
     let issuer_principal = caller.resolved.principal.principal_arn.to_string();
     // A compromised node must not be able to exhaust the quotas at other nodes.
     let is_exempt = |quarantine: &Quarantine| {
-        let state = AccountId::from_u64(quarantine.account).ok().and_then(|a| view.account(a).ok());
+        let state = view.readable_account(quarantine.account);
         state.is_some_and(|state| {
             state.has_lifted(&quarantine.id)
                 || (quarantine.node != node.0
@@ -464,12 +463,12 @@ fn check_lift_authority(
     let authority = authority(view, caller, AccountId::from_u64(quarantine.account).ok())?;
     if outranks_account && authority == Authority::Account {
         let message = "The caller is neither a cluster operator nor in the management account.";
-        return Err(ServiceError::new(Reason::AccessDenied, message));
+        return Err(ServiceError::denied(message));
     }
     if quarantine.issuer_account() == operator_account(view) && authority < Authority::Operator {
         let id = &quarantine.id;
         let message = format!("Only a cluster operator can lift {id}, because one issued it.");
-        return Err(ServiceError::new(Reason::AccessDenied, message));
+        return Err(ServiceError::denied(message));
     }
     let lifter = QuarantineSubject::from_caller(&caller.reference, &caller.resolved);
     Ok(check_can_lift(quarantine, &lifter, outranks_account)?)

@@ -47,25 +47,15 @@ pub(crate) fn find_quarantine<'a>(
     subject: &QuarantineSubject<'_>,
     now: UnixMillis,
 ) -> Option<&'a Arc<Quarantine>> {
-    let local_state = Some(&view.region);
-    let own = node_local::find_quarantine(
-        local_state,
-        account,
-        subject,
-        now.0,
-        &claim_validator(view, account),
-    );
+    let find = |state: &'a AccountState, subject: &QuarantineSubject<'_>| {
+        let is_trusted = claim_validator(view, state);
+        node_local::find_quarantine(Some(&view.region), state, subject, now.0, &is_trusted)
+    };
+    let own = find(account, subject);
     let ancestors = foreign_lineage(subject.lineage);
     let inherited = ancestors.iter().filter_map(|(account_number, lineage)| {
-        let state = view.account(AccountId::from_u64(*account_number).ok()?).ok()?;
-        let ancestor = lineage_subject(*account_number, lineage);
-        node_local::find_quarantine(
-            local_state,
-            state,
-            &ancestor,
-            now.0,
-            &claim_validator(view, state),
-        )
+        let state: &AccountState = view.readable_account(*account_number)?;
+        find(state, &lineage_subject(*account_number, lineage))
     });
     let accounts = ancestors.keys().copied().flat_map(AccountId::from_u64).chain([account.id()]);
     let of_tenants = accounts.filter_map(|id| tenant_quarantines(view, id, now).into_iter().max());
@@ -283,8 +273,7 @@ pub fn check_caller_status(
         .map_err(status_error)?;
     check_lineage_accounts(view, &reference.lineage)?;
     for (account_number, lineage) in foreign_lineage(&reference.lineage) {
-        let home =
-            AccountId::from_u64(account_number).ok().and_then(|account| view.account(account).ok());
+        let home = view.readable_account(account_number);
         if home.map_or(sign_in_session_name(&lineage).is_some(), |home| {
             home.is_sign_in_revoked(&lineage, reference.issued, now.0)
         }) {

@@ -102,14 +102,8 @@ impl Link {
 /// Returns true if the quarantine covers the user or the access key.
 fn is_denied(quarantine: &Quarantine, state: &AccountState, user: &str, access_key: &str) -> bool {
     let entity = state.user(user).map_or("", |user| &user.value.id);
-    let (account, root) = (state.id().as_u64(), user.is_empty());
-    quarantine.covers(&QuarantineSubject {
-        account,
-        is_root: root,
-        entity,
-        access_key,
-        lineage: &[],
-    })
+    let base = lineage_subject(state.id().as_u64(), &[]);
+    quarantine.covers(&QuarantineSubject { is_root: user.is_empty(), entity, access_key, ..base })
 }
 
 /// Returns true if `resource` grants no access, or the quarantine already covers the user or
@@ -118,9 +112,7 @@ fn is_neutralized(quarantine: &Quarantine, state: &AccountState, stored: &Resour
     let user = match &stored.body {
         Some(ResourceBody::Instance(instance)) => {
             let entity = state.role(&instance.role).map_or("", |role| &role.value.id);
-            let account = state.id().as_u64();
-            let role =
-                QuarantineSubject { account, is_root: false, entity, access_key: "", lineage: &[] };
+            let role = QuarantineSubject { entity, ..lineage_subject(state.id().as_u64(), &[]) };
             return quarantine.covers(&role);
         }
         Some(ResourceBody::LoginProfile(_)) => stored.name.as_str(),
@@ -258,7 +250,7 @@ fn target_created(quarantine: &Quarantine, state: &AccountState) -> u64 {
         let session = quarantine.issued.saturating_sub(SESSION_MILLIS_MAX);
         return state.access_key(id).map_or(session, |key| key.created);
     }
-    let role = || state.roles().find(|role| role.value.id == *id).map(|role| role.value.created);
+    let role = || state.reviewed_role(id).map(|role| role.created);
     state.user_by_id(id).map(|user| user.created).or_else(role).unwrap_or(0)
 }
 
@@ -397,7 +389,7 @@ pub fn residual_access(
 /// Returns a note if the target is a long-term key that this node does not have.
 fn unknown_key(view: &View, quarantine: &Quarantine) -> Option<ResidualAccess> {
     let id = &quarantine.target.as_ref().filter(|t| t.kind == target_kind::ACCESS_KEY)?.id;
-    let state = view.account(AccountId::from_u64(quarantine.account).ok()?).ok()?;
+    let state = view.readable_account(quarantine.account)?;
     (is_long_term_key_id(id) && state.access_key(id).is_none()).then(|| {
         let description =
             format!("the key {id} is deleted, mistyped or not yet known to this node");

@@ -38,8 +38,7 @@ pub fn check_session(
             "federated user sessions and sessions created without MFA cannot call IAM",
         )),
         "sts" if !can_call_sts => {
-            let message = format!("Cannot call {operation} with session credentials");
-            Err(ServiceError::new(Reason::AccessDenied, message))
+            Err(ServiceError::denied(format!("Cannot call {operation} with session credentials")))
         }
         _ => Ok(()),
     }

@@ -1,7 +1,7 @@
 //! Credentials for console users. They are ordinary STS-style sessions, so every front end
 //! validates them the same way.
 
-use tidegate_authn::{ClusterKey, Session, SessionAttributes, SessionKind, SigningKeyCache};
+use tidegate_authn::{ClusterKey, Session, SessionKind, SigningKeyCache};
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     AccountState, CallerRef, compliance::lineage_user, node_local::ROOT_ENTITY,
@@ -26,14 +26,14 @@ pub fn check_eligible(
 ) -> Result<(), ServiceError> {
     state
         .check_can_sign_in(entity, now.0)
-        .map_err(|denial| ServiceError::new(Reason::AccessDenied, denial.to_string()))?;
+        .map_err(|denial| ServiceError::denied(denial.to_string()))?;
     check_not_quarantined(view, state, entity, now)
 }
 
 /// Rejects temporary credentials that cannot be used in the console: those of neither a role nor a
 /// federated user, and those that would bypass a control on the sign-in of the user behind them.
 pub fn check_brokered(view: &View, caller: &Caller, now: UnixMillis) -> Result<(), ServiceError> {
-    let denied = |message: &str| Err(ServiceError::new(Reason::AccessDenied, message));
+    let denied = |message: &str| Err(ServiceError::denied(message));
     let (kind, lineage) = (caller.resolved.principal.kind, &caller.reference.lineage);
     if !matches!(kind, PrincipalKind::AssumedRole | PrincipalKind::FederatedUser) {
         return denied("Only credentials of a role or from GetFederationToken can sign in.");
@@ -48,7 +48,7 @@ pub fn check_brokered(view: &View, caller: &Caller, now: UnixMillis) -> Result<(
     };
     check_lineage_accounts(view, lineage)?;
     let is_barred_elsewhere = foreign_lineage(lineage).iter().any(|(account, lineage)| {
-        let state = AccountId::from_u64(*account).ok().and_then(|id| view.account(id).ok());
+        let state = view.readable_account(*account);
         state.is_some_and(|state| is_barred(state, lineage))
     });
     if is_barred(&caller.state, lineage) || is_barred_elsewhere {
@@ -69,22 +69,9 @@ pub fn credentials(
     entropy: &mut dyn FnMut(&mut [u8]),
     key: &ClusterKey,
 ) -> Result<Session, ServiceError> {
-    let spec = SessionSpec {
-        kind: SessionKind::User,
-        account: account.as_u64(),
-        entity: if entity == ROOT_ENTITY { String::new() } else { entity.to_owned() },
-        name: String::new(),
-        issued: now.0,
-        min_issue_time: 0,
-        expires: now.0 + SIGN_IN_SESSION_MILLIS_MAX,
-        policies: None,
-        lineage: Vec::new(),
-        attributes: SessionAttributes {
-            mfa_at: has_mfa.then_some(now.0),
-            ..SessionAttributes::default()
-        },
-        federation: None,
-    };
+    let mut spec = SessionSpec::new(SessionKind::User, account, now, SIGN_IN_SESSION_MILLIS_MAX);
+    spec.entity = if entity == ROOT_ENTITY { String::new() } else { entity.to_owned() };
+    spec.attributes.mfa_at = has_mfa.then_some(now.0);
     issue(view, spec, entropy, key).map(|issued| issued.session)
 }
 

@@ -11,7 +11,7 @@ mod workload;
 
 use std::{sync::Arc, time::Duration};
 
-use tidegate_authn::{ClusterKey, Session, SessionAttributes, SessionKind, is_session_name};
+use tidegate_authn::{ClusterKey, Session, SessionAttributes, is_session_name};
 use tidegate_base::{AccountId, Arn, ArnRef, UnixMillis};
 use tidegate_model::{
     AccountState,
@@ -200,7 +200,7 @@ fn unparsable_role(caller: &Caller, request: &AssumeRole) -> ServiceError {
 fn denied(caller: &str, action: &str, role: &str) -> ServiceError {
     let message =
         format!("User: {caller} is not authorized to perform: {action} on resource: {role}");
-    ServiceError::new(Reason::AccessDenied, message)
+    ServiceError::denied(message)
 }
 
 /// Rejects the root user, as AWS does.
@@ -217,8 +217,7 @@ pub(crate) fn check_not_root(principal: &Principal) -> Result<(), ServiceError> 
     if principal.kind != PrincipalKind::Root {
         return Ok(());
     }
-    let message = "Roles may not be assumed by root accounts.";
-    Err(ServiceError::new(Reason::AccessDenied, message))
+    Err(ServiceError::denied("Roles may not be assumed by root accounts."))
 }
 
 /// Validates the requested session duration and applies the default.
@@ -295,17 +294,10 @@ pub fn assume_role(
     check_policies(&request.policies)?;
     let is_assumed_with_mfa = request.mfa_at.or(caller.reference.mfa_at).is_some();
     let spec = SessionSpec {
-        kind: SessionKind::Role,
-        account: account.as_u64(),
-        entity: role.id.clone(),
-        name: name.to_owned(),
-        issued: now.0,
-        min_issue_time: min_issue_time(view, state, &role.id, now),
-        expires: now.0 + u64::from(duration_seconds) * 1000,
         policies: (!request.policies.is_empty()).then(|| request.policies.clone()),
         lineage,
         attributes: SessionAttributes { is_assumed_with_mfa, ..attributes },
-        federation: None,
+        ..SessionSpec::for_role(view, state, role, name, now, u64::from(duration_seconds) * 1000)
     };
     let IssuedSession { session, token } = issue(view, spec, entropy, key)?;
     let arn = state.session_arn(&role.name, name);
@@ -356,12 +348,7 @@ pub(crate) fn lineage_of(
 
 /// Returns the earliest issue time at which a new session is not covered by a known revocation of
 /// the role's sessions, or 0 if there is none.
-pub(crate) fn min_issue_time(
-    view: &View,
-    state: &AccountState,
-    role_id: &str,
-    now: UnixMillis,
-) -> u64 {
+fn min_issue_time(view: &View, state: &AccountState, role_id: &str, now: UnixMillis) -> u64 {
     match revoked_before(Some(&view.region), state, role_id, now.0, &claim_validator(view, state)) {
         0 => 0,
         before => before.saturating_add(CLOCK_SKEW_MAX_MILLIS),

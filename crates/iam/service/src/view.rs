@@ -206,6 +206,11 @@ impl View {
         }
     }
 
+    /// Returns the state of the account with this number, or `None` if it is unknown or fenced.
+    pub(crate) fn readable_account(&self, number: u64) -> Option<&Arc<AccountState>> {
+        self.account(AccountId::from_u64(number).ok()?).ok()
+    }
+
     /// Returns an account's place in its organization and the policies in effect there, or `None`
     /// if it is in no organization.
     pub fn membership(&self, account: AccountId) -> Option<Arc<Membership>> {

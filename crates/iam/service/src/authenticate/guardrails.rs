@@ -26,30 +26,22 @@ pub fn guardrails<'a>(
     principal: Option<&'a Membership>,
     owner: Option<&'a Membership>,
 ) -> Guardrails<'a> {
-    Guardrails {
-        principal_organization: principal.map(|member| &*member.organization),
-        service_control: principal
-            .map(|member| member.service_control.as_slice())
-            .unwrap_or_default(),
-        ..owner_guardrails(owner)
+    let mut guardrails = Guardrails::default();
+    if let Some(member) = principal {
+        guardrails.principal_organization = Some(&*member.organization);
+        guardrails.service_control = member.service_control.as_slice();
     }
-}
-
-/// Returns the guardrails for a principal without an account.
-fn owner_guardrails(owner: Option<&Membership>) -> Guardrails<'_> {
-    Guardrails {
-        owner_organization: owner.map(|member| &*member.organization),
-        resource_control: owner
-            .map(|member| member.resource_control.as_slice())
-            .unwrap_or_default(),
-        ..Guardrails::default()
+    if let Some(member) = owner {
+        guardrails.owner_organization = Some(&*member.organization);
+        guardrails.resource_control = member.resource_control.as_slice();
     }
+    guardrails
 }
 
 /// Returns the guardrails for a service or an identity provider that assumes `role`. As in AWS,
 /// RCPs do not affect assuming a service-linked role.
 pub(crate) fn role_guardrails<'a>(owner: Option<&'a Membership>, role: &Role) -> Guardrails<'a> {
-    let mut guardrails = owner_guardrails(owner);
+    let mut guardrails = guardrails(None, owner);
     if role.path.starts_with(service_linked::PATH) {
         guardrails.resource_control = &[];
     }

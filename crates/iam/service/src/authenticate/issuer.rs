@@ -28,7 +28,7 @@ pub(crate) fn is_full_issuer(view: &View, node: u64, session: &CallerRef) -> boo
 /// Returns true if the session derives from an access key that is deleted or inactive.
 fn has_revoked_key(view: &View, session: &CallerRef) -> bool {
     let is_revoked = |account: u64, lineage: &[String]| {
-        let state = AccountId::from_u64(account).ok().and_then(|id| view.account(id).ok());
+        let state = view.readable_account(account);
         let is_active = |id: &str| state.and_then(|s| s.access_key(id)).is_some_and(|k| k.active);
         lineage.iter().any(|entry| is_long_term_key_id(entry) && !is_active(entry))
     };

@@ -155,7 +155,7 @@ fn from_arn(
         .ok_or_else(|| invalid(format!("the principal ARN {principal} has no account id")))?;
     if account != caller.account {
         let message = format!("the principal {principal} is not in the caller's account");
-        return Err(ServiceError::new(Reason::AccessDenied, message));
+        return Err(ServiceError::denied(message));
     }
     let found = resolve_principal(state, principal, &arn, budget);
     if let Ok(Some(resolved)) = &found {
@@ -180,8 +180,7 @@ fn from_caller_token(
     let token_caller = token_caller
         .ok_or_else(|| invalid("the caller token was not issued by this cluster".to_owned()))?;
     if token_caller.account != caller.account.as_u64() {
-        let message = "the principal is not in the caller's account";
-        return Err(ServiceError::new(Reason::AccessDenied, message));
+        return Err(ServiceError::denied("the principal is not in the caller's account"));
     }
     let state = view.account(caller.account)?;
     let (resolved, invalid_credentials) = match state.resolve(token_caller, now.0) {

@@ -17,7 +17,7 @@ use super::{
     gateway::{applicable_policy, resource_tags, set_account_keys},
     invalid,
 };
-use crate::{Caller, Reason, ServiceError, View, quarantine::is_operator};
+use crate::{Caller, ServiceError, View, quarantine::is_operator};
 
 /// The principal of an explanation about a request without a signature.
 pub const ANONYMOUS: &str = "anonymous";
@@ -93,7 +93,7 @@ impl Evaluation<'_> {
         if is_restricted {
             let message = "Denied: the bucket's policy is public and RestrictPublicBuckets is set, \
                            so only the owner's account has access";
-            verdict = verdict.require(Err(ServiceError::new(Reason::AccessDenied, message)));
+            verdict = verdict.require(Err(ServiceError::denied(message)));
         }
         // Suggestions do not take Block Public Access into account.
         if principal.account.is_none() {

@@ -9,6 +9,7 @@ use tidegate_model::{
 use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
 
 use super::*;
+use crate::Reason;
 
 const ACCOUNT: u64 = 123_456_789_012;
 const NOW: UnixMillis = UnixMillis(1_800_000_000_000);

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tidegate_base::{AccountId, UnixMillis};
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, Envelope, ResolvedCaller, command::caller_kind, registered_resource::ResourceArn,
 };
@@ -42,8 +42,7 @@ pub struct Replica {
 
 impl Replica {
     pub(super) fn new(view: View, profile: Profile) -> Result<Self, FoldError> {
-        let account = AccountId::from_u64(profile.caller.account).ok();
-        let state = account.and_then(|account| view.account(account).ok()).cloned();
+        let state = view.readable_account(profile.caller.account).cloned();
         let state = state.ok_or_else(|| FoldError("the account is missing".to_owned()))?;
         let envelope = Envelope { request_context: profile.context.clone(), ..Envelope::default() };
         let context = envelope.context().map_err(|error| FoldError(error.message))?;

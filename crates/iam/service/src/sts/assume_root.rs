@@ -24,7 +24,7 @@ use super::{
     lineage_of,
 };
 use crate::{
-    Caller, Denial, Reason, ServiceError, View,
+    Caller, Denial, ServiceError, View,
     authenticate::guardrails::Memberships,
     check_caller_status,
     error::invalid,
@@ -122,7 +122,7 @@ pub(crate) fn check_root_target(
             "User: {caller_arn} is not authorized to perform: sts:AssumeRoot on resource: {arn} \
              because {reason}"
         );
-        ServiceError::new(Reason::AccessDenied, message)
+        ServiceError::denied(message)
     };
     if principal.kind == PrincipalKind::Root {
         return Err(denied("root user credentials cannot call it"));
@@ -160,8 +160,9 @@ fn check_allowed(
         Ok(decision)
     })?;
     match decision.access_denied_message(&policy_request) {
-        Some(message) => Err(ServiceError::new(Reason::AccessDenied, message)
-            .with_denial(Denial::new(&policy_request, &decision))),
+        Some(message) => {
+            Err(ServiceError::denied(message).with_denial(Denial::new(&policy_request, &decision)))
+        }
         None => Ok(()),
     }
 }
@@ -211,20 +212,15 @@ pub fn assume_root(
     check_root_target(view, caller, &caller.resolved.principal, request.target, &arn, &task, now)?;
     let subject = QuarantineSubject::from_caller(&caller.reference, &caller.resolved);
     let spec = SessionSpec {
-        federation: None,
-        kind: SessionKind::Role,
-        account: request.target.as_u64(),
         entity: ROOT_ENTITY.to_owned(),
         name: "root".to_owned(),
-        issued: now.0,
-        min_issue_time: 0,
-        expires: now.0 + u64::from(seconds) * 1000,
         policies: Some(vec![ALLOW_ALL.to_owned(), policy.document.to_string()]),
         lineage: lineage_of(&subject, request.target.as_u64())?,
         attributes: SessionAttributes {
             source_identity: caller.reference.source_identity.clone(),
             ..SessionAttributes::default()
         },
+        ..SessionSpec::new(SessionKind::Role, request.target, now, u64::from(seconds) * 1000)
     };
     let IssuedSession { session, token } = issue(view, spec, entropy, key)?;
     Ok(AssumedRole { session, arn, token })

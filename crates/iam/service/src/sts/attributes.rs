@@ -5,7 +5,7 @@ use tidegate_model::{CallerRef, DUPLICATE_TAG_KEYS, Rejection, RejectionKind, re
 use tidegate_policy::{Context, Value};
 
 use super::invalid;
-use crate::{Reason, ServiceError};
+use crate::ServiceError;
 
 /// Maximum number of tags per session.
 const TAGS_MAX: usize = 50;
@@ -90,7 +90,7 @@ fn source_identity(caller: &CallerRef, requested: &str) -> Result<String, Servic
             "The source identity `{current}` of the calling session can't be changed to \
              `{requested}`."
         );
-        return Err(ServiceError::new(Reason::AccessDenied, message));
+        return Err(ServiceError::denied(message));
     }
     let chosen = if current.is_empty() { requested } else { current };
     if !(chosen.is_empty() || tidegate_authn::is_session_name(chosen)) {
@@ -113,9 +113,7 @@ pub(crate) fn attributes(
         source_identity: source_identity(caller, identity)?,
         // As in AWS, `AssumeRole` credentials do not record MFA authentication.
         mfa_at: None,
-        ahead: 0,
-        time_resets: 0,
-        is_assumed_with_mfa: false,
+        ..SessionAttributes::default()
     })
 }
 

@@ -1,16 +1,15 @@
 //! Role credentials for workloads that authenticate with an instance secret. Any node can issue
 //! them.
 
-use tidegate_authn::{ClusterKey, InstanceSecret, Session, SessionAttributes, SessionKind};
+use tidegate_authn::{ClusterKey, InstanceSecret, Session};
 use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, EntityKind, ResourceKind,
-    resource::{EC2, Instance, Resource, ResourceBody, instance_role},
+    resource::{EC2, Instance, ResourceBody, instance_role},
 };
 
 use super::{
     issue::{IssuedSession, SessionSpec, issue},
-    min_issue_time,
     trust::service_can_assume,
 };
 use crate::{
@@ -46,13 +45,6 @@ fn invalid_proof() -> ServiceError {
     ServiceError::new(Reason::InvalidClientTokenId, message)
 }
 
-fn instance(resource: &Resource) -> Option<&Instance> {
-    match &resource.body {
-        Some(ResourceBody::Instance(instance)) => Some(instance),
-        _ => None,
-    }
-}
-
 fn profile(state: &AccountState, instance: &Instance) -> (String, String) {
     let kind = ResourceKind::InstanceProfile;
     let found = state.resource(kind, &instance.profile).map(|r| &r.value);
@@ -77,21 +69,20 @@ pub fn instance_credentials(
     let state = view.find_account(proof.account)?.ok_or_else(invalid_proof)?;
     let found =
         state.resource(ResourceKind::Instance, &proof.instance).ok_or_else(invalid_proof)?;
-    let registered = instance(&found.value).ok_or_else(invalid_proof)?;
+    let Some(ResourceBody::Instance(registered)) = &found.value.body else {
+        return Err(invalid_proof());
+    };
     if !proof.matches_hash(&registered.secret_hash) {
         return Err(invalid_proof());
     }
-    let denied = |message: String| ServiceError::new(Reason::AccessDenied, message);
-    let role = instance_role(state, registered)
-        .ok_or_else(|| denied(format!("the instance {} has no role", proof.instance)))?;
-    let role = &role.value;
+    let no_role = || ServiceError::denied(format!("the instance {} has no role", proof.instance));
+    let role = &instance_role(state, registered).ok_or_else(no_role)?.value;
     let arn = ResourceKind::Instance.arn(state, &found.value.path, &found.value.name);
     if !service_can_assume(view, state, role, EC2, &arn, default_context_keys(now))? {
         let message =
             format!("the trust policy of role {} does not allow {EC2} to assume it", role.name);
-        return Err(denied(message));
+        return Err(ServiceError::denied(message));
     }
-    let account = proof.account.as_u64();
     check_not_quarantined(view, state, &role.id, now)?;
     let seconds = if seconds == 0 { DEFAULT_DURATION_SECONDS } else { seconds };
     if !DURATION_SECONDS_RANGE.contains(&seconds) {
@@ -102,19 +93,8 @@ pub fn instance_credentials(
         );
         return Err(ServiceError::new(Reason::ValidationError, message));
     }
-    let spec = SessionSpec {
-        federation: None,
-        kind: SessionKind::Role,
-        account,
-        entity: role.id.clone(),
-        name: found.value.name.clone(),
-        issued: now.0,
-        min_issue_time: min_issue_time(view, state, &role.id, now),
-        expires: now.0 + u64::from(seconds) * 1000,
-        policies: None,
-        lineage: Vec::new(),
-        attributes: SessionAttributes::default(),
-    };
+    let millis = u64::from(seconds) * 1000;
+    let spec = SessionSpec::for_role(view, state, role, &found.value.name, now, millis);
     let IssuedSession { session, token } = issue(view, spec, entropy, key)?;
     Ok(InstanceCredentials {
         region: found.value.path.clone(),

@@ -4,14 +4,14 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use tidegate_authn::{
     ClusterKey, Secret, Session, SessionAttributes, SessionFederation, SessionKind,
 };
-use tidegate_base::AccountId;
-use tidegate_model::ids;
+use tidegate_base::{AccountId, UnixMillis};
+use tidegate_model::{AccountState, ids, record::Role};
 use tidegate_policy::{PolicyDocument, PolicyKind, aws, aws_managed};
 
 use crate::{
     Reason, ServiceError, View,
     authenticate::{caller_ref_from_session, issuer::is_full_issuer},
-    sts::SESSION_SECONDS_MIN,
+    sts::{SESSION_SECONDS_MIN, min_issue_time},
 };
 
 /// The parameters of a new session.
@@ -32,6 +32,42 @@ pub(crate) struct SessionSpec {
     pub(crate) attributes: SessionAttributes,
     /// The identity provider's claims, for a federated session.
     pub(crate) federation: Option<SessionFederation>,
+}
+
+impl SessionSpec {
+    /// Describes a session that lasts `millis` from `now`, with no entity, policies or lineage.
+    pub(crate) fn new(kind: SessionKind, account: AccountId, now: UnixMillis, millis: u64) -> Self {
+        Self {
+            kind,
+            account: account.as_u64(),
+            entity: String::new(),
+            name: String::new(),
+            issued: now.0,
+            min_issue_time: 0,
+            expires: now.0 + millis,
+            policies: None,
+            lineage: Vec::new(),
+            attributes: SessionAttributes::default(),
+            federation: None,
+        }
+    }
+
+    /// Describes a session of `role` that the role's earlier revocations do not cover.
+    pub(crate) fn for_role(
+        view: &View,
+        state: &AccountState,
+        role: &Role,
+        name: &str,
+        now: UnixMillis,
+        millis: u64,
+    ) -> Self {
+        Self {
+            entity: role.id.clone(),
+            name: name.to_owned(),
+            min_issue_time: min_issue_time(view, state, &role.id, now),
+            ..Self::new(SessionKind::Role, state.id(), now, millis)
+        }
+    }
 }
 
 /// A new session and its token.
@@ -61,7 +97,7 @@ pub(crate) fn issue(
         return Err(ServiceError::new(Reason::NotReady, message));
     }
     // This node's clock may lag that of the node that created the account.
-    let account_state = AccountId::from_u64(spec.account).ok().and_then(|a| view.account(a).ok());
+    let account_state = view.readable_account(spec.account);
     let started_at = spec.issued.max(account_state.map_or(0, |account| account.created()));
     let issued = started_at.max(spec.min_issue_time);
     let mut random_bytes = || {

@@ -75,7 +75,7 @@ pub(crate) fn service_can_assume(
             "{service} is not authorized to perform: {ASSUME_ROLE} on resource: {arn} with an \
              explicit deny in a resource control policy"
         );
-        return Err(ServiceError::new(Reason::AccessDenied, message));
+        return Err(ServiceError::denied(message));
     }
     Ok(is_trusted)
 }

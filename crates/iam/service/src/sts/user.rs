@@ -1,6 +1,6 @@
 //! `GetSessionToken` and `GetFederationToken`: sessions created with long-term credentials.
 
-use tidegate_authn::{ClusterKey, SessionAttributes, SessionKind};
+use tidegate_authn::{ClusterKey, SessionKind};
 use tidegate_base::UnixMillis;
 use tidegate_model::{CallerRef, command::caller_kind, node_local::QuarantineSubject, record::Tag};
 use tidegate_policy::PrincipalKind;
@@ -10,7 +10,7 @@ use super::{
     check_session_name, invalid,
     issue::{IssuedSession, SessionSpec, check_policies, issue},
 };
-use crate::{Caller, Reason, ServiceError, View, check, check_caller_status};
+use crate::{Caller, ServiceError, View, check, check_caller_status};
 
 const SECONDS_MIN: u32 = 900;
 const SECONDS_DEFAULT: u32 = 43_200;
@@ -54,8 +54,7 @@ fn check_long_term(reference: &CallerRef, operation: &str) -> Result<(), Service
     if matches!(reference.kind, caller_kind::ROOT | caller_kind::USER) {
         return Ok(());
     }
-    let message = format!("Cannot call {operation} with session credentials");
-    Err(ServiceError::new(Reason::AccessDenied, message))
+    Err(ServiceError::denied(format!("Cannot call {operation} with session credentials")))
 }
 
 /// Describes a session for the caller itself, starting at `now`.
@@ -69,19 +68,11 @@ fn session_spec(
     let state = view.account(caller.account)?;
     check_caller_status(view, state, &caller.reference, &caller.resolved, now)?;
     let lifetime_seconds = session_seconds(caller, requested)?;
+    let subject = QuarantineSubject::from_caller(&caller.reference, &caller.resolved);
     Ok(SessionSpec {
-        kind,
-        account: caller.account.as_u64(),
-        entity: caller.resolved.principal.entity_id.to_string(),
-        name: String::new(),
-        issued: now.0,
-        min_issue_time: 0,
-        expires: now.0 + u64::from(lifetime_seconds) * 1000,
-        policies: None,
-        lineage: QuarantineSubject::from_caller(&caller.reference, &caller.resolved)
-            .child_lineage(),
-        attributes: SessionAttributes::default(),
-        federation: None,
+        entity: subject.entity.to_owned(),
+        lineage: subject.child_lineage(),
+        ..SessionSpec::new(kind, caller.account, now, u64::from(lifetime_seconds) * 1000)
     })
 }
 

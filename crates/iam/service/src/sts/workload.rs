@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use tidegate_authn::{ClusterKey, SessionAttributes, SessionKind};
+use tidegate_authn::ClusterKey;
 use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{AccountState, EntityKind, record::Role};
 use tidegate_policy::{Assumption, PolicyDocument, UnknownKeys};
@@ -13,7 +13,6 @@ use tidegate_policy::{Assumption, PolicyDocument, UnknownKeys};
 use super::{
     AssumedRole, check_session_name,
     issue::{IssuedSession, SessionSpec, issue},
-    min_issue_time,
     trust::service_can_assume,
 };
 use crate::{
@@ -52,7 +51,7 @@ pub fn assume_role_as_service(
     let (state, role) = find_role(view, development_operator(view)?, request.role)?;
     let name = session_name(role, request.session_name)?;
     check_trust(view, state, role, request.service, &name, now)?;
-    issue_for_role(view, (state, role), name, now, entropy, key)
+    issue_for_role(view, (state, role), &name, now, entropy, key)
 }
 
 /// How a test can act as a principal.
@@ -97,7 +96,7 @@ pub fn impersonate(
     let name = arn.rsplit('/').nth(usize::from(session.is_some()));
     let role = &name.and_then(|name| state.role(name)).ok_or_else(missing)?.value;
     let name = session_name(role, session)?;
-    let issued = issue_for_role(view, (state, role), name, now, entropy, key)?;
+    let issued = issue_for_role(view, (state, role), &name, now, entropy, key)?;
     Ok(Impersonation::Session(Box::new(issued)))
 }
 
@@ -120,27 +119,14 @@ fn session_name(role: &Role, requested: Option<&str>) -> Result<String, ServiceE
 fn issue_for_role(
     view: &View,
     (state, role): (&AccountState, &Role),
-    name: String,
+    name: &str,
     now: UnixMillis,
     entropy: &mut dyn FnMut(&mut [u8]),
     key: &ClusterKey,
 ) -> Result<AssumedRole, ServiceError> {
     check_not_quarantined(view, state, &role.id, now)?;
-    let account = state.id();
-    let arn = state.session_arn(&role.name, &name);
-    let spec = SessionSpec {
-        kind: SessionKind::Role,
-        account: account.as_u64(),
-        entity: role.id.clone(),
-        name,
-        issued: now.0,
-        min_issue_time: min_issue_time(view, state, &role.id, now),
-        expires: now.0 + SESSION_MILLIS,
-        policies: None,
-        lineage: Vec::new(),
-        attributes: SessionAttributes::default(),
-        federation: None,
-    };
+    let arn = state.session_arn(&role.name, name);
+    let spec = SessionSpec::for_role(view, state, role, name, now, SESSION_MILLIS);
     let IssuedSession { session, token } = issue(view, spec, entropy, key)?;
     Ok(AssumedRole { session, arn, token })
 }
@@ -158,7 +144,7 @@ fn find_role<'v>(
     let is_arn = wanted.starts_with("arn:");
     let name = if is_arn { wanted.rsplit('/').next().unwrap_or_default() } else { wanted };
     let find = |account| {
-        let state: &AccountState = view.account(AccountId::from_u64(account).ok()?).ok()?;
+        let state: &AccountState = view.readable_account(account)?;
         let role = &state.role(name)?.value;
         (!is_arn || role_arn(state, role) == wanted).then_some((state, role))
     };
@@ -219,7 +205,7 @@ fn check_trust(
                  workload's service, such as lambda.amazonaws.com, or bypass the trust policy with \
                  `tidegate dev env --principal`"
             );
-            return Err(ServiceError::new(Reason::AccessDenied, message));
+            return Err(ServiceError::denied(message));
         }
         (None, ..) => {
             let services = trusted.join(", ");
@@ -236,5 +222,5 @@ fn check_trust(
         "the trust policy of {arn} does not allow {service} to perform sts:AssumeRole; it allows \
          {others}"
     );
-    Err(ServiceError::new(Reason::AccessDenied, message))
+    Err(ServiceError::denied(message))
 }
