@@ -7,7 +7,6 @@ use tidegate_audit::{
     Attribute, Block, BlockContents, BlockKind, DecodedBlock, Event, Filter, UnsealedEvents,
     alarms::{Alarm, DORMANT, NEW_NETWORK, Rule, network},
 };
-use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
 
 use crate::{log::AuditLog, sequence::sequence_fact};
@@ -57,10 +56,7 @@ fn flag_new_network(archive: &Archive, event: &mut Event) {
 
 /// Adds the other account's copy of each cross-account event, and runs the alarm rules.
 pub(crate) fn prepare(log: &AuditLog, events: impl Iterator<Item = Event>) -> UnsealedEvents {
-    let (view, now) = (log.cluster.views.load(), log.now());
-    let exists = |copy: &Event| {
-        AccountId::from_u64(copy.account).is_ok_and(|a| view.directory.account(a).is_some())
-    };
+    let now = log.now();
     let (mut unsealed, mut dormant_keys) = (UnsealedEvents::default(), BTreeSet::new());
     for mut event in events {
         if event.facts.contains_key(DORMANT)
@@ -68,7 +64,7 @@ pub(crate) fn prepare(log: &AuditLog, events: impl Iterator<Item = Event>) -> Un
         {
             flag_new_network(&log.archive, &mut event);
         }
-        let copy = event.split_cross_account().filter(exists);
+        let copy = event.split_cross_account().filter(|copy| log.account_exists(copy.account));
         for event in core::iter::once(event).chain(copy) {
             unsealed.push(&event);
             let alarms = log.alarm_detector.lock().observe(&event, true, now);

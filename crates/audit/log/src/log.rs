@@ -13,7 +13,7 @@ use std::{
 };
 
 use parking_lot::{Mutex, MutexGuard};
-use tidegate_archive::{Archive, ArchiveError};
+use tidegate_archive::{Archive, ArchiveError, Fact};
 use tidegate_audit::{
     Event, FailureCounts, Identity, Pool,
     alarms::{self, Alarm, AlarmDetector, Rule},
@@ -228,15 +228,13 @@ impl AuditLog {
         let pressure = pressure(settings.keep, size, limit);
         self.is_pull_paused.store(pressure >= Pressure::PausePulls, Ordering::Release);
         self.is_full.store(pressure == Pressure::Full, Ordering::Release);
-        let directory = &self.cluster.views.load().directory;
-        let exists = |id| AccountId::from_u64(id).is_ok_and(|id| directory.account(id).is_some());
         // A window gets this large only if it cannot evict.
         let is_binding = settings.keep == Keep::Full || size >= limit - limit / 16;
         let capacity = Capacity { limit, size, tenants: self.update_tenants(), is_binding };
         loop {
             let version = self.backlog.lock().shares.version();
             let changes = self.archive.usage_after(version, USAGE_PAGE)?;
-            self.backlog.lock().shares.update(capacity, &changes, exists);
+            self.backlog.lock().shares.update(capacity, &changes, |id| self.account_exists(id));
             if changes.len() < USAGE_PAGE {
                 return Ok(size);
             }
@@ -259,6 +257,11 @@ impl AuditLog {
             *known = (position, count);
         }
         known.1
+    }
+
+    pub(crate) fn account_exists(&self, account: u64) -> bool {
+        let view = self.cluster.views.load();
+        AccountId::from_u64(account).is_ok_and(|id| view.directory.account(id).is_some())
     }
 
     pub(crate) fn tenancy(&self, account: u64) -> Tenancy {
@@ -320,6 +323,11 @@ impl AuditLog {
         result.map_err(internal)
     }
 
+    /// Stores facts in the archive, all in one transaction.
+    pub(crate) async fn store_facts(&self, facts: Vec<Fact>) -> Result<(), ServiceError> {
+        self.with_archive(move |archive| archive.append(&[], &facts, 0).map(drop)).await
+    }
+
     /// Reserves one of the tenant's event streams. Returns `None` if all are in use.
     pub fn follower_permit(&self, tenancy: Tenancy) -> Option<Permit> {
         self.followers.try_acquire(tenancy)
@@ -339,6 +347,10 @@ impl AuditLog {
     /// clock even when a development cluster has set its own.
     pub fn now(&self) -> u64 {
         self.cluster.platform.real_wall().0
+    }
+
+    pub(crate) fn uptime(&self) -> Duration {
+        self.cluster.platform.monotonic().saturating_sub(self.cluster.health().started)
     }
 
     /// Returns the time `days` before [`Self::now`].

@@ -186,7 +186,7 @@ impl Drainer {
         }
         let pass = Pass {
             now: log.now(),
-            uptime: log.cluster.platform.monotonic().saturating_sub(log.cluster.health().started),
+            uptime: log.uptime(),
             grace_period: GRACE_PERIOD
                 + GRACE_STAGGER * u32::try_from(log.cluster.me.0 % 3).unwrap_or(0),
             is_behind: pull::is_behind(log),

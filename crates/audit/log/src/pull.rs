@@ -51,11 +51,7 @@ const STORE_BATCH_EVENTS: usize = 4_096;
 
 /// Returns whether a directory voter has many blocks that this node has not listed yet.
 pub(crate) fn is_behind(log: &AuditLog) -> bool {
-    let view = log.cluster.views.load();
-    log.peers
-        .lock()
-        .iter()
-        .any(|(node, p)| p.is_behind && view.directory.is_trusted_voter(*node, GroupId::DIRECTORY))
+    log.peers.lock().iter().any(|(node, peer)| peer.is_behind && is_voter(log, NodeId(*node)))
 }
 
 /// Returns the nodes whose latest events may be missing here, each with its region and the time up
@@ -75,18 +71,22 @@ pub fn gaps(log: &AuditLog) -> Vec<(NodeId, String, Option<u64>)> {
 /// Returns true unless a directory voter with a lower ID has been reachable in the last minute.
 /// Every voter precedes the nodes that are not voters.
 pub(crate) fn is_first_reachable_voter(log: &AuditLog) -> bool {
-    let (cluster, now) = (&log.cluster, log.now());
-    let uptime = cluster.platform.monotonic().saturating_sub(cluster.health().started);
-    let (view, peers) = (cluster.views.load(), log.peers.lock());
-    let is_reachable = |node: &u64| {
-        let last = peers.get(node).and_then(|peer| peer.complete_at);
-        let silence = last.map_or(uptime, |last| Duration::from_millis(now.abs_diff(last)));
-        *node == cluster.me.0 || silence < UNREACHABLE_AFTER
-    };
-    let voters =
-        view.directory.placement(GroupId::DIRECTORY).into_iter().flat_map(|p| &p.settled_voters);
-    let voters = voters.copied().filter(|node| !view.directory.is_revoked(*node));
-    voters.filter(is_reachable).min().is_none_or(|first| first == cluster.me.0)
+    let me = log.cluster.me.0;
+    let is_reachable = |node: &u64| *node == me || silence(log, *node) < UNREACHABLE_AFTER;
+    first_voter(log, is_reachable).is_none_or(|first| first == me)
+}
+
+/// Returns the lowest ID among the directory's eligible voters. Revoked nodes are never eligible.
+pub(crate) fn first_voter(log: &AuditLog, is_eligible: impl Fn(&u64) -> bool) -> Option<u64> {
+    let view = log.cluster.views.load();
+    let voters = view.directory.placement(GroupId::DIRECTORY)?.settled_voters.iter().copied();
+    voters.filter(|node| !view.directory.is_revoked(*node) && is_eligible(node)).min()
+}
+
+/// Returns the time since this node last caught up with `node`, or its uptime if it never has.
+pub(crate) fn silence(log: &AuditLog, node: u64) -> Duration {
+    let last = log.peers.lock().get(&node).and_then(|peer| peer.complete_at);
+    last.map_or_else(|| log.uptime(), |last| Duration::from_millis(log.now().abs_diff(last)))
 }
 
 /// Handles a peer's request for block ids or blocks.
@@ -145,7 +145,8 @@ fn from_wire(allowance: AuditAllowance) -> Option<Allowance> {
     Some(Allowance { pool: Pool::try_from(pool).ok()?, account, bytes, limit_bytes })
 }
 
-fn is_voter(log: &AuditLog, node: NodeId) -> bool {
+/// Returns true if `node` is a trusted voter of the directory.
+pub(crate) fn is_voter(log: &AuditLog, node: NodeId) -> bool {
     log.cluster.views.load().directory.is_trusted_voter(node.0, GroupId::DIRECTORY)
 }
 
@@ -162,11 +163,8 @@ fn append(log: &AuditLog, mut blocks: Vec<DecodedBlock>) -> Result<(), ArchiveEr
         blocks.iter().filter(|b| !b.contents.digests.is_empty() && is_remote(b.block.node));
     let witnessed: Vec<Bytes> = digests.map(|b| b.id.to_vec().into()).collect();
     if !witnessed.is_empty() {
-        blocks.push(blocks::metadata_block(
-            log,
-            BlockKind::Witness,
-            BlockContents { witnessed, ..BlockContents::default() },
-        ));
+        let contents = BlockContents { witnessed, ..BlockContents::default() };
+        blocks.push(blocks::metadata_block(log, BlockKind::Witness, contents));
     }
     let now = log.now();
     let new = log.archive.append(&blocks, &[], now)?;
@@ -292,7 +290,7 @@ async fn pull_page(
         // Checkpoint once per page: a restart lists at most one page again.
         if last.row / PULL_BLOCKS_MAX as u64 != cursor.row / PULL_BLOCKS_MAX as u64 {
             let fact = (format!("peer/{peer}"), last.encode_to_vec());
-            log.with_archive(|archive| archive.append(&[], &[fact], 0)).await?;
+            log.store_facts(vec![fact]).await?;
         }
         *cursor = last;
     }

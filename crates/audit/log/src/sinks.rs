@@ -19,7 +19,6 @@ use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
 pub use tidegate_cluster::config::audit::SinkTarget;
 use tidegate_policy::wildcard_matches;
-use tidegate_replica::GroupId;
 use tidegate_service::ServiceError;
 use tokio::task::{AbortHandle, JoinError, JoinSet};
 
@@ -66,14 +65,8 @@ pub fn check_allowed(log: &AuditLog, target: &SinkTarget) -> Result<(), String> 
         return Err("an account's sink must use https".to_owned());
     }
     let host = target.host();
-    if !log
-        .cluster
-        .config
-        .audit
-        .account_hosts
-        .iter()
-        .any(|pattern| wildcard_matches(&pattern.to_ascii_lowercase(), &host))
-    {
+    let allowed = &log.cluster.config.audit.account_hosts;
+    if !allowed.iter().any(|pattern| wildcard_matches(&pattern.to_ascii_lowercase(), &host)) {
         return Err(format!(
             "the operator does not allow host {host}: see the audit.account_hosts setting"
         ));
@@ -83,16 +76,8 @@ pub fn check_allowed(log: &AuditLog, target: &SinkTarget) -> Result<(), String> 
 
 /// Returns the nodes that have been unreachable for [`UNREACHABLE_AFTER`].
 fn unreachable(log: &AuditLog) -> Vec<u64> {
-    let uptime = log.cluster.platform.monotonic().saturating_sub(log.cluster.health().started);
-    let age = |complete_at: Option<u64>| {
-        complete_at
-            .map_or(uptime, |complete_at| Duration::from_millis(log.now().abs_diff(complete_at)))
-    };
-    pull::gaps(log)
-        .into_iter()
-        .filter(|(.., complete_at)| age(*complete_at) >= UNREACHABLE_AFTER)
-        .map(|(node, ..)| node.0)
-        .collect()
+    let nodes = pull::gaps(log).into_iter().map(|(node, ..)| node.0);
+    nodes.filter(|node| pull::silence(log, *node) >= UNREACHABLE_AFTER).collect()
 }
 
 /// Returns the operator's sinks whose node is unreachable or not a member, each with that node.
@@ -103,13 +88,8 @@ async fn orphaned(log: &AuditLog) -> BTreeSet<(String, u64)> {
         .inspect_err(|error| tracing::warn!(%error, "failed to read the status of audit sinks"))
         .unwrap_or_default();
     let (view, unreachable) = (log.cluster.views.load(), unreachable(log));
-    let configured = log
-        .cluster
-        .config
-        .audit
-        .sinks
-        .iter()
-        .filter(|sink| view.directory.node(sink.node).is_none());
+    let sinks = &log.cluster.config.audit.sinks;
+    let configured = sinks.iter().filter(|sink| view.directory.node(sink.node).is_none());
     let reported = reported.into_iter().filter(|(node, ..)| unreachable.contains(node));
     configured
         .map(|sink| (sink.name.clone(), sink.node))
@@ -162,10 +142,7 @@ fn operator_sinks(log: &AuditLog) -> impl Iterator<Item = Sink> {
 /// Returns true if this node delivers to the accounts' sinks: it is the non-revoked directory voter
 /// with the lowest id.
 pub(crate) fn delivers_for_accounts(log: &AuditLog) -> bool {
-    let view = log.cluster.views.load();
-    let voters =
-        view.directory.placement(GroupId::DIRECTORY).into_iter().flat_map(|p| &p.settled_voters);
-    voters.filter(|node| !view.directory.is_revoked(**node)).min() == Some(&log.cluster.me.0)
+    pull::first_voter(log, |_| true) == Some(log.cluster.me.0)
 }
 
 /// Returns the accounts' sinks, including recently deleted ones, if this node delivers to them.

@@ -159,11 +159,10 @@ impl State {
     fn maintain(&mut self, log: &AuditLog) -> Result<(), ArchiveError> {
         let (settings, archive) = (&log.cluster.config.audit, &log.archive);
         let is_due = log.cluster.platform.monotonic() >= self.last_report + REPORT_INTERVAL;
+        let mut result = Ok(());
         if is_due {
             self.last_report = log.cluster.platform.monotonic();
-        }
-        let result = if is_due { Self::write_periodic_report(log) } else { Ok(()) };
-        if is_due {
+            result = Self::write_periodic_report(log);
             self.retention_clock =
                 advance_retention_clock(read_retention_clock(archive)?, log.now());
         }
@@ -208,15 +207,8 @@ impl State {
         let result = self.flush(log);
         let was_failing = log.is_failing.swap(result.is_err(), Ordering::AcqRel);
         log.cluster.metrics.audit_failing.set((is_full || result.is_err()).into());
-        match result {
-            Err(error) if !was_failing => {
-                log.report(
-                    Rule::RecordsLost,
-                    log.operator(),
-                    format!("{}: {error}", log.cluster.me),
-                );
-            }
-            _ => {}
+        if !was_failing && let Err(error) = result {
+            log.report(Rule::RecordsLost, log.operator(), format!("{}: {error}", log.cluster.me));
         }
         self.outbox.run_once(log);
         self.share_alarms.check(log);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidegate_authn::{is_own_service, merkle};
+use tidegate_base::ArnRef;
 
 /// A part of the log. Each account has a separate allowance in each pool. The discriminants are
 /// stored.
@@ -189,39 +190,38 @@ pub fn uuid(id: &[u8]) -> String {
 
 /// Returns the `CloudTrail` resource type of an ARN.
 pub fn resource_type(arn: &str) -> &'static str {
-    // Splitting bytes is faster than splitting a `str`.
-    let resource = arn.as_bytes().splitn(6, |byte| *byte == b':').nth(5).unwrap_or_default();
+    const OTHER: &str = "Tidegate::Resource";
+    let Some(ArnRef { service, resource, .. }) = ArnRef::parse(arn) else { return OTHER };
     let is_s3 = arn.starts_with("arn:aws:s3:::");
-    let is_organizations = || arn.split(':').nth(2) == Some("organizations");
-    match resource.split(|byte| *byte == b'/').next().unwrap_or_default() {
-        _ if is_s3 && resource.contains(&b'/') => "AWS::S3::Object",
+    let is_organizations = service == "organizations";
+    match resource.split_once('/').map_or(resource, |(kind, _)| kind) {
+        _ if is_s3 && resource.contains('/') => "AWS::S3::Object",
         _ if is_s3 => "AWS::S3::Bucket",
-        b"user" => "AWS::IAM::User",
-        b"group" => "AWS::IAM::Group",
-        b"role" => "AWS::IAM::Role",
-        b"account" if is_organizations() => "AWS::Organizations::Account",
-        b"ou" if is_organizations() => "AWS::Organizations::OrganizationalUnit",
-        b"policy" if is_organizations() => "AWS::Organizations::Policy",
-        b"root" if is_organizations() => "AWS::Organizations::Root",
-        b"policy" => "AWS::IAM::Policy",
-        b"instance-profile" => "AWS::IAM::InstanceProfile",
-        b"oidc-provider" => "AWS::IAM::OpenIDConnectProvider",
-        b"saml-provider" => "AWS::IAM::SamlProvider",
-        b"server-certificate" => "AWS::IAM::ServerCertificate",
-        b"mfa" => "AWS::IAM::MfaDevice",
-        b"root" => "AWS::IAM::Account",
-        b"assumed-role" => "AWS::STS::AssumedRole",
-        b"federated-user" => "AWS::STS::FederatedUser",
-        b"instance" => "AWS::EC2::Instance",
-        b"trail" => "AWS::CloudTrail::Trail",
-        _ => "Tidegate::Resource",
+        "user" => "AWS::IAM::User",
+        "group" => "AWS::IAM::Group",
+        "role" => "AWS::IAM::Role",
+        "account" if is_organizations => "AWS::Organizations::Account",
+        "ou" if is_organizations => "AWS::Organizations::OrganizationalUnit",
+        "policy" if is_organizations => "AWS::Organizations::Policy",
+        "root" if is_organizations => "AWS::Organizations::Root",
+        "policy" => "AWS::IAM::Policy",
+        "instance-profile" => "AWS::IAM::InstanceProfile",
+        "oidc-provider" => "AWS::IAM::OpenIDConnectProvider",
+        "saml-provider" => "AWS::IAM::SamlProvider",
+        "server-certificate" => "AWS::IAM::ServerCertificate",
+        "mfa" => "AWS::IAM::MfaDevice",
+        "root" => "AWS::IAM::Account",
+        "assumed-role" => "AWS::STS::AssumedRole",
+        "federated-user" => "AWS::STS::FederatedUser",
+        "instance" => "AWS::EC2::Instance",
+        "trail" => "AWS::CloudTrail::Trail",
+        _ => OTHER,
     }
 }
 
 /// Returns the last path segment of an ARN.
 pub(crate) fn short_name(arn: &str) -> &str {
-    let start = arn.bytes().rposition(|byte| byte == b'/').map_or(0, |slash| slash + 1);
-    arn.get(start..).unwrap_or_default()
+    arn.rsplit_once('/').map_or(arn, |(_, name)| name)
 }
 
 /// How an operation changes the permissions of principals.
@@ -288,9 +288,11 @@ impl Event {
 
     /// Adds the resource that the message of a denied request names.
     pub(crate) fn add_denied_resource(&mut self) {
-        if self.is_denied() && !self.is_data {
-            let rest = self.error_message.split_once(" on resource: ").unwrap_or_default().1;
-            let resource = rest.split(' ').next().unwrap_or_default().to_owned();
+        if self.is_denied()
+            && !self.is_data
+            && let Some((_, rest)) = self.error_message.split_once(" on resource: ")
+        {
+            let resource = rest.split_once(' ').map_or(rest, |(arn, _)| arn).to_owned();
             self.add_resource(&resource);
         }
     }
@@ -340,9 +342,7 @@ impl Event {
         }
         Some(copy)
     }
-}
 
-impl Event {
     /// Returns the account that pays for the event.
     pub fn paying_account(&self) -> u64 {
         if self.payer == 0 { self.account } else { self.payer }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde_json::{Map, Value, json};
 use tidegate_authn::merkle;
-use tidegate_base::UnixMillis;
+use tidegate_base::{ArnRef, UnixMillis};
 
 use crate::{Check, Event, Identity, event::short_name, resource_type, uuid};
 
@@ -89,10 +89,9 @@ fn user_identity(identity: &Identity) -> Value {
     }))
 }
 
-fn resource(arn: &String) -> Value {
-    without_empty(
-        json!({ "ARN": arn, "accountId": arn.split(':').nth(4), "type": resource_type(arn) }),
-    )
+fn resource(arn: &str) -> Value {
+    let account = ArnRef::parse(arn).map(|arn| arn.account);
+    without_empty(json!({ "ARN": arn, "accountId": account, "type": resource_type(arn) }))
 }
 
 fn decision(check: &Check) -> Value {
@@ -190,7 +189,7 @@ impl LoggedEvent {
             },
             "eventID": uuid(&event.id),
             "readOnly": event.read_only,
-            "resources": event.resources.iter().map(resource).collect::<Value>(),
+            "resources": event.resources.iter().map(|arn| resource(arn)).collect::<Value>(),
             "eventType": event.type_name(),
             "managementEvent": !event.is_data,
             "recipientAccountId": account(event.account),

@@ -19,7 +19,6 @@ use tidegate_audit::{
 use tidegate_authn::{JwsAlgorithm, TokenKey, cluster_key_id, payload_hash};
 use tidegate_model::resource::{SinkDeletion, deleted_sink_name};
 use tidegate_net::{egress::Fetcher, fair_limiter::FairQueue, telemetry::metrics::SinkLabel};
-use tidegate_replica::GroupId;
 use tokio::sync::OnceCell;
 
 use super::{
@@ -27,7 +26,7 @@ use super::{
     access::{Access, deletion_notice},
     check_allowed, transport,
 };
-use crate::{backlog::DAY_MILLIS, blocks, log::AuditLog};
+use crate::{backlog::DAY_MILLIS, blocks, log::AuditLog, pull};
 
 /// How often the archive is polled for new events.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -104,7 +103,7 @@ async fn load<T: DeserializeOwned + Default>(
 async fn store_digest_key(log: &AuditLog, pkcs8: &[u8]) -> Result<(), DeliveryError> {
     let [_, _, _, _, nonce @ ..] = log.random_id();
     let fact = (DIGEST_KEY.to_owned(), log.cluster.cluster_key().seal(DIGEST_KEY, pkcs8, nonce)?);
-    log.with_archive(|archive| archive.append(&[], &[fact], 0)).await?;
+    log.store_facts(vec![fact]).await?;
     Ok(())
 }
 
@@ -132,11 +131,6 @@ async fn digest_key(log: &AuditLog) -> Result<TokenKey, DeliveryError> {
     let key = tokio::task::spawn_blocking(|| TokenKey::generate(JwsAlgorithm::Rs256)).await??;
     store_digest_key(log, &key.to_pkcs8()?).await?;
     Ok(key)
-}
-
-fn account_exists(log: &AuditLog, account: u64) -> bool {
-    tidegate_base::AccountId::from_u64(account)
-        .is_ok_and(|id| log.cluster.views.load().directory.account(id).is_some())
 }
 
 fn layout(status: &SinkStatus, account: u64) -> Layout<'_> {
@@ -181,7 +175,7 @@ impl Delivery<'_> {
         mut facts: Vec<Fact>,
     ) -> Result<(), DeliveryError> {
         facts.push((format!("sink/{}", self.sink.id), serde_json::to_vec(&cursor)?));
-        self.log.with_archive(move |archive| archive.append(&[], &facts, 0)).await?;
+        self.log.store_facts(facts).await?;
         self.cursor = cursor;
         Ok(())
     }
@@ -261,7 +255,7 @@ impl Delivery<'_> {
         for logged in events {
             // A compromised node could name any number of accounts.
             let claimed_account = logged.event.account;
-            let is_known = account_exists(self.log, claimed_account)
+            let is_known = self.log.account_exists(claimed_account)
                 || self.log.cluster.views.load().directory.was_closed(claimed_account);
             accounts
                 .entry(if is_known { claimed_account } else { self.log.operator() })
@@ -296,13 +290,12 @@ impl Delivery<'_> {
             after = last.clone();
             let (mut records, mut facts) = (Vec::new(), Vec::new());
             for (name, chain) in stored_chains {
-                let account: u64 = name.rsplit('/').next().unwrap_or_default().parse()?;
+                let account: u64 = name.rsplit_once('/').ok_or("invalid chain name")?.1.parse()?;
                 let mut chain: DigestChain = serde_json::from_slice(&chain)?;
                 if chain.start > end + CLOCK_SKEW_MAX_MILLIS {
                     chain.start = end.saturating_sub(1_000);
                 }
-                if chain.start >= end
-                    || chain.files.is_empty() && !account_exists(self.log, account)
+                if chain.start >= end || chain.files.is_empty() && !self.log.account_exists(account)
                 {
                     continue;
                 }
@@ -328,13 +321,7 @@ impl Delivery<'_> {
     /// Performs the next step of a round of files. Returns true if there is more work.
     async fn step_files(&mut self, upto: u64) -> Result<bool, DeliveryError> {
         let (log, cursor, shared) = (self.log, self.cursor, self.shared);
-        if !log
-            .cluster
-            .views
-            .load()
-            .directory
-            .is_trusted_voter(log.cluster.me.0, GroupId::DIRECTORY)
-        {
+        if !pull::is_voter(log, log.cluster.me) {
             return Err(format!(
                 "only a directory voter can sign digests, and {} is not one",
                 log.cluster.me
@@ -531,12 +518,11 @@ pub(super) async fn run(log: Arc<AuditLog>, shared: Arc<DeliveryShared>, sink: S
         failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
         let status = &mut delivery.status;
         (status.delivered, status.digested) = (delivery.cursor.delivered, delivery.cursor.digested);
-        status.error = result
-            .as_ref()
-            .err()
-            .map(|error| tidegate_audit::truncate_text(&error.to_string()))
-            .or_else(|| delivery.cursor.suspended_at.map(|_| SUSPENDED.to_owned()))
-            .unwrap_or_default();
+        status.error = match &result {
+            Err(error) => tidegate_audit::truncate_text(&error.to_string()),
+            Ok(_) if delivery.cursor.suspended_at.is_some() => SUSPENDED.to_owned(),
+            Ok(_) => String::new(),
+        };
         if failures == ALARM_AFTER_FAILURES {
             let owner = if account == 0 { log.operator() } else { account };
             log.report(

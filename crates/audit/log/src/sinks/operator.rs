@@ -81,7 +81,7 @@ pub(super) async fn report_changes(log: &AuditLog) -> Result<Vec<SinkTarget>, Se
         removed.retain(|target| configured.iter().all(|sink| sink.address != target.address));
     }
     let fact = (FACT.to_owned(), serde_json::to_vec(&new).map_err(internal)?);
-    log.with_archive(|archive| archive.append(&[], &[fact], 0)).await?;
+    log.store_facts(vec![fact]).await?;
     Ok(removed)
 }
 

@@ -2,6 +2,7 @@
 
 use std::{io, path::Path};
 
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use http::Request;
 use tidegate_audit::{
     LoggedEvent, alarms,
@@ -9,8 +10,7 @@ use tidegate_audit::{
 };
 use tidegate_authn::{RequestSigner, Secret, amz_date, payload_hash, sigv4::Query};
 use tidegate_aws_protocol::GLOBAL_REGION;
-use tidegate_base::text::escape;
-use tidegate_base::{Timeout, UnixMillis};
+use tidegate_base::{Timeout, UnixMillis, text::escape};
 use tidegate_cluster::config::audit::SinkTarget;
 use tidegate_files::{Access, OutputDir};
 use tidegate_net::egress::Fetcher;
@@ -71,10 +71,7 @@ pub(super) async fn put(
     let (bucket, _) = target.bucket().ok_or("the sink has no bucket")?;
     let path = format!("/{bucket}/{key}");
     // Buckets with Object Lock require the checksum.
-    let checksum = base64::Engine::encode(
-        &base64::prelude::BASE64_STANDARD,
-        hex::decode(&hash).unwrap_or_default(),
-    );
+    let checksum = BASE64_STANDARD.encode(hex::decode(&hash).map_err(|e| e.to_string())?);
     let mut headers = vec![
         ("host", &*host),
         ("x-amz-checksum-sha256", &checksum),
