@@ -44,6 +44,11 @@ fn decode(text: &str) -> Result<String, FormError> {
     percent_decode(&text.replace('+', " ")).ok_or(FormError::Encoding)
 }
 
+/// Parses the number of a list member or map entry. Numbers start at 1.
+fn index(name: &str) -> Option<u32> {
+    name.parse().ok().filter(|n| *n > 0)
+}
+
 impl Form {
     /// Parses one or more forms, such as a URL query and a body, into one tree.
     pub fn parse(texts: &[&str]) -> Result<Self, FormError> {
@@ -98,21 +103,15 @@ impl Form {
 
     /// Returns the numbered children, ordered by number.
     pub(crate) fn numbered(&self) -> Vec<(u32, &Self)> {
-        let number = |(name, form)| Some((str::parse::<u32>(name).ok().filter(|n| *n > 0)?, form));
-        let mut items: Vec<_> = self
-            .children
-            .iter()
-            .map(|(name, form)| (name.as_str(), form))
-            .filter_map(number)
-            .collect();
+        let mut items: Vec<_> =
+            self.children.iter().filter_map(|(name, form)| Some((index(name)?, form))).collect();
         items.sort_by_key(|(n, _)| *n);
         items
     }
 
     /// Returns the name of a child that is not a positive integer, if any.
     pub(crate) fn first_invalid_index(&self) -> Option<&str> {
-        let is_number = |name: &str| name.parse::<u32>().is_ok_and(|n| n > 0);
-        self.children.keys().map(AsRef::as_ref).find(|name| !is_number(name))
+        self.children.keys().map(String::as_str).find(|name| index(name).is_none())
     }
 
     /// Returns true if there are no children and the value is empty, which encodes an empty list.

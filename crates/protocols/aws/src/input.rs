@@ -117,14 +117,10 @@ fn structure(
     for member in members {
         let Some(member_shape) = api.shape(member.shape) else { continue };
         let path = join_path(path, &lower_first(&member.name));
-        match form.get(&member.name) {
-            Some(parameter) => {
-                if let Some(value) = value(api, member_shape, parameter, &path, violations)? {
-                    fields.set(&member.name, value);
-                } else if member.required {
-                    violations.missing(&path);
-                }
-            }
+        let parsed =
+            form.get(&member.name).map(|form| value(api, member_shape, form, &path, violations));
+        match parsed.transpose()?.flatten() {
+            Some(value) => fields.set(&member.name, value),
             None if member.required => violations.missing(&path),
             None => {}
         }

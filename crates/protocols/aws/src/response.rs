@@ -214,28 +214,24 @@ impl AwsError {
 
     /// Encodes the error response as XML, in the namespace of `service` if that is known.
     pub fn body(&self, service: Option<Service>, request_id: &str) -> String {
-        error(self, service, request_id)
+        let (code, _, is_sender_fault) = self.code.row();
+        let namespace = service
+            .map_or("http://webservices.amazon.com/AWSFault/2005-15-09", |s| &s.api().namespace);
+        let mut xml = Writer::new(Vec::new());
+        event(&mut xml, Event::Decl(BytesDecl::new("1.0", Some("UTF-8"), None)));
+        root(&mut xml, "ErrorResponse", namespace, request_id);
+        element(&mut xml, "Error", |xml| {
+            let kind = if is_sender_fault { "Sender" } else { "Receiver" };
+            element(xml, "Type", |xml| text(xml, kind));
+            element(xml, "Code", |xml| text(xml, code));
+            if !self.message.is_empty() {
+                element(xml, "Message", |xml| text(xml, &self.message));
+            }
+        });
+        element(&mut xml, "RequestId", |xml| text(xml, request_id));
+        event(&mut xml, Event::End(BytesEnd::new("ErrorResponse")));
+        into_string(xml)
     }
-}
-
-/// Encodes the body of an error response.
-pub(crate) fn error(aws_error: &AwsError, service: Option<Service>, request_id: &str) -> String {
-    let (code, _, is_sender_fault) = aws_error.code.row();
-    let namespace =
-        service.map_or("http://webservices.amazon.com/AWSFault/2005-15-09", |s| &s.api().namespace);
-    let mut xml = Writer::new(Vec::new());
-    event(&mut xml, Event::Decl(BytesDecl::new("1.0", Some("UTF-8"), None)));
-    root(&mut xml, "ErrorResponse", namespace, request_id);
-    element(&mut xml, "Error", |xml| {
-        element(xml, "Type", |xml| text(xml, if is_sender_fault { "Sender" } else { "Receiver" }));
-        element(xml, "Code", |xml| text(xml, code));
-        if !aws_error.message.is_empty() {
-            element(xml, "Message", |xml| text(xml, &aws_error.message));
-        }
-    });
-    element(&mut xml, "RequestId", |xml| text(xml, request_id));
-    event(&mut xml, Event::End(BytesEnd::new("ErrorResponse")));
-    into_string(xml)
 }
 
 #[cfg(test)]

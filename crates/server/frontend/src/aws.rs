@@ -13,10 +13,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::{
-    HeaderName, HeaderValue, Method, Request, Response, StatusCode, header, request::Parts,
-};
-use http_body_util::Full;
+use http::{HeaderName, HeaderValue, Method, Request, header, request::Parts};
 use tidegate_api::{
     Api, ApiError, Context, Operation, Service,
     authenticate::read_aws_signature,
@@ -44,9 +41,7 @@ use self::{
     authzen::Routed, json::JsonCodec, kubernetes::TokenReviewCodec,
     organizations::OrganizationsCodec, query::QueryCodec, rest_json::RestJsonCodec,
 };
-use crate::http_server;
-
-type HttpResponse = Response<Full<Bytes>>;
+use crate::http_server::{self, HttpResponse, response};
 
 /// The request headers that SDKs in browsers send.
 const PREFLIGHT_HEADERS: &str = "authorization, content-type, x-amz-date, x-amz-security-token, \
@@ -153,12 +148,6 @@ pub(crate) async fn handle(
     source: Source,
     timeout: Option<Duration>,
 ) -> HttpResponse {
-    let span =
-        tracing::info_span!("call", otel.kind = "server", path = "aws", node = %api.cluster.me);
-    trace::set_remote_parent(
-        &span,
-        parts.headers.get("traceparent").and_then(|value| value.to_str().ok()),
-    );
     let request_id = new_request_id(api);
     let is_secure = api.cluster.platform.tls() && !source.is_plaintext;
     let build_head = |operation, parts| RequestHead {
@@ -169,7 +158,6 @@ pub(crate) async fn handle(
     if kubernetes::cluster_path(&parts).is_some() {
         let encode_error = |error: &ApiError, _| kubernetes::encode_error(error);
         return run(api, build_head(TOKEN_REVIEW, parts), body, TokenReviewCodec, encode_error)
-            .instrument(span)
             .await;
     }
     if authzen::is_authzen(&parts) {
@@ -178,48 +166,43 @@ pub(crate) async fn handle(
             Routed::Response(response) => return with_node_headers(api, response, &request_id),
         };
         let encode_error = |error: &ApiError, _| authzen::encode_error(error);
-        return run(api, build_head(operation, parts), body, codec, encode_error)
-            .instrument(span)
-            .await;
+        return run(api, build_head(operation, parts), body, codec, encode_error).await;
     }
     if json::is_json(&parts) {
         let (operation, codec) = JsonCodec::route(&parts);
         let encode_error = |error: &ApiError, _| json::encode_error(error);
-        return run(api, build_head(operation, parts), body, codec, encode_error)
-            .instrument(span)
-            .await;
+        return run(api, build_head(operation, parts), body, codec, encode_error).await;
     }
     if organizations::is_organizations(&parts) {
         let (operation, codec) = OrganizationsCodec::route(&parts);
         let encode_error = |error: &ApiError, _| organizations::encode_error(error);
-        return run(api, build_head(operation, parts), body, codec, encode_error)
-            .instrument(span)
-            .await;
+        return run(api, build_head(operation, parts), body, codec, encode_error).await;
     }
     if rest_json::is_rest_json(&parts) {
         let (operation, codec) = RestJsonCodec::route(&parts);
         let encode_error = |error: &ApiError, _| rest_json::encode_error(error);
-        return run(api, build_head(operation, parts), body, codec, encode_error)
-            .instrument(span)
-            .await;
+        return run(api, build_head(operation, parts), body, codec, encode_error).await;
     }
     let (operation, codec) = QueryCodec::route(&parts, &body);
     let format = codec.error_format();
     let encode_error = |error: &ApiError, is_authenticated| {
         query::encode_error(api, error, format(is_authenticated), &request_id)
     };
-    run(api, build_head(operation, parts), body, codec, encode_error).instrument(span).await
+    run(api, build_head(operation, parts), body, codec, encode_error).await
 }
 
 async fn run(
     api: &Arc<Api>,
-    build_head: RequestHead,
+    head: RequestHead,
     body: Bytes,
     codec: impl Codec<Output = HttpResponse>,
     encode_error: impl FnOnce(&ApiError, bool) -> HttpResponse,
 ) -> HttpResponse {
-    let request_id = build_head.request_id.clone();
-    let result = pipeline::run(api, build_head, Payload::Buffered(body), codec).await;
+    let span =
+        tracing::info_span!("call", otel.kind = "server", path = "aws", node = %api.cluster.me);
+    trace::set_remote_parent(&span, tidegate_api::request::header(&head.parts, "traceparent"));
+    let request_id = head.request_id.clone();
+    let result = pipeline::run(api, head, Payload::Buffered(body), codec).instrument(span).await;
     let mut response = match result.outcome {
         Outcome::Success(response) => with_node_headers(api, response, &request_id),
         Outcome::Error(error) => {
@@ -265,13 +248,6 @@ fn scope(parts: &Parts, body: &[u8]) -> tidegate_aws_protocol::Service {
 
 fn new_request_id(api: &Api) -> String {
     tidegate_audit::uuid(&random_id(api.cluster.platform.as_ref()))
-}
-
-fn response(status: StatusCode, content_type: &'static str, body: String) -> HttpResponse {
-    let mut response = Response::new(Full::new(Bytes::from(body)));
-    *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
-    response
 }
 
 fn set_header(response: &mut HttpResponse, name: &'static str, value: String) {

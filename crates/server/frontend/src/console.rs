@@ -12,8 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::Parts};
-use http_body_util::Full;
+use http::{HeaderValue, Method, Request, StatusCode, header, request::Parts};
 use tidegate_api::{
     Api, ApiError,
     request::Source,
@@ -35,7 +34,7 @@ use tokio::sync::watch;
 
 use self::{agent::ConsoleAgent, history::History};
 use crate::{
-    http_server,
+    http_server::{self, HttpResponse, response},
     sign_in::{self, BrowserRequest},
     signing::host,
 };
@@ -63,8 +62,6 @@ const SECURITY_HEADERS: [(&str, &str); 7] = [
     ("cross-origin-resource-policy", "same-origin"),
     ("cache-control", "no-store"),
 ];
-
-type HttpResponse = Response<Full<Bytes>>;
 
 /// The state that all console requests share.
 struct Server {
@@ -136,7 +133,7 @@ impl Server {
             return rejection;
         }
         if let Some(asset) = tidegate_console::asset(parts.uri.path()) {
-            let mut response = typed_response(StatusCode::OK, asset.content_type, asset.text);
+            let mut response = response(StatusCode::OK, asset.content_type, asset.text);
             let lifetime = HeaderValue::from_static("public, max-age=31536000, immutable");
             response.headers_mut().insert(header::CACHE_CONTROL, lifetime);
             return response;
@@ -202,10 +199,10 @@ impl Server {
             Reply::Page { status, html } => {
                 let status =
                     StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-                typed_response(status, "text/html; charset=utf-8", html)
+                response(status, "text/html; charset=utf-8", html)
             }
             Reply::Download { name, content_type, body } => {
-                let mut response = typed_response(StatusCode::OK, content_type, body);
+                let mut response = response(StatusCode::OK, content_type, body);
                 let value = HeaderValue::try_from(format!("attachment; filename=\"{name}\""));
                 let value = value.unwrap_or(HeaderValue::from_static("attachment"));
                 response.headers_mut().insert(header::CONTENT_DISPOSITION, value);
@@ -273,19 +270,8 @@ fn with_security_headers(mut response: HttpResponse, settings: &ConsoleConfig) -
     response
 }
 
-fn typed_response(
-    status: StatusCode,
-    content_type: &'static str,
-    body: impl Into<Bytes>,
-) -> HttpResponse {
-    let mut response = Response::new(Full::new(body.into()));
-    *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
-    response
-}
-
 fn text_response(status: StatusCode, text: impl Into<Bytes>) -> HttpResponse {
-    typed_response(status, "text/plain; charset=utf-8", text)
+    response(status, "text/plain; charset=utf-8", text)
 }
 
 fn see_other(location: String) -> HttpResponse {

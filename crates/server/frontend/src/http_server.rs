@@ -1,7 +1,10 @@
-//! The HTTP/1.1 and HTTP/2 limits of the AWS and console front ends.
+//! The HTTP/1.1 and HTTP/2 limits and the responses of the AWS and console front ends.
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use http::{HeaderValue, Response, StatusCode, header::CONTENT_TYPE};
+use http_body_util::Full;
 use tidegate_base::Timeout;
 use tidegate_net::{connection::Acceptor, http_server::Server, platform::BoxFuture};
 use tokio::sync::watch;
@@ -16,6 +19,21 @@ const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(60);
 const KEEPALIVE_TIMEOUT: Timeout = Timeout::from_secs(20);
 /// Concurrent requests on one HTTP/2 connection.
 const STREAMS_MAX: u32 = 128;
+
+/// A response with a buffered body.
+pub(crate) type HttpResponse = Response<Full<Bytes>>;
+
+/// Builds a response whose only header is its content type.
+pub(crate) fn response(
+    status: StatusCode,
+    content_type: &'static str,
+    body: impl Into<Bytes>,
+) -> HttpResponse {
+    let mut response = Response::new(Full::new(body.into()));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}
 
 /// Applies the limits to `server`, and serves connections until the node stops.
 pub(crate) fn serve(

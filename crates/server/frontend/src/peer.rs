@@ -49,8 +49,8 @@ use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::Reason;
 use tokio::sync::watch;
 use tonic::{
-    Request, Response, Status, Streaming, service::interceptor::InterceptedService,
-    transport::Server,
+    Request, Response, Status, Streaming, metadata::MetadataMap,
+    service::interceptor::InterceptedService, transport::Server,
 };
 
 use self::forwarded::ForwardedRequests;
@@ -63,6 +63,7 @@ const KEEPALIVE_TIMEOUT: Timeout = Timeout::from_secs(2);
 /// Raft messages of one peer that are processed concurrently. Beyond that its stream waits.
 const RAFT_CONCURRENCY_MAX: usize = 1_024;
 
+type Reply<T> = Result<T, Status>;
 type Responses<T> = BoxStream<'static, Result<T, Status>>;
 
 /// Serves peers until the node stops.
@@ -137,6 +138,13 @@ async fn handle_raft(cluster: Arc<Cluster>, from: NodeId, request: RaftRequest) 
     RaftResponse { number, result }
 }
 
+/// A request that peer authorization has admitted.
+struct Call<T> {
+    peer: NodeId,
+    metadata: MetadataMap,
+    message: T,
+}
+
 /// Handles the RPCs that peer authorization has admitted.
 #[derive(Debug)]
 struct PeerHandler {
@@ -172,7 +180,8 @@ macro_rules! guarded {
                 ) -> BoxFuture<'static, Result<Response<$response>, Status>> {
                     Box::pin(async move {
                         let peer = peer_authz::admit(&handler.cluster, &request)?;
-                        handler.$method(peer, request).await
+                        let (metadata, _, message) = request.into_parts();
+                        handler.$method(Call { peer, metadata, message }).await.map(Response::new)
                     })
                 }
                 call(Arc::clone(&self.0), request)
@@ -205,12 +214,11 @@ guarded! {
 impl PeerHandler {
     async fn gossip(
         &self,
-        from: NodeId,
-        request: Request<Streaming<GossipRequest>>,
-    ) -> Result<Response<Responses<GossipResponse>>, Status> {
-        let claimed = claimed_cluster(request.metadata());
+        call: Call<Streaming<GossipRequest>>,
+    ) -> Reply<Responses<GossipResponse>> {
+        let claimed = claimed_cluster(&call.metadata);
         let cluster = Arc::clone(&self.cluster);
-        let mut frames = request.into_inner();
+        let (from, mut frames) = (call.peer, call.message);
         let Some(GossipRequest { frame: Some(Frame::Hello(hello)) }) = frames.message().await?
         else {
             return Err(Status::invalid_argument("the first frame of a stream must be a hello"));
@@ -251,17 +259,13 @@ impl PeerHandler {
             // Sets the item type of a stream that never yields.
             if false { yield GossipResponse {}; }
         };
-        Ok(Response::new(Box::pin(responses)))
+        Ok(Box::pin(responses))
     }
 
-    async fn raft(
-        &self,
-        from: NodeId,
-        request: Request<Streaming<RaftRequest>>,
-    ) -> Result<Response<Responses<RaftResponse>>, Status> {
+    async fn raft(&self, call: Call<Streaming<RaftRequest>>) -> Reply<Responses<RaftResponse>> {
         let cluster = Arc::clone(&self.cluster);
-        let claimed = claimed_cluster(request.metadata());
-        let mut requests = request.into_inner();
+        let claimed = claimed_cluster(&call.metadata);
+        let (from, mut requests) = (call.peer, call.message);
         let responses = async_stream::try_stream! {
             // Concurrently, so that one group's fsync does not delay another group.
             let mut in_flight = FuturesUnordered::new();
@@ -284,17 +288,12 @@ impl PeerHandler {
                 }
             }
         };
-        Ok(Response::new(Box::pin(responses)))
+        Ok(Box::pin(responses))
     }
 
-    async fn forward(
-        &self,
-        _: NodeId,
-        request: Request<ForwardRequest>,
-    ) -> Result<Response<ForwardResponse>, Status> {
-        let request = request.into_inner();
-        let timeout = Duration::from_millis(request.timeout_ms).min(PROPOSAL_TIMEOUT_MAX.get());
-        let ForwardRequest { group, generation, envelope, .. } = request;
+    async fn forward(&self, call: Call<ForwardRequest>) -> Reply<ForwardResponse> {
+        let ForwardRequest { group, generation, envelope, timeout_ms, .. } = call.message;
+        let timeout = Duration::from_millis(timeout_ms).min(PROPOSAL_TIMEOUT_MAX.get());
         let proposal =
             self.cluster.propose_in_generation(GroupId(group), generation, envelope, timeout);
         let result = match proposal.await {
@@ -304,15 +303,11 @@ impl PeerHandler {
             Err(ProposeFailure::Unknown) => Forwarded::Reason(Reason::UnknownOutcome as i32),
             Err(ProposeFailure::Rejected(error)) => Forwarded::Reason(error.reason as i32),
         };
-        Ok(Response::new(ForwardResponse { result: Some(result) }))
+        Ok(ForwardResponse { result: Some(result) })
     }
 
-    async fn read_index(
-        &self,
-        _: NodeId,
-        request: Request<ReadIndexRequest>,
-    ) -> Result<Response<ReadIndexResponse>, Status> {
-        let groups = request.into_inner().groups.into_iter().map(GroupId).collect();
+    async fn read_index(&self, call: Call<ReadIndexRequest>) -> Reply<ReadIndexResponse> {
+        let groups = call.message.groups.into_iter().map(GroupId).collect();
         let positions = self.cluster.local_read_index(groups).await;
         let positions = positions
             .into_iter()
@@ -323,132 +318,91 @@ impl PeerHandler {
                 Origin::Node { .. } => None,
             })
             .collect();
-        Ok(Response::new(ReadIndexResponse { positions }))
+        Ok(ReadIndexResponse { positions })
     }
 
-    async fn read_clock(
-        &self,
-        _: NodeId,
-        _: Request<ReadClockRequest>,
-    ) -> Result<Response<ReadClockResponse>, Status> {
-        Ok(Response::new(ReadClockResponse { time: self.cluster.platform.real_wall().0 }))
+    async fn read_clock(&self, _: Call<ReadClockRequest>) -> Reply<ReadClockResponse> {
+        Ok(ReadClockResponse { time: self.cluster.platform.real_wall().0 })
     }
 
     async fn read_voter_status(
         &self,
-        _: NodeId,
-        _: Request<ReadVoterStatusRequest>,
-    ) -> Result<Response<ReadVoterStatusResponse>, Status> {
+        _: Call<ReadVoterStatusRequest>,
+    ) -> Reply<ReadVoterStatusResponse> {
         let available = health::available_groups(&self.cluster).iter().map(|g| g.0).collect();
-        Ok(Response::new(ReadVoterStatusResponse { available }))
+        Ok(ReadVoterStatusResponse { available })
     }
 
     async fn read_followers(
         &self,
-        _: NodeId,
-        request: Request<ReadFollowersRequest>,
-    ) -> Result<Response<ReadFollowersResponse>, Status> {
-        let response = tidegate_api::read_followers(&self.api, request.get_ref());
-        response.map(Response::new).ok_or_else(|| Status::invalid_argument("malformed request"))
+        call: Call<ReadFollowersRequest>,
+    ) -> Reply<ReadFollowersResponse> {
+        let response = tidegate_api::read_followers(&self.api, &call.message);
+        response.ok_or_else(|| Status::invalid_argument("malformed request"))
     }
 
     async fn transfer_leader(
         &self,
-        _: NodeId,
-        request: Request<TransferLeaderRequest>,
-    ) -> Result<Response<TransferLeaderResponse>, Status> {
-        let TransferLeaderRequest { group, to } = request.into_inner();
+        call: Call<TransferLeaderRequest>,
+    ) -> Reply<TransferLeaderResponse> {
+        let TransferLeaderRequest { group, to } = call.message;
         let result =
             decommission::transfer_leader_here(&self.cluster, GroupId(group), NodeId(to)).await;
-        let rejection = result.as_ref().err().cloned().unwrap_or_default();
-        let leader = result.ok().flatten().map_or(0, |leader| leader.0);
-        Ok(Response::new(TransferLeaderResponse { leader, error: rejection }))
+        Ok(match result {
+            Ok(leader) => {
+                TransferLeaderResponse { leader: leader.map_or(0, |l| l.0), error: String::new() }
+            }
+            Err(error) => TransferLeaderResponse { leader: 0, error },
+        })
     }
 
     async fn account_digests(
         &self,
-        _: NodeId,
-        request: Request<AccountDigestsRequest>,
-    ) -> Result<Response<AccountDigestsResponse>, Status> {
-        let digests = consistency_check::handle(&self.cluster, request.into_inner());
-        digests.map(Response::new).map_err(|e| Status::internal(e.to_string()))
+        call: Call<AccountDigestsRequest>,
+    ) -> Reply<AccountDigestsResponse> {
+        let digests = consistency_check::handle(&self.cluster, call.message);
+        digests.map_err(|e| Status::internal(e.to_string()))
     }
 
-    async fn recover(
-        &self,
-        _: NodeId,
-        request: Request<RecoverRequest>,
-    ) -> Result<Response<RecoverResponse>, Status> {
-        recovery::steps::handle(
-            &self.cluster,
-            &self.api.controllers.recovery_lock,
-            request.into_inner(),
-        )
-        .await
-        .map(Response::new)
+    async fn recover(&self, call: Call<RecoverRequest>) -> Reply<RecoverResponse> {
+        let lock = &self.api.controllers.recovery_lock;
+        recovery::steps::handle(&self.cluster, lock, call.message).await
     }
 
-    async fn rejoin(
-        &self,
-        _: NodeId,
-        request: Request<RejoinRequest>,
-    ) -> Result<Response<RejoinResponse>, Status> {
-        let request = request.into_inner();
-        rejoin::handle(&self.cluster, request).await.map(Response::new)
+    async fn rejoin(&self, call: Call<RejoinRequest>) -> Reply<RejoinResponse> {
+        rejoin::handle(&self.cluster, call.message).await
     }
 
-    async fn introduce(
-        &self,
-        _: NodeId,
-        _: Request<IntroduceRequest>,
-    ) -> Result<Response<IntroduceResponse>, Status> {
-        Ok(Response::new(startup_checks::handle(&self.cluster)))
+    async fn introduce(&self, _: Call<IntroduceRequest>) -> Reply<IntroduceResponse> {
+        Ok(startup_checks::handle(&self.cluster))
     }
 
     async fn exchange_rosters(
         &self,
-        from: NodeId,
-        request: Request<ExchangeRostersRequest>,
-    ) -> Result<Response<ExchangeRostersResponse>, Status> {
-        Ok(Response::new(rosters::handle(&self.cluster, from, request.get_ref())))
+        call: Call<ExchangeRostersRequest>,
+    ) -> Reply<ExchangeRostersResponse> {
+        Ok(rosters::handle(&self.cluster, call.peer, &call.message))
     }
 
     async fn report_store_counter(
         &self,
-        _: NodeId,
-        request: Request<ReportStoreCounterRequest>,
-    ) -> Result<Response<ReportStoreCounterResponse>, Status> {
-        let request = request.into_inner();
-        Ok(Response::new(rollback_detection::handle(
-            &self.cluster,
-            &self.api.controllers.store_counters,
-            request,
-        )))
+        call: Call<ReportStoreCounterRequest>,
+    ) -> Reply<ReportStoreCounterResponse> {
+        let counters = &self.api.controllers.store_counters;
+        Ok(rollback_detection::handle(&self.cluster, counters, call.message))
     }
 
-    async fn pull_audit_log(
-        &self,
-        peer: NodeId,
-        request: Request<PullAuditLogRequest>,
-    ) -> Result<Response<PullAuditLogResponse>, Status> {
-        let response = pull::handle(&self.api.audit_log, peer, request.into_inner()).await;
-        response.map(Response::new).map_err(|error| Status::resource_exhausted(error.message))
+    async fn pull_audit_log(&self, call: Call<PullAuditLogRequest>) -> Reply<PullAuditLogResponse> {
+        let response = pull::handle(&self.api.audit_log, call.peer, call.message).await;
+        response.map_err(|error| Status::resource_exhausted(error.message))
     }
 
-    async fn forward_call(
-        &self,
-        peer: NodeId,
-        request: Request<ForwardCallRequest>,
-    ) -> Result<Response<ForwardCallResponse>, Status> {
-        self.forwarded.handle(peer, request.into_inner().call).await.map(Response::new)
+    async fn forward_call(&self, call: Call<ForwardCallRequest>) -> Reply<ForwardCallResponse> {
+        self.forwarded.handle(call.peer, call.message.call).await
     }
 
-    async fn grant(
-        &self,
-        peer: NodeId,
-        request: Request<GrantRequest>,
-    ) -> Result<Response<GrantResponse>, Status> {
-        let keys = self.forwarded.grant(peer, request.into_inner().call).await?;
-        Ok(Response::new(GrantResponse { keys }))
+    async fn grant(&self, call: Call<GrantRequest>) -> Reply<GrantResponse> {
+        let keys = self.forwarded.grant(call.peer, call.message.call).await?;
+        Ok(GrantResponse { keys })
     }
 }

@@ -28,8 +28,7 @@ pub(crate) struct Signer<'a> {
 
 /// Returns the host that the browser requested.
 pub(crate) fn host(parts: &Parts) -> &str {
-    let from_header = || parts.headers.get(header::HOST)?.to_str().ok();
-    parts.uri.authority().map(http::uri::Authority::as_str).or_else(from_header).unwrap_or_default()
+    tidegate_api::request::header(parts, "host").unwrap_or_default()
 }
 
 impl Signer<'_> {
