@@ -6,3 +6,4 @@
 mod check;
 mod cluster;
 pub mod commands;
+mod duration;

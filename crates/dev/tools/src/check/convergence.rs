@@ -1,13 +1,9 @@
 //! Monitors the nodes during a run, waits for them to converge, reads their final state and cleans
 //! up.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use tidegate_client::{Client, Operation, request_id};
+use tidegate_client::{Client, Operation};
 use tidegate_history::log::EventKind;
 use tidegate_proto::{
     common::v1::{Consistency, ErrorReason, consistency::Mode},
@@ -53,7 +49,7 @@ async fn poll_status(shared: &WorkloadState, node: &FleetNode) -> Option<GroupPo
 
 /// Polls every node's replication status until the run ends.
 pub(crate) async fn watch(shared: Arc<WorkloadState>) {
-    while !shared.stopped.load(Ordering::Relaxed) {
+    while !shared.is_stopped() {
         for node in &shared.fleet.nodes {
             poll_status(&shared, node).await;
         }
@@ -148,54 +144,46 @@ impl Leftovers {
     }
 
     async fn delete_user(&mut self, client: &Client, user: &str) {
-        let user_name = user.to_owned();
         let message = ListUserPoliciesRequest {
-            user_name: user_name.clone(),
+            user_name: user.into(),
             consistency: Some(strong()),
-            ..ListUserPoliciesRequest::default()
+            ..Default::default()
         };
         for policy_name in self.send(client, user, message).await.policy_names {
             let message = DeleteUserPolicyRequest {
-                user_name: user_name.clone(),
+                user_name: user.into(),
                 policy_name,
-                request_id: request_id(),
-                validate_only: false,
+                ..Default::default()
             };
             self.send(client, user, message).await;
         }
         let message = ListAttachedUserPoliciesRequest {
-            user_name: user_name.clone(),
+            user_name: user.into(),
             consistency: Some(strong()),
-            ..ListAttachedUserPoliciesRequest::default()
+            ..Default::default()
         };
         for policy in self.send(client, user, message).await.attached_policies {
             let message = DetachUserPolicyRequest {
-                user_name: user_name.clone(),
+                user_name: user.into(),
                 policy_arn: policy.policy_arn,
-                request_id: request_id(),
-                validate_only: false,
+                ..Default::default()
             };
             self.send(client, user, message).await;
         }
         let message = ListAccessKeysRequest {
-            user_name: user_name.clone(),
+            user_name: user.into(),
             consistency: Some(strong()),
-            ..ListAccessKeysRequest::default()
+            ..Default::default()
         };
         for key in self.send(client, user, message).await.access_keys {
             let message = DeleteAccessKeyRequest {
-                user_name: user_name.clone(),
+                user_name: user.into(),
                 access_key_id: key.access_key_id,
-                request_id: request_id(),
-                validate_only: false,
+                ..Default::default()
             };
             self.send(client, user, message).await;
         }
-        let message = DeleteUserRequest {
-            user_name,
-            request_id: request_id(),
-            ..DeleteUserRequest::default()
-        };
+        let message = DeleteUserRequest { user_name: user.into(), ..Default::default() };
         self.send(client, user, message).await;
     }
 }
@@ -208,7 +196,7 @@ pub(crate) async fn clean_up(client: &Client, shared: &WorkloadState) -> Vec<Str
             path_prefix: shared.path(),
             page_size: 500,
             consistency: Some(strong()),
-            ..ListUsersRequest::default()
+            ..Default::default()
         };
         let users = leftovers.send(client, "users", message).await.users;
         if users.is_empty() || !leftovers.0.is_empty() {
@@ -221,30 +209,23 @@ pub(crate) async fn clean_up(client: &Client, shared: &WorkloadState) -> Vec<Str
     let message = ListRolesRequest {
         path_prefix: shared.path(),
         consistency: Some(strong()),
-        ..ListRolesRequest::default()
+        ..Default::default()
     };
     for role in leftovers.send(client, "roles", message).await.roles {
-        let message = DeleteRoleRequest {
-            role_name: role.role_name.clone(),
-            request_id: request_id(),
-            ..DeleteRoleRequest::default()
-        };
+        let message = DeleteRoleRequest { role_name: role.role_name.clone(), ..Default::default() };
         leftovers.send(client, &role.role_name, message).await;
     }
     let mut message = ListPoliciesRequest {
         scope: "Local".to_owned(),
         page_size: 500,
         consistency: Some(strong()),
-        ..ListPoliciesRequest::default()
+        ..Default::default()
     };
     loop {
         let page = leftovers.send(client, "policies", message.clone()).await;
         for policy in page.policies.into_iter().filter(|p| p.path == shared.path()) {
-            let message = DeletePolicyRequest {
-                policy_arn: policy.arn.clone(),
-                request_id: request_id(),
-                ..DeletePolicyRequest::default()
-            };
+            let message =
+                DeletePolicyRequest { policy_arn: policy.arn.clone(), ..Default::default() };
             leftovers.send(client, &policy.arn, message).await;
         }
         message.page_token = page.next_page_token;

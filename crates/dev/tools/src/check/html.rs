@@ -6,7 +6,10 @@ use std::{fmt::Write as _, time::Duration};
 use tidegate_base::xml::escape;
 use tidegate_history::{guarantee::Guarantee, log::EventKind};
 
-use super::report::{CheckReport, Verdict};
+use super::{
+    nemesis::FaultKind,
+    report::{CheckReport, Verdict},
+};
 
 /// Width of the timeline in pixels.
 const WIDTH: f64 = 1_000.0;
@@ -61,12 +64,12 @@ fn timeline(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
         )?;
         for fault in outcome.faults.iter().filter(|f| f.nodes.contains(number)) {
             let color = match fault.kind {
-                super::nemesis::FaultKind::Kill => "#b3261e",
-                super::nemesis::FaultKind::Pause => "#d98324",
-                super::nemesis::FaultKind::Partition => "#5b4b9a",
-                super::nemesis::FaultKind::Delay => "#2f7fb5",
-                super::nemesis::FaultKind::Voters => "#2e7d32",
-                super::nemesis::FaultKind::Disk => "#795548",
+                FaultKind::Kill => "#b3261e",
+                FaultKind::Pause => "#d98324",
+                FaultKind::Partition => "#5b4b9a",
+                FaultKind::Delay => "#2f7fb5",
+                FaultKind::Voters => "#2e7d32",
+                FaultKind::Disk => "#795548",
             };
             let (from, to) = (x(outcome, fault.start), x(outcome, fault.end));
             write!(
@@ -139,14 +142,14 @@ pub(crate) fn render(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
         outcome.log.events.iter().filter(|e| matches!(e.kind, EventKind::Read { .. })).count();
     let writes =
         outcome.log.events.iter().filter(|e| matches!(e.kind, EventKind::Write { .. })).count();
-    let mut render = format!(
+    let mut page = format!(
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" \
          content=\"width=device-width\"><title>{title}</title><style>{STYLE}</style><h1>{title}</\
          h1>"
     );
     let converged = outcome.convergence();
     write!(
-        render,
+        page,
         "<p>{} sessions for {} s on {} nodes: {writes} writes, {reads} reads, {} faults. \
          Convergence: {converged}. Seed <code>{}</code>.</p>",
         outcome.clients,
@@ -156,34 +159,34 @@ pub(crate) fn render(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
         outcome.seed
     )?;
     for crash in &outcome.crashes {
-        write!(render, "<pre>{}</pre>", escape(crash))?;
+        write!(page, "<pre>{}</pre>", escape(crash))?;
     }
     write!(
-        render,
+        page,
         "<h2>Guarantees</h2><table><tr><th>Result</th><th>Name</th><th>Description</\
          th><th>Checks</th></tr>{}</table>",
         guarantee_rows(outcome)?
     )?;
     write!(
-        render,
+        page,
         "<h2>Nodes and faults</h2><p>Red: killed. Orange: paused. Violet: partitioned. Blue: \
          delayed. Green: new voters. Brown: new disk. Dots: evidence of a violation.</p>{}",
         timeline(outcome)?
     )?;
     write!(
-        render,
+        page,
         "<h2>Requests</h2><table><tr><th>Request</th><th>Succeeded</th><th>Failed or timed \
          out</th></tr>"
     )?;
     for (label, calls) in &outcome.calls {
         write!(
-            render,
+            page,
             "<tr><td>{}</td><td>{}</td><td>{}</td></tr>",
             escape(label),
             calls.succeeded,
             calls.failed
         )?;
     }
-    write!(render, "</table></html>")?;
-    Ok(render)
+    write!(page, "</table></html>")?;
+    Ok(page)
 }

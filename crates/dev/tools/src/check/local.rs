@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs,
-    path::Path,
+    path::PathBuf,
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
@@ -110,7 +110,7 @@ impl LocalCluster {
         self.processes.get(&node).map(Child::id)
     }
 
-    fn log(&self, node: &str) -> std::path::PathBuf {
+    fn log(&self, node: &str) -> PathBuf {
         self.dir.path().join(format!("{node}.log"))
     }
 
@@ -147,7 +147,7 @@ impl LocalCluster {
         let log = tidegate_files::open_log(&self.log(&format!("n{node}")))?;
         let child = Command::new(std::env::current_exe()?)
             .args(["node", "--config"])
-            .arg(self.config(node))
+            .arg(self.layout.config_path(node))
             .env_remove("TIDEGATE_LOG")
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -155,10 +155,6 @@ impl LocalCluster {
             .spawn()?;
         self.processes.insert(node, child);
         Ok(())
-    }
-
-    fn config(&self, node: u64) -> impl AsRef<Path> + AsRef<std::ffi::OsStr> + use<> {
-        self.layout.config_path(node)
     }
 
     /// Kills a node.

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use rustix::process::{Pid, Signal, kill_process};
 use tidegate_cli::BoxError;
 use tidegate_proto::cluster::v1::{ClearLinksRequest, Link, SetLinkRequest};
@@ -93,8 +93,7 @@ impl Nemesis {
 
     /// Returns the IDs of the nodes whose processes are known.
     fn killable_nodes(&self) -> Vec<u64> {
-        let local_nodes = self.local.as_ref().map(LocalCluster::nodes).unwrap_or_default();
-        local_nodes.into_iter().chain(self.pids.keys().copied()).collect()
+        self.local.iter().flat_map(LocalCluster::nodes).chain(self.pids.keys().copied()).collect()
     }
 
     fn random_duration(&mut self, from: u64, to: u64) -> Duration {
@@ -103,17 +102,16 @@ impl Nemesis {
 
     /// Injects faults until the run ends, then heals the cluster. Returns the injected faults.
     pub(crate) async fn run(mut self) -> (Vec<Fault>, Option<LocalCluster>) {
-        while !self.is_over() {
+        while !self.shared.is_stopped() {
             let overlaps = self.faults.last().is_some_and(|fault| fault.kind.changes_membership())
                 && self.random.random_bool(0.6);
             let (from, to) = if overlaps { (1, 500) } else { (1_000, 3_000) };
             let interval = self.random_duration(from, to);
             self.sleep(interval).await;
-            if self.is_over() || self.kinds.is_empty() {
+            if self.shared.is_stopped() {
                 continue;
             }
-            let index = self.random.random_range(0..self.kinds.len());
-            let Some(kind) = self.kinds.get(index).copied() else { continue };
+            let Some(&kind) = self.kinds.choose(&mut self.random) else { continue };
             let start = self.shared.recorder.now();
             match self.inject(kind).await {
                 Ok((nodes, description)) => {
@@ -133,14 +131,10 @@ impl Nemesis {
         (self.faults, self.local)
     }
 
-    fn is_over(&self) -> bool {
-        self.shared.stopped.load(std::sync::atomic::Ordering::Relaxed)
-    }
-
     /// Sleeps for `time` or until the run ends.
     async fn sleep(&self, time: Duration) {
         let end = tokio::time::Instant::now() + time;
-        while tokio::time::Instant::now() < end && !self.is_over() {
+        while tokio::time::Instant::now() < end && !self.shared.is_stopped() {
             tokio::time::sleep(Duration::from_millis(50).min(time)).await;
         }
     }
@@ -148,27 +142,16 @@ impl Nemesis {
     async fn inject(&mut self, kind: FaultKind) -> Result<(Vec<u64>, String), BoxError> {
         match kind {
             FaultKind::Kill | FaultKind::Pause => {
-                let candidates = self.killable_nodes();
-                if candidates.is_empty() {
-                    return Err("no node processes are known; pass --pids or --local".into());
-                }
-                let node = candidates
-                    .get(self.random.random_range(0..candidates.len()))
-                    .copied()
-                    .unwrap_or(0);
+                let node = self.killable_nodes().choose(&mut self.random).copied();
+                let node = node.ok_or("no node processes are known; pass --pids or --local")?;
                 let time = self.random_duration(300, 5_000);
                 if kind == FaultKind::Kill {
                     self.kill(node, time).await?;
+                    Ok((vec![node], format!("n{node} was killed")))
                 } else {
                     self.pause_node(node, time).await?;
+                    Ok((vec![node], format!("n{node} was paused")))
                 }
-                Ok((
-                    vec![node],
-                    format!(
-                        "n{node} was {}",
-                        if kind == FaultKind::Kill { "killed" } else { "paused" }
-                    ),
-                ))
             }
             FaultKind::Partition | FaultKind::Delay => self.inject_link_fault(kind).await,
             FaultKind::Voters => {
@@ -213,7 +196,7 @@ impl Nemesis {
             while let Err(error) =
                 node.client().send(&SetLinkRequest { link: Some(link.clone()) }).await
             {
-                if attempts == SET_LINK_ATTEMPTS || self.is_over() {
+                if attempts == SET_LINK_ATTEMPTS || self.shared.is_stopped() {
                     return Err(error.into());
                 }
                 attempts += 1;
@@ -225,11 +208,8 @@ impl Nemesis {
 
     async fn inject_link_fault(&mut self, kind: FaultKind) -> Result<(Vec<u64>, String), BoxError> {
         let regions = self.shared.fleet.regions();
-        if regions.len() < 2 {
-            return Err("link faults require at least two regions".into());
-        }
-        let index = self.random.random_range(0..regions.len());
-        let Some(region) = regions.get(index).cloned() else { return Err("no region".into()) };
+        let region = regions.choose(&mut self.random).filter(|_| regions.len() >= 2);
+        let region = region.ok_or("link faults require at least two regions")?;
         let is_symmetric = self.random.random_bool(0.6);
         let template = Link {
             partitioned: kind == FaultKind::Partition,
@@ -239,30 +219,22 @@ impl Nemesis {
             }),
             ..Link::default()
         };
-        for other in regions.iter().filter(|r| **r != region) {
-            let outbound =
-                Link { from_region: region.clone(), to_region: other.clone(), ..template.clone() };
-            self.set_link(&outbound).await?;
+        let link = |from: &str, to: &str| Link {
+            from_region: from.to_owned(),
+            to_region: to.to_owned(),
+            ..template.clone()
+        };
+        for other in regions.iter().filter(|other| *other != region) {
+            self.set_link(&link(region, other)).await?;
             if is_symmetric {
-                let inbound = Link {
-                    from_region: other.clone(),
-                    to_region: region.clone(),
-                    ..template.clone()
-                };
-                self.set_link(&inbound).await?;
+                self.set_link(&link(other, region)).await?;
             }
         }
         let time = self.random_duration(500, 8_000);
         self.sleep(time).await;
         self.clear_links().await;
-        let nodes = self
-            .shared
-            .fleet
-            .nodes
-            .iter()
-            .filter(|n| n.region == region)
-            .map(|n| n.number)
-            .collect();
+        let affected = self.shared.fleet.nodes.iter().filter(|node| node.region == *region);
+        let nodes = affected.map(|node| node.number).collect();
         let direction = if is_symmetric { "in both directions" } else { "in one direction" };
         let effect = if kind == FaultKind::Partition { "partitioned" } else { "delayed" };
         Ok((nodes, format!("{region} was {effect} {direction}")))

@@ -17,6 +17,9 @@ use tidegate_proto::{
     },
     sts::v1::{AssumeRoleRequest, GetCallerIdentityRequest},
 };
+use tonic::Status;
+
+use crate::duration::to_proto;
 
 /// Name of the inline policy that backs a grant register.
 pub(crate) const INLINE_POLICY_NAME: &str = "state";
@@ -71,22 +74,13 @@ pub(crate) enum DesiredState {
 impl Register {
     /// Returns the register's state after the write `id`.
     pub(crate) fn state(&self, desired: DesiredState, id: WriteId) -> State {
-        match (&self.kind, desired) {
-            (
-                RegisterKind::Grant { .. } | RegisterKind::User { .. },
-                DesiredState::Present | DesiredState::Deny,
-            ) => State::WrittenBy(id),
-            (RegisterKind::Attached { .. }, DesiredState::Present | DesiredState::Deny) => {
-                State::Literal("attached")
-            }
-            (RegisterKind::Key { .. }, DesiredState::Present | DesiredState::Deny) => {
-                State::Literal("active")
-            }
-            (RegisterKind::Trust { .. }, DesiredState::Present | DesiredState::Deny) => {
-                State::Literal("trusted")
-            }
+        match self.kind {
             // A missing key and an inactive key fail with the same error. The same goes for roles.
-            (_, DesiredState::Absent) => State::Absent,
+            _ if desired == DesiredState::Absent => State::Absent,
+            RegisterKind::Grant { .. } | RegisterKind::User { .. } => State::WrittenBy(id),
+            RegisterKind::Attached { .. } => State::Literal("attached"),
+            RegisterKind::Key { .. } => State::Literal("active"),
+            RegisterKind::Trust { .. } => State::Literal("trusted"),
         }
     }
 
@@ -110,11 +104,6 @@ impl Register {
             RegisterKind::Key { .. } => "read key",
             RegisterKind::Trust { .. } => "assume role",
         }
-    }
-
-    /// Returns `true` if reads accept every consistency mode.
-    pub(crate) fn supports_consistency(&self) -> bool {
-        !matches!(self.kind, RegisterKind::Trust { .. })
     }
 }
 
@@ -144,26 +133,23 @@ async fn send_write<O: Operation>(
     request: O,
     metadata: impl Fn(O::Response) -> Option<ResponseMetadata>,
 ) -> Result<ResponseMetadata, CallError> {
-    Ok(metadata(client.send(&request).await?).unwrap_or_default())
+    let missing = || CallError::from_status(Status::internal("the response has no metadata"));
+    metadata(client.send(&request).await?).ok_or_else(missing)
 }
 
 async fn write_grant(
     client: &Client,
-    user: &str,
+    user_name: String,
     (id, desired): (WriteId, DesiredState),
     request_id: String,
 ) -> Result<ResponseMetadata, CallError> {
-    let (user_name, policy_name) = (user.to_owned(), INLINE_POLICY_NAME.to_owned());
+    let (policy_name, validate_only) = (INLINE_POLICY_NAME.to_owned(), false);
     let effect = match desired {
         DesiredState::Present => "Allow",
         DesiredState::Deny => "Deny",
         DesiredState::Absent => {
-            let request = DeleteUserPolicyRequest {
-                user_name,
-                policy_name,
-                request_id,
-                validate_only: false,
-            };
+            let request =
+                DeleteUserPolicyRequest { user_name, policy_name, request_id, validate_only };
             return send_write(client, request, |a| a.metadata).await;
         }
     };
@@ -172,44 +158,8 @@ async fn write_grant(
         policy_name,
         policy_document: grant_policy(id, effect),
         request_id,
-        validate_only: false,
+        validate_only,
     };
-    send_write(client, request, |a| a.metadata).await
-}
-
-async fn write_user(
-    client: &Client,
-    (user, path): (&str, &str),
-    (id, is_removal): (WriteId, bool),
-    request_id: String,
-) -> Result<ResponseMetadata, CallError> {
-    let user_name = user.to_owned();
-    if is_removal {
-        let request = DeleteUserRequest { user_name, request_id, ..DeleteUserRequest::default() };
-        return send_write(client, request, |a| a.metadata).await;
-    }
-    let request = CreateUserRequest {
-        user_name,
-        path: path.to_owned(),
-        tags: vec![Tag { key: WRITE_ID_TAG.to_owned(), value: id.to_string() }],
-        request_id,
-        ..CreateUserRequest::default()
-    };
-    send_write(client, request, |a| a.metadata).await
-}
-
-async fn write_attachment(
-    client: &Client,
-    (user, policy): (&str, &str),
-    is_removal: bool,
-    request_id: String,
-) -> Result<ResponseMetadata, CallError> {
-    let (user_name, policy_arn, validate_only) = (user.to_owned(), policy.to_owned(), false);
-    if is_removal {
-        let request = DetachUserPolicyRequest { user_name, policy_arn, request_id, validate_only };
-        return send_write(client, request, |a| a.metadata).await;
-    }
-    let request = AttachUserPolicyRequest { user_name, policy_arn, request_id, validate_only };
     send_write(client, request, |a| a.metadata).await
 }
 
@@ -223,30 +173,49 @@ pub(crate) async fn write(
     request_id: String,
 ) -> Result<ResponseMetadata, CallError> {
     let is_removal = desired == DesiredState::Absent;
-    match &register.kind {
+    let validate_only = false;
+    match register.kind.clone() {
         RegisterKind::Grant { user, .. } => {
             write_grant(client, user, (id, desired), request_id).await
         }
-        RegisterKind::User { user } => {
-            write_user(client, (user, path), (id, is_removal), request_id).await
+        RegisterKind::User { user: user_name } if is_removal => {
+            let request = DeleteUserRequest { user_name, request_id, ..Default::default() };
+            send_write(client, request, |a| a.metadata).await
         }
-        RegisterKind::Attached { user, policy } => {
-            write_attachment(client, (user, policy), is_removal, request_id).await
+        RegisterKind::User { user } => {
+            let request = CreateUserRequest {
+                user_name: user,
+                path: path.to_owned(),
+                tags: vec![Tag { key: WRITE_ID_TAG.to_owned(), value: id.to_string() }],
+                request_id,
+                ..CreateUserRequest::default()
+            };
+            send_write(client, request, |a| a.metadata).await
+        }
+        RegisterKind::Attached { user: user_name, policy: policy_arn } if is_removal => {
+            let request =
+                DetachUserPolicyRequest { user_name, policy_arn, request_id, validate_only };
+            send_write(client, request, |a| a.metadata).await
+        }
+        RegisterKind::Attached { user: user_name, policy: policy_arn } => {
+            let request =
+                AttachUserPolicyRequest { user_name, policy_arn, request_id, validate_only };
+            send_write(client, request, |a| a.metadata).await
         }
         RegisterKind::Key { user, credentials } => {
             let request = UpdateAccessKeyRequest {
-                user_name: user.clone(),
+                user_name: user,
                 access_key_id: credentials.access_key_id.clone(),
                 status: if is_removal { "Inactive" } else { "Active" }.to_owned(),
                 request_id,
-                validate_only: false,
+                validate_only,
             };
             send_write(client, request, |a| a.metadata).await
         }
         RegisterKind::Trust { role, account, .. } => {
             let request = UpdateAssumeRolePolicyRequest {
-                role_name: role.clone(),
-                policy_document: trust_policy(account, !is_removal),
+                role_name: role,
+                policy_document: trust_policy(&account, !is_removal),
                 request_id,
                 ..UpdateAssumeRolePolicyRequest::default()
             };
@@ -283,10 +252,7 @@ impl ReadOptions {
             ReadConsistency::AtLeast(_) => {
                 Mode::AtLeastAsFresh(AtLeastAsFresh { tokens: self.tokens.clone() })
             }
-            ReadConsistency::Bounded(bound) => Mode::Bounded(prost_types::Duration {
-                seconds: i64::try_from(bound.as_secs()).unwrap_or(i64::MAX),
-                nanos: i32::try_from(bound.subsec_nanos()).unwrap_or(0),
-            }),
+            ReadConsistency::Bounded(bound) => Mode::Bounded(to_proto(*bound)),
             ReadConsistency::Strong => Mode::Strong(true),
         };
         Some(Consistency { mode: Some(mode) })
@@ -302,11 +268,14 @@ impl ReadOptions {
     }
 }
 
-fn not_found_as_absent(error: CallError) -> Result<ReadResult, CallError> {
-    if error.kind() == ErrorReason::NoSuchEntity {
-        Ok((State::Absent, false, None))
-    } else {
-        Err(error)
+/// The result of a read whose error shows that the register is not set.
+const ABSENT: ReadResult = (State::Absent, false, None);
+
+/// Sends a read request. Returns `None` if the entity does not exist.
+async fn find<O: Operation>(client: &Client, request: O) -> Result<Option<O::Response>, CallError> {
+    match client.send(&request).await {
+        Err(error) if error.kind() == ErrorReason::NoSuchEntity => Ok(None),
+        result => result.map(Some),
     }
 }
 
@@ -325,10 +294,7 @@ async fn read_grant(
             policy_name: INLINE_POLICY_NAME.to_owned(),
             consistency: options.consistency(),
         };
-        let response = match client.send(&request).await {
-            Ok(response) => response,
-            Err(error) => return not_found_as_absent(error),
-        };
+        let Some(response) = find(client, request).await? else { return Ok(ABSENT) };
         let document: serde_json::Value =
             serde_json::from_str(&response.policy_document).unwrap_or_default();
         let text =
@@ -354,7 +320,9 @@ pub(crate) fn grant_request(arn: &str) -> AuthorizationRequest {
 
 /// Interprets the response to a [`grant_request`].
 pub(crate) fn parse_grant(response: AuthorizeResponse) -> ReadResult {
-    let decision = response.decision.unwrap_or_default();
+    let Some(decision) = response.decision else {
+        return (State::Literal("no decision"), false, response.consistency_metadata);
+    };
     let id = decision.statements.first().and_then(|s| parse_write_id(&s.sid));
     let denies = decision.effect() == Effect::ExplicitDeny;
     (id.map_or(State::Absent, State::WrittenBy), denies, response.consistency_metadata)
@@ -370,9 +338,7 @@ async fn read_key(
         let key_client = options.client_with_tokens(client).with_credentials(key.clone());
         return match key_client.send(&GetCallerIdentityRequest {}).await {
             Ok(_) => Ok((state(true), false, None)),
-            Err(error) if error.kind() == ErrorReason::InvalidClientTokenId => {
-                Ok((state(false), false, None))
-            }
+            Err(error) if error.kind() == ErrorReason::InvalidClientTokenId => Ok(ABSENT),
             Err(error) => Err(error),
         };
     }
@@ -382,10 +348,7 @@ async fn read_key(
         consistency: options.consistency(),
         ..ListAccessKeysRequest::default()
     };
-    let response = match client.send(&request).await {
-        Ok(response) => response,
-        Err(error) => return not_found_as_absent(error),
-    };
+    let Some(response) = find(client, request).await? else { return Ok(ABSENT) };
     let found = response.access_keys.iter().find(|k| k.access_key_id == key.access_key_id);
     let state = found.map_or(State::Absent, |k| state(k.status == "Active"));
     Ok((state, false, response.consistency_metadata))
@@ -409,10 +372,7 @@ pub(crate) async fn read(
         RegisterKind::User { user } => {
             let request =
                 GetUserRequest { user_name: user.clone(), consistency: options.consistency() };
-            let response = match client.send(&request).await {
-                Ok(response) => response,
-                Err(error) => return not_found_as_absent(error),
-            };
+            let Some(response) = find(client, request).await? else { return Ok(ABSENT) };
             let tags = response.user.unwrap_or_default().tags;
             let id = tags.iter().find(|t| t.key == WRITE_ID_TAG).and_then(|t| t.value.parse().ok());
             Ok((
@@ -428,10 +388,7 @@ pub(crate) async fn read(
                 consistency: options.consistency(),
                 ..ListAttachedUserPoliciesRequest::default()
             };
-            let response = match client.send(&request).await {
-                Ok(response) => response,
-                Err(error) => return not_found_as_absent(error),
-            };
+            let Some(response) = find(client, request).await? else { return Ok(ABSENT) };
             let is_attached = response.attached_policies.iter().any(|p| p.policy_arn == *policy);
             let state = if is_attached { State::Literal("attached") } else { State::Absent };
             Ok((state, false, response.consistency_metadata))
@@ -448,20 +405,9 @@ pub(crate) async fn read(
                 Ok(response) => {
                     Ok((State::Literal("trusted"), false, response.consistency_metadata))
                 }
-                Err(error) if error.kind() == ErrorReason::AccessDenied => {
-                    Ok((State::Absent, false, None))
-                }
+                Err(error) if error.kind() == ErrorReason::AccessDenied => Ok(ABSENT),
                 Err(error) => Err(error),
             }
         }
     }
-}
-
-/// Reverts a write without logging it, to simulate a lost write.
-pub(crate) async fn undo(
-    client: &Client,
-    register: &Register,
-    request_id: String,
-) -> Result<(), CallError> {
-    write(client, register, (0, DesiredState::Absent), "", request_id).await.map(drop)
 }

@@ -13,7 +13,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tidegate_cli::BoxError;
 use tidegate_client::{CallError, Client, Credentials, request_id};
 use tidegate_history::log::{EventKind, ReadConsistency, State, WriteId};
@@ -31,6 +31,7 @@ use super::{
     operations::{self, DesiredState, ReadOptions, ReadResult, Register, RegisterKind},
     recorder::Recorder,
 };
+use crate::duration::from_proto;
 
 /// Number of grant registers that all sessions write.
 const GRANT_COUNT: usize = 4;
@@ -103,7 +104,8 @@ impl WorkloadState {
         all
     }
 
-    fn is_stopped(&self) -> bool {
+    /// Returns `true` once the run has ended.
+    pub(super) fn is_stopped(&self) -> bool {
         self.stopped.load(Ordering::Relaxed)
     }
 
@@ -147,8 +149,7 @@ impl Session {
     }
 
     fn random_node(&mut self) -> Option<FleetNode> {
-        let nodes = &self.shared.fleet.nodes;
-        nodes.get(self.rng.random_range(0..nodes.len().max(1))).cloned()
+        self.shared.fleet.nodes.choose(&mut self.rng).cloned()
     }
 
     fn save_token(&mut self, id: WriteId, token: String) {
@@ -227,7 +228,10 @@ impl Session {
             let request_id = request_id();
             let undone = self
                 .retry("inject bug", async |client| {
-                    operations::undo(&client, register, request_id.clone()).await
+                    let removal = (0, DesiredState::Absent);
+                    operations::write(&client, register, removal, "", request_id.clone())
+                        .await
+                        .map(drop)
                 })
                 .await;
             tracing::debug!(?undone, "reverted a write to simulate data loss");
@@ -248,15 +252,14 @@ impl Session {
             0..=2 if !self.tokens.is_empty() => with_tokens(&mut options, &self.tokens),
             3 => {
                 let pool = self.shared.token_pool.lock();
-                if !pool.is_empty() {
-                    let index = self.rng.random_range(0..pool.len());
-                    with_tokens(&mut options, pool.get(index..=index).unwrap_or_default());
+                if let Some(token) = pool.choose(&mut self.rng) {
+                    with_tokens(&mut options, std::slice::from_ref(token));
                 }
             }
-            4..=5 if register.supports_consistency() && !uses_session_tokens => {
+            4..=5 if !uses_session_tokens => {
                 options.mode = ReadConsistency::Strong;
             }
-            6 if register.supports_consistency() && !uses_session_tokens => {
+            6 if !uses_session_tokens => {
                 options.mode = ReadConsistency::Bounded(STALENESS_BOUND);
             }
             _ => {}
@@ -321,14 +324,11 @@ impl Session {
         let shared = Arc::clone(&self.shared);
         let state =
             shared.fleet.filter_read(server, register.number, (state, denies), &consistency);
-        let bound = evidence.as_ref().and_then(|e| e.staleness_bound.as_ref());
-        let staleness =
-            bound.map(|b| Duration::new(b.seconds.unsigned_abs(), b.nanos.unsigned_abs()));
-        let token = evidence.map(|e| e.token).unwrap_or_default();
+        let staleness = evidence.as_ref().and_then(|e| e.staleness_bound).map(from_proto);
         let observed = if let State::WrittenBy(id) = state { Some(id) } else { None };
         let action = EventKind::Read { register: register.number, state, consistency, staleness };
         let index = shared.recorder.record(self.number, server, start, action);
-        if !token.is_empty() {
+        if let Some(token) = evidence.map(|e| e.token).filter(|token| !token.is_empty()) {
             shared.last_tokens.lock().insert(server, (index, token.clone()));
             if let Some(observed) = observed
                 && shared.fleet.violation.is_none()
@@ -375,8 +375,7 @@ impl Session {
 
     async fn write_shared_register(&mut self) {
         let common = self.shared.shared_registers.lock().clone();
-        let index = self.rng.random_range(0..common.len().max(1));
-        let Some(register) = common.get(index) else { return };
+        let Some(register) = common.choose(&mut self.rng) else { return };
         let desired = match self.rng.random_range(0..10) {
             0..=2 if matches!(register.kind, RegisterKind::Grant { .. }) => DesiredState::Deny,
             0..=6 => DesiredState::Present,

@@ -169,10 +169,13 @@ fn random_secret() -> String {
     Alphanumeric.sample_string(&mut rand::rng(), 40)
 }
 
+fn allocate_ports<const N: usize>() -> io::Result<[u16; N]> {
+    <[u16; N]>::try_from(free_ports(N)?).map_err(|_| io::Error::other("too few free ports"))
+}
+
 /// Configures the admin endpoint on the base port, which no node uses.
 fn new_admin_endpoint(network: &NetworkOptions) -> io::Result<AdminEndpoint> {
-    let free_port = || free_ports(1).map(|ports| ports.first().copied().unwrap_or_default());
-    let port = if network.base_port() == 0 { free_port()? } else { network.base_port() };
+    let [port] = if network.base_port() == 0 { allocate_ports()? } else { [network.base_port()] };
     let token: [u8; 16] = rand::rng().random();
     let listen = network.listen.map(|address| SocketAddr::new(address, port));
     let address = format!("{}:{port}", network.host());
@@ -370,16 +373,8 @@ impl DevLayout {
         let dir = self.dir.canonicalize().map_err(io_error(&self.dir))?;
         let first = self.config(1)?;
         DevCa::open(&dir)?.issue(number, region, None)?;
-        let mut ports = free_ports(5).map_err(io_error(&dir))?.into_iter();
-        let mut port = || ports.next().unwrap_or_default();
-        let ports = [port(), port(), port(), port(), port()];
-        let peer = PeerConfig {
-            node: number,
-            region: region.to_owned(),
-            address: format!("127.0.0.1:{}", ports[1]),
-            grpc: format!("127.0.0.1:{}", ports[0]),
-            untrusted: false,
-        };
+        let ports = allocate_ports().map_err(io_error(&dir))?;
+        let peer = peer_config(number, region, ports);
         let mut peers = first.peers.clone();
         peers.push(PeerConfig {
             node: 1,
@@ -413,22 +408,23 @@ impl DevLayout {
 
 fn peers(regions: &[(String, Vec<u64>)], ports: &[[u16; 5]]) -> Vec<PeerConfig> {
     let nodes = regions.iter().flat_map(|(region, nodes)| nodes.iter().map(move |n| (region, *n)));
-    nodes
-        .zip(ports)
-        .map(|((region, node), [grpc, peer, ..])| PeerConfig {
-            node,
-            region: region.clone(),
-            address: format!("127.0.0.1:{peer}"),
-            grpc: format!("127.0.0.1:{grpc}"),
-            untrusted: false,
-        })
-        .collect()
+    nodes.zip(ports).map(|((region, node), ports)| peer_config(node, region, *ports)).collect()
+}
+
+fn peer_config(node: u64, region: &str, [grpc, peer, ..]: [u16; 5]) -> PeerConfig {
+    PeerConfig {
+        node,
+        region: region.to_owned(),
+        address: format!("127.0.0.1:{peer}"),
+        grpc: format!("127.0.0.1:{grpc}"),
+        untrusted: false,
+    }
 }
 
 fn node_config(
     dir: &Path,
     this_node: &PeerConfig,
-    ports: [u16; 5],
+    [_, _, metrics, aws, console]: [u16; 5],
     peers: &[PeerConfig],
     (key_id, voters): (&str, &[u64]),
 ) -> NodeConfig {
@@ -453,9 +449,9 @@ fn node_config(
             trusted_proxies: String::new(),
             grpc: this_node.grpc.clone(),
             peer: this_node.address.clone(),
-            aws: format!("127.0.0.1:{}", ports[3]),
-            console: format!("127.0.0.1:{}", ports[4]),
-            metrics: format!("127.0.0.1:{}", ports[2]),
+            aws: format!("127.0.0.1:{aws}"),
+            console: format!("127.0.0.1:{console}"),
+            metrics: format!("127.0.0.1:{metrics}"),
             advertised_grpc: None,
             advertised_peer: None,
         },
@@ -480,7 +476,7 @@ fn node_config(
         links: Vec::new(),
         audit: tidegate_cluster::config::audit::AuditConfig::default(),
         console: ConsoleConfig {
-            url: format!("http://localhost:{}", ports[4]),
+            url: format!("http://localhost:{console}"),
             ..ConsoleConfig::default()
         },
         resync: false,

@@ -268,9 +268,4 @@ impl DevCluster {
         }
         stopping.join_all().await;
     }
-
-    /// Like [`Self::stop`], but consumes the cluster.
-    pub(crate) async fn shutdown(mut self) {
-        self.stop().await;
-    }
 }

@@ -12,10 +12,10 @@ use tidegate_cli::{
     commands::{CommandFuture, human::format_proto_duration},
     profile,
 };
-use tidegate_client::{Client, Credentials, reason};
+use tidegate_client::{Client, Credentials, PropagationEvent, reason};
 use tidegate_net::fault_injection::{Delay, Link, Region};
 use tidegate_proto::{
-    common::v1::Consistency,
+    common::v1::{Consistency, consistency::Mode},
     decision::v1::{
         AuthorizationRequest, AuthorizeRequest, AuthorizeResponse, Effect,
         decision_service_client::DecisionServiceClient,
@@ -23,15 +23,14 @@ use tidegate_proto::{
     iam::v1::{
         AttachUserPolicyRequest, CreateAccountRequest, CreateUserRequest, DetachUserPolicyRequest,
     },
-    propagation::v1::{
-        NodeArrival, WaitForPropagationRequest,
-        propagation_service_client::PropagationServiceClient, wait_for_propagation_response::Event,
-    },
 };
 
-use crate::cluster::{
-    DevCluster, StorageMode,
-    layout::{NetworkOptions, REGIONS},
+use crate::{
+    cluster::{
+        DevCluster, StorageMode,
+        layout::{NetworkOptions, REGIONS},
+    },
+    duration::to_proto,
 };
 
 /// Arguments of `tidegate demo`.
@@ -45,7 +44,7 @@ pub struct DemoArgs {
 const POLICY: &str = "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess";
 /// One-way delays as `(region index, region index, milliseconds)`.
 const REGION_DELAYS: [(usize, usize, u64); 3] = [(0, 1, 40), (0, 2, 120), (1, 2, 80)];
-const REMOTE: [&str; 2] = ["n4", "n5"];
+const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 struct Demo {
     cluster: DevCluster,
@@ -53,7 +52,7 @@ struct Demo {
     clients: Vec<(String, String, Client)>,
     user: String,
     pause: Duration,
-    measurements: Vec<(String, NodeArrival)>,
+    measurements: Vec<(String, PropagationEvent)>,
 }
 
 /// Runs the demo.
@@ -79,7 +78,7 @@ async fn play(args: &DemoArgs) -> Result<ExitCode, BoxError> {
     demo.partition().await?;
     demo.revoke().await?;
     demo.measurements();
-    demo.cluster.shutdown().await;
+    demo.cluster.stop().await;
     println!("\nDone. Run `tidegate dev` to start your own cluster and inject faults yourself.\n");
     Ok(ExitCode::SUCCESS)
 }
@@ -125,11 +124,8 @@ impl Demo {
     /// Applies realistic delays between the regions.
     fn set_delays(&self) -> Result<(), BoxError> {
         for (a, b, ms) in REGION_DELAYS {
-            self.set_link(
-                a,
-                b,
-                &Link { delay: Delay::Fixed(Duration::from_millis(ms)), ..Link::default() },
-            )?;
+            let delay = Delay::Fixed(Duration::from_millis(ms));
+            self.set_link(a, b, &Link { delay, ..Link::default() })?;
         }
         Ok(())
     }
@@ -211,33 +207,16 @@ impl Demo {
     }
 
     /// Waits for a change to reach all nodes. Returns `true` if it did, along with the arrivals.
-    async fn wait(&self, token: &str) -> Result<(bool, Vec<NodeArrival>), BoxError> {
+    async fn wait(&self, token: &str) -> Result<(bool, Vec<PropagationEvent>), BoxError> {
         let mut arrivals = Vec::new();
-        let message = WaitForPropagationRequest {
-            token: token.to_owned(),
-            scope: None,
-            timeout: Some(prost_types::Duration { seconds: 15, nanos: 0 }),
-        };
-        let request = self
-            .home
-            .sign("/tidegate.propagation.v1.PropagationService/WaitForPropagation", message)?;
-        let mut stream = PropagationServiceClient::new(self.home.channel())
-            .wait_for_propagation(request)
-            .await?
-            .into_inner();
-        while let Some(response) = stream.message().await? {
-            match response.event {
-                Some(Event::Arrival(arrival)) => arrivals.push(arrival),
-                Some(Event::Finished(finished)) => return Ok((finished.covered, arrivals)),
-                Some(Event::Follower(_)) | None => {}
-            }
-        }
-        Ok((false, arrivals))
+        let record = |arrival| arrivals.push(arrival);
+        let end = self.home.wait_for_propagation(token, None, WAIT_TIMEOUT, record).await?;
+        Ok((end.covered, arrivals))
     }
 
     /// Stores the arrivals that have a latency. There is none if the queried node did not observe
     /// the commit.
-    fn record_arrivals(&mut self, change: &str, arrivals: Vec<NodeArrival>) {
+    fn record_arrivals(&mut self, change: &str, arrivals: Vec<PropagationEvent>) {
         let measured = arrivals.into_iter().filter(|a| a.upper_bound.is_some());
         self.measurements.extend(measured.map(|a| (change.to_owned(), a)));
     }
@@ -327,18 +306,10 @@ impl Demo {
             "   n5 still allows it, but reports its staleness. A caller can require at most 500 \
              ms:",
         );
-        let remote = self
-            .clients
-            .iter()
-            .find(|(n, ..)| n == REMOTE[1])
-            .map(|(_, _, c)| c.clone())
-            .ok_or("remote node not found")?;
-        let bounded = Consistency {
-            mode: Some(tidegate_proto::common::v1::consistency::Mode::Bounded(
-                prost_types::Duration { seconds: 0, nanos: 500_000_000 },
-            )),
-        };
-        match self.authorize(&remote, "s3:GetObject", Some(bounded)).await {
+        let (.., remote) = self.clients.last().ok_or("the cluster has no nodes")?;
+        let bounded =
+            Consistency { mode: Some(Mode::Bounded(to_proto(Duration::from_millis(500)))) };
+        match self.authorize(remote, "s3:GetObject", Some(bounded)).await {
             Ok(_) => return Err("a stale node served a bounded read".into()),
             Err(status) => {
                 println!("   n5: {} - {}", reason(&status).0, status.message());
@@ -389,8 +360,8 @@ impl Demo {
                 change.clone(),
                 a.node.clone(),
                 a.region.clone(),
-                format_proto_duration(a.upper_bound.as_ref()),
-                format_proto_duration(a.estimate.as_ref()),
+                format_proto_duration(a.upper_bound.map(to_proto).as_ref()),
+                format_proto_duration(a.estimate.map(to_proto).as_ref()),
             ]);
         }
         println!("{table}");

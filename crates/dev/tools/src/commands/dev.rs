@@ -215,7 +215,7 @@ async fn serve(args: &DevArgs, network: &NetworkOptions) -> Result<(), BoxError>
     };
     let (model, model_seed) = (args.propagation, args.propagation_seed);
     if let Err(error) = started.and_then(|()| cluster.set_propagation(model, model_seed)) {
-        cluster.shutdown().await;
+        cluster.stop().await;
         return Err(error.into());
     }
     let path = cluster.layout().profile_path();

@@ -9,6 +9,7 @@ use tidegate_cluster::propagation_delay::PropagationModel;
 use tidegate_proto::cluster::v1::{Clock, DescribeNodeResponse, Link, SetClockRequest};
 
 use super::AdminState;
+use crate::duration::{from_proto, to_proto};
 
 /// The valid paths, listed in 404 responses.
 const PATHS: &str = "/, /reset, /stop, /propagation, /freeze, /thaw, /partition, /heal, /link, \
@@ -112,11 +113,11 @@ fn deserialize_duration<'de, D: Deserializer<'de>>(
 pub(super) enum AdminCommand {
     Show,
     Held(TargetBody),
-    PropagationBody(PropagationBody),
+    Propagation(PropagationBody),
     Freeze(TargetBody),
     Thaw(TargetBody),
     Partition(PartitionBody),
-    HealBody(HealBody),
+    Heal(HealBody),
     Link(LinkBody),
     Clock(ClockBody),
 }
@@ -139,11 +140,11 @@ pub(super) fn parse(method: &str, path: &str, body: &[u8]) -> Result<AdminComman
         "/reset" | "/stop" | "/credentials" => {
             ("POST", parse_body(body).map(|EmptyBody {}| AdminCommand::Show))
         }
-        "/propagation" => ("POST", parse_body(body).map(AdminCommand::PropagationBody)),
+        "/propagation" => ("POST", parse_body(body).map(AdminCommand::Propagation)),
         "/freeze" => ("POST", parse_body(body).map(AdminCommand::Freeze)),
         "/thaw" => ("POST", parse_body(body).map(AdminCommand::Thaw)),
         "/partition" => ("POST", parse_body(body).map(AdminCommand::Partition)),
-        "/heal" => ("POST", parse_body(body).map(AdminCommand::HealBody)),
+        "/heal" => ("POST", parse_body(body).map(AdminCommand::Heal)),
         "/link" => ("POST", parse_body(body).map(AdminCommand::Link)),
         "/clock" => ("POST", parse_body(body).map(AdminCommand::Clock)),
         _ => {
@@ -162,23 +163,16 @@ pub(super) fn parse(method: &str, path: &str, body: &[u8]) -> Result<AdminComman
     command
 }
 
-fn to_proto_duration(d: Duration) -> prost_types::Duration {
-    let seconds = i64::try_from(d.as_secs()).unwrap_or(i64::MAX);
-    prost_types::Duration { seconds, nanos: i32::try_from(d.subsec_nanos()).unwrap_or(0) }
-}
-
-fn format_duration(d: Option<&prost_types::Duration>) -> String {
-    let convert =
-        |d: &prost_types::Duration| Duration::new(d.seconds.unsigned_abs(), d.nanos.unsigned_abs());
-    humantime::format_duration(d.map(convert).unwrap_or_default()).to_string()
+fn format_duration(duration: prost_types::Duration) -> String {
+    humantime::format_duration(from_proto(duration)).to_string()
 }
 
 fn link_json(link: &Link) -> Value {
     json!({
         "from": link.from_region,
         "to": link.to_region,
-        "delay": format_duration(link.delay.as_ref()),
-        "delay_max": link.delay_max.as_ref().map(|d| format_duration(Some(d))),
+        "delay": format_duration(link.delay.unwrap_or_default()),
+        "delay_max": link.delay_max.map(format_duration),
         "loss": link.loss,
         "frozen": link.frozen,
         "partitioned": link.partitioned,
@@ -198,17 +192,17 @@ fn held_json(all: &[NodeHeldChange]) -> Value {
     all.iter().map(entry).collect()
 }
 
-fn node_json(node_json: &DescribeNodeResponse) -> Value {
-    let model = match node_json.propagation_model.as_str() {
+fn node_json(node: &DescribeNodeResponse) -> Value {
+    let model = match node.propagation_model.as_str() {
         "" => PropagationModel::Instant.to_string(),
         model => model.to_owned(),
     };
     json!({
-        "node": node_json.node,
-        "region": node_json.region,
+        "node": node.node,
+        "region": node.region,
         "propagation": model,
-        "seed": node_json.propagation_seed,
-        "frozen": node_json.propagation_frozen,
+        "seed": node.propagation_seed,
+        "frozen": node.propagation_frozen,
     })
 }
 
@@ -229,7 +223,7 @@ impl AdminCommand {
             Self::Held(TargetBody { at }) => {
                 return Ok(held_json(&faults.held_changes(&at).await?));
             }
-            Self::PropagationBody(PropagationBody { model, seed, at }) => {
+            Self::Propagation(PropagationBody { model, seed, at }) => {
                 let parsed = model.parse::<PropagationModel>();
                 let parsed = parsed.map_err(|e| FaultError::InvalidRequest(e.to_string()))?;
                 if at.is_empty() {
@@ -248,26 +242,26 @@ impl AdminCommand {
             Self::Partition(PartitionBody { region }) => {
                 faults.partition(Some(&region), true).await?;
             }
-            Self::HealBody(HealBody { region }) => {
+            Self::Heal(HealBody { region }) => {
                 faults.partition(region.as_deref(), false).await?;
             }
             Self::Link(body) => {
-                let LinkBody { from, to, delay, delay_max, loss, frozen, partitioned: cut } = body;
+                let LinkBody { from, to, delay, delay_max, loss, frozen, partitioned } = body;
                 let link = Link {
                     from_region: from,
                     to_region: to,
-                    delay: delay.map(to_proto_duration),
-                    delay_max: delay_max.map(to_proto_duration),
+                    delay: delay.map(to_proto),
+                    delay_max: delay_max.map(to_proto),
                     loss,
                     frozen,
-                    partitioned: cut,
+                    partitioned,
                     ..Link::default()
                 };
                 faults.set_link(link).await?;
             }
             Self::Clock(ClockBody { advance, freeze, thaw }) => {
                 let request = SetClockRequest {
-                    advance: advance.map(to_proto_duration),
+                    advance: advance.map(to_proto),
                     freeze,
                     thaw,
                     ..Default::default()

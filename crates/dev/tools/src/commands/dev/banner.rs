@@ -17,18 +17,18 @@ use crate::cluster::{
 
 /// Returns the security warnings printed before startup.
 pub(super) fn warning(listen: Option<IpAddr>) -> String {
-    let mut startup_banner = String::from(
+    let mut text = String::from(
         "DEVELOPMENT MODE: clients can inject faults, and keys are stored unprotected on disk. \
          Do not use in production.\n",
     );
     if let Some(address) = listen.filter(|a| !a.is_loopback()) {
         let _written = writeln!(
-            startup_banner,
+            text,
             "WARNING: listening on {address}. Anyone who can reach this machine can call the \
              cluster, and anyone with the profile's token can reset or stop it over plain HTTP."
         );
     }
-    startup_banner
+    text
 }
 
 /// Returns a command that runs this program from any directory.
@@ -118,19 +118,19 @@ pub(super) fn startup_banner(
 ) -> String {
     let nodes =
         if profile.endpoints.len() == 1 { "one node" } else { "five nodes in three regions" };
-    let mut startup_banner = format!("\nCluster ready: {nodes}.\n\n");
+    let mut text = format!("\nCluster ready: {nodes}.\n\n");
     for endpoint in &profile.endpoints {
         let _written = writeln!(
-            startup_banner,
+            text,
             "  {:<3} {:<15} gRPC {}   AWS {}",
             endpoint.node, endpoint.region, endpoint.address, endpoint.aws
         );
     }
-    startup_banner.push_str(gateways.unwrap_or_default());
-    startup_banner.push_str(&delay_notice(profile, model));
+    text.push_str(gateways.unwrap_or_default());
+    text.push_str(&delay_notice(profile, model));
     let (program, setup) = (program(), shell_setup(path));
     let _written = write!(
-        startup_banner,
+        text,
         r#"
 Run the first two lines to set up your shell, then try any of the examples:
 
@@ -143,9 +143,9 @@ Run the first two lines to set up your shell, then try any of the examples:
     );
     if gateways.is_some() {
         let command = "aws s3 mb s3://photos";
-        let _written = writeln!(startup_banner, "  {command:<62} # through the gateway");
+        let _written = writeln!(text, "  {command:<62} # through the gateway");
     }
-    startup_banner
+    text
 }
 
 /// Returns the instructions for signing in to the console, if the profile has one.
