@@ -197,6 +197,7 @@ mod tests {
     fn reports_only_the_nodes_that_failed_by_themselves() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("n1.log"), "the reason").unwrap();
+        fs::write(dir.path().join("n2.log"), "").unwrap();
         let mut processes = BTreeMap::new();
         for (node, program) in [(1, "false"), (2, "false"), (3, "true"), (4, "sleep")] {
             processes.insert(node, Command::new(program).arg("60").spawn().unwrap());
@@ -205,7 +206,8 @@ mod tests {
             child.wait().unwrap();
         }
         let layout = DevLayout::new(dir.path());
-        let mut local = LocalCluster { dir, layout, processes, exits: vec![], home: vec![] };
+        let mut local =
+            LocalCluster { dir, layout, nodes: vec![], processes, exits: vec![], home: vec![] };
         local.kill(1).unwrap();
         local.kill(4).unwrap();
         let failed = |node, log| format!("n{node} stopped unexpectedly (exit status: 1):\n{log}");
