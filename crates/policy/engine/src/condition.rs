@@ -380,7 +380,8 @@ pub(crate) fn number(text: &str) -> Option<f64> {
     if plain { text.parse().ok() } else { None }
 }
 
-pub(crate) fn boolean(text: &str) -> Option<bool> {
+/// Parses `true` or `false`, ignoring case.
+pub fn boolean(text: &str) -> Option<bool> {
     match text {
         "true" => Some(true),
         "false" => Some(false),

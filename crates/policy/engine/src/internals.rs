@@ -9,7 +9,7 @@
 pub use crate::injected_bugs::undetected_bugs;
 pub use crate::{
     base64::is_valid as is_base64,
-    condition::Condition,
+    condition::{Condition, boolean as parse_bool},
     document::line_and_column,
     key::{Key, Values},
     logic::{Logic, Requirement, requirements},
@@ -17,6 +17,7 @@ pub use crate::{
     operator::{Comparison, Order, Qualifier},
     parse::principals::is_valid_principal,
     principal_element::PrincipalMatch,
+    print::string as json_string,
     rules::Rules,
     statement::{CompiledStatement, Element},
     template::{Template, TemplatePart, without_variables},

@@ -18,6 +18,13 @@ pub enum Comparison {
     Null,
 }
 
+impl Comparison {
+    /// Returns `true` for the comparisons of the `String` operators.
+    pub fn is_string(self) -> bool {
+        matches!(self, Self::StringEquals | Self::StringEqualsIgnoreCase | Self::StringLike)
+    }
+}
+
 /// The required ordering of two numbers or dates, with the request's value on the left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
@@ -195,10 +202,7 @@ impl Operator {
     /// AWS's operator reference also lists `Bool`, but its variable reference does not; this
     /// follows the latter.
     pub fn supports_variables(self) -> bool {
-        matches!(
-            self.comparison,
-            C::StringEquals | C::StringEqualsIgnoreCase | C::StringLike | C::ArnLike
-        )
+        self.comparison.is_string() || self.comparison == C::ArnLike
     }
 }
 

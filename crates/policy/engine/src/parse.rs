@@ -79,6 +79,16 @@ pub(crate) fn syntax_error<T>(
     Err(SyntaxError { code, span, expected: expected.into(), found: found.into() })
 }
 
+/// Rejects `node` because of its value, which is `text`.
+pub(crate) fn invalid_value<T>(
+    code: LintCode,
+    node: Located<'_, '_>,
+    expected: &str,
+    text: &str,
+) -> Result<T, SyntaxError> {
+    syntax_error(code, node.span(), expected, format!("`{text}`"))
+}
+
 /// Parses a policy.
 pub(crate) fn document(text: &str, kind: PolicyKind) -> Result<PolicyDocument, PolicyError> {
     read(text, kind)
@@ -174,12 +184,9 @@ pub(crate) fn version(node: Located<'_, '_>) -> Result<Version, SyntaxError> {
     match string(node, "`2012-10-17` or `2008-10-17`")? {
         "2012-10-17" => Ok(Version::V2012),
         "2008-10-17" => Ok(Version::V2008),
-        other => syntax_error(
-            LintCode::InvalidVersion,
-            node.span(),
-            "`2012-10-17` or `2008-10-17`",
-            format!("`{other}`"),
-        ),
+        other => {
+            invalid_value(LintCode::InvalidVersion, node, "`2012-10-17` or `2008-10-17`", other)
+        }
     }
 }
 
@@ -238,37 +245,20 @@ fn statement(node: Located<'_, '_>, grammar: Grammar) -> Result<Statement, Synta
         element(&mut found, member, grammar)?;
     }
     let Elements { sid, effect, principals, actions, resources, conditions } = found;
+    let missing = |code, element: &str| {
+        syntax_error(code, node.span(), format!("{element} in the statement"), "none")
+    };
     let Some(effect) = effect else {
-        return syntax_error(
-            LintCode::MissingEffect,
-            node.span(),
-            "an `Effect` in the statement",
-            "none",
-        );
+        return missing(LintCode::MissingEffect, "an `Effect`");
     };
     let Some(actions) = actions else {
-        return syntax_error(
-            LintCode::MissingAction,
-            node.span(),
-            "an `Action` or `NotAction` in the statement",
-            "none",
-        );
+        return missing(LintCode::MissingAction, "an `Action` or `NotAction`");
     };
     if kind.has_principals() && principals.is_none() {
-        return syntax_error(
-            LintCode::MissingPrincipal,
-            node.span(),
-            "a `Principal` in the statement",
-            "none",
-        );
+        return missing(LintCode::MissingPrincipal, "a `Principal`");
     }
     if resources.is_none() && !matches!(kind, PolicyKind::Trust | PolicyKind::Resource) {
-        return syntax_error(
-            LintCode::MissingResource,
-            node.span(),
-            "a `Resource` or `NotResource` in the statement",
-            "none",
-        );
+        return missing(LintCode::MissingResource, "a `Resource` or `NotResource`");
     }
     let principals = principals.unwrap_or(PrincipalBlock::None);
     let mut resources = resources.unwrap_or(ResourceBlock::None);
@@ -290,16 +280,15 @@ fn element(
     let misplaced = |code: LintCode, expected: &str| {
         syntax_error(code, member.key_span(), expected, format!("`{key}`"))
     };
+    let conflict = |name: &str| {
+        let expected = format!("either `{name}` or `Not{name}`");
+        misplaced(LintCode::UnsupportedElementCombination, &expected)
+    };
     let principals = || principals::principals(value, grammar);
     match key {
         "Sid" => found.sid = Some(sid(value, kind)?),
         "Effect" => found.effect = Some(effect(value, grammar)?),
-        "Action" | "NotAction" if found.actions.is_some() => {
-            return misplaced(
-                LintCode::UnsupportedElementCombination,
-                "either `Action` or `NotAction`",
-            );
-        }
+        "Action" | "NotAction" if found.actions.is_some() => return conflict("Action"),
         "Action" => found.actions = Some(ActionBlock::Action(actions(value)?)),
         "NotAction" => found.actions = Some(ActionBlock::NotAction(actions(value)?)),
         "Resource" | "NotResource" if kind == PolicyKind::Trust => {
@@ -308,12 +297,7 @@ fn element(
                 "no resource in a trust policy",
             );
         }
-        "Resource" | "NotResource" if found.resources.is_some() => {
-            return misplaced(
-                LintCode::UnsupportedElementCombination,
-                "either `Resource` or `NotResource`",
-            );
-        }
+        "Resource" | "NotResource" if found.resources.is_some() => return conflict("Resource"),
         "Resource" => {
             found.resources = Some(ResourceBlock::Resource(resources::resources(value, grammar)?));
         }
@@ -334,12 +318,7 @@ fn element(
                 "`Principal` in a trust policy",
             );
         }
-        "Principal" | "NotPrincipal" if found.principals.is_some() => {
-            return misplaced(
-                LintCode::UnsupportedElementCombination,
-                "either `Principal` or `NotPrincipal`",
-            );
-        }
+        "Principal" | "NotPrincipal" if found.principals.is_some() => return conflict("Principal"),
         "Principal" => {
             found.principals = Some(PrincipalBlock::Principal(principals()?));
         }
@@ -362,11 +341,11 @@ fn sid(node: Located<'_, '_>, kind: PolicyKind) -> Result<Box<str>, SyntaxError>
     let text = string(node, "a string")?;
     let alphanumeric = text.bytes().all(|b| b.is_ascii_alphanumeric());
     if !alphanumeric && kind != PolicyKind::Resource {
-        return syntax_error(
+        return invalid_value(
             LintCode::UnsupportedSid,
-            node.span(),
+            node,
             "a `Sid` of letters and digits",
-            format!("`{text}`"),
+            text,
         );
     }
     Ok(text.into())
@@ -380,12 +359,7 @@ fn effect(node: Located<'_, '_>, grammar: Grammar) -> Result<StatementEffect, Sy
         "Deny" => Ok(StatementEffect::Deny),
         text if any_case && text.eq_ignore_ascii_case("Allow") => Ok(StatementEffect::Allow),
         text if any_case && text.eq_ignore_ascii_case("Deny") => Ok(StatementEffect::Deny),
-        other => syntax_error(
-            LintCode::InvalidEffect,
-            node.span(),
-            "`Allow` or `Deny`",
-            format!("`{other}`"),
-        ),
+        other => invalid_value(LintCode::InvalidEffect, node, "`Allow` or `Deny`", other),
     }
 }
 
@@ -398,18 +372,13 @@ fn actions(node: Located<'_, '_>) -> Result<Vec<Box<str>>, SyntaxError> {
         // Require one colon with text on both sides, and no whitespace in the service (U+0085 and
         // U+00A0 count). AWS accepts whitespace after the colon, although such an action never
         // matches.
-        let service = text.split(':').next().unwrap_or_default();
-        let colons = text.matches(':').count();
-        let spaced = !service.is_ascii() && service.contains(char::is_whitespace)
-            || service.bytes().any(|b| b.is_ascii_whitespace());
-        let named = colons == 1 && !text.starts_with(':') && !text.ends_with(':') && !spaced;
+        let named = text.split_once(':').is_some_and(|(service, name)| {
+            let spaced = !service.is_ascii() && service.contains(char::is_whitespace)
+                || service.bytes().any(|b| b.is_ascii_whitespace());
+            !service.is_empty() && !name.is_empty() && !name.contains(':') && !spaced
+        });
         if text != "*" && !named {
-            return syntax_error(
-                LintCode::InvalidAction,
-                item.span(),
-                expected,
-                format!("`{text}`"),
-            );
+            return invalid_value(LintCode::InvalidAction, item, expected, text);
         }
         actions.push(text.into());
     }

@@ -96,7 +96,7 @@ fn conditions(out: &mut Printer, entries: &[ConditionEntry]) {
 }
 
 /// Formats `text` as a quoted JSON string.
-pub(crate) fn string(text: &str) -> String {
+pub fn string(text: &str) -> String {
     let mut out = Printer::default();
     out.string(text);
     out.text

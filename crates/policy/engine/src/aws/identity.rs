@@ -13,7 +13,7 @@ use super::{
 use crate::{
     LintCode, PolicyKind, Version,
     json::Located,
-    parse::{SyntaxError, string, syntax_error},
+    parse::{SyntaxError, invalid_value, string, syntax_error},
 };
 
 /// Rejects a policy that AWS would reject. If `managed` is set, the version must be 2012-10-17.
@@ -81,7 +81,7 @@ fn check_types(statement: &Elements<'_, '_>, version: Version) -> Result<(), Syn
     };
     let text = string(effect, expected)?;
     if !["Allow", "Deny"].iter().any(|known| known.eq_ignore_ascii_case(text)) {
-        return syntax_error(LintCode::InvalidEffect, effect.span(), expected, format!("`{text}`"));
+        return invalid_value(LintCode::InvalidEffect, effect, expected, text);
     }
     statement.sid.map_or(Ok(""), |sid| string(sid, "a string"))?;
     statement.action.map_or(Ok(()), |action| check_strings(action, false))?;

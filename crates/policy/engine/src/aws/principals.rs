@@ -7,7 +7,6 @@ use super::{
 use crate::{
     LintCode, Operator,
     json::{Json, Located},
-    operator::Comparison,
     parse::principals::is_valid_principal,
 };
 
@@ -26,11 +25,7 @@ fn principal_entries<'d, 't>(
 ) -> impl Iterator<Item = (&'d str, &'d str, Located<'d, 't>)> {
     let object = statement.principal.filter(|p| matches!(p.value(), Json::Object));
     let kinds = object.into_iter().flat_map(Located::children);
-    let all = kinds.flat_map(|kind| kind.one_or_many().map(move |item| (kind.key(), item)));
-    all.filter_map(|(kind, item)| match item.value() {
-        Json::String(name) => Some((kind, &**name, item)),
-        _ => None,
-    })
+    kinds.flat_map(|kind| strings(Some(kind)).map(move |(name, item)| (kind.key(), name, item)))
 }
 
 /// Rejects malformed principals.
@@ -99,22 +94,15 @@ pub(super) fn check_providers(statement: &Elements<'_, '_>) -> CheckResult {
 fn restricts_github_subject(statement: &Elements<'_, '_>) -> bool {
     let blocks = statement.condition.into_iter().flat_map(Located::children);
     let string_matches = blocks.filter(|block| {
-        Operator::parse_exact(block.key()).is_some_and(|operator| {
-            !operator.negated
-                && matches!(
-                    operator.comparison,
-                    Comparison::StringEquals
-                        | Comparison::StringLike
-                        | Comparison::StringEqualsIgnoreCase
-                )
-        })
+        Operator::parse_exact(block.key())
+            .is_some_and(|operator| !operator.negated && operator.comparison.is_string())
     });
     let is_wildcard = |value: Located<'_, '_>| match value.value() {
         Json::String(text) => text.bytes().all(|b| b == b'*'),
         _ => false,
     };
     string_matches.flat_map(Located::children).any(|key| {
-        let end = key.key().strip_prefix(GITHUB).unwrap_or_default();
-        matches!(end, ":sub" | ":job_workflow_ref") && !key.one_or_many().any(is_wildcard)
+        let end = key.key().strip_prefix(GITHUB);
+        matches!(end, Some(":sub" | ":job_workflow_ref")) && !key.one_or_many().any(is_wildcard)
     })
 }

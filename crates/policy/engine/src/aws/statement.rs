@@ -7,7 +7,7 @@ use crate::{
     LintCode, Operator, Version, base64,
     json::{Json, Located},
     operator::Comparison,
-    parse::{SyntaxError, object, operator_code, string, syntax_error},
+    parse::{SyntaxError, invalid_value, object, operator_code, string, syntax_error},
 };
 
 /// A statement's elements. Each field also covers the element's `Not` form.
@@ -124,7 +124,7 @@ pub(super) fn check_conditions(node: Located<'_, '_>, version: Version) -> Resul
             let text = crate::parse::scalar(value)?;
             if is_binary && !base64::is_valid(text) {
                 let code = LintCode::TypeMismatchString;
-                return syntax_error(code, value.span(), "a value in base64", format!("`{text}`"));
+                return invalid_value(code, value, "a value in base64", text);
             }
             if version == Version::V2012 {
                 variables::check(text, value)?;

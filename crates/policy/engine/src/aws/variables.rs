@@ -3,7 +3,7 @@
 use crate::{
     LintCode,
     json::Located,
-    parse::{SyntaxError, syntax_error},
+    parse::{SyntaxError, invalid_value},
 };
 
 /// Rejects a string that contains a malformed variable.
@@ -12,7 +12,7 @@ pub(super) fn check(text: &str, node: Located<'_, '_>) -> Result<(), SyntaxError
         return Ok(());
     }
     let expected = "variables as `${key}` or `${key, 'default'}`";
-    syntax_error(LintCode::MissingBraceInVariable, node.span(), expected, format!("`{text}`"))
+    invalid_value(LintCode::MissingBraceInVariable, node, expected, text)
 }
 
 /// Returns `true` if every `${` starts a well-formed variable.

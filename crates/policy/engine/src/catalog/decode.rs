@@ -9,31 +9,24 @@ use super::{
 /// checks that there are none.
 pub(super) fn services(text: &'static str, lower: &'static str) -> Vec<Service<'static>> {
     let mut services = Vec::new();
-    let mut current: Option<ServiceBuilder> = None;
     for (line, lower) in text.lines().zip(lower.lines()) {
-        let (kind, fields) = line.split_once('\t').unwrap_or_default();
-        if kind == "S" {
-            services.extend(current.take().map(ServiceBuilder::build));
-            current =
-                fields.split_once('\t').map(|(prefix, name)| ServiceBuilder::new(prefix, name));
-        } else if let Some(current) = &mut current {
+        let Some((kind, fields)) = line.split_once('\t') else { continue };
+        if kind == "S"
+            && let Some((prefix, name)) = fields.split_once('\t')
+        {
+            services.push(Service::new(prefix, name));
+        } else if let Some(current) = services.last_mut() {
             current.parse_line(kind, fields, lower);
         }
     }
-    services.extend(current.map(ServiceBuilder::build));
+    for service in &mut services {
+        service.actions.sort_by_key(|action| action.lower);
+        service.actions.shrink_to_fit();
+    }
     services
 }
 
-/// A partially parsed service.
-struct ServiceBuilder {
-    prefix: &'static str,
-    name: &'static str,
-    actions: Vec<CatalogAction<'static>>,
-    resource_types: Vec<ResourceType<'static>>,
-    condition_keys: Vec<ConditionKey<'static>>,
-}
-
-impl ServiceBuilder {
+impl Service<'static> {
     fn new(prefix: &'static str, name: &'static str) -> Self {
         Self {
             prefix,
@@ -91,17 +84,6 @@ impl ServiceBuilder {
             Some(ActionResource { name, required, condition_keys: self.keys(keys, '.')? })
         };
         items(indexes, ',').map(resource).collect()
-    }
-
-    fn build(mut self) -> Service<'static> {
-        self.actions.sort_by(|a, b| a.lower.cmp(b.lower));
-        Service {
-            prefix: self.prefix,
-            name: self.name,
-            actions: self.actions.into(),
-            resource_types: self.resource_types.into(),
-            condition_keys: self.condition_keys.into(),
-        }
     }
 }
 

@@ -75,7 +75,7 @@ impl ServiceDefinition {
     /// Returns the name, access level and description of each action, sorted by name.
     pub fn actions(&self) -> impl Iterator<Item = (&str, AccessLevel, &str)> {
         let actions = self.document.actions.iter();
-        actions.map(|(name, action)| (name, action.access_level.into(), &*action.description))
+        actions.map(|(name, action)| (name, action.access_level, &*action.description))
     }
 
     /// Returns the name, ARN format and description of each resource type, sorted by name.
@@ -97,7 +97,7 @@ impl ServiceDefinition {
         let actions = actions.map(|((name, action), lower)| CatalogAction {
             service: prefix,
             name,
-            access_level: action.access_level.into(),
+            access_level: action.access_level,
             resource_types: (action.resource_types.iter())
                 .map(|name| ActionResource { name, required: false, condition_keys: Box::new([]) })
                 .collect(),

@@ -2,12 +2,13 @@
 
 use core::fmt;
 
+use serde::Deserialize;
 use tidegate_base::ArnRef;
 
 use super::{arn_pattern::ArnPattern, condition_key::ConditionKey, service};
 
 /// AWS's access level classification of an action.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 pub enum AccessLevel {
     /// Lists resources without reading their contents.
     List,
@@ -16,6 +17,7 @@ pub enum AccessLevel {
     /// Creates, changes or deletes resources.
     Write,
     /// Grants or changes permissions.
+    #[serde(alias = "Permissions management")]
     PermissionsManagement,
     /// Changes only tags.
     Tagging,
@@ -133,9 +135,9 @@ pub struct Service<'a> {
     /// The display name, such as `Amazon S3`.
     pub name: &'a str,
     /// Sorted by lowercase name.
-    pub(super) actions: Box<[CatalogAction<'a>]>,
-    pub(super) resource_types: Box<[ResourceType<'a>]>,
-    pub(super) condition_keys: Box<[ConditionKey<'a>]>,
+    pub(super) actions: Vec<CatalogAction<'a>>,
+    pub(super) resource_types: Vec<ResourceType<'a>>,
+    pub(super) condition_keys: Vec<ConditionKey<'a>>,
 }
 
 impl<'a> Service<'a> {

@@ -174,15 +174,13 @@ impl StatementComparer<'_> {
 
     fn failures(&self) -> Vec<ElementComparison> {
         let EvalContext { request, has_boundary: bounded } = self.eval;
-        let (statement, source) = (self.statement, self.parsed.statement(self.index));
+        let statement = self.statement;
         let mut failures = Vec::new();
         if !statement.covers_action(request) {
-            let (negated, listed) = source.map(actions).unwrap_or_default();
             let actual = vec![request.action.to_string()];
-            failures.push(self.compare_list(FailedElement::Action, negated, listed, actual));
+            failures.push(self.compare_list(FailedElement::Action, actual));
         }
         if statement.match_principal(request.principal, bounded).is_none() {
-            let (negated, listed) = source.map(principals).unwrap_or_default();
             // A policy can name a session by its own ARN or by that of its role or user.
             let (own, entity) = (&request.principal.arn, &request.principal.entity_arn);
             let names = match request.principal.kind {
@@ -190,24 +188,19 @@ impl StatementComparer<'_> {
                 _ => [own, entity].map(ToString::to_string),
             };
             let actual = names.iter().take(if own == entity { 1 } else { 2 }).cloned().collect();
-            failures.push(self.compare_list(FailedElement::Principal, negated, listed, actual));
+            failures.push(self.compare_list(FailedElement::Principal, actual));
         }
         if !statement.covers_resource(request) && request.budget.retain(request.resource.len()) {
-            let (negated, listed) = source.map(resources).unwrap_or_default();
             let actual = vec![request.resource.to_owned()];
-            failures.push(self.compare_list(FailedElement::Resource, negated, listed, actual));
+            failures.push(self.compare_list(FailedElement::Resource, actual));
         }
         failures.extend(self.conditions(|number| !statement.condition_passes(number, request)));
         failures
     }
 
-    fn compare_list(
-        &self,
-        element: FailedElement,
-        negated: bool,
-        expected: Vec<String>,
-        actual: Vec<String>,
-    ) -> ElementComparison {
+    fn compare_list(&self, element: FailedElement, actual: Vec<String>) -> ElementComparison {
+        let source = self.parsed.statement(self.index);
+        let (negated, expected) = source.map(|s| element.listed_in(s)).unwrap_or_default();
         let request = self.eval.request;
         let is_resource = element == FailedElement::Resource;
         let resolved = if is_resource { self.resolved(&expected) } else { None };
@@ -249,7 +242,7 @@ impl StatementComparer<'_> {
 
     fn condition(&self, number: usize, entry: &ConditionEntry) -> ElementComparison {
         let request = self.eval.request;
-        let expected: Vec<String> = entry.values.iter().map(ToString::to_string).collect();
+        let expected = texts(&entry.values);
         let key = Key::new(&entry.key);
         let values = key.values(request);
         let is_within_budget =
@@ -332,32 +325,24 @@ impl FailedElement {
             Self::Condition => "Condition",
         }
     }
+
+    /// Returns whether `statement` has the `Not` form of this element, and the listed values.
+    fn listed_in(self, statement: &Statement) -> (bool, Vec<String>) {
+        let Statement { actions, principals, resources, .. } = statement;
+        match self {
+            Self::Action => (matches!(actions, ActionBlock::NotAction(_)), texts(actions.listed())),
+            Self::Principal => {
+                let names = principals.listed().iter().map(|(_, name)| name.to_string());
+                (matches!(principals, PrincipalBlock::NotPrincipal(_)), names.collect())
+            }
+            Self::Resource => {
+                (matches!(resources, ResourceBlock::NotResource(_)), texts(resources.listed()))
+            }
+            Self::Condition => (false, Vec::new()),
+        }
+    }
 }
 
 fn texts(list: &[Box<str>]) -> Vec<String> {
     list.iter().map(ToString::to_string).collect()
-}
-
-fn actions(statement: &Statement) -> (bool, Vec<String>) {
-    match &statement.actions {
-        ActionBlock::Action(list) => (false, texts(list)),
-        ActionBlock::NotAction(list) => (true, texts(list)),
-    }
-}
-
-fn principals(statement: &Statement) -> (bool, Vec<String>) {
-    let names = |list: &[(Box<str>, Box<str>)]| list.iter().map(|(_, v)| v.to_string()).collect();
-    match &statement.principals {
-        PrincipalBlock::Principal(list) => (false, names(list)),
-        PrincipalBlock::NotPrincipal(list) => (true, names(list)),
-        PrincipalBlock::None => (false, Vec::new()),
-    }
-}
-
-fn resources(statement: &Statement) -> (bool, Vec<String>) {
-    match &statement.resources {
-        ResourceBlock::Resource(list) => (false, texts(list)),
-        ResourceBlock::NotResource(list) => (true, texts(list)),
-        ResourceBlock::None => (false, Vec::new()),
-    }
 }

@@ -198,6 +198,7 @@ impl fmt::Display for PolicyChange {
         let location = self.location.map(|location| location.start);
         let location =
             location.map(|(l, c)| format!(" (line {l}, column {c})")).unwrap_or_default();
+        let place = format!("{source}{level}{statement}{location}");
         match &self.edit {
             Edit::AddStatement(_) if is_aws_managed => {
                 write!(
@@ -212,33 +213,24 @@ impl fmt::Display for PolicyChange {
             Edit::UpgradeVersion => {
                 write!(
                     f,
-                    "In {source}{level}, set Version to 2012-10-17 to enable policy \
-                     variables"
+                    "In {source}{level}, set Version to 2012-10-17 to enable policy variables"
                 )
             }
             Edit::ReplaceOperator(listed, operator) => {
-                write!(
-                    f,
-                    "In {source}{level}{statement}{location}, use {operator} to compare \
-                     {listed}"
-                )
+                write!(f, "In {place}, use {operator} to compare {listed}")
             }
             Edit::RemovePolicy => write!(f, "Detach {source}{level}"),
             Edit::RemoveStatement => {
                 write!(f, "In {source}{level}{statement}, remove the statement")
             }
             Edit::AddValue(listed, value) => {
-                write!(f, "In {source}{level}{statement}{location}, add `{value}` to {listed}")
+                write!(f, "In {place}, add `{value}` to {listed}")
             }
             Edit::RemoveValue(listed, value) => {
-                write!(f, "In {source}{level}{statement}{location}, remove `{value}` from {listed}")
+                write!(f, "In {place}, remove `{value}` from {listed}")
             }
             Edit::ReplaceValue(listed, from, to) => {
-                write!(
-                    f,
-                    "In {source}{level}{statement}{location}, replace `{from}` with \
-                     `{to}` in {listed}"
-                )
+                write!(f, "In {place}, replace `{from}` with `{to}` in {listed}")
             }
             Edit::AddCondition(entry) => {
                 let listed: Vec<String> = entry.values.iter().map(ToString::to_string).collect();

@@ -6,10 +6,10 @@ use crate::{
 };
 
 use super::{
-    change::{Change, Edit, PolicyChange, ValueList},
+    change::{Change, Edit, ValueList},
     compare::StatementMatch,
-    implicit_deny::{caller_condition, is_extensible, policy_index},
-    location::ReparsedPolicy,
+    implicit_deny::{caller_condition, is_extensible, statement_change},
+    location::{ReparsedPolicy, SourceRange},
     request_change::RequestChangeSearch,
     suggest::Blocker,
 };
@@ -31,10 +31,11 @@ pub(super) fn explicit_deny_fixes(blocker: &Blocker<'_>) -> Vec<Vec<Change>> {
             Some(statement) if !policy.source().is_aws_managed() => {
                 edits(blocker, found, statement, &parsed)
             }
-            _ => vec![(Edit::RemovePolicy, None)],
+            _ => vec![Edit::RemovePolicy],
         };
-        candidates.extend(edits.into_iter().filter_map(|(edit, element)| {
-            statement_change(blocker, found, &parsed, edit, element)
+        candidates.extend(edits.into_iter().filter_map(|edit| {
+            let location = locate(&parsed, found.statement.index, &edit);
+            statement_change(blocker, &found.statement, location, edit)
         }));
     }
     candidates.into_iter().map(|change| vec![change]).collect()
@@ -52,13 +53,13 @@ fn request_changes(
     found.conditions.iter().filter_map(|compared| search.find(compared, false)).collect()
 }
 
-/// Returns candidate edits to the statement, each with the name of the affected element.
+/// Returns candidate edits to the statement.
 fn edits(
     blocker: &Blocker<'_>,
     found: &StatementMatch,
     statement: &Statement,
     parsed: &ReparsedPolicy<'_>,
-) -> Vec<(Edit, Option<&'static str>)> {
+) -> Vec<Edit> {
     let request = blocker.request;
     let (action, resource) = (request.action.as_str(), request.named_resource());
     let mut edits = Vec::new();
@@ -78,7 +79,7 @@ fn edits(
         && !listed
         && let Some(entry) = caller_condition("ArnNotEquals", request)
     {
-        edits.push((Edit::AddCondition(entry), None));
+        edits.push(Edit::AddCondition(entry));
     }
     for compared in &found.conditions {
         let entry = statement.conditions.get(compared.condition_index);
@@ -86,67 +87,42 @@ fn edits(
         if is_extensible(entry, true) {
             let name = format!("{} {}", entry.operator, entry.key);
             let listed = ValueList::Condition(compared.condition_index, name);
-            edits.push((Edit::AddValue(listed, actual.clone()), None));
+            edits.push(Edit::AddValue(listed, actual.clone()));
         }
     }
     match &statement.actions {
         ActionBlock::NotAction(_) => {
-            edits.push((Edit::AddValue(ValueList::Action, action.to_owned()), Some("Action")));
+            edits.push(Edit::AddValue(ValueList::Action, action.to_owned()));
         }
         ActionBlock::Action(list) => {
             let listed = list.iter().find(|listed| listed.eq_ignore_ascii_case(action));
             if let Some(listed) = listed.filter(|_| list.len() > 1) {
-                edits.push((
-                    Edit::RemoveValue(ValueList::Action, listed.to_string()),
-                    Some("Action"),
-                ));
+                edits.push(Edit::RemoveValue(ValueList::Action, listed.to_string()));
             }
         }
     }
     match &statement.resources {
         ResourceBlock::NotResource(_) if resource != "*" => {
-            edits
-                .push((Edit::AddValue(ValueList::Resource, resource.to_owned()), Some("Resource")));
+            edits.push(Edit::AddValue(ValueList::Resource, resource.to_owned()));
         }
         ResourceBlock::Resource(list) if list.len() > 1 => {
             if let Some(listed) = list.iter().find(|listed| ***listed == *resource) {
-                let edit = Edit::RemoveValue(ValueList::Resource, listed.to_string());
-                edits.push((edit, Some("Resource")));
+                edits.push(Edit::RemoveValue(ValueList::Resource, listed.to_string()));
             }
         }
         _ => {}
     }
     let others = parsed.statement(1).is_some();
-    edits.push((if others { Edit::RemoveStatement } else { Edit::RemovePolicy }, None));
+    edits.push(if others { Edit::RemoveStatement } else { Edit::RemovePolicy });
     edits
 }
 
-fn statement_change(
-    blocker: &Blocker<'_>,
-    found: &StatementMatch,
-    parsed: &ReparsedPolicy<'_>,
-    edit: Edit,
-    element: Option<&str>,
-) -> Option<Change> {
-    let (index, statement) =
-        (policy_index(blocker, &found.statement.policy)?, found.statement.index);
-    let location = match (&edit, element) {
-        (Edit::AddValue(ValueList::Condition(number, _), _), _) => {
-            Some(parsed.condition(statement, *number))
-        }
-        (_, Some(name)) => Some(parsed.element(statement, name)),
-        _ => None,
-    };
-    let policy = &found.statement.policy;
-    Some(Change::Policy(PolicyChange {
-        policy_type: blocker.policy_type,
-        level: blocker.group.level,
-        index,
-        source: Some(policy.source().clone()),
-        statement: (edit != Edit::RemovePolicy).then_some(statement),
-        sid: found.statement.sid().map(str::to_owned),
-        location,
-        edit,
-        document: None,
-    }))
+/// Returns the position of the list that `edit` changes in the statement at `index`.
+fn locate(parsed: &ReparsedPolicy<'_>, index: usize, edit: &Edit) -> Option<SourceRange> {
+    let (Edit::AddValue(list, _) | Edit::RemoveValue(list, _)) = edit else { return None };
+    Some(match list {
+        ValueList::Action => parsed.element(index, "Action"),
+        ValueList::Resource => parsed.element(index, "Resource"),
+        ValueList::Condition(number, _) => parsed.condition(index, *number),
+    })
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::{
     ActionBlock, CompiledPolicy, ConditionEntry, Operator, PolicyType, PrincipalBlock,
-    PrincipalKind, Request, ResourceBlock, Statement,
+    PrincipalKind, Request, ResourceBlock, Statement, StatementRef,
     document::{PrincipalPair, Span, StatementEffect},
     operator::{Comparison, Qualifier},
 };
@@ -15,7 +15,7 @@ use super::{
     change::{Change, Edit, PolicyChange, ValueList},
     compare::{ElementComparison, NearMiss},
     hint::Hint,
-    location::ReparsedPolicy,
+    location::{ReparsedPolicy, SourceRange},
     request_change::RequestChangeSearch,
     suggest::Blocker,
 };
@@ -58,21 +58,18 @@ fn request_changes(blocker: &Blocker<'_>, miss: &NearMiss) -> Option<Vec<Change>
 fn apply_hints(blocker: &Blocker<'_>, miss: &NearMiss) -> Option<Vec<Change>> {
     let fix = |failed: &ElementComparison| {
         let hint = failed.hint.as_ref()?;
+        let listed = ValueList::from_element(failed)?;
+        let change = |edit| statement_change(blocker, &miss.statement, Some(failed.location), edit);
         match hint {
-            Hint::OldVersion { .. } => {
-                return statement_change(blocker, miss, failed, Edit::UpgradeVersion);
-            }
+            Hint::OldVersion { .. } => return change(Edit::UpgradeVersion),
             Hint::Wildcard { operator, .. } => {
-                let condition = ValueList::from_element(failed);
-                let edit = Edit::ReplaceOperator(condition?, *operator);
-                return statement_change(blocker, miss, failed, edit);
+                return change(Edit::ReplaceOperator(listed, *operator));
             }
             _ => {}
         }
         let (original, corrected) = hint.correction()?;
         // Hints refer to substituted values, so only values that appear literally can be replaced.
         failed.expected.iter().find(|written| *written == original)?;
-        let listed = ValueList::from_element(failed)?;
         let edit = match hint {
             // The statement's other actions may still need the existing value.
             Hint::MissingContents { .. } | Hint::MissingContainer { .. } => {
@@ -80,7 +77,7 @@ fn apply_hints(blocker: &Blocker<'_>, miss: &NearMiss) -> Option<Vec<Change>> {
             }
             _ => Edit::ReplaceValue(listed, original.to_owned(), corrected.to_owned()),
         };
-        statement_change(blocker, miss, failed, edit)
+        change(edit)
     };
     miss.failures.iter().map(fix).collect()
 }
@@ -126,54 +123,47 @@ fn add_value(blocker: &Blocker<'_>, miss: &NearMiss) -> Option<Vec<Change>> {
         }
         FailedElement::Principal => None,
     };
-    let change = statement_change(blocker, miss, failed, Edit::AddValue(listed, value?))?;
-    Some(vec![change])
+    let edit = Edit::AddValue(listed, value?);
+    Some(vec![statement_change(blocker, &miss.statement, Some(failed.location), edit)?])
 }
 
 /// Returns `true` if adding a value makes the condition match more requests (fewer if `negated`).
 pub(super) fn is_extensible(entry: &ConditionEntry, negated: bool) -> bool {
     let operator = entry.operator;
-    let lists = matches!(
-        operator.comparison,
-        Comparison::StringEquals
-            | Comparison::StringEqualsIgnoreCase
-            | Comparison::StringLike
-            | Comparison::ArnLike
-            | Comparison::IpAddress
-    );
+    let lists = operator.comparison.is_string()
+        || matches!(operator.comparison, Comparison::ArnLike | Comparison::IpAddress);
     lists && operator.negated == negated && operator.qualifier == Qualifier::None
 }
 
-fn statement_change(
+/// Returns the change that applies `edit` to the statement `found`.
+pub(super) fn statement_change(
     blocker: &Blocker<'_>,
-    miss: &NearMiss,
-    failed: &ElementComparison,
+    found: &StatementRef,
+    location: Option<SourceRange>,
     edit: Edit,
 ) -> Option<Change> {
-    let found = &miss.statement;
-    let index = policy_index(blocker, &found.policy)?;
     Some(Change::Policy(PolicyChange {
         policy_type: blocker.policy_type,
         level: blocker.group.level,
-        index,
+        index: policy_index(blocker, &found.policy)?,
         source: Some(found.policy.source().clone()),
-        statement: Some(found.index),
+        statement: (edit != Edit::RemovePolicy).then_some(found.index),
         sid: found.sid().map(str::to_owned),
-        location: Some(failed.location),
+        location,
         edit,
         document: None,
     }))
 }
 
 /// Returns the policies of the blocking group.
-pub(super) fn group_policies<'a>(blocker: &Blocker<'a>) -> &'a [Arc<CompiledPolicy>] {
+fn group_policies<'a>(blocker: &Blocker<'a>) -> &'a [Arc<CompiledPolicy>] {
     let mut lists = blocker.set.groups(blocker.policy_type);
     let here = lists.find(|(level, _)| *level == blocker.group.level);
     here.map(|(_, policies)| policies).unwrap_or_default()
 }
 
 /// Returns the index of `policy` in the blocking group.
-pub(super) fn policy_index(blocker: &Blocker<'_>, policy: &Arc<CompiledPolicy>) -> Option<usize> {
+fn policy_index(blocker: &Blocker<'_>, policy: &Arc<CompiledPolicy>) -> Option<usize> {
     group_policies(blocker).iter().position(|other| Arc::ptr_eq(other, policy))
 }
 

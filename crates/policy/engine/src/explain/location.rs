@@ -3,7 +3,7 @@
 use crate::{
     CompiledPolicy, PolicyDocument, Statement, Version,
     document::{Span, line_and_column},
-    json::{self, Json, Located},
+    json::{self, Located},
 };
 
 /// A range in a policy's text, as one-based line and column pairs.
@@ -59,11 +59,7 @@ impl<'a> ReparsedPolicy<'a> {
 
     fn statement_node(&self, index: usize) -> Option<Located<'_, 'a>> {
         let mut members = self.json.as_ref()?.root()?.children();
-        let all = members.find(|member| member.key() == "Statement")?;
-        match all.value() {
-            Json::Array => all.children().nth(index),
-            _ => (index == 0).then_some(all),
-        }
+        members.find(|member| member.key() == "Statement")?.one_or_many().nth(index)
     }
 
     fn member(&self, index: usize, name: &str) -> Option<Located<'_, 'a>> {

@@ -85,8 +85,8 @@ impl Explanation {
     fn write_reason(&self, text: &mut LineBuffer) -> Option<&StatementRef> {
         let blocking: Vec<&Check> =
             self.checks.iter().filter(|check| check.outcome.blocks()).collect();
-        let decided = Some(self.decision.policy_type);
-        let check = blocking.iter().find(|check| Some(Some(check.policy_type)) == decided)?;
+        let decided = self.decision.policy_type?;
+        let check = blocking.iter().find(|check| check.policy_type == decided)?;
         let group = check.groups.iter().find(|group| is_blocking(check, group))?;
         text.blank();
         let denial = group.matched.iter().find(|found| found.effect == StatementEffect::Deny);
@@ -96,10 +96,7 @@ impl Explanation {
             (_, _, Some(miss)) => write_near_miss(text, check, group, miss),
             _ => {
                 let prefix = check.level_prefix(group);
-                text.line(
-                    LineStyle::Plain,
-                    format!("Reason: {prefix}{}.", implicit_deny_reason(check, group)),
-                );
+                text.plain(format!("Reason: {prefix}{}.", implicit_deny_reason(check, group)));
             }
         }
         let denying = check.groups.iter().flat_map(|group| &group.matched);
@@ -122,7 +119,7 @@ impl Explanation {
         });
         let others: Vec<String> = same.into_iter().chain(others).collect();
         if !others.is_empty() {
-            text.line(LineStyle::Plain, format!("     In addition, {}.", others.join(", and ")));
+            text.plain(format!("     In addition, {}.", others.join(", and ")));
         }
         if check.outcome == CheckOutcome::ExplicitDeny {
             denial.map(|found| &found.statement)
@@ -134,10 +131,7 @@ impl Explanation {
     fn write_suggestion(&self, text: &mut LineBuffer) {
         text.blank();
         let Some(suggestion) = &self.suggestion else {
-            return text.line(
-                LineStyle::Plain,
-                "No simple change was found that would allow this request.",
-            );
+            return text.plain("No simple change was found that would allow this request.");
         };
         let head = match suggestion.changes.as_slice() {
             [_] => "To allow this request, make the following change (verified by simulation):",
@@ -145,7 +139,7 @@ impl Explanation {
                 "To allow this request, make all of the following changes (verified by simulation):"
             }
         };
-        text.line(LineStyle::Plain, head);
+        text.plain(head);
         for change in &suggestion.changes {
             let mut content = escape(&change.to_string()).into_owned();
             if let Change::Policy(PolicyChange { edit: Edit::AddStatement(statement), .. }) = change
@@ -178,8 +172,7 @@ impl Explanation {
         let edits_deny = self.decision.effect == Effect::ExplicitDeny
             && suggestion.changes.iter().any(|change| matches!(change, Change::Policy(_)));
         if edits_deny {
-            text.line(
-                LineStyle::Plain,
+            text.plain(
                 "Explicit denies are usually intentional. Contact the \
                  policy owner before you change one.",
             );
@@ -188,7 +181,7 @@ impl Explanation {
 
     fn write_details(&self, text: &mut LineBuffer, described: Option<&StatementRef>) {
         text.blank();
-        text.line(LineStyle::Plain, "Results by policy type:");
+        text.plain("Results by policy type:");
         let absent = |check: &&Check| check.outcome == CheckOutcome::NotRequired(Exemption::Absent);
         for check in self.checks.iter().filter(|check| !absent(check)) {
             check.write_details(text, described);
@@ -210,7 +203,7 @@ impl Explanation {
                 "Other condition keys missing from the request context: {}",
                 keys.join(", ")
             );
-            text.line(LineStyle::Plain, content);
+            text.plain(content);
         }
     }
 }
@@ -220,11 +213,11 @@ fn write_explicit_deny(text: &mut LineBuffer, found: &StatementMatch) {
     let reason = format!(
         "Reason: {statement} explicitly denies the request. An explicit deny overrides any allow."
     );
-    text.line(LineStyle::Plain, reason);
+    text.plain(reason);
     for condition in &found.conditions {
         text.pair(condition);
         if let Some(note) = note_on_deny(condition) {
-            text.line(LineStyle::Plain, format!("     {note}"));
+            text.plain(format!("     {note}"));
         }
     }
 }
@@ -255,14 +248,11 @@ fn write_near_miss(
             format!("but these elements do not match: {}", names.join(", "))
         }
     };
-    text.line(
-        LineStyle::Plain,
-        format!("Reason: {prefix}{statement} would allow the request, {mismatch}:"),
-    );
+    text.plain(format!("Reason: {prefix}{statement} would allow the request, {mismatch}:"));
     for failed in &miss.failures {
         text.pair(failed);
         if let Some(hint) = &failed.hint {
-            text.line(LineStyle::Plain, format!("     {hint}"));
+            text.plain(format!("     {hint}"));
         }
     }
 }
@@ -327,7 +317,7 @@ impl Check {
         text.line(style, format!("  {mark}  {policy_type}: {summary}"));
         if self.is_hidden_guardrail() {
             let note = "not shown, because you are not allowed to read the organization's policies";
-            text.line(LineStyle::Plain, format!("        {note}"));
+            text.plain(format!("        {note}"));
         }
         for group in &self.groups {
             if let Some(level) = group.level {
@@ -336,10 +326,7 @@ impl Check {
                     Effect::ImplicitDeny => "implicit deny",
                     Effect::ExplicitDeny => "explicit deny",
                 };
-                text.line(
-                    LineStyle::Plain,
-                    format!("        {}: {summary}", self.level_label(level)),
-                );
+                text.plain(format!("        {}: {summary}", self.level_label(level)));
             }
             group.write_details(text, self, described);
         }
@@ -354,7 +341,7 @@ impl PolicyGroupResult {
         described: Option<&StatementRef>,
     ) {
         let indent = if self.level.is_some() { "          " } else { "        " };
-        let mut line = |content: String| text.line(LineStyle::Plain, format!("{indent}{content}"));
+        let mut line = |content: String| text.plain(format!("{indent}{content}"));
         let denies = self.effect == Effect::ExplicitDeny;
         let matched: Vec<&StatementMatch> = self
             .matched
@@ -432,16 +419,20 @@ impl LineBuffer {
         self.lines.push(Line { style, text: escape(&text.into()).into_owned() });
     }
 
+    fn plain(&mut self, text: impl Into<String>) {
+        self.line(LineStyle::Plain, text);
+    }
+
     fn blank(&mut self) {
-        self.line(LineStyle::Plain, "");
+        self.plain("");
     }
 
     /// Writes the policy's values above the request's values.
     fn pair(&mut self, compared: &ElementComparison) {
         let (expected, actual) = compared.format_sides();
         self.missing.extend_from_slice(&compared.missing_keys);
-        self.line(LineStyle::Plain, format!("       policy:  {expected}"));
-        self.line(LineStyle::Plain, format!("       request: {actual}"));
+        self.plain(format!("       policy:  {expected}"));
+        self.plain(format!("       request: {actual}"));
     }
 }
 

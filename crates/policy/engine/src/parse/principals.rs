@@ -1,6 +1,6 @@
 //! Parses principals (AWS, "AWS JSON policy elements: Principal").
 
-use super::{Grammar, SyntaxError, object, string, syntax_error};
+use super::{Grammar, SyntaxError, invalid_value, object, string, syntax_error};
 use crate::{
     Arn, LintCode,
     document::{PolicyKind, PrincipalPair},
@@ -14,12 +14,7 @@ pub(super) fn principals(
     let expected = "`*`, or an object of `AWS`, `Service`, `Federated` or `CanonicalUser`";
     if let Json::String(text) = node.value() {
         return if text != "*" {
-            syntax_error(
-                LintCode::InvalidPrincipalFormat,
-                node.span(),
-                expected,
-                format!("`{text}`"),
-            )
+            invalid_value(LintCode::InvalidPrincipalFormat, node, expected, text)
         } else if grammar.kind == PolicyKind::Trust {
             // AWS rejects a bare `*` but accepts `{"AWS": "*"}`.
             let code = LintCode::RoleTrustPolicyUnsupportedWildcardInPrincipal;
@@ -56,7 +51,7 @@ pub(super) fn principals(
                     "Service" => LintCode::InvalidServicePrincipalFormat,
                     _ => LintCode::InvalidPrincipalFormat,
                 };
-                return syntax_error(code, item.span(), expected, format!("`{text}`"));
+                return invalid_value(code, item, expected, text);
             }
             all.push((member.key().into(), text.into()));
         }

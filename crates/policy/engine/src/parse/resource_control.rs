@@ -10,35 +10,22 @@ use crate::{
 /// to `"Principal": "*"`. The only valid allow is that of `RCPFullAWSAccess`.
 pub(super) fn check(statement: &Statement) -> Result<(), SyntaxError> {
     let everyone = |list: &[(Box<str>, Box<str>)]| matches!(list, [(_, value)] if &**value == "*");
-    let (span, Statement { principals, actions, resources, .. }) = (statement.span, statement);
-    match principals {
-        PrincipalBlock::Principal(list) if everyone(list) => {}
-        _ => {
-            return syntax_error(
-                LintCode::RcpSyntaxErrorPrincipal,
-                span,
-                "`\"Principal\": \"*\"` in a resource control policy",
-                "a different principal",
-            );
-        }
+    let Statement { principals, actions, resources, .. } = statement;
+    let reject = |code, expected: &str, found: &str| {
+        let expected = format!("{expected} in a resource control policy");
+        syntax_error(code, statement.span, expected, found)
+    };
+    if !matches!(principals, PrincipalBlock::Principal(list) if everyone(list)) {
+        let expected = "`\"Principal\": \"*\"`";
+        return reject(LintCode::RcpSyntaxErrorPrincipal, expected, "a different principal");
     }
     let ActionBlock::Action(actions) = actions else {
-        return syntax_error(
-            LintCode::RcpSyntaxErrorNotAction,
-            span,
-            "`Action` in a resource control policy",
-            "`NotAction`",
-        );
+        return reject(LintCode::RcpSyntaxErrorNotAction, "`Action`", "`NotAction`");
     };
     let every_action = actions.iter().any(|action| action.bytes().all(|b| b == b'*'));
     if statement.effect == StatementEffect::Deny {
         return if every_action {
-            syntax_error(
-                LintCode::RcpSyntaxErrorAction,
-                span,
-                "service-specific actions in a resource control policy",
-                "`*`",
-            )
+            reject(LintCode::RcpSyntaxErrorAction, "service-specific actions", "`*`")
         } else {
             Ok(())
         };
@@ -48,10 +35,5 @@ pub(super) fn check(statement: &Statement) -> Result<(), SyntaxError> {
     if every_action && every_resource && statement.conditions.is_empty() {
         return Ok(());
     }
-    syntax_error(
-        LintCode::RcpSyntaxErrorAllow,
-        span,
-        "`Deny` (or a full-access `Allow`) in a resource control policy",
-        "`Allow`",
-    )
+    reject(LintCode::RcpSyntaxErrorAllow, "`Deny` (or a full-access `Allow`)", "`Allow`")
 }

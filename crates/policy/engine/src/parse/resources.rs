@@ -1,6 +1,6 @@
 //! Parses resources (AWS, "AWS JSON policy elements: Resource").
 
-use super::{Grammar, SyntaxError, string, syntax_error};
+use super::{Grammar, SyntaxError, invalid_value, string};
 use crate::{
     LintCode,
     document::{ResourceBlock, StatementEffect, Version},
@@ -36,15 +36,15 @@ pub(super) fn resources(
             } else {
                 LintCode::InvalidArnPrefix
             };
-            return syntax_error(code, item.span(), expected, format!("`{text}`"));
+            return invalid_value(code, item, expected, text);
         }
         let variables = grammar.version == Version::V2012 && text.contains('$');
         if variables && !has_valid_variable_positions(text) {
-            return syntax_error(
+            return invalid_value(
                 LintCode::VariableUnsupportedInElement,
-                item.span(),
+                item,
                 "variables only after the fifth colon of a resource",
-                format!("`{text}`"),
+                text,
             );
         }
         resources.push(text.into());

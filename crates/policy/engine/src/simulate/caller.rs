@@ -30,8 +30,8 @@ fn from_arn(text: &str, source: Option<&Principal>) -> Result<Principal, Simulat
     let invalid = || SimulationError::Caller(text.to_owned());
     let arn = Arn::parse(text).ok().filter(|arn| arn.service() == "iam").ok_or_else(invalid)?;
     let account = arn.account_id().ok_or_else(invalid)?;
-    let (kind, _) = arn.resource().split_once('/').ok_or_else(invalid)?;
-    let qualified_name = arn.resource().get(kind.len()..).unwrap_or_default();
+    let slash = arn.resource().find('/').ok_or_else(invalid)?;
+    let (kind, qualified_name) = arn.resource().split_at(slash);
     let (path, name) = path_and_name(qualified_name).ok_or_else(invalid)?;
     match kind {
         "user" => Ok(Principal::user(account, path, name, "")),

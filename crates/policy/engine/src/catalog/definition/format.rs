@@ -44,7 +44,7 @@ pub(super) struct ResourceType {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, expecting = "an object with `accessLevel`")]
 pub(super) struct Action {
-    pub(super) access_level: Level,
+    pub(super) access_level: AccessLevel,
     #[serde(default)]
     pub(super) resource_types: Vec<String>,
     #[serde(default)]
@@ -58,29 +58,6 @@ pub(super) struct Key {
     pub(super) value_type: String,
     #[serde(default)]
     pub(super) description: String,
-}
-
-/// An access level, as the AWS Service Authorization Reference spells it.
-#[derive(Clone, Copy, Debug, Deserialize)]
-pub(super) enum Level {
-    List,
-    Read,
-    Write,
-    #[serde(alias = "Permissions management")]
-    PermissionsManagement,
-    Tagging,
-}
-
-impl From<Level> for AccessLevel {
-    fn from(level: Level) -> Self {
-        match level {
-            Level::List => Self::List,
-            Level::Read => Self::Read,
-            Level::Write => Self::Write,
-            Level::PermissionsManagement => Self::PermissionsManagement,
-            Level::Tagging => Self::Tagging,
-        }
-    }
 }
 
 /// The members of a JSON object, sorted by lowercase name. No two names are equal, ignoring case.
