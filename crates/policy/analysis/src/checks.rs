@@ -179,10 +179,7 @@ impl<'a> Check<'a> {
         let set = isolate_policy(self.policy, self.kind);
         let existing = self.existing.map(|policy| isolate_policy(policy, self.kind));
         let sets = [&set, existing.as_ref().unwrap_or(&set)];
-        let mut documents = DocumentCache::default();
-        for set in sets {
-            documents.load(set);
-        }
+        let documents = DocumentCache::new(&sets);
         let Some(mut classes) = relevant_classes(&documents, sets, None, &[]) else {
             return CheckResult::Unknown(SearchLimit::Budget.description().to_owned());
         };

@@ -37,7 +37,7 @@ mod view;
 pub use autofix::{AppliedFix, FixedPolicy, apply_fixes, apply_fixes_with};
 pub use fix::Fix;
 pub use tidegate_policy::{LintCode, LintLevel};
-use view::StatementView;
+use view::{SpannedStr, StatementView};
 
 /// A problem that the linter found in a policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -175,7 +175,7 @@ fn check_document(
 ) {
     if document.version() == Version::V2008 {
         let (span, fix) = fix::version_fix(document.source(), root);
-        diagnostics.add_with_fix(LintCode::MissingVersion, span, "", fix);
+        diagnostics.add_with_fix(LintCode::MissingVersion, SpannedStr { text: "", span }, fix);
     }
     // AWS, "IAM and STS quotas" and "Quotas for AWS Organizations": IAM ignores whitespace, but
     // Organizations counts it.
@@ -196,7 +196,7 @@ fn check_document(
         PolicyKind::Resource => return,
     };
     if size > quota {
-        diagnostics.add(code, root.span(), &format!("{size} of {quota}"));
+        diagnostics.add_at(code, root.span(), &format!("{size} of {quota}"));
     }
 }
 
@@ -214,11 +214,18 @@ struct Diagnostic {
 }
 
 impl Diagnostics {
-    fn add(&mut self, code: LintCode, span: Span, subject: &str) {
-        self.add_with_fix(code, span, subject, None);
+    /// Reports a string of the policy.
+    fn add(&mut self, code: LintCode, value: SpannedStr<'_>) {
+        self.add_with_fix(code, value, None);
     }
 
-    fn add_with_fix(&mut self, code: LintCode, span: Span, subject: &str, fix: Option<Fix>) {
+    /// Reports `subject` at `span`.
+    fn add_at(&mut self, code: LintCode, span: Span, subject: &str) {
+        self.add(code, SpannedStr { text: subject, span });
+    }
+
+    fn add_with_fix(&mut self, code: LintCode, value: SpannedStr<'_>, fix: Option<Fix>) {
+        let SpannedStr { text: subject, span } = value;
         self.0.push(Diagnostic { code, span, related: None, subject: subject.into(), fix });
     }
 

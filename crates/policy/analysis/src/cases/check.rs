@@ -11,7 +11,8 @@ use super::{
 use crate::lint;
 use tidegate_base::text::escape;
 use tidegate_policy::{
-    Decision, Effect, Explanation, PolicyDocument, PolicyError, Request, authorize, explain,
+    Decision, Effect, Explanation, PolicyDocument, PolicyError, PolicyType, Request, authorize,
+    explain,
 };
 
 pub(crate) fn run_case(file: &FileSpec, case: &CaseSpec, loader: Loader<'_>) -> Verdict {
@@ -63,17 +64,16 @@ impl Expected {
 }
 
 impl DecidedBy {
-    /// Returns the policy type as worded in AWS access denied messages.
-    fn as_str(self) -> &'static str {
+    fn policy_type(self) -> PolicyType {
         match self {
-            Self::Identity => "identity-based policy",
-            Self::Boundary => "permissions boundary",
-            Self::Session => "session policy",
-            Self::Resource => "resource-based policy",
-            Self::Trust => "role trust policy",
-            Self::Scp => "service control policy",
-            Self::Rcp => "resource control policy",
-            Self::Endpoint => "VPC endpoint policy",
+            Self::Identity => PolicyType::Identity,
+            Self::Boundary => PolicyType::Boundary,
+            Self::Session => PolicyType::Session,
+            Self::Resource => PolicyType::Resource,
+            Self::Trust => PolicyType::Trust,
+            Self::Scp => PolicyType::ServiceControl,
+            Self::Rcp => PolicyType::ResourceControl,
+            Self::Endpoint => PolicyType::VpcEndpoint,
         }
     }
 }
@@ -90,7 +90,7 @@ impl Outcome {
     fn expected(case: &CaseSpec) -> Self {
         Self {
             effect: case.expect.map_or("", Expected::as_str),
-            decided_by: case.decided_by.map(|by| by.as_str().to_owned()),
+            decided_by: case.decided_by.map(|by| by.policy_type().to_string()),
             sids: case.sids.as_ref().map(|sids| sids.0.iter().cloned().collect()),
         }
     }

@@ -1,6 +1,5 @@
 //! Resolves the policies in a test case: JSON strings, inline YAML and references.
 
-use core::fmt::Write as _;
 use std::sync::Arc;
 
 use serde_yaml_ng::Value as Yaml;
@@ -9,6 +8,7 @@ use super::schema::{KindSpec, OrderedMap};
 use tidegate_base::Arn;
 use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Principal, aws_managed, iam_arn,
+    internals::json_string,
 };
 
 /// Returns the contents of a file that a test refers to, or a human-readable error.
@@ -153,7 +153,7 @@ fn write_json(out: &mut String, value: &Yaml, depth: usize) -> Result<(), String
         Yaml::Null => out.push_str("null"),
         Yaml::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
         Yaml::Number(number) => out.push_str(&number.to_string()),
-        Yaml::String(text) => write_string(out, text),
+        Yaml::String(text) => out.push_str(&json_string(text)),
         Yaml::Sequence(items) => {
             out.push('[');
             for (n, item) in items.iter().enumerate() {
@@ -169,7 +169,7 @@ fn write_json(out: &mut String, value: &Yaml, depth: usize) -> Result<(), String
                 let Yaml::String(key) = key else {
                     return Err("policy keys must be strings".to_owned());
                 };
-                write_string(out, key);
+                out.push_str(&json_string(key));
                 out.push_str(": ");
                 write_json(out, item, depth + 1)?;
             }
@@ -178,27 +178,6 @@ fn write_json(out: &mut String, value: &Yaml, depth: usize) -> Result<(), String
         Yaml::Tagged(_) => return Err("YAML tags are not allowed in a policy".to_owned()),
     }
     Ok(())
-}
-
-fn write_string(out: &mut String, text: &str) {
-    out.push('"');
-    for c in text.chars() {
-        match c {
-            '"' | '\\' => out.extend(['\\', c]),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            // A policy can contain characters above U+00FF only as escapes.
-            c if !(' '..='\u{ff}').contains(&c) => {
-                for unit in c.encode_utf16(&mut [0; 2]) {
-                    // Writing to a `String` cannot fail.
-                    let _ = write!(out, "\\u{unit:04x}");
-                }
-            }
-            c => out.push(c),
-        }
-    }
-    out.push('"');
 }
 
 /// Converts a scalar condition value to a string.

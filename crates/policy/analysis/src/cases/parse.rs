@@ -77,21 +77,19 @@ impl CaseFile {
         }
         let mut seen = BTreeSet::new();
         let mut lines = Vec::with_capacity(spec.cases.len());
-        for (n, case) in spec.cases.iter().enumerate() {
+        for (n, case) in spec.cases.iter_mut().enumerate() {
+            *case = core::mem::take(case).with_defaults(&spec.defaults);
             let Some(name) = case.name.as_ref().filter(|name| !name.is_empty()) else {
                 return Err(error(None, None, &format!("case {} has no name", n + 1)));
             };
             let line = line_of(text, name);
-            if !seen.insert(name.as_str()) {
+            if !seen.insert(name.clone()) {
                 return Err(error(line, Some(name.clone()), "duplicate case name"));
             }
-            if let Some(message) = find_conflict(&case.clone().with_defaults(&spec.defaults)) {
+            if let Some(message) = find_conflict(case) {
                 return Err(error(line, Some(name.clone()), message));
             }
             lines.push(line.unwrap_or_default());
-        }
-        for case in &mut spec.cases {
-            *case = case.clone().with_defaults(&spec.defaults);
         }
         Ok(Self { file: file.to_owned(), spec, lines })
     }
@@ -196,9 +194,7 @@ impl CaseSpec {
     fn with_defaults(self, defaults: &Self) -> Self {
         let d = defaults.clone();
         // A document case ignores the request defaults, which would conflict with it.
-        let is_document = self.document.is_some();
-        let for_requests = |d: Self| if is_document { Self::default() } else { d };
-        let request_defaults = for_requests(d.clone());
+        let request_defaults = if self.document.is_some() { Self::default() } else { d.clone() };
         Self {
             name: self.name,
             source: self.source.or(d.source),

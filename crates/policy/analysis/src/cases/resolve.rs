@@ -184,45 +184,18 @@ struct PolicyResolver<'a> {
 
 impl PolicyResolver<'_> {
     fn policy_set(&self, case: &CaseSpec) -> Result<PolicySet, ResolveError> {
-        let many = |values: &Option<OneOrMany<Yaml>>| {
-            values.as_ref().map_or(&[][..], |v| v.0.as_slice()).to_vec()
-        };
-        let mut identity = Vec::new();
-        for (n, value) in many(&case.identity).iter().enumerate() {
-            let source = |name: &str| Ok(identity_source(name, self.principal));
-            identity.push(self.policy(
-                value,
-                PolicyKind::Identity,
-                &numbered("identity", n),
-                source,
-            )?);
-        }
+        let mut identity =
+            self.list(case.identity.as_ref(), PolicyKind::Identity, "identity", |_, name| {
+                identity_source(name, self.principal)
+            })?;
         for (group, values) in case.groups.iter().flat_map(|groups| &groups.0) {
-            for (n, value) in values.0.iter().enumerate() {
-                let source = |name: &str| {
-                    Ok(PolicySource::GroupInline {
-                        group: group.as_str().into(),
-                        name: name.into(),
-                    })
-                };
-                identity.push(self.policy(
-                    value,
-                    PolicyKind::Identity,
-                    &numbered(group, n),
-                    source,
-                )?);
-            }
+            identity.extend(self.list(Some(values), PolicyKind::Identity, group, |_, name| {
+                PolicySource::GroupInline { group: group.as_str().into(), name: name.into() }
+            })?);
         }
-        let mut session = Vec::new();
-        for (n, value) in many(&case.session_policies).iter().enumerate() {
-            let source = |_: &str| Ok(PolicySource::Session(n));
-            session.push(self.policy(
-                value,
-                PolicyKind::Session,
-                &numbered("session", n),
-                source,
-            )?);
-        }
+        let values = case.session_policies.as_ref();
+        let session =
+            self.list(values, PolicyKind::Session, "session", |n, _| PolicySource::Session(n))?;
         let boundary = case.boundary.as_ref().map(|value| {
             let source = |name: &str| boundary_source(name, self.principal);
             self.policy(value, PolicyKind::Boundary, "boundary", source)
@@ -248,6 +221,20 @@ impl PolicyResolver<'_> {
             )?),
             endpoint: endpoint.transpose()?,
         })
+    }
+
+    /// Compiles a list of policies. `source` receives the index and the name of each.
+    fn list(
+        &self,
+        values: Option<&OneOrMany<Yaml>>,
+        kind: PolicyKind,
+        label: &str,
+        source: impl Fn(usize, &str) -> PolicySource,
+    ) -> Result<Vec<Arc<CompiledPolicy>>, ResolveError> {
+        let read = |(n, value): (usize, &Yaml)| {
+            self.policy(value, kind, &numbered(label, n), |name| Ok(source(n, name)))
+        };
+        values.into_iter().flat_map(|values| &values.0).enumerate().map(read).collect()
     }
 
     /// Compiles organization policies, level by level.

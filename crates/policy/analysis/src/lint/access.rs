@@ -2,7 +2,7 @@
 
 use super::{
     Diagnostics, Fix, LintCode, has_condition, matches_action,
-    view::{SpannedStr, StatementView, is_star},
+    view::{StatementView, is_star},
 };
 use tidegate_policy::{
     ActionBlock, PolicyKind, PrincipalBlock, ResourceBlock,
@@ -84,26 +84,20 @@ fn check_mfa_deny(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
         if is_mfa && is_false && plain && operator.qualifier == Qualifier::None {
             let fix =
                 condition.sole_operator_span.map(|span| Fix::replace_string(span, "BoolIfExists"));
-            let key_text = condition.key;
-            diagnostics.add_with_fix(
-                LintCode::MfaConditionWithoutIfExists,
-                key_text.span,
-                key_text.text,
-                fix,
-            );
+            diagnostics.add_with_fix(LintCode::MfaConditionWithoutIfExists, condition.key, fix);
         }
     }
 }
 
 fn check_negated_elements(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     if matches!(view.statement.principals, PrincipalBlock::NotPrincipal(_)) {
-        diagnostics.add(LintCode::AllowWithNotPrincipal, view.element_span("NotPrincipal"), "");
+        diagnostics.add_at(LintCode::AllowWithNotPrincipal, view.element_span("NotPrincipal"), "");
     }
     if matches!(view.statement.resources, ResourceBlock::NotResource(_)) {
-        diagnostics.add(LintCode::AllowWithNotResource, view.element_span("NotResource"), "");
+        diagnostics.add_at(LintCode::AllowWithNotResource, view.element_span("NotResource"), "");
     }
     if matches!(view.statement.actions, ActionBlock::NotAction(_)) && view.has_wildcard_resource() {
-        diagnostics.add(LintCode::AllowWithNotAction, view.element_span("NotAction"), "");
+        diagnostics.add_at(LintCode::AllowWithNotAction, view.element_span("NotAction"), "");
     }
 }
 
@@ -131,7 +125,7 @@ fn check_role_actions(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
             (None, None) => (not_action, view.element_span("NotAction"), ""),
             _ => continue,
         };
-        diagnostics.add(code, span, subject);
+        diagnostics.add_at(code, span, subject);
         diagnostics.relate(resource);
     }
 }
@@ -148,18 +142,17 @@ fn check_principals(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
         return;
     }
     for principal in &view.principals {
-        let SpannedStr { text, span } = principal.value;
-        match (principal.kind, text) {
+        match (principal.kind, principal.value.text) {
             ("*", _) | ("AWS", "*") if view.conditions.is_empty() => {
-                diagnostics.add(LintCode::AnyonePrincipalWithoutCondition, span, text);
+                diagnostics.add(LintCode::AnyonePrincipalWithoutCondition, principal.value);
             }
             // Skip trust policies: the service assumes the role itself, so there is no source to
             // restrict.
-            ("Service", service)
+            ("Service", _)
                 if !matches!(view.statement.resources, ResourceBlock::None)
                     && !has_condition(view.statement, &SOURCE_KEYS) =>
             {
-                diagnostics.add(LintCode::RestrictAccessToServicePrincipal, span, service);
+                diagnostics.add(LintCode::RestrictAccessToServicePrincipal, principal.value);
             }
             _ => {}
         }
@@ -172,11 +165,7 @@ fn check_paired_keys(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
         if let Some((_, others)) = pair
             && !has_condition(view.statement, others)
         {
-            diagnostics.add(
-                LintCode::MissingPairedConditionKeys,
-                condition.key.span,
-                condition.key.text,
-            );
+            diagnostics.add(LintCode::MissingPairedConditionKeys, condition.key);
         }
     }
 }

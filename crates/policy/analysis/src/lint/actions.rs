@@ -21,7 +21,7 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
             report_unknown_action(view.catalog, *action, diagnostics);
         }
         if view.kind == PolicyKind::ResourceControl && supported_patterns(action.text).is_empty() {
-            diagnostics.add(LintCode::RcpActionWithoutEffect, action.span, action.text);
+            diagnostics.add(LintCode::RcpActionWithoutEffect, *action);
         }
     }
     if let (Some(actions), ResourceBlock::Resource(resources)) =
@@ -46,17 +46,17 @@ fn report_unknown_action(
     let Some(service) = catalog.service(prefix) else {
         let known = catalog.services().map(|service| service.prefix);
         let Some(suggestion) = nearest(prefix, known) else {
-            return diagnostics.add(LintCode::UnknownService, span, text);
+            return diagnostics.add(LintCode::UnknownService, action);
         };
         let fix = Fix::replace_string(span, &format!("{suggestion}:{name}"));
-        return diagnostics.add_with_fix(LintCode::InvalidServiceInAction, span, text, Some(fix));
+        return diagnostics.add_with_fix(LintCode::InvalidServiceInAction, action, Some(fix));
     };
     match intended_action(service, name) {
         Some(suggestion) => {
             let fix = Fix::replace_string(span, &format!("{prefix}:{suggestion}"));
-            diagnostics.add_with_fix(LintCode::InvalidAction, span, text, Some(fix));
+            diagnostics.add_with_fix(LintCode::InvalidAction, action, Some(fix));
         }
-        None => diagnostics.add(LintCode::UnknownAction, span, text),
+        None => diagnostics.add(LintCode::UnknownAction, action),
     }
 }
 
@@ -158,7 +158,8 @@ fn check_resource_match(
         .filter(|(resource, types)| {
             types.is_empty() || ArnRef::parse(resource.text).is_some_and(|arn| arn.resource == "*")
         })
-        .map(|(resource, _)| resource.text.split(':').nth(2).unwrap_or_default())
+        // `ArnRef` would reject a truncated pattern such as `arn:aws:s3:*`.
+        .filter_map(|(resource, _)| resource.text.split(':').nth(2))
         .collect();
     for (action, expanded) in &known {
         let is_match = |action: &&CatalogAction| {
@@ -168,7 +169,7 @@ fn check_resource_match(
                 || types.iter().any(|types| applies_to(action, types))
         };
         if !expanded.iter().any(is_match) {
-            diagnostics.add(LintCode::ResourceMismatch, action.span, action.text);
+            diagnostics.add(LintCode::ResourceMismatch, **action);
         }
     }
     if known.len() < actions.len() {
@@ -177,7 +178,7 @@ fn check_resource_match(
     for (resource, types) in resources.iter().zip(&types).filter(|(_, types)| !types.is_empty()) {
         let mut covered = known.iter().flat_map(|(_, covered)| *covered);
         if !covered.any(|a| applies_to(a, types) || matches_listing(a, resource.text)) {
-            diagnostics.add(LintCode::ResourceWithoutAction, resource.span, resource.text);
+            diagnostics.add(LintCode::ResourceWithoutAction, *resource);
         }
     }
 }

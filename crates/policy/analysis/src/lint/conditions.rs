@@ -4,7 +4,7 @@ use super::{
     Diagnostics, Fix, LintCode,
     resources::is_region,
     suggest::nearest,
-    view::{SpannedCondition, SpannedStr, StatementView},
+    view::{SpannedCondition, StatementView},
 };
 use tidegate_policy::{
     Operator,
@@ -55,7 +55,7 @@ fn report_unknown_key(
 ) {
     let key = condition.key;
     let Some((prefix, name)) = key.text.split_once(':') else {
-        return diagnostics.add(LintCode::InvalidConditionKeyFormat, key.span, key.text);
+        return diagnostics.add(LintCode::InvalidConditionKeyFormat, key);
     };
     // Identity provider keys are prefixed with the provider, as in
     // `token.actions.githubusercontent.com:sub`.
@@ -69,11 +69,11 @@ fn report_unknown_key(
         let code = suggestion.map_or(LintCode::UnknownConditionKey, |_| LintCode::InvalidService);
         let fix = suggestion
             .map(|suggestion| Fix::replace_string(key.span, &format!("{suggestion}:{name}")));
-        return diagnostics.add_with_fix(code, key.span, key.text, fix);
+        return diagnostics.add_with_fix(code, key, fix);
     }
     let bare = key.text.strip_suffix('/').unwrap_or(key.text);
     if catalog.condition_key(&format!("{bare}/x")).is_some() {
-        return diagnostics.add(LintCode::MissingTagKeyInCondition, key.span, key.text);
+        return diagnostics.add(LintCode::MissingTagKeyInCondition, key);
     }
     let suggestion = suggest_key(catalog, prefix, name);
     let fix = suggestion.map(|suggestion| Fix::replace_string(key.span, suggestion));
@@ -82,7 +82,7 @@ fn report_unknown_key(
         Some(_) => LintCode::InvalidServiceConditionKey,
         None => LintCode::UnknownConditionKey,
     };
-    diagnostics.add_with_fix(code, key.span, key.text, fix);
+    diagnostics.add_with_fix(code, key, fix);
 }
 
 /// Returns the known key with the same prefix that `name` is likely a typo of.
@@ -103,10 +103,6 @@ fn suggest_key<'a>(catalog: &'a Catalog<'a>, prefix: &str, name: &str) -> Option
 
 /// Checks that the operator matches the key's type.
 fn check_type(condition: &SpannedCondition<'_>, key: ConditionKey, diagnostics: &mut Diagnostics) {
-    let is_string_operator = matches!(
-        condition.entry.operator.comparison,
-        Comparison::StringEquals | Comparison::StringEqualsIgnoreCase | Comparison::StringLike
-    );
     let is_epoch_time = key.name == "aws:EpochTime";
     let is_compatible = match (key.value_type, condition.entry.operator.comparison) {
         (_, Comparison::Null)
@@ -124,11 +120,11 @@ fn check_type(condition: &SpannedCondition<'_>, key: ConditionKey, diagnostics: 
             key.name.contains("Tag/${")
         }
         // AWS managed policies often compare ARNs as strings. Only the wildcard semantics differ.
-        (ValueType::String | ValueType::Arn, _) => is_string_operator,
+        (ValueType::String | ValueType::Arn, _) => condition.entry.operator.comparison.is_string(),
         _ => false,
     };
     if !is_compatible {
-        diagnostics.add(LintCode::TypeMismatch, condition.key.span, condition.key.text);
+        diagnostics.add(LintCode::TypeMismatch, condition.key);
     }
 }
 
@@ -140,12 +136,7 @@ fn check_arn_operator(
 ) {
     let is_like = condition.entry.operator.comparison == Comparison::StringLike;
     if is_like && key.value_type == ValueType::Arn && !has_star(condition) {
-        let key_text = condition.key;
-        diagnostics.add(
-            LintCode::StringLikeOperatorWithArnConditionKeys,
-            key_text.span,
-            key_text.text,
-        );
+        diagnostics.add(LintCode::StringLikeOperatorWithArnConditionKeys, condition.key);
     }
 }
 
@@ -160,42 +151,38 @@ fn check_presence_test(condition: &SpannedCondition<'_>, diagnostics: &mut Diagn
     let needs_key = !operator.if_exists && operator.qualifier != Qualifier::ForAllValues;
     let star = condition.values.iter().find(|value| value.text == "*");
     if let Some(star) = star.filter(|_| is_like && needs_key) {
-        diagnostics.add(LintCode::EquivalentToNullFalse, star.span, "");
+        diagnostics.add_at(LintCode::EquivalentToNullFalse, star.span, "");
     }
 }
 
 /// Flags values of `aws:RequestedRegion` that are not names of regions.
 fn check_regions(condition: &SpannedCondition<'_>, diagnostics: &mut Diagnostics) {
-    let ignores_case = match condition.entry.operator.comparison {
-        Comparison::StringEquals | Comparison::StringLike => false,
-        Comparison::StringEqualsIgnoreCase => true,
-        _ => return,
-    };
-    if !condition.key.text.eq_ignore_ascii_case("aws:RequestedRegion") {
+    let comparison = condition.entry.operator.comparison;
+    let ignores_case = comparison == Comparison::StringEqualsIgnoreCase;
+    if !comparison.is_string() || !condition.key.text.eq_ignore_ascii_case("aws:RequestedRegion") {
         return;
     }
     for value in condition.values.iter().filter(|value| !value.text.contains(['*', '?', '$'])) {
         let name = if ignores_case { value.text.to_lowercase() } else { value.text.to_owned() };
         if !is_region(&name) && !PSEUDO_REGIONS.contains(&name.as_str()) {
-            diagnostics.add(LintCode::InvalidRegion, value.span, value.text);
+            diagnostics.add(LintCode::InvalidRegion, *value);
         }
     }
 }
 
 /// Flags values that are not valid service principals.
 fn check_service_principals(condition: &SpannedCondition<'_>, diagnostics: &mut Diagnostics) {
-    let ignores_case = match condition.entry.operator.comparison {
-        Comparison::StringEquals | Comparison::StringLike => false,
-        Comparison::StringEqualsIgnoreCase => true,
-        _ => return,
-    };
-    if !SERVICE_PRINCIPAL_KEYS.iter().any(|key| key.eq_ignore_ascii_case(condition.key.text)) {
+    let comparison = condition.entry.operator.comparison;
+    let ignores_case = comparison == Comparison::StringEqualsIgnoreCase;
+    if !comparison.is_string()
+        || !SERVICE_PRINCIPAL_KEYS.iter().any(|key| key.eq_ignore_ascii_case(condition.key.text))
+    {
         return;
     }
     for value in condition.values.iter().filter(|value| !value.text.contains(['*', '?', '$'])) {
         let wrong_case = !ignores_case && value.text.bytes().any(|b| b.is_ascii_uppercase());
         if wrong_case || !is_valid_principal("Service", value.text) {
-            diagnostics.add(LintCode::InvalidServicePrincipalFormat, value.span, value.text);
+            diagnostics.add(LintCode::InvalidServicePrincipalFormat, *value);
         }
     }
 }
@@ -205,12 +192,7 @@ fn check_null_qualifier(condition: &SpannedCondition<'_>, diagnostics: &mut Diag
     let operator = condition.entry.operator;
     if operator.comparison == Comparison::Null && operator.qualifier != Qualifier::None {
         let fix = condition.sole_operator_span.map(|span| Fix::replace_string(span, "Null"));
-        diagnostics.add_with_fix(
-            LintCode::NullWithQualifier,
-            condition.key.span,
-            condition.key.text,
-            fix,
-        );
+        diagnostics.add_with_fix(LintCode::NullWithQualifier, condition.key, fix);
     }
 }
 
@@ -225,8 +207,7 @@ fn check_qualifier(
         // `Null` tests presence, not values.
         _ if operator.comparison == Comparison::Null => return,
         (true, Qualifier::None) if key.name == USUALLY_SINGLE_VALUED_KEY => {
-            let SpannedStr { text, span } = condition.key;
-            return diagnostics.add(LintCode::UnusualComparison, span, text);
+            return diagnostics.add(LintCode::UnusualComparison, condition.key);
         }
         (true, Qualifier::None) => LintCode::MissingQualifier,
         (false, Qualifier::ForAllValues) => LintCode::ForAllValuesWithSingleValuedKey,
@@ -235,18 +216,16 @@ fn check_qualifier(
     };
     let fix = condition
         .sole_operator_span
-        .map(|span| Fix::replace_string(span, &fix_qualifier(operator, code)));
-    diagnostics.add_with_fix(code, condition.key.span, condition.key.text, fix);
+        .map(|span| Fix::replace_string(span, &fix_qualifier(operator)));
+    diagnostics.add_with_fix(code, condition.key, fix);
 }
 
 /// Returns the operator name with its qualifier added or removed.
-fn fix_qualifier(operator: Operator, code: LintCode) -> String {
+fn fix_qualifier(operator: Operator) -> String {
     let qualifier = match operator.qualifier {
         Qualifier::ForAllValues | Qualifier::ForAnyValue => Qualifier::None,
         // With `ForAnyValue`, one non-matching value would satisfy a negated operator.
-        Qualifier::None if code == LintCode::MissingQualifier && operator.negated => {
-            Qualifier::ForAllValues
-        }
+        Qualifier::None if operator.negated => Qualifier::ForAllValues,
         Qualifier::None => Qualifier::ForAnyValue,
     };
     operator.with_qualifier(qualifier).to_string()

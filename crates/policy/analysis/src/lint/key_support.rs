@@ -63,15 +63,14 @@ fn check_key(
         LintCode::DenyWithUnsupportedTagConditionKeyForService
     };
     for (action, _) in untagged {
-        diagnostics.add(code, action.span, action.text);
+        diagnostics.add(code, *action);
         diagnostics.relate(condition.key.span);
     }
     if is_irrelevant && !others.is_empty() {
-        let key_text = condition.key;
-        diagnostics.add(LintCode::IrrelevantConditionKey, key_text.span, key_text.text);
+        diagnostics.add(LintCode::IrrelevantConditionKey, condition.key);
     } else if is_required && view.allows() {
         for (action, _) in others {
-            diagnostics.add(LintCode::UnsupportedActionForConditionKey, action.span, action.text);
+            diagnostics.add(LintCode::UnsupportedActionForConditionKey, *action);
         }
     }
 }

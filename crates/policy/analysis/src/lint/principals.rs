@@ -30,31 +30,22 @@ const BUILT_IN_PROVIDERS: [&str; 4] = [
 ];
 
 pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
-    for principal in view.principals.iter().filter(|principal| principal.kind == "AWS") {
-        let SpannedStr { text, span } = principal.value;
-        if text.starts_with("AROA") {
-            diagnostics.add(LintCode::InvalidRoleReference, span, text);
-        } else if text.starts_with("AIDA") {
-            diagnostics.add(LintCode::InvalidUserReference, span, text);
-        }
-    }
-    for principal in view.principals.iter().filter(|principal| principal.kind == "Federated") {
-        let SpannedStr { text, span } = principal.value;
-        if text == "*" {
-            diagnostics.add(LintCode::UnsupportedWildcardInPrincipal, span, text);
-        }
+    for principal in &view.principals {
+        let code = match (principal.kind, principal.value.text) {
+            ("AWS", id) if id.starts_with("AROA") => LintCode::InvalidRoleReference,
+            ("AWS", id) if id.starts_with("AIDA") => LintCode::InvalidUserReference,
+            ("Federated", "*") => LintCode::UnsupportedWildcardInPrincipal,
+            ("Service", "*") if view.kind == PolicyKind::Trust => {
+                LintCode::RoleTrustPolicyUnsupportedWildcardInPrincipal
+            }
+            _ => continue,
+        };
+        diagnostics.add(code, principal.value);
     }
     if !view.allows() && matches!(view.statement.principals, PrincipalBlock::NotPrincipal(_)) {
         check_not_principal(view, diagnostics);
     }
     if view.kind == PolicyKind::Trust {
-        for principal in view.principals.iter().filter(|p| p.kind == "Service") {
-            let SpannedStr { text, span } = principal.value;
-            if text == "*" {
-                let code = LintCode::RoleTrustPolicyUnsupportedWildcardInPrincipal;
-                diagnostics.add(code, span, text);
-            }
-        }
         check_trust_actions(view, diagnostics);
         check_federated(view, diagnostics);
     }
@@ -70,8 +61,7 @@ fn check_not_principal(view: &StatementView<'_>, diagnostics: &mut Diagnostics) 
             || arns.iter().any(|arn| arn.root_account() == Some(account))
     };
     for principal in &view.principals {
-        let SpannedStr { text, span } = principal.value;
-        let Ok(arn) = Arn::parse(text) else { continue };
+        let Ok(arn) = Arn::parse(principal.value.text) else { continue };
         let Some(account) = arn.account_id() else { continue };
         let mut session = arn.resource().split('/');
         let role = session.next().filter(|kind| *kind == "assumed-role").and(session.next());
@@ -82,7 +72,7 @@ fn check_not_principal(view: &StatementView<'_>, diagnostics: &mut Diagnostics) 
             arns.iter().filter(is_role).any(name)
         });
         if !account_is_listed(account) || !role_is_listed {
-            diagnostics.add(LintCode::NotPrincipalWithoutAccount, span, text);
+            diagnostics.add(LintCode::NotPrincipalWithoutAccount, principal.value);
         }
     }
 }
@@ -90,7 +80,7 @@ fn check_not_principal(view: &StatementView<'_>, diagnostics: &mut Diagnostics) 
 fn check_trust_actions(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     for action in view.positive_actions().unwrap_or_default() {
         if !TRUST_ACTIONS.iter().any(|known| matches_action(action.text, known)) {
-            diagnostics.add(LintCode::MismatchedActionForTrustPolicy, action.span, action.text);
+            diagnostics.add(LintCode::MismatchedActionForTrustPolicy, *action);
         }
     }
 }
@@ -98,13 +88,12 @@ fn check_trust_actions(view: &StatementView<'_>, diagnostics: &mut Diagnostics) 
 fn check_federated(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     let PrincipalBlock::Principal(_) = view.statement.principals else { return };
     for principal in &view.principals {
-        let SpannedStr { text, span } = principal.value;
-        if principal.kind == "Federated" && assume_actions(principal).is_none() {
+        let Some(allowed) = assume_actions(principal) else {
             let code = LintCode::InvalidFederatedPrincipalSyntaxInRoleTrustPolicy;
-            diagnostics.add(code, span, text);
+            diagnostics.add(code, principal.value);
             continue;
-        }
-        check_assume_action(view, principal, diagnostics);
+        };
+        check_assume_action(view, principal, allowed, diagnostics);
         if view.allows() && principal.kind == "Federated" {
             check_shared_provider(view, principal.value, diagnostics);
         }
@@ -128,9 +117,9 @@ fn assume_actions(principal: &SpannedPrincipal<'_>) -> Option<&'static [&'static
 fn check_assume_action(
     view: &StatementView<'_>,
     principal: &SpannedPrincipal<'_>,
+    allowed: &[&str],
     diagnostics: &mut Diagnostics,
 ) {
-    let allowed = assume_actions(principal).unwrap_or_default();
     // A wildcard can call any of them, and a mix of principal types needs actions for each.
     if principal.value.text == "*" || view.principals.iter().any(|p| p.kind != principal.kind) {
         return;
@@ -144,7 +133,7 @@ fn check_assume_action(
         if assumes.peek().is_some()
             && !assumes.any(|assume_action| allowed.contains(&assume_action))
         {
-            diagnostics.add(LintCode::MismatchedActionForPrincipal, action.span, action.text);
+            diagnostics.add(LintCode::MismatchedActionForPrincipal, *action);
             diagnostics.relate(principal.value.span);
         }
     }
@@ -166,10 +155,6 @@ fn check_shared_provider(
             && !condition.values.iter().any(is_wildcard)
     });
     if !is_restricted {
-        diagnostics.add(
-            LintCode::MissingConditionKeyForOidcPrincipal,
-            provider.span,
-            provider.text,
-        );
+        diagnostics.add(LintCode::MissingConditionKeyForOidcPrincipal, provider);
     }
 }

@@ -27,35 +27,19 @@ pub(super) fn check_statement(
     };
     if earlier.iter().take(COMPARED_MAX).any(same) {
         let sid = statement.sid.as_deref().unwrap_or_default();
-        diagnostics.add(LintCode::RedundantStatement, statement.span, sid);
+        diagnostics.add_at(LintCode::RedundantStatement, statement.span, sid);
     }
 }
 
 /// Flags values that another value in the same list subsumes.
 pub(super) fn check_lists(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
-    let lower: Vec<String> =
-        view.actions.iter().map(|action| action.text.to_ascii_lowercase()).collect();
-    check_list(&view.actions, &lower, LintCode::RedundantAction, wildcard_covers, diagnostics);
-    let to_strings =
-        |texts: &[SpannedStr<'_>]| texts.iter().map(|t| t.text.to_owned()).collect::<Vec<_>>();
-    let resources = to_strings(&view.resources);
-    check_list(
-        &view.resources,
-        &resources,
-        LintCode::RedundantResource,
-        wildcard_covers,
-        diagnostics,
-    );
+    let code = LintCode::RedundantAction;
+    check_list(&view.actions, str::to_ascii_lowercase, code, wildcard_covers, diagnostics);
+    let code = LintCode::RedundantResource;
+    check_list(&view.resources, str::to_owned, code, wildcard_covers, diagnostics);
     for condition in &view.conditions {
-        let values = to_strings(&condition.values);
-        let same = |a: &str, b: &str| a == b;
-        check_list(
-            &condition.values,
-            &values,
-            LintCode::RedundantConditionValue,
-            same,
-            diagnostics,
-        );
+        let code = LintCode::RedundantConditionValue;
+        check_list(&condition.values, str::to_owned, code, |a, b| a == b, diagnostics);
     }
     check_principals(view, diagnostics);
 }
@@ -65,10 +49,8 @@ fn check_principals(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     for kind in ["AWS", "Service", "Federated", "CanonicalUser"] {
         let of_kind = view.principals.iter().filter(|principal| principal.kind == kind);
         let values: Vec<SpannedStr<'_>> = of_kind.map(|principal| principal.value).collect();
-        let names: Vec<String> =
-            values.iter().map(|value| canonical_principal(value.text)).collect();
         let covers = |a: &str, b: &str| a == "*" || a == b;
-        check_list(&values, &names, LintCode::RedundantPrincipal, covers, diagnostics);
+        check_list(&values, canonical_principal, LintCode::RedundantPrincipal, covers, diagnostics);
     }
 }
 
@@ -78,15 +60,15 @@ fn canonical_principal(text: &str) -> String {
     root.map_or_else(|| text.to_owned(), |account| account.to_string())
 }
 
-/// Flags subsumed `values`, using their normalized forms in `compared`.
+/// Flags subsumed `values`, comparing their normalized forms.
 fn check_list(
     values: &[SpannedStr<'_>],
-    compared: &[String],
+    normalize: fn(&str) -> String,
     code: LintCode,
     covers: impl Fn(&str, &str) -> bool,
     diagnostics: &mut Diagnostics,
 ) {
-    let limited = compared.get(..COMPARED_MAX).unwrap_or(compared);
+    let limited: Vec<_> = values.iter().take(COMPARED_MAX).map(|v| normalize(v.text)).collect();
     for ((index, candidate), original) in limited.iter().enumerate().zip(values) {
         // Of two equivalent values, report the second.
         let subsumes = |(other_index, other): (usize, &String)| {
@@ -97,12 +79,7 @@ fn check_list(
         };
         if let Some(covering) = limited.iter().enumerate().position(subsumes) {
             let spans: Vec<Span> = values.iter().map(|value| value.span).collect();
-            diagnostics.add_with_fix(
-                code,
-                original.span,
-                original.text,
-                Fix::remove_item(&spans, index),
-            );
+            diagnostics.add_with_fix(code, *original, Fix::remove_item(&spans, index));
             diagnostics.relate(spans.get(covering).copied().unwrap_or(original.span));
         }
     }

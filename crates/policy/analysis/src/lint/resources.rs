@@ -37,7 +37,7 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
         if !is_star(resource.text)
             && let Some((code, fix)) = first_problem(view.catalog, *resource)
         {
-            diagnostics.add_with_fix(code, resource.span, resource.text, fix);
+            diagnostics.add_with_fix(code, *resource, fix);
         }
     }
 }
@@ -184,9 +184,8 @@ fn check_region_and_account(region: &str, account: &str) -> Option<LintCode> {
 
 /// Returns `true` if `text` looks like a region, such as `eu-west-1` or `us-gov-east-1`.
 pub(super) fn is_region(text: &str) -> bool {
-    let mut parts = text.rsplit('-');
-    let number = parts.next().unwrap_or_default();
-    let segments: Vec<&str> = parts.collect();
+    let Some((name, number)) = text.rsplit_once('-') else { return false };
+    let segments: Vec<&str> = name.split('-').collect();
     let is_word = |word: &&str| word.len() > 1 && word.bytes().all(|b| b.is_ascii_lowercase());
     !number.is_empty()
         && number.bytes().all(|b| b.is_ascii_digit())

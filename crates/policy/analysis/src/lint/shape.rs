@@ -29,7 +29,7 @@ pub(super) fn check(statement: Located<'_, '_>, diagnostics: &mut Diagnostics) {
     if let Some(sid) = member(statement, "Sid")
         && matches!(sid.value(), Json::String(text) if text.is_empty())
     {
-        diagnostics.add(LintCode::EmptySidValue, sid.span(), "");
+        diagnostics.add_at(LintCode::EmptySidValue, sid.span(), "");
     }
 }
 
@@ -41,7 +41,7 @@ fn check_short_arns(resources: Located<'_, '_>, diagnostics: &mut Diagnostics) {
             && text.matches(':').count() < 5
             && !text.ends_with('*')
         {
-            diagnostics.add(LintCode::MissingArnField, resource.span(), text);
+            diagnostics.add_at(LintCode::MissingArnField, resource.span(), text);
         }
     }
 }
@@ -58,12 +58,12 @@ fn check_conditions(condition: Located<'_, '_>, diagnostics: &mut Diagnostics) {
 
 fn check_empty_array(member: Located<'_, '_>, code: LintCode, diagnostics: &mut Diagnostics) {
     if matches!(member.value(), Json::Array) && member.children().next().is_none() {
-        diagnostics.add(code, member.span(), member.key());
+        diagnostics.add_at(code, member.span(), member.key());
     }
 }
 
 fn check_empty_object(member: Located<'_, '_>, code: LintCode, diagnostics: &mut Diagnostics) {
     if matches!(member.value(), Json::Object) && member.children().next().is_none() {
-        diagnostics.add(code, member.span(), member.key());
+        diagnostics.add_at(code, member.span(), member.key());
     }
 }

@@ -10,7 +10,8 @@ use super::{
 use tidegate_base::parse_date;
 use tidegate_policy::{
     Version,
-    internals::{Comparison, Network, Template},
+    catalog::ValueType,
+    internals::{Comparison, Network, Template, is_base64, parse_bool},
 };
 
 pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
@@ -28,7 +29,7 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     }
     for resource in &view.resources {
         if Template::strict(resource.text, view.version == Version::V2012).is_some() {
-            diagnostics.add(LintCode::UnusualComparison, resource.span, resource.text);
+            diagnostics.add(LintCode::UnusualComparison, *resource);
         }
     }
 }
@@ -40,34 +41,21 @@ fn check_parses(
 ) {
     let text = value.text;
     let (is_valid, code) = match condition.entry.operator.comparison {
-        Comparison::Numeric(_) => (is_number(text), LintCode::TypeMismatchNumber),
+        Comparison::Numeric(_) => (ValueType::Numeric.accepts(text), LintCode::TypeMismatchNumber),
         Comparison::Date(_) => (parse_date(text).is_some(), LintCode::TypeMismatchDate),
         Comparison::Bool | Comparison::Null => {
             (parse_bool(text).is_some(), LintCode::TypeMismatchBoolean)
         }
         Comparison::IpAddress => (Network::parse(text).is_some(), LintCode::TypeMismatchIpRange),
-        Comparison::BinaryEquals => {
-            (tidegate_policy::internals::is_base64(text), LintCode::TypeMismatchString)
-        }
+        Comparison::BinaryEquals => (is_base64(text), LintCode::TypeMismatchString),
         Comparison::StringEquals
         | Comparison::StringEqualsIgnoreCase
         | Comparison::StringLike
         | Comparison::ArnLike => return,
     };
     if !is_valid {
-        diagnostics.add(code, value.span, text);
+        diagnostics.add(code, value);
     }
-}
-
-/// Matches the evaluator's number syntax, which excludes `inf` and `nan`.
-fn is_number(text: &str) -> bool {
-    let plain = |b: u8| matches!(b, b'0'..=b'9' | b'.' | b'-' | b'+' | b'e' | b'E');
-    text.bytes().all(plain) && text.parse::<f64>().is_ok()
-}
-
-fn parse_bool(text: &str) -> Option<bool> {
-    let is = |word: &str| text.eq_ignore_ascii_case(word);
-    if is("true") { Some(true) } else { is("false").then_some(false) }
 }
 
 fn check_literal_wildcard(
@@ -90,12 +78,7 @@ fn check_literal_wildcard(
             .sole_operator_span
             .zip(operator.with_wildcards())
             .map(|(span, like)| Fix::replace_string(span, &like.to_string()));
-        diagnostics.add_with_fix(
-            LintCode::WildcardWithoutLikeOperator,
-            value.span,
-            value.text,
-            fix,
-        );
+        diagnostics.add_with_fix(LintCode::WildcardWithoutLikeOperator, value, fix);
     }
 }
 
@@ -111,7 +94,7 @@ fn check_unusual(
         let short = operator.comparison == Comparison::ArnLike
             && Template::new(value.text, variables).is_short_arn();
         if short || Template::strict(value.text, variables).is_some() {
-            diagnostics.add(LintCode::UnusualComparison, value.span, value.text);
+            diagnostics.add(LintCode::UnusualComparison, *value);
         }
     }
 }
@@ -124,7 +107,7 @@ fn check_booleans(condition: &SpannedCondition<'_>, diagnostics: &mut Diagnostic
         condition.values.iter().filter_map(|v| parse_bool(v.text)).collect();
     if values.len() > 1 {
         let key = condition.key;
-        diagnostics.add(LintCode::InvalidConditionMultipleBoolean, key.span, key.text);
+        diagnostics.add(LintCode::InvalidConditionMultipleBoolean, key);
     }
 }
 
@@ -139,7 +122,7 @@ fn check_addresses(condition: &SpannedCondition<'_>, diagnostics: &mut Diagnosti
         let base = if network.base().is_ipv4() { base.to_canonical() } else { base };
         if network.base() != base {
             let fix = Fix::replace_string(value.span, &network.to_string());
-            diagnostics.add_with_fix(LintCode::ImproveIpRange, value.span, value.text, Some(fix));
+            diagnostics.add_with_fix(LintCode::ImproveIpRange, *value, Some(fix));
         }
     }
 }

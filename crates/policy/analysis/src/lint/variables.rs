@@ -69,7 +69,7 @@ fn check_text(
             }
         };
         if let Some(code) = code {
-            return diagnostics.add(code, text.span, text.text);
+            return diagnostics.add(code, text);
         }
         rest = after.unwrap_or_default();
     }

@@ -1,8 +1,8 @@
 //! A statement with the source spans of its values, as the lints see it.
 
 use tidegate_policy::{
-    ActionBlock, ConditionEntry, PolicyDocument, PolicyKind, PrincipalBlock, ResourceBlock, Span,
-    Statement, StatementEffect, Version,
+    ActionBlock, ConditionEntry, PolicyDocument, PolicyKind, ResourceBlock, Span, Statement,
+    StatementEffect, Version,
     catalog::{Catalog, CatalogAction},
     internals::json::{Children, Json, Located},
 };
@@ -141,11 +141,6 @@ fn principals<'a>(
     statement: &'a Statement,
     located: Option<Located<'_, '_>>,
 ) -> Vec<SpannedPrincipal<'a>> {
-    let (PrincipalBlock::Principal(list) | PrincipalBlock::NotPrincipal(list)) =
-        &statement.principals
-    else {
-        return Vec::new();
-    };
     let json = located.and_then(|l| member(l, "Principal").or_else(|| member(l, "NotPrincipal")));
     let spans: Vec<Span> = match json {
         Some(json) if matches!(json.value(), Json::Object) => {
@@ -158,7 +153,7 @@ fn principals<'a>(
         kind,
         value: SpannedStr { text, span },
     };
-    list.iter().zip(spans).map(principal).collect()
+    statement.principals.listed().iter().zip(spans).map(principal).collect()
 }
 
 fn conditions<'a>(

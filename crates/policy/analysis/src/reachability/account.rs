@@ -134,8 +134,7 @@ impl Account {
         for role in &details.role_detail_list {
             let (member, name) = reader.role(role)?;
             if let Some(document) = &role.assume_role_policy_document {
-                let source = PolicySource::Trust(name.as_str().into());
-                let policy = compile(document, PolicyKind::Trust, source)?;
+                let policy = compile(document, PolicyKind::Trust, PolicySource::Trust(name))?;
                 account.trust.insert(role.arn.clone(), policy);
             }
             account.members.push(member);
@@ -296,9 +295,8 @@ impl AccountCompiler<'_> {
 
     fn user(&mut self, user: &UserDetail) -> Result<Member, AccountError> {
         let (path, name) = self.path_and_name(&user.arn, "user")?;
-        let owner: Arc<str> = name.as_str().into();
         let source = |policy: &str| PolicySource::UserInline {
-            user: Arc::clone(&owner),
+            user: Arc::clone(&name),
             name: policy.into(),
         };
         let mut identity = self.identity_policies(
@@ -325,11 +323,10 @@ impl AccountCompiler<'_> {
         })
     }
 
-    fn role(&mut self, role: &RoleDetail) -> Result<(Member, String), AccountError> {
+    fn role(&mut self, role: &RoleDetail) -> Result<(Member, Arc<str>), AccountError> {
         let (path, name) = self.path_and_name(&role.arn, "role")?;
-        let owner: Arc<str> = name.as_str().into();
         let source = |policy: &str| PolicySource::RoleInline {
-            role: Arc::clone(&owner),
+            role: Arc::clone(&name),
             name: policy.into(),
         };
         let identity = self.identity_policies(
@@ -411,15 +408,14 @@ impl AccountCompiler<'_> {
     }
 
     /// Splits a `user` or `role` ARN of this account into path and name.
-    fn path_and_name(&self, text: &str, kind: &str) -> Result<(String, String), AccountError> {
+    fn path_and_name(&self, text: &str, kind: &str) -> Result<(String, Arc<str>), AccountError> {
         let arn = Arn::parse(text)?;
-        let foreign = || AccountError::ForeignPrincipal(text.to_owned());
-        let path_and_name = arn.resource().strip_prefix(kind).filter(|rest| rest.starts_with('/'));
-        let path_and_name =
-            path_and_name.filter(|_| arn.account_id() == Some(self.id)).ok_or_else(foreign)?;
-        let split = path_and_name.rfind('/').map_or(0, |slash| slash + 1);
-        let (path, name) = path_and_name.split_at_checked(split).ok_or_else(foreign)?;
-        if name.is_empty() { Err(foreign()) } else { Ok((path.to_owned(), name.to_owned())) }
+        match arn.resource().strip_prefix(kind).and_then(tidegate_base::path_and_name) {
+            Some((path, name)) if arn.account_id() == Some(self.id) => {
+                Ok((path.into(), name.into()))
+            }
+            _ => Err(AccountError::ForeignPrincipal(text.to_owned())),
+        }
     }
 }
 

@@ -9,7 +9,9 @@ use super::{
 };
 use crate::cases::PrincipalSpec;
 use tidegate_base::{AccountId, Arn};
-use tidegate_policy::{CompiledPolicy, Principal, PrincipalBlock, PrincipalKind, PrincipalPair};
+use tidegate_policy::{
+    CompiledPolicy, PolicyDocument, Principal, PrincipalBlock, PrincipalKind, PrincipalPair,
+};
 
 /// The class of principals that a [`Caller`] represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -214,14 +216,34 @@ impl Caller {
 
 /// Returns the distinct entries of all `Principal` and `NotPrincipal` elements.
 pub(crate) fn principal_entries<'a>(
-    documents: impl IntoIterator<Item = &'a tidegate_policy::PolicyDocument>,
+    documents: impl IntoIterator<Item = &'a PolicyDocument>,
 ) -> BTreeSet<&'a PrincipalPair> {
-    let statements = documents.into_iter().flat_map(tidegate_policy::PolicyDocument::statements);
+    let statements = documents.into_iter().flat_map(PolicyDocument::statements);
     statements.flat_map(|statement| statement.principals.listed()).collect()
 }
 
+/// Returns representatives of the callers that the principal elements of `document` match.
+pub(crate) fn named_callers(document: &PolicyDocument, outside_account: AccountId) -> Vec<Caller> {
+    let wildcard: PrincipalPair = ("*".into(), "*".into());
+    let mut pairs = principal_entries([document]);
+    if has_not_principal(document) {
+        pairs.insert(&wildcard);
+    }
+    pairs.into_iter().flat_map(|pair| Caller::from_principal_entry(pair, outside_account)).collect()
+}
+
+/// Keeps only the first caller for each principal.
+pub(crate) fn remove_duplicates(callers: &mut Vec<Caller>) {
+    let mut seen = Vec::new();
+    callers.retain(|caller| {
+        let is_new = !seen.contains(&caller.principal);
+        seen.push(caller.principal.clone());
+        is_new
+    });
+}
+
 /// Returns `true` if any statement uses `NotPrincipal`.
-pub(crate) fn has_not_principal(document: &tidegate_policy::PolicyDocument) -> bool {
+pub(crate) fn has_not_principal(document: &PolicyDocument) -> bool {
     let is_not_principal = |p: &PrincipalBlock| matches!(p, PrincipalBlock::NotPrincipal(_));
     document.statements().iter().any(|statement| is_not_principal(&statement.principals))
 }

@@ -19,7 +19,7 @@ use super::{
     documents::{DocumentCache, policies},
     formula::Formula,
     glob::{Glob, Step},
-    known::{PartialRequest, PatternMatch},
+    known::PartialRequest,
     prove::{Budget, Outcome, Proof},
     satisfy::{Search, satisfy, step_limit},
     symbolic::{SymbolicDecision, Verdict, evaluate_symbolic_with},
@@ -106,9 +106,7 @@ fn compare_sets(
     scope: &CompareScope,
     Effort { should_continue, lists_differences, lists_all_actions }: Effort<'_>,
 ) -> Comparison {
-    let mut documents = DocumentCache::default();
-    documents.load(old);
-    documents.load(new);
+    let documents = DocumentCache::new(&[old, new]);
     let statements = statements(old).chain(statements(new)).collect();
     let changed_statements = changes::changed_statements(&documents, old, new);
     let mut comparison = Comparison::default();
@@ -278,7 +276,7 @@ impl Comparer<'_> {
             (vec![vec![TypedResource::new(catalog, resource.clone())]], true)
         } else {
             let statements = compiled_statements.iter().copied();
-            resource_cells(catalog, statements, types, known, &start, caller.open, should_continue)
+            resource_cells(catalog, statements, types, known, &start, should_continue)
         };
         let variables: BTreeSet<_> = compiled_statements
             .iter()
@@ -344,12 +342,8 @@ impl Comparer<'_> {
         let touches = |found: &StatementRef| {
             compiled(found).is_some_and(|statement| {
                 let element = statement.resources.as_ref().filter(|element| !element.negated);
-                let may_match = |template| match known.resolve_pattern(template) {
-                    PatternMatch::Exact(glob) | PatternMatch::UpperBound(glob) => {
-                        glob.covers(&text)
-                    }
-                    PatternMatch::Nothing => false,
-                };
+                let may_match =
+                    |template| known.upper_bound(template).is_some_and(|glob| glob.covers(&text));
                 statement.covers_action(&request)
                     && element.is_none_or(|element| element.patterns.iter().any(may_match))
             })

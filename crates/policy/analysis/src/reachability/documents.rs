@@ -26,6 +26,15 @@ pub(crate) fn policies(set: &PolicySet) -> impl Iterator<Item = &Arc<CompiledPol
 }
 
 impl DocumentCache {
+    /// Creates a cache with the documents of `sets`.
+    pub(crate) fn new(sets: &[&PolicySet]) -> Self {
+        let mut cache = Self::default();
+        for set in sets {
+            cache.load(set);
+        }
+        cache
+    }
+
     /// Parses the policies of `set` that are not cached yet.
     pub(crate) fn load(&mut self, set: &PolicySet) {
         for policy in policies(set) {

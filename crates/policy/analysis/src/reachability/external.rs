@@ -161,8 +161,7 @@ fn list_representatives(
             continue;
         }
         let set = foreign_set(Some(policy), account, owner, resource);
-        let mut documents = DocumentCache::default();
-        documents.load(&set);
+        let documents = DocumentCache::new(&[&set]);
         let statements: Vec<StatementRef> = statements(&set).collect();
         let finder = AccessFinder {
             catalog: &catalog,
@@ -189,25 +188,12 @@ fn candidate_callers(
     document: &tidegate_policy::PolicyDocument,
     outside_account: AccountId,
 ) -> Vec<Caller> {
-    let wildcard: tidegate_policy::PrincipalPair = ("*".into(), "*".into());
-    let mut pairs = caller::principal_entries([document]);
-    if caller::has_not_principal(document) {
-        pairs.insert(&wildcard);
-    }
-    let mut all: Vec<Caller> = pairs
-        .into_iter()
-        .flat_map(|pair| Caller::from_principal_entry(pair, outside_account))
-        .collect();
+    let mut all = caller::named_callers(document, outside_account);
     if all.iter().any(|caller| caller.kind == CallerKind::AnyAccount) {
         let entries = document.statements().iter().flat_map(|statement| &statement.conditions);
         all.extend(entries.flat_map(|entry| callers_in_condition(entry, outside_account)));
     }
-    let mut seen = Vec::new();
-    all.retain(|caller| {
-        let is_new = !seen.contains(&caller.principal);
-        seen.push(caller.principal.clone());
-        is_new
-    });
+    caller::remove_duplicates(&mut all);
     all
 }
 
@@ -282,15 +268,8 @@ impl AccessFinder<'_> {
         let request = witness.request();
         let known = PartialRequest { request: &request, open: Self::OPEN };
         let compiled_statements = self.statements.iter().filter_map(compiled);
-        let (cells, complete) = resource_cells(
-            self.catalog,
-            compiled_statements,
-            types,
-            known,
-            &self.base,
-            Self::OPEN,
-            &|| true,
-        );
+        let (cells, complete) =
+            resource_cells(self.catalog, compiled_statements, types, known, &self.base, &|| true);
         if !complete {
             report.limits.insert(SearchLimit::Cells);
         }

@@ -104,6 +104,14 @@ impl PartialRequest<'_> {
         self.all_known(template).then(|| template.resolves(self.request))
     }
 
+    /// Returns a glob that covers all that `template` can match, or `None` if it matches nothing.
+    pub(crate) fn upper_bound(self, template: &Template) -> Option<Glob> {
+        match self.resolve_pattern(template) {
+            PatternMatch::Exact(glob) | PatternMatch::UpperBound(glob) => Some(glob),
+            PatternMatch::Nothing => None,
+        }
+    }
+
     /// Substitutes the known variables in a pattern.
     pub(crate) fn resolve_pattern(self, template: &Template) -> PatternMatch {
         let parts = match template {

@@ -136,8 +136,7 @@ impl From<Formula> for Verdict {
 /// allows it. This covers every request that matches `query`, with any context, resource tags,
 /// resource organization and symbolic caller attributes. A property test checks it.
 pub fn evaluate_symbolic(set: &PolicySet, query: &SymbolicRequest<'_>) -> SymbolicDecision {
-    let mut documents = DocumentCache::default();
-    documents.load(set);
+    let documents = DocumentCache::new(&[set]);
     let action = Glob::new(&query.action.to_ascii_lowercase());
     let resource = resource_glob(query.action, query.resource, &query.principal.arn);
     evaluate_symbolic_with(&documents, set, query, (&action, &resource))

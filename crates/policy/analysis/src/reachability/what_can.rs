@@ -10,7 +10,7 @@ use super::{
     documents::DocumentCache,
     formula::Formula,
     glob::Glob,
-    known::{PartialRequest, PatternMatch},
+    known::PartialRequest,
     symbolic::{SymbolicDecision, SymbolicRequest, evaluate_symbolic_with},
 };
 use tidegate_policy::{
@@ -91,8 +91,7 @@ pub struct WhatCan {
 /// [`super::who_can()`] to analyze access to a specific resource.
 pub fn what_can(account: &Account, member: &Member) -> WhatCan {
     let set = account.policy_set(member, None);
-    let mut documents = DocumentCache::default();
-    documents.load(&set);
+    let documents = DocumentCache::new(&[&set]);
     let caller = Caller::from_member(member);
     let collector = GrantCollector { set: &set, documents: &documents, caller: &caller };
     let mut grants =
@@ -176,11 +175,7 @@ impl GrantCollector<'_> {
         let (action, context) = (Action::placeholder(), Context::default());
         let request = Request::new(&self.caller.principal, &action, "*", &context);
         let known = PartialRequest { request: &request, open: self.caller.open };
-        let resolve = |template| match known.resolve_pattern(template) {
-            PatternMatch::Exact(glob) | PatternMatch::UpperBound(glob) => Some(glob),
-            PatternMatch::Nothing => None,
-        };
-        element.patterns.iter().filter_map(resolve).collect()
+        element.patterns.iter().filter_map(|template| known.upper_bound(template)).collect()
     }
 
     fn evaluate(&self, action: &Glob, resource: &Glob) -> SymbolicDecision {

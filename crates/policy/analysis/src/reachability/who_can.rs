@@ -94,6 +94,19 @@ pub struct PrincipalAccess {
 }
 
 impl PrincipalAccess {
+    fn new(caller: Caller, verdict: Verdict) -> Self {
+        Self {
+            caller,
+            role: None,
+            outcome: if verdict == Verdict::Never { Outcome::Proved } else { Outcome::Unknown },
+            verdict,
+            witness: None,
+            grants: Vec::new(),
+            requires_caller_account_allow: false,
+            requires_resource_policy_allow: false,
+        }
+    }
+
     fn set_proof(&mut self, proof: &Proof) {
         (self.outcome, self.witness) = (proof.outcome(), proof.witness().cloned());
         if self.outcome == Outcome::Proved {
@@ -253,16 +266,7 @@ impl AccessEvaluator<'_> {
     /// Evaluates a member of the account `home`.
     fn evaluate_member(&mut self, home: &Account, member: &Member) -> PrincipalAccess {
         if !(self.should_continue)() {
-            return PrincipalAccess {
-                caller: Caller::from_member(member),
-                role: None,
-                verdict: Verdict::Always,
-                outcome: Outcome::Unknown,
-                witness: None,
-                grants: Vec::new(),
-                requires_caller_account_allow: false,
-                requires_resource_policy_allow: false,
-            };
+            return PrincipalAccess::new(Caller::from_member(member), Verdict::Always);
         }
         let mut set = home.policy_set(member, self.policy);
         set.resource_control = self.account.resource_control_for(self.target.resource);
@@ -287,27 +291,15 @@ impl AccessEvaluator<'_> {
     /// Returns the principals named in the resource-based policy that are not members or their
     /// sessions.
     fn named_outsiders(&self, document: Option<&PolicyDocument>) -> Vec<Caller> {
-        let mut others = Vec::<Caller>::new();
-        let Some(external_account) =
-            caller::unmentioned_account(self.policy, &[self.account.id, self.owner])
-        else {
-            return others;
-        };
-        let wildcard: tidegate_policy::PrincipalPair = ("*".into(), "*".into());
-        let mut pairs = caller::principal_entries(document);
-        if document.is_some_and(caller::has_not_principal) {
-            pairs.insert(&wildcard);
-        }
-        for caller in
-            pairs.into_iter().flat_map(|pair| Caller::from_principal_entry(pair, external_account))
-        {
+        let outside = caller::unmentioned_account(self.policy, &[self.account.id, self.owner]);
+        let (Some(document), Some(outside)) = (document, outside) else { return Vec::new() };
+        let mut others = caller::named_callers(document, outside);
+        others.retain(|caller| {
             let is_own_account = caller.kind == CallerKind::Account
                 && caller.principal.account == Some(self.account.id);
-            let is_duplicate = others.iter().any(|other| other.principal == caller.principal);
-            if !is_own_account && !is_duplicate && self.account.member(&caller.name).is_none() {
-                others.push(caller);
-            }
-        }
+            !is_own_account && self.account.member(&caller.name).is_none()
+        });
+        caller::remove_duplicates(&mut others);
         others
     }
 
@@ -318,8 +310,7 @@ impl AccessEvaluator<'_> {
             return Vec::new();
         }
         let set = foreign_set(self.policy, self.account, self.owner, self.target.resource);
-        let mut documents = DocumentCache::default();
-        documents.load(&set);
+        let documents = DocumentCache::new(&[&set]);
         let mut all: Vec<PrincipalAccess> =
             named.into_iter().map(|caller| self.evaluate_other(&set, caller)).collect();
         let Some(mut classes) = all_classes(&documents.all(), &[self.account.id, self.owner], &[])
@@ -429,16 +420,10 @@ impl AccessEvaluator<'_> {
             // The assumed allow does not come from a real policy.
             grants.retain(|part| part.policy_type != PolicyType::Identity);
         }
-        let outcome = if verdict == Verdict::Never { Outcome::Proved } else { Outcome::Unknown };
         PrincipalAccess {
-            caller,
-            role: None,
-            verdict,
-            outcome,
-            witness: None,
             grants,
             requires_caller_account_allow,
-            requires_resource_policy_allow: false,
+            ..PrincipalAccess::new(caller, verdict)
         }
     }
 }

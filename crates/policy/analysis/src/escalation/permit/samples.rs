@@ -20,7 +20,7 @@ use crate::{
         Unknowns,
         cells::{CellFilter, Matcher, cells},
         glob::Glob,
-        known::{PartialRequest, PatternMatch},
+        known::PartialRequest,
     },
 };
 
@@ -46,10 +46,8 @@ pub(crate) fn resolve<'t>(template: &'t Template, request: &Request<'_>) -> Opti
             }
         }
     }
-    match (PartialRequest { request, open: Unknowns::Nothing }).resolve_pattern(template) {
-        PatternMatch::Exact(glob) | PatternMatch::UpperBound(glob) => Some(glob.to_string().into()),
-        PatternMatch::Nothing => None,
-    }
+    let known = PartialRequest { request, open: Unknowns::Nothing };
+    known.upper_bound(template).map(|glob| glob.to_string().into())
 }
 
 /// Returns `true` if IAM accepts the name of a user, role or session.

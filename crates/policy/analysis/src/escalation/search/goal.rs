@@ -191,9 +191,7 @@ impl Engine<'_> {
         let identity =
             Policy::parse(ALL_OF_AWS, PolicyKind::Identity).compiled.into_iter().collect();
         let all = PolicySet { identity, boundary: None, ..own.clone() };
-        let mut documents = DocumentCache::default();
-        documents.load(&own);
-        documents.load(&all);
+        let documents = DocumentCache::new(&[&own, &all]);
         let is_role = holder.entity.kind == Kind::Role;
         let kind = if is_role { CallerKind::RoleSession } else { CallerKind::User };
         let caller =

@@ -155,9 +155,7 @@ impl CompareScope {
     /// Returns one caller for each account, user, role, session, service and provider that the
     /// policies name in a principal or a condition, plus callers that they do not name.
     fn representatives(old: &PolicySet, new: &PolicySet, owner: Option<AccountId>) -> Vec<Caller> {
-        let mut documents = DocumentCache::default();
-        documents.load(old);
-        documents.load(new);
+        let documents = DocumentCache::new(&[old, new]);
         let all: Vec<&Arc<CompiledPolicy>> = policies(old).chain(policies(new)).collect();
         let others: Vec<AccountId> = owner.into_iter().collect();
         let Some(unmentioned) = caller::unmentioned_account(all.iter().copied(), &others) else {
@@ -195,12 +193,7 @@ impl CompareScope {
         for entry in statements.flat_map(|statement| &statement.conditions) {
             callers.extend(callers_in_condition(entry, home));
         }
-        let mut seen: Vec<Principal> = Vec::new();
-        callers.retain(|caller| {
-            let is_new = !seen.contains(&caller.principal);
-            seen.push(caller.principal.clone());
-            is_new
-        });
+        caller::remove_duplicates(&mut callers);
         for caller in &mut callers {
             // A representative's ARN is known, but its tags and organization are not.
             caller.open = Unknowns::Attributes;

@@ -6,7 +6,7 @@ use crate::reachability::{
     cells::{CellFilter, Cells, Matcher, Signature, cells, is_action_char, signature},
     dimension::{example, instances, template_dimensions},
     glob::Glob,
-    known::{PartialRequest, Unknowns},
+    known::PartialRequest,
     witness::BaseRequest,
 };
 use tidegate_policy::{
@@ -124,14 +124,13 @@ pub(crate) fn resource_cells<'a, 'c>(
     types: &[&ResourceType<'_>],
     known: PartialRequest<'_>,
     base: &BaseRequest,
-    open: Unknowns,
     should_continue: &dyn Fn() -> bool,
 ) -> (Vec<ResourceCell<'c>>, bool) {
     let elements = statements.into_iter().filter_map(|s| s.resources.as_ref());
     let mut globs = BTreeSet::new();
     let mut exact = true;
     for template in elements.flat_map(|element| element.patterns.iter()) {
-        let is_open = !template_dimensions(template, base, open).is_empty();
+        let is_open = !template_dimensions(template, base, known.open).is_empty();
         exact &= !is_open;
         globs.extend(instances(template, known, is_open));
     }

@@ -38,8 +38,7 @@ pub(super) fn complete(
     report: &mut ExternalAccessReport,
 ) {
     let set = foreign_set(Some(resource.policy), account, resource.owner, resource.arn);
-    let mut documents = DocumentCache::default();
-    documents.load(&set);
+    let documents = DocumentCache::new(&[&set]);
     let trusted: Vec<AccountId> =
         zone.accounts.iter().copied().chain([account.id, resource.owner]).collect();
     let Some(mut classes) = all_classes(&documents.all(), &trusted, &[]) else {

@@ -79,10 +79,7 @@ fn count_addresses(entries: &[ConditionEntry]) -> u64 {
 
 /// Returns `true` if `value` identifies an account, organization, network, tenant or principal.
 fn is_fixed(key: &str, comparison: Comparison, value: &str) -> bool {
-    let is_string = matches!(
-        comparison,
-        Comparison::StringEquals | Comparison::StringEqualsIgnoreCase | Comparison::StringLike
-    );
+    let is_string = comparison.is_string();
     // The text before the first wildcard or variable.
     let head = value.split(['*', '?', '$']).next().unwrap_or_default();
     let is_literal = !value.is_empty() && head == value;

@@ -133,9 +133,7 @@ impl ComparisonCache {
 
 /// Returns patterns for all actions that the versions can decide differently, if they are listed.
 fn changed_actions([old, new]: &[PolicySet; 2]) -> Option<Vec<Glob>> {
-    let mut documents = DocumentCache::default();
-    documents.load(old);
-    documents.load(new);
+    let documents = DocumentCache::new(&[old, new]);
     let mut patterns = Vec::new();
     for statement in changed_statements(&documents, old, new)? {
         let actions = &compiled(&statement).filter(|s| !s.actions.negated)?.actions;
