@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, path::PathBuf, process::ExitCode};
 
 use serde_json::{Value, json};
-use tidegate_base::{AccountId, ArnRef};
+use tidegate_base::AccountId;
 use tidegate_policy::{
     PolicyKind, PolicySource,
     catalog::{Catalog, ServiceDefinitions},
@@ -56,8 +56,8 @@ pub(crate) struct WhoCanArgs {
 /// Returns `true` for a KMS key, whose resource policy must allow a request regardless of identity
 /// policies.
 pub(crate) fn policy_must_allow(resource: &str) -> bool {
-    ArnRef::parse(resource)
-        .is_some_and(|arn| arn.service == "kms" && arn.resource.starts_with("key/"))
+    // A pattern such as `arn:aws:kms:*:key/*` has too few fields to be parsed as an ARN.
+    resource.starts_with("arn:") && resource.contains(":kms:") && resource.contains(":key/")
 }
 
 /// Returns `true` if `action` applies only to KMS keys, so that even `*` names nothing else.
