@@ -87,7 +87,7 @@ pub struct GlobalOptions {
     pub timeout: humantime::Duration,
     /// Validate the change without applying it
     #[arg(long, global = true)]
-    dry_run: bool,
+    pub dry_run: bool,
     /// Idempotency key; retries of the change take effect once
     #[arg(long, global = true, value_name = "NAME")]
     request_id: Option<String>,

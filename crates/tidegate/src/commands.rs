@@ -155,6 +155,9 @@ fn init_telemetry(globals: &GlobalOptions, json: bool, config: &TelemetryConfig)
 
 /// Returns true if the selected [`Command`] implements `--dry-run`, or rejects it by subcommand.
 fn handles_dry_run(matches: &clap::ArgMatches) -> bool {
+    if let Some(("dev", args)) = matches.subcommand() {
+        return args.subcommand().is_none() && args.contains_id("source");
+    }
     matches!(
         matches.subcommand().map(|(name, args)| (name, args.subcommand_name())),
         Some(("compliance" | "service", _) | ("gateway", Some("adopt" | "import")))

@@ -102,3 +102,16 @@ fn cli_reference_is_up_to_date() {
         "docs/reference/cli.md is stale: run this test with TIDEGATE_UPDATE=1"
     );
 }
+
+#[test]
+fn dev_supports_a_dry_run_only_of_an_import() {
+    for (line, expected) in [
+        ("tidegate dev --seed a.toml --dry-run", true),
+        ("tidegate --dry-run dev --import a", true),
+        ("tidegate dev --dry-run", false),
+        ("tidegate dev reset --dry-run", false),
+    ] {
+        let matches = command().try_get_matches_from(line.split(' ')).unwrap();
+        assert_eq!(handles_dry_run(&matches), expected, "{line}");
+    }
+}

@@ -90,9 +90,6 @@ pub struct DevArgs {
     /// Implies --in-memory. See docs/guides/organization-export.md.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["write_configs_only", "add_node"])]
     import: Option<PathBuf>,
-    /// Report what --seed and --import would load and leave out, then exit
-    #[arg(long, requires = "source")]
-    dry_run: bool,
     /// Keep all data in memory
     ///
     /// Data is discarded on restart and by `tidegate dev reset`.
@@ -142,7 +139,7 @@ pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
     Box::pin(async move {
         // The files contain keys, so make them private to the user.
         rustix::process::umask(Mode::from_raw_mode(0o077));
-        if args.dry_run {
+        if globals.dry_run {
             for (source, plan) in Imports::read(args.import.as_deref(), args.seed.as_deref())?.plans
             {
                 output::print(&format!("Would import {source}\n{}", plan.report))?;
