@@ -54,7 +54,7 @@ fn check_key(
         .collect();
     let is_irrelevant = unsupported.len() == expanded.len();
     let is_required = requires_key(condition);
-    let (untagged, others): (Vec<_>, Vec<_>) = unsupported
+    let (untagged, others): (Vec<&ExpandedAction<'_>>, Vec<_>) = unsupported
         .into_iter()
         .partition(|(_, covered)| is_required && lacks_tag_key(view.catalog, covered, key));
     let code = if view.allows() {
@@ -62,15 +62,15 @@ fn check_key(
     } else {
         LintCode::DenyWithUnsupportedTagConditionKeyForService
     };
-    for (action, _) in untagged {
-        diagnostics.add(code, *action);
+    for &(action, _) in untagged {
+        diagnostics.add(code, action);
         diagnostics.relate(condition.key.span);
     }
     if is_irrelevant && !others.is_empty() {
         diagnostics.add(LintCode::IrrelevantConditionKey, condition.key);
     } else if is_required && view.allows() {
-        for (action, _) in others {
-            diagnostics.add(LintCode::UnsupportedActionForConditionKey, *action);
+        for &(action, _) in others {
+            diagnostics.add(LintCode::UnsupportedActionForConditionKey, action);
         }
     }
 }

@@ -115,7 +115,7 @@ fn decision_client_can_only_authorize() {
 
 #[test]
 fn tidegate_actions_exclude_power_users_and_compromised_keys() {
-    let service = crate::catalog::service("tidegate").unwrap();
+    let service = catalog::service("tidegate").unwrap();
     let context = Context::default();
     let ada = Principal::user("123456789012".parse().unwrap(), "/", "ada", "AIDA1234567890EXAMPLE");
     let effect = |names: &[&str], action: &str| {
@@ -128,7 +128,7 @@ fn tidegate_actions_exclude_power_users_and_compromised_keys() {
         let name = action.name;
         assert_eq!(effect(&["PowerUserAccess"], name), Effect::ImplicitDeny, "{name}");
         assert_eq!(effect(&["AdministratorAccess"], name), Effect::Allow, "{name}");
-        let is_write = action.access_level == crate::catalog::AccessLevel::Write;
+        let is_write = action.access_level == catalog::AccessLevel::Write;
         let expected = if is_write { Effect::ExplicitDeny } else { Effect::Allow };
         for leaked in ["", "V2", "V3"].map(|version| format!("{COMPROMISED_KEY_PREFIX}{version}")) {
             assert_eq!(

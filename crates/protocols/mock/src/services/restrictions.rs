@@ -7,7 +7,6 @@ use super::{
     invalid, names,
     request::{Encoding, Request},
     unmapped,
-    value::Value,
 };
 
 /// The types of Lambda resources that can have tags.
