@@ -26,7 +26,7 @@ from support.callers import (
 )
 from support.cluster import dev_cluster
 from support.permission_matrix.entities import PASSWORD
-from support.permission_matrix.matrix import NODE, Matrix, is_read, permission_matrix
+from support.permission_matrix.matrix import Matrix, is_read, permission_matrix
 from support.permission_matrix.organization import ORGANIZATIONS_OPERATIONS
 from support.permission_matrix.parameters import CHAINS, in_chains
 from support.tools import REPOSITORY
@@ -288,7 +288,7 @@ def cluster(tidegate):
 
 @pytest.fixture(scope="module")
 def workload(cluster) -> Workload:
-    with permission_matrix(Connection(cluster, NODE)) as matrix:
+    with permission_matrix(Connection(cluster)) as matrix:
         workload = Workload(matrix)
         workload.run()
     return workload

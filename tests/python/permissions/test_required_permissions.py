@@ -9,9 +9,10 @@ import re
 import pytest
 from botocore.loaders import Loader
 
-from support.callers import BEARER_OPERATIONS, grpc_methods
+from support.callers import BEARER_OPERATIONS, Connection, grpc_methods
+from support.cluster import dev_cluster
 from support.permission_matrix.entities import PASSWORD
-from support.permission_matrix.matrix import GOLDEN, golden_rows
+from support.permission_matrix.matrix import GOLDEN, golden_rows, permission_matrix
 from support.permission_matrix.organization import ORGANIZATIONS_OPERATIONS
 from support.permission_matrix.parameters import access_analyzer, aws_name, in_chains
 
@@ -35,6 +36,13 @@ NO_PERMISSION_REQUIRED = {
     "SignInService/SetRootPassword",
     "SignInService/CancelRootRecovery",
 }
+# The chains that cannot run at a read replica. The first two would keep it from seeing the policies
+# that the test writes, and only voters write backups.
+AT_VOTER = {
+    "ClusterService/FreezePropagation",
+    "ClusterService/HoldChange",
+    "ClusterService/CreateBackup",
+}
 
 
 def write_golden(rows: dict[str, str]) -> None:
@@ -52,10 +60,21 @@ def tester(matrix):
     return matrix.user("Tess")
 
 
+@pytest.fixture(scope="module")
+def voter_matrix(tidegate):
+    with (
+        dev_cluster(tidegate, nodes=1) as cluster,
+        permission_matrix(Connection(cluster)) as matrix,
+    ):
+        yield matrix
+
+
 @pytest.mark.parametrize(
     "chain", in_chains(OPERATIONS), ids=lambda chain: "+".join(chain).replace(" ", ":")
 )
-def test_operation(matrix, tester, chain):
+def test_operation(matrix, voter_matrix, tester, chain):
+    if chain[0] in AT_VOTER:
+        matrix, tester = voter_matrix, voter_matrix.user("Tess")
     if chain[0].endswith("ChangePassword"):
         tester = matrix.user("Tess")
         matrix.operator.call_ok("iam CreateLoginProfile", UserName=tester.name, Password=PASSWORD)

@@ -70,9 +70,14 @@ class LoginClient:
         self.tokens = self.tokens if "error" in response else response
         return response.get("error", "ok")
 
+    @property
+    def other_node(self) -> str:
+        """A read replica, if the cluster has one."""
+        return "n4" if "n4" in self.browser.cluster.node_names else "n1"
+
     def redeem(self, verifier: str = "") -> str:
         return self.exchange(
-            "n4",
+            self.other_node,
             grantType="authorization_code",
             code=self.code,
             codeVerifier=verifier or self.verifier,
@@ -91,7 +96,9 @@ class LoginClient:
     def client(self, service: str):
         token = self.tokens["accessToken"]
         keys = (token["accessKeyId"], token["secretAccessKey"])
-        return self.browser.cluster.client(service, "n4", "/strong", keys, token["sessionToken"])
+        return self.browser.cluster.client(
+            service, self.other_node, "/strong", keys, token["sessionToken"]
+        )
 
 
 def session_client(cluster: ConsoleCluster, response: dict, service: str = "sts"):

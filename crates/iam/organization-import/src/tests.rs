@@ -45,7 +45,9 @@ struct Files(BTreeMap<String, String>);
 impl Files {
     fn new(member: &Value) -> Self {
         let account = |id| json!({"Id": id, "Name": id, "Email": format!("{id}@example.com")});
-        let organization = json!({"Id": "o-abc", "Arn": "arn:aws:", "MasterAccountId": MANAGEMENT});
+        let organization_arn = format!("arn:aws:organizations::{MANAGEMENT}:organization/o-abc");
+        let organization =
+            json!({"Id": "o-abc", "Arn": organization_arn, "MasterAccountId": MANAGEMENT});
         let enabled = json!({"Type": "SERVICE_CONTROL_POLICY", "Status": "ENABLED"});
         let attachments = format!(
             "p-FullAWSAccess r-a\np-FullAWSAccess {MEMBER}\np-only_s3_ {MEMBER}\np-only_s3_ ou-a-b"
