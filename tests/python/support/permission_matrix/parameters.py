@@ -7,6 +7,7 @@ import base64
 
 from support.aws import READ_POLICY_JSON
 from support.callers import Caller, grpc_methods, trust_policy
+from support.cluster import HOME_REGION
 from support.permission_matrix.entities import (
     AUTOSCALING,
     CODECOMMIT,
@@ -582,7 +583,7 @@ def only_grpc(e: Entities) -> dict:
         ),
         "ResourceService/GetResource": lambda: {"arn": e.claim()["arn"]},
         "ResourceService/ListResources": dict,
-        "InstanceService/RegisterInstance": lambda: {"role_name": "Admin"},
+        "InstanceService/RegisterInstance": lambda: {"role_name": "Admin", "region": HOME_REGION},
         "InstanceService/ListInstances": dict,
         "InstanceService/DeregisterInstance": lambda: {
             "instance_id": e.instance()["instance"]["instance_id"]
