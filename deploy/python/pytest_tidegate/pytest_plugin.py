@@ -152,7 +152,7 @@ def tidegate(request, monkeypatch) -> Cluster:
 @pytest.fixture
 def tidegate_gateway(tidegate) -> Cluster:
     """The `tidegate` fixture, with a gateway that enforces policies in front of an empty moto."""
-    if "gateway" not in tidegate.profile["delayed"]:
+    if "gateway" not in tidegate.profile["endpoints"][-1]:
         pytest.fail("request tidegate_gateway as an argument, not dynamically", pytrace=False)
     return tidegate
 
