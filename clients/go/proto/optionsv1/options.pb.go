@@ -404,7 +404,7 @@ type Action struct {
 	DependentActions []string `protobuf:"bytes,4,rep,name=dependent_actions,json=dependentActions,proto3" json:"dependent_actions,omitempty"`
 	// The heading in docs/reference/permissions.md under which the action is listed. Required.
 	Section string `protobuf:"bytes,5,opt,name=section,proto3" json:"section,omitempty"`
-	// What the action allows, as a Markdown phrase for that page. Required.
+	// A description of the action for that page, as a Markdown phrase. Required.
 	Description string `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
 	// Text for that page's resource column, if the list of resource types is not precise enough.
 	ResourceDescription string `protobuf:"bytes,7,opt,name=resource_description,json=resourceDescription,proto3" json:"resource_description,omitempty"`

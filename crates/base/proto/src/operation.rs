@@ -1,4 +1,4 @@
-//! What the client and the server's registry know about each method, as derived from `proto/`.
+//! Method metadata for the client and the server's registry, derived from `proto/`.
 
 use prost::Message;
 

@@ -430,8 +430,8 @@ messages! {
         previous_epoch: u64 = (uint64, tag = "32");
         /// The source Raft group during a migration, or 0 otherwise.
         previous: u32 = (uint32, tag = "11");
-        /// During a migration, `true` once the destination has the whole account and only cleanup
-        /// of the source remains.
+        /// During a migration, `true` once the destination has the whole account. The source
+        /// must still delete its copy.
         moved: bool = (bool, tag = "12");
         /// AWS partition, or empty for `aws`.
         partition: String = (string, tag = "120");

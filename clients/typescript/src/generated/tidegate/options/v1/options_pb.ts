@@ -124,7 +124,7 @@ export type Action = Message<"tidegate.options.v1.Action"> & {
   section: string;
 
   /**
-   * What the action allows, as a Markdown phrase for that page. Required.
+   * A description of the action for that page, as a Markdown phrase. Required.
    *
    * @generated from field: string description = 6;
    */
