@@ -77,7 +77,7 @@ pub(super) struct Trust<'a> {
     owner: &'a Account,
     pub(super) policies: [Option<&'a Arc<CompiledPolicy>>; 2],
     pub(super) documents: Vec<PolicyDocument>,
-    is_changed: bool,
+    pub(super) is_changed: bool,
 }
 
 impl<'a> Trust<'a> {

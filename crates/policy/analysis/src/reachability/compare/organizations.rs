@@ -34,14 +34,20 @@ mod report;
 pub use report::{AccessKind, DifferenceGroup, OrganizationComparison};
 
 /// Compares what the root users, users and roles of two versions of an organization can do, and
-/// whom its RCPs let in. `only` restricts the comparison to the principal with that ARN.
+/// whom its RCPs let in.
+///
+/// `only` selects the results for the principal with that ARN. Every change in every account is
+/// still examined. Where the full result names a class of callers, such as a trusted account, the
+/// principal is evaluated in its place.
 pub fn compare_organizations(
     [old, new]: [&OrganizationAccounts; 2],
     only: Option<&str>,
     services: &ServiceDefinitions,
 ) -> OrganizationComparison {
     let pairs = old.accounts.iter().filter_map(|(id, a)| Some([a, new.accounts.get(id)?]));
-    let accounts: Vec<_> = pairs.map(AccountChange::new).collect();
+    let is_read = |id| [old, new].iter().all(|all| !all.unread.contains_key(&id));
+    let accounts: Vec<_> =
+        pairs.map(|pair @ [a, _]| AccountChange::new(pair, is_read(a.id))).collect();
     // No resource policy replaces an identity policy in these services, other than trust policies.
     let grant = resource_policy(&json!({
         "Effect": "Allow", "Principal": "*", "Resource": "*",
@@ -49,9 +55,9 @@ pub fn compare_organizations(
     }));
     let (cache, mut found) = (ComparisonCache::default(), Collector::default());
     found.report.moved = accounts.iter().filter(|a| a.is_moved).map(|a| a.latest().id).collect();
-    let is_selected = |account: &Account| only.is_none_or(|arn| account.member(arn).is_some());
+    // These accounts matter to every principal, because their roles can trust anyone.
     for (one, other) in [(old, new), (new, old)] {
-        for (id, _) in one.accounts.iter().filter(|(_, account)| is_selected(account)) {
+        for id in one.accounts.keys() {
             if !other.accounts.contains_key(id) {
                 found.report.add_unknown(id.as_str(), "the account is active in only one version");
             } else if organization_id(one, *id) != organization_id(other, *id) {
@@ -61,11 +67,15 @@ pub fn compare_organizations(
             }
         }
     }
-    let mut comparer = Comparer { accounts: &accounts, services, grant, cache, found };
+    let lists_classes = only.is_none();
+    let mut comparer =
+        Comparer { accounts: &accounts, services, grant, lists_classes, cache, found };
     for account in &accounts {
-        let is_read = [old, new].iter().all(|all| !all.unread.contains_key(&account.latest().id));
+        // The full result lists the callers of a changed role when it compares that role.
+        let may_be_caller = !lists_classes && account.has_new_trust;
         for (arn, versions) in account.members(only) {
-            if is_read && account.is_modified(&arn, &versions) {
+            if may_be_caller || is_read(account.latest().id) && account.is_modified(&arn, &versions)
+            {
                 comparer.compare_modified(account, &arn);
             }
             if let [Some(before), Some(after)] = &versions {
@@ -73,9 +83,7 @@ pub fn compare_organizations(
             }
         }
     }
-    if only.is_none() {
-        comparer.compare_outside_callers();
-    }
+    comparer.compare_outside_callers();
     comparer.found.finish()
 }
 
@@ -84,24 +92,37 @@ fn organization_id(all: &OrganizationAccounts, account: AccountId) -> Option<&st
 }
 
 /// One account in both versions.
+#[expect(clippy::struct_excessive_bools, reason = "the changes are independent")]
 struct AccountChange<'a> {
     versions: [&'a Account; 2],
     is_moved: bool,
     has_new_scps: bool,
     has_new_rcps: bool,
-    /// The roles that exist in both versions.
+    /// True if a role was created or deleted, or if its trust policy changed.
+    has_new_trust: bool,
+    /// True if the tags of a user or role changed.
+    has_new_tags: bool,
+    /// The roles of either version. Empty unless both versions were read.
     roles: Vec<Trust<'a>>,
 }
 
 impl<'a> AccountChange<'a> {
-    fn new(versions @ [old, new]: [&'a Account; 2]) -> Self {
-        let roles = old.trust.keys().filter(|arn| new.trust.contains_key(*arn));
+    fn new(versions @ [old, new]: [&'a Account; 2], is_read: bool) -> Self {
+        let added = new.trust.keys().filter(|arn| !old.trust.contains_key(*arn));
+        let roles = old.trust.keys().chain(added).filter(|_| is_read);
+        let roles: Vec<_> = roles.map(|arn| Trust::new(versions, arn)).collect();
+        let tags: BTreeMap<_, _> =
+            old.members.iter().map(|m| (&m.arn, &m.principal.tags)).collect();
+        let is_retagged =
+            |m: &Member| tags.get(&m.arn).is_some_and(|old| **old != m.principal.tags);
         Self {
             versions,
             is_moved: old.organization != new.organization,
             has_new_scps: level_texts(&old.service_control) != level_texts(&new.service_control),
             has_new_rcps: level_texts(&old.resource_control) != level_texts(&new.resource_control),
-            roles: roles.map(|arn| Trust::new(versions, arn)).collect(),
+            has_new_trust: roles.iter().any(|role| role.is_changed),
+            has_new_tags: new.members.iter().any(is_retagged),
+            roles,
         }
     }
 
@@ -155,11 +176,40 @@ fn uses_other_path(policy: &Arc<CompiledPolicy>) -> bool {
     keys(policy).any(|key| matches!(key, Key::Context(name) if name.ends_with("orgpaths")))
 }
 
+fn uses_resource_tag(policy: &Arc<CompiledPolicy>) -> bool {
+    keys(policy).any(|key| match key {
+        Key::Context(name) => name.contains(":resourcetag/"),
+        _ => matches!(key, Key::ResourceTag(..)),
+    })
+}
+
+/// Returns `true` if a member's access to the users and roles of `owner` can depend on their tags,
+/// or on its own unique ID, and those changed. A comparison uses the same ones for both versions.
+fn depends_on_changed_attributes(
+    home: &AccountChange<'_>,
+    [before, after]: [&Member; 2],
+    owner: &AccountChange<'_>,
+) -> bool {
+    let trust = || owner.roles.iter().flat_map(|role| role.policies).flatten();
+    let tests_tags = || {
+        let sets = zip(home.versions, [before, after]).map(|(a, m)| a.policy_set(m, None));
+        sets.iter().flat_map(PolicySet::all).any(uses_resource_tag)
+            || trust().any(uses_resource_tag)
+            || owner.rcps().any(uses_resource_tag)
+    };
+    let ids @ [old_id, new_id] = [before, after].map(|member| &*member.principal.entity_id);
+    let names_id = |policy: &Arc<CompiledPolicy>| ids.iter().any(|id| policy.text().contains(id));
+    owner.has_new_tags && tests_tags()
+        || old_id != new_id && (trust().any(names_id) || owner.rcps().any(names_id))
+}
+
 struct Comparer<'a> {
     accounts: &'a [AccountChange<'a>],
     services: &'a ServiceDefinitions,
     /// The most that a resource policy can grant.
     grant: Option<Arc<CompiledPolicy>>,
+    /// True if the result can name classes of callers instead of each member.
+    lists_classes: bool,
     cache: ComparisonCache,
     found: Collector,
 }
@@ -195,9 +245,10 @@ impl Comparer<'_> {
             self.found.add(subject, &AccessKind::ResourcePolicy, &granted, &rest);
         }
         for owner in self.accounts {
-            if home.is_moved || owner.has_new_rcps || owner.latest().id == home.latest().id {
-                self.compare_access(home, member, owner);
+            if depends_on_changed_attributes(home, member, owner) {
+                self.found.report.add_unknown(&latest.arn, SearchLimit::Attributes.description());
             }
+            self.compare_access(home, member, owner);
         }
     }
 
@@ -215,20 +266,26 @@ impl Comparer<'_> {
             let result = self.compare(home, member, Some(owner), &kind);
             self.found.add(subject, &kind, &result, &CHANGES);
         }
-        if is_rcp_moved {
+        if is_rcp_moved || owner.has_new_rcps && !self.lists_classes {
             let subject = Subject::Principal(latest, Some(owner.latest().id));
             let result = self.compare(home, member, Some(owner), &AccessKind::ResourcePolicy);
             self.found.add(subject, &AccessKind::ResourcePolicy, &result, &CHANGES);
         }
+        // Within an account, `compare_modified` covers trust policies.
+        let has_new_trust = owner.has_new_trust && !is_own;
         // The root user cannot assume roles.
         if latest.principal.kind == PrincipalKind::Root
-            || !(home.is_moved || home.has_new_scps || owner.has_new_rcps)
+            || !(home.is_moved
+                || is_own && home.has_new_scps
+                || owner.has_new_rcps
+                || has_new_trust)
         {
             return;
         }
         for role in &owner.roles {
             let is_affected = is_rcp_moved
                 || owner.has_new_rcps
+                || has_new_trust && role.is_changed
                 || home.is_moved && role.policies.into_iter().flatten().any(uses_principal_path);
             let sessions = latest.named_sessions(&role.documents).into_iter();
             let sessions: Vec<_> =
@@ -294,7 +351,7 @@ impl Comparer<'_> {
             {
                 self.found.report.add_unknown(id.as_str(), SearchLimit::Position.description());
             }
-            if !account.has_new_rcps {
+            if !(account.has_new_rcps && self.lists_classes) {
                 continue;
             }
             let key = account.versions.map(|account| level_texts(&account.resource_control));

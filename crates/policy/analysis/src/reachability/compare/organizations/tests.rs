@@ -102,3 +102,50 @@ fn a_move_is_unknown_if_a_policy_tests_the_path_of_the_resource() {
     let result = compare_organizations(versions.each_ref(), None, &ServiceDefinitions::default());
     assert_eq!(result.outcome(AccessChange::Widened), Outcome::Unknown);
 }
+
+const BOB: &str = "arn:aws:iam::111111111111:user/bob";
+
+/// Builds two accounts. Bob may do everything to a resource that is not tagged as locked. `role`
+/// has the account of the only role, the principal that it trusts, and its tag.
+fn with_role(role: Option<[&str; 3]>) -> OrganizationAccounts {
+    let unlocked = json!({"StringNotEquals": {"aws:ResourceTag/state": "locked"}});
+    let own = json!({"PolicyName": "p", "PolicyDocument": document("Allow", "*", "*", &unlocked)});
+    let accounts = ["111111111111", "222222222222"].map(|id| {
+        let bob = json!({"Arn": BOB, "UserId": "AIDABOB", "UserPolicyList": [own]});
+        let role = role.filter(|[owner, ..]| *owner == id).map(|[_, trusted, tag]| {
+            json!({"Arn": format!("arn:aws:iam::{id}:role/r"), "RoleId": "AROAR",
+                "Tags": [{"Key": "state", "Value": tag}],
+                "AssumeRolePolicyDocument": {"Statement": {"Effect": "Allow",
+                    "Action": "sts:AssumeRole", "Principal": {"AWS": trusted}}}})
+        });
+        let users = BOB.contains(id).then_some(bob);
+        let details =
+            json!({"UserDetailList": users.as_slice(), "RoleDetailList": role.as_slice()});
+        let details = AccountDetails::parse(&details.to_string()).unwrap();
+        let account = Account::new(&details, id.parse().ok()).unwrap();
+        (account.id, account)
+    });
+    OrganizationAccounts { accounts: accounts.into(), ..OrganizationAccounts::default() }
+}
+
+#[test]
+fn one_principal_is_affected_by_roles_in_every_account() {
+    for owner in ["111111111111", "222222222222"] {
+        let trusts = |trusted| Some([owner, trusted, "open"]);
+        for (old, new, expected) in [
+            (trusts("999999999999"), trusts("111111111111"), Outcome::Refuted),
+            (trusts("999999999999"), trusts("*"), Outcome::Refuted),
+            (None, trusts(BOB), Outcome::Refuted),
+            (Some([owner, "111111111111", "locked"]), trusts("111111111111"), Outcome::Unknown),
+            (trusts("999999999999"), trusts("888888888888"), Outcome::Proved),
+            (trusts(BOB), None, Outcome::Proved),
+        ] {
+            let (versions, services) = ([old, new].map(with_role), ServiceDefinitions::default());
+            let [one, all] = [Some(BOB), None].map(|only| {
+                compare_organizations(versions.each_ref(), only, &services)
+                    .outcome(AccessChange::Widened)
+            });
+            assert!(one == expected && all >= one, "{old:?} to {new:?}: {one:?}, {all:?}");
+        }
+    }
+}
