@@ -59,8 +59,9 @@ pub use account::{
 pub use caller::{Caller, CallerKind};
 pub use compare::{
     AccessChange, AccessKind, CompareScope, Comparison, Coverage, Difference, DifferenceGroup,
-    OrganizationComparison, SearchLimit, compare, compare_accounts, compare_organizations,
-    compare_policies, compare_while, compare_with_resource_policy, isolate_policy,
+    OrganizationComparison, SearchLimit, compare, compare_accounts, compare_as_each_kind,
+    compare_organizations, compare_policies, compare_while, compare_with_resource_policy,
+    isolate_policy,
 };
 pub use external::{Exposure, ExternalAccess, ExternalAccessReport, TrustZone, external_access};
 pub use formula::{Formula, Literal, Predicate};

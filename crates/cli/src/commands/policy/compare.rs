@@ -18,7 +18,7 @@ use tidegate_policy_analysis::{
     cases::PrincipalSpec,
     reachability::{
         AccessChange, Account, CompareScope, Comparison, Difference, Outcome, SearchLimit, Witness,
-        compare_accounts, compare_policies, isolate_policy,
+        compare_accounts, compare_as_each_kind,
     },
 };
 
@@ -46,7 +46,7 @@ pub(crate) struct CompareArgs {
     old: PathBuf,
     /// New version
     new: PathBuf,
-    /// Policy type [default: inferred]
+    /// Policy type [default: every type that both files could be]
     #[arg(long, value_enum)]
     kind: Option<PolicyKindArg>,
     /// Principal to compare for: an ARN, a service or `anonymous`
@@ -129,26 +129,36 @@ fn compare_files(
     args: &CompareArgs,
     services: &ServiceDefinitions,
 ) -> Result<Comparison, BoxError> {
-    let (old, kind) = load_version(&args.old, args.kind.map(Into::into))?;
-    let (new, _) = load_version(&args.new, Some(kind))?;
-    let [old, new] = [&old, &new].map(|policy| isolate_policy(policy, kind));
-    // Without a resource policy, an owner would deny everything to callers in other accounts.
-    let owner = args.resource_account.filter(|_| new.resource.is_some());
-    let scope = match &args.principal {
-        None => CompareScope::all_callers(&old, &new, owner),
-        Some(arn) => {
-            let principal =
-                PrincipalSpec::new(arn).principal().map_err(|e| UsageError(e.to_string()))?;
-            let principal =
-                principal.in_partition(ArnRef::parse(arn).map_or("aws", |arn| arn.partition));
-            let policy_must_allow = new.resource.is_some();
-            CompareScope { owner, policy_must_allow, ..CompareScope::for_arn(principal) }
-        }
+    let (old, new) = (files::read_policy(&args.old)?, files::read_policy(&args.new)?);
+    let (kind, others) = match args.kind {
+        Some(kind) => (PolicyKind::from(kind), Vec::new()),
+        None => possible_kinds(&old, &new),
     };
-    let scope = CompareScope { services: services.clone(), ..scope };
-    let comparison = compare_policies([&old, &new], kind, &scope, &|| true);
+    let read = |kind: PolicyKind| -> Result<_, BoxError> {
+        Ok((
+            kind,
+            [compile_version(&args.old, &old, kind)?, compile_version(&args.new, &new, kind)?],
+        ))
+    };
+    let mut readings = vec![read(kind)?];
+    readings.extend(others.into_iter().filter_map(|kind| read(kind).ok()));
+    // Without a resource policy, an owner would deny everything to callers in other accounts.
+    let owner = args.resource_account.filter(|_| kind.has_principals());
+    let mut only = None;
+    if let Some(arn) = &args.principal {
+        let principal =
+            PrincipalSpec::new(arn).principal().map_err(|e| UsageError(e.to_string()))?;
+        let principal =
+            principal.in_partition(ArnRef::parse(arn).map_or("aws", |arn| arn.partition));
+        let policy_must_allow = kind.has_principals();
+        only = Some(CompareScope { owner, policy_must_allow, ..CompareScope::for_arn(principal) });
+    }
+    let comparison = compare_as_each_kind(&readings, |[old, new]| {
+        let scope = only.clone().unwrap_or_else(|| CompareScope::all_callers(old, new, owner));
+        CompareScope { services: services.clone(), ..scope }
+    });
     let mut widened = comparison.differences.iter().filter(|d| d.change == AccessChange::Widened);
-    if new.resource.is_some() && owner.is_none() && widened.any(|d| d.assumption.is_some()) {
+    if kind.has_principals() && owner.is_none() && widened.any(|d| d.assumption.is_some()) {
         notice!(
             "note: any account may own the resource; to name its owner, pass --resource-account"
         );
@@ -156,25 +166,36 @@ fn compare_files(
     Ok(comparison)
 }
 
-/// Loads a policy, and returns its type too.
-fn load_version(
+/// Returns the most likely type of two versions, and the other types that have the same elements.
+fn possible_kinds(old: &str, new: &str) -> (PolicyKind, Vec<PolicyKind>) {
+    use PolicyKind::{
+        Boundary, Identity, Resource, ResourceControl, ServiceControl, Session, Trust,
+    };
+    match [old, new].map(files::infer_kind) {
+        [Identity, _] => (Identity, vec![Boundary, Session, ServiceControl]),
+        [Trust, Trust] => (Trust, Vec::new()),
+        // A resource policy is also compared as one that must allow, which covers trust policies.
+        _ => (Resource, vec![ResourceControl]),
+    }
+}
+
+fn compile_version(
     path: &Path,
-    kind: Option<PolicyKind>,
-) -> Result<(Arc<CompiledPolicy>, PolicyKind), BoxError> {
+    text: &str,
+    kind: PolicyKind,
+) -> Result<Arc<CompiledPolicy>, BoxError> {
     let name = files::display_name(path);
-    let text = files::read_policy(path)?;
-    let kind = kind.unwrap_or_else(|| files::infer_kind(&text));
     // A reference policy need not be attachable, so a trust policy may use the grammar of other
     // resource policies, such as `"Principal": "*"`.
     let grammar = if kind == PolicyKind::Trust { PolicyKind::Resource } else { kind };
-    let document = PolicyDocument::parse(&text, grammar)
+    let document = PolicyDocument::parse(text, grammar)
         .map_err(|e| format!("invalid policy `{name}`: {e}"))?;
     // Use the same source for both versions so that they are treated as one policy.
     let source = match kind {
         PolicyKind::Trust => PolicySource::Trust("role".into()),
         _ => PolicySource::Resource("policy".into()),
     };
-    Ok((CompiledPolicy::compile(source, &document).into(), kind))
+    Ok(CompiledPolicy::compile(source, &document).into())
 }
 
 /// Converts an example request to JSON.

@@ -43,7 +43,7 @@ mod targets;
 
 pub use accounts::compare_accounts;
 pub(crate) use contexts::resource_policy;
-pub use contexts::{compare_policies, compare_with_resource_policy};
+pub use contexts::{compare_as_each_kind, compare_policies, compare_with_resource_policy};
 pub use organizations::{
     AccessKind, DifferenceGroup, OrganizationComparison, compare_organizations,
 };

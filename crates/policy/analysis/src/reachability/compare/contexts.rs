@@ -13,7 +13,7 @@ use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, PrincipalKind,
 };
 
-use super::{CompareScope, Comparison, Effort};
+use super::{CHANGES, CompareScope, Comparison, Effort, isolate_policy};
 use crate::reachability::{account::Member, who_can::allow_all_policy};
 
 const OTHER_ALLOW: &str = "with another policy that allows it";
@@ -35,6 +35,39 @@ pub fn compare_policies(
     should_continue: &dyn Fn() -> bool,
 ) -> Comparison {
     Effort::listing(should_continue).compare_policies(sets, kind, scope)
+}
+
+/// Compares two versions of a policy that could be of several types. A change is proved absent only
+/// if it is absent for each type.
+///
+/// `readings` has both versions for each type, starting with the most likely one. The other types
+/// only add examples of the changes that it lacks. `scope` receives the isolated versions.
+pub fn compare_as_each_kind(
+    readings: &[(PolicyKind, [Arc<CompiledPolicy>; 2])],
+    scope: impl Fn([&PolicySet; 2]) -> CompareScope,
+) -> Comparison {
+    let mut total = Comparison::default();
+    for (index, (kind, versions)) in readings.iter().enumerate() {
+        let sets = versions.each_ref().map(|policy| isolate_policy(policy, *kind));
+        let effort = Effort { lists_differences: index == 0, ..Effort::listing(&|| true) };
+        let mut found = effort.compare_policies(sets.each_ref(), *kind, &scope(sets.each_ref()));
+        if index == 0 {
+            total = found;
+        } else {
+            found.differences.retain(|difference| !total.has_change(difference.change));
+            found.unproved.retain(|change, _| !total.has_change(*change));
+            found.limits.clear();
+            total.merge_overlapping(found.assuming(match kind {
+                PolicyKind::ServiceControl => "as an SCP, with other policies that allow it",
+                PolicyKind::ResourceControl => "as an RCP, with other policies that allow it",
+                _ => "as another type of policy, with other policies that allow it",
+            }));
+        }
+        if CHANGES.iter().all(|change| total.has_change(*change)) {
+            break;
+        }
+    }
+    total
 }
 
 /// Compares what two versions of one principal's policies let a resource policy grant it. That
@@ -173,4 +206,41 @@ pub(crate) fn resource_policy(statements: &Value) -> Option<Arc<CompiledPolicy>>
     let text = json!({"Version": "2012-10-17", "Statement": statements}).to_string();
     let document = PolicyDocument::parse(&text, PolicyKind::Resource).ok()?;
     Some(Arc::new(CompiledPolicy::compile(PolicySource::Resource("assumed".into()), &document)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reachability::Outcome::{Proved, Refuted};
+
+    #[test]
+    fn a_proof_holds_for_each_kind() {
+        use PolicyKind::{Boundary, Identity, ServiceControl, Session};
+        let allow = |action| json!({"Effect": "Allow", "Action": action, "Resource": "*"});
+        let deny_root = |action| {
+            json!({"Effect": "Deny", "Action": action, "Resource": "*",
+                "Condition": {"ArnLike": {"aws:PrincipalArn": "arn:aws:iam::*:root"}}})
+        };
+        let all: &[_] = &[Identity, Boundary, Session, ServiceControl];
+        for (versions, kinds, expected) in [
+            (["*", "sqs:*"].map(deny_root), all, [Refuted, Proved]),
+            (["*", "sqs:*"].map(deny_root), &[Identity], [Proved, Proved]),
+            (["sqs:*", "sqs:Get*"].map(allow), all, [Proved, Refuted]),
+            (["sqs:*", "SQS:**"].map(allow), all, [Proved, Proved]),
+        ] {
+            let read = |&kind: &PolicyKind| {
+                let compile = |statement: &Value| {
+                    let text = json!({"Statement": statement}).to_string();
+                    let document = PolicyDocument::parse(&text, kind).unwrap();
+                    Arc::new(CompiledPolicy::compile(PolicySource::Resource("p".into()), &document))
+                };
+                (kind, versions.each_ref().map(compile))
+            };
+            let readings: Vec<_> = kinds.iter().map(read).collect();
+            let found = compare_as_each_kind(&readings, |[old, new]| {
+                CompareScope::all_callers(old, new, None)
+            });
+            assert_eq!(CHANGES.map(|change| found.outcome(change)), expected, "{versions:?}");
+        }
+    }
 }
