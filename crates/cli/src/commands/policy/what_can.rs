@@ -119,6 +119,7 @@ fn to_json(found: &WhatCan, expand: Option<&Catalog<'_>>) -> Value {
         let mut entry = json!({
             "action": grant.action,
             "resource": grant.resource,
+            "other_accounts_only": grant.is_foreign,
             "statement": grant.statement.as_ref().map(statement_json),
         });
         if let Some(catalog) = expand {
@@ -159,9 +160,10 @@ fn to_text(found: &WhatCan, expand: Option<&Catalog<'_>>) -> Result<String, BoxE
             when => when.to_string(),
         };
         let granted_by = granted_by.unwrap_or_else(|| "root user privileges".to_owned());
+        let place = if grant.is_foreign { " in other accounts" } else { "" };
         grants.add_row([
             actions.next().unwrap_or_default(),
-            grant.resource.clone(),
+            format!("{}{place}", grant.resource),
             when,
             granted_by,
         ]);

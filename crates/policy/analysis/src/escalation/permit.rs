@@ -7,6 +7,7 @@
 use core::time::Duration;
 use std::{borrow::Cow, rc::Rc, sync::Arc};
 
+use tidegate_base::AccountId;
 use tidegate_policy::{
     Assumption, Context, Guardrails, PolicySet, Principal, Request, SessionContext, StatementRef,
     UnknownKeys, authorize,
@@ -155,11 +156,14 @@ impl Solver<'_> {
         if values.0.iter().any(|(name, _)| !matches!(Key::new(name), Key::Context(_))) {
             context = simulated_context(context);
         }
+        // RCPs do not govern the resources of other accounts.
+        let is_own =
+            AccountId::in_arn(self.attempt.resource()).is_none_or(|id| id == self.owner.id);
         let guardrails = Guardrails {
             principal_organization: None,
             owner_organization: self.owner.organization.as_deref(),
             service_control: self.actor.home.as_ref().map_or(&[], |home| &home.service_control),
-            resource_control: &self.owner.resource_control,
+            resource_control: if is_own { &self.owner.resource_control } else { &[] },
         };
         let request = self.request(principal, &context);
         let has_tags = !values.tags().is_empty()

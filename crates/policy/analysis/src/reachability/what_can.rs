@@ -13,6 +13,7 @@ use super::{
     known::PartialRequest,
     symbolic::{SymbolicDecision, SymbolicRequest, evaluate_symbolic_with},
 };
+use tidegate_base::AccountId;
 use tidegate_policy::{
     Action, ActionBlock, Context, PolicySet, Request, StatementEffect, StatementRef,
     catalog::{AccessLevel, Catalog, CatalogAction, Service},
@@ -31,6 +32,8 @@ pub struct Grant {
     pub when: Formula,
     /// The granting statement, or `None` for the root user's implicit permissions.
     pub statement: Option<StatementRef>,
+    /// True if it applies only to other accounts' resources, which the RCPs do not govern.
+    pub is_foreign: bool,
     /// The action pattern (lowercased) and the resource pattern.
     patterns: (Glob, Glob),
 }
@@ -45,7 +48,9 @@ impl Grant {
     /// Returns `true` if this grant allows `request`, which must come from the analyzed principal.
     pub fn allows(&self, request: &Request<'_>) -> bool {
         let matches = |glob: &Glob, text: &str| Matcher::glob(glob).matches(text);
-        matches(&self.patterns.0, request.action.lower())
+        let owner = request.resource_account.or_else(|| AccountId::in_arn(request.resource));
+        (!self.is_foreign || owner.is_some() && owner != request.principal.account)
+            && matches(&self.patterns.0, request.action.lower())
             && matches(&self.patterns.1, request.resource)
             && self.when.evaluate(request)
     }
@@ -86,6 +91,7 @@ pub struct WhatCan {
 
 /// Returns the permissions that `member`'s identity-based policies grant on the account's
 /// resources, after applying its permissions boundary, organization policies and explicit denies.
+/// A permission that the RCPs restrict is also listed for the resources of other accounts.
 ///
 /// Resource-based policies, including role trust policies, are not considered. Use
 /// [`super::who_can()`] to analyze access to a specific resource.
@@ -93,10 +99,28 @@ pub fn what_can(account: &Account, member: &Member) -> WhatCan {
     let set = account.policy_set(member, None);
     let documents = DocumentCache::new(&[&set]);
     let caller = Caller::from_member(member);
-    let collector = GrantCollector { set: &set, documents: &documents, caller: &caller };
-    let mut grants =
-        if caller.kind == CallerKind::Root { collector.root() } else { collector.grants() };
-    remove_redundant(&mut grants);
+    let collect = |set: &PolicySet| {
+        let collector = GrantCollector { set, documents: &documents, caller: &caller };
+        let mut grants =
+            if caller.kind == CallerKind::Root { collector.root() } else { collector.grants() };
+        remove_redundant(&mut grants);
+        grants
+    };
+    let mut grants = collect(&set);
+    if !set.resource_control.is_empty() {
+        let owner = |grant: &Grant| AccountId::in_arn(&grant.resource);
+        grants.retain(|grant| owner(grant).is_none_or(|owner| owner == account.id));
+        let mut foreign = collect(&PolicySet { resource_control: Vec::new(), ..set.clone() });
+        foreign.retain(|new| {
+            let is_same = |listed: &Grant| {
+                listed.action == new.action
+                    && listed.resource == new.resource
+                    && listed.when == new.when
+            };
+            owner(new) != Some(account.id) && !grants.iter().any(is_same)
+        });
+        grants.extend(foreign.into_iter().map(|grant| Grant { is_foreign: true, ..grant }));
+    }
     let services = summarize(&Catalog::new(&account.services), &grants);
     WhatCan { grants, services }
 }
@@ -116,7 +140,14 @@ impl GrantCollector<'_> {
             return Vec::new();
         }
         let patterns = (action, resource);
-        vec![Grant { action: "*".into(), resource: "*".into(), when, statement: None, patterns }]
+        vec![Grant {
+            action: "*".into(),
+            resource: "*".into(),
+            when,
+            statement: None,
+            is_foreign: false,
+            patterns,
+        }]
     }
 
     fn grants(&self) -> Vec<Grant> {
@@ -159,6 +190,7 @@ impl GrantCollector<'_> {
                     resource: resource.to_string(),
                     when: Formula::all(when),
                     statement: Some(statement_ref.clone()),
+                    is_foreign: false,
                     patterns: (pattern.clone(), resource),
                 };
                 if grant.when != Formula::False {
@@ -220,7 +252,7 @@ fn summarize(catalog: &Catalog<'_>, grants: &[Grant]) -> Vec<ServiceAccess> {
             match grant.condition_for(action) {
                 Formula::False => {}
                 when => {
-                    let full = when == Formula::True && grant.resource == "*";
+                    let full = when == Formula::True && grant.resource == "*" && !grant.is_foreign;
                     granted.insert((action.service, action.name), full);
                 }
             }

@@ -17,7 +17,7 @@ use serde_json::json;
 use tidegate_base::AccountId;
 use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, PolicyType, Request,
-    authorize,
+    StatementEffect, authorize,
 };
 
 mod organization;
@@ -126,11 +126,43 @@ impl PrincipalAccess {
 /// If the target includes STS actions on roles of the account, there is one such list for each
 /// role, evaluated with its trust policy.
 pub fn who_can(account: &Account, target: &Target<'_>) -> Vec<PrincipalAccess> {
-    who_can_while(account, target, &|| true)
+    let mut rows = who_can_while(account, target, &|| true);
+    add_foreign_access(account, target, &mut rows);
+    rows
+}
+
+/// Adds the members that RCPs keep out of `rows`, if the target also matches resources of other
+/// accounts. The RCPs do not govern those.
+fn add_foreign_access(account: &Account, target: &Target<'_>, rows: &mut Vec<PrincipalAccess>) {
+    // The objects of one bucket have one owner.
+    let container = target.resource.split('/').next().unwrap_or_default();
+    let has_any_owner = target.known_owner().is_none() && container.contains(['*', '?']);
+    let action = Glob::new(&target.action.to_ascii_lowercase());
+    let statements = account.resource_control.iter().flatten().flat_map(|p| p.statements());
+    let denies = statements.filter(|statement| statement.effect == StatementEffect::Deny);
+    let mut denied = denies.flat_map(|statement| &statement.actions.patterns);
+    if !(has_any_owner
+        && target.is_policy_unknown
+        && denied.any(|p| Glob::new(p).intersects(&action)))
+    {
+        return;
+    }
+    let owner = caller::unmentioned_account([], &[account.id]);
+    for new in who_can_while(account, &Target { owner, ..*target }, &|| true) {
+        let is_same = |row: &PrincipalAccess| row.caller.name == new.caller.name;
+        if new.outcome != Outcome::Proved
+            && new.caller.principal.account == Some(account.id)
+            && rows.iter().all(|row| !is_same(row) || row.outcome == Outcome::Proved)
+        {
+            rows.retain(|row| !is_same(row));
+            rows.push(new);
+        }
+    }
 }
 
 /// Like [`who_can`], but stops once `should_continue` returns `false`. The remaining principals are
-/// returned with an unknown outcome and no grants.
+/// returned with an unknown outcome and no grants. The account's RCPs apply to every resource that
+/// has no known owner.
 pub fn who_can_while(
     account: &Account,
     target: &Target<'_>,

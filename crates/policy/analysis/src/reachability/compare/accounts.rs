@@ -168,6 +168,7 @@ impl<'a> Versions<'a> {
         let services = new.services.clone();
         let scope = CompareScope { services, ..CompareScope::for_member(member) };
         let mut total = effort.compare(sets.each_ref(), &scope);
+        effort.add_foreign_resources(&mut total, sets.each_ref(), &scope, new.id);
         if self.is_changed && self.members.iter().all(Option::is_some) {
             let found =
                 effort.compare_with_resource_policy(sets.each_ref(), &scope, may_be_trusted);

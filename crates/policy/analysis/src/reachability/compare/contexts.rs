@@ -5,7 +5,7 @@
 //! only "allows" differs from the rest. Each other distinction needs one context that reveals it,
 //! so versions that are equal in these contexts are equal with any other policies.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use serde_json::{Value, json};
 use tidegate_base::AccountId;
@@ -24,6 +24,7 @@ const NO_IDENTITY_ALLOW: &str =
 const LIMITED: &str =
     "within the resource's account, with a boundary or session policy that omits it";
 const RESOURCE_ALLOW: &str = "with a resource policy that allows it";
+const FOREIGN: &str = "on another account's resource, which the RCPs do not govern";
 const EXEMPTION: &str = "with a resource policy that exempts it from a deny through NotPrincipal";
 
 /// Compares two versions of a policy of type `kind`, next to any other policies. `sets` are the
@@ -173,6 +174,36 @@ impl Effort<'_> {
             total.merge_overlapping(found.assuming(RESOURCE_ALLOW));
         }
         total
+    }
+
+    /// Adds the differences that the RCPs of the account `home` hide from `total`, because those
+    /// policies do not govern the resources of other accounts.
+    pub(super) fn add_foreign_resources(
+        self,
+        total: &mut Comparison,
+        sets: [&PolicySet; 2],
+        scope: &CompareScope,
+        home: AccountId,
+    ) {
+        if sets.iter().all(|set| set.resource_control.is_empty()) {
+            return;
+        }
+        // An S3 ARN does not name its owner, and an object's key can contain any account ID.
+        let deny_own = resource_policy(&json!({
+            "Effect": "Deny", "Principal": "*", "NotAction": "s3:*",
+            "Resource": format!("arn:*:*:*:{home}:*"),
+        }));
+        let mut found = self.compare_edited(sets, scope, |set| {
+            set.resource_control.clear();
+            set.identity.extend(deny_own.clone());
+        });
+        found.differences.retain_mut(|new| {
+            let listed = total.differences.iter().filter(|listed| listed.change == new.change);
+            let listed: BTreeSet<&String> = listed.flat_map(|listed| &listed.actions).collect();
+            new.actions.retain(|action| !listed.contains(action));
+            listed.is_empty() || !new.actions.is_empty()
+        });
+        total.merge(found.assuming(FOREIGN));
     }
 
     /// Compares a member's policies next to a `Deny` whose `NotPrincipal` lists the member. Having

@@ -7,7 +7,7 @@ use tidegate_policy::{
     Action, CompiledPolicy, Context, PolicySet, Principal, Request, internals::Key,
 };
 
-use super::{AccessEvaluator, PrincipalAccess, Target, who_can};
+use super::{AccessEvaluator, PrincipalAccess, Target, add_foreign_access, who_can};
 use crate::reachability::{
     OrganizationAccounts, account::Account, caller::CallerKind, documents::DocumentCache,
     glob::Glob, simplify::Simplifier, symbolic::resource_glob,
@@ -25,7 +25,12 @@ pub fn who_can_in_organization(
     let mut finder = Finder { organization, simplifier: Simplifier::default() };
     let accounts = &organization.accounts;
     let Some(owner) = target.known_owner() else {
-        return accounts.values().flat_map(|owner| finder.access_to(owner, target)).collect();
+        let mut rows: Vec<_> =
+            accounts.values().flat_map(|owner| finder.access_to(owner, target)).collect();
+        for account in accounts.values() {
+            add_foreign_access(account, target, &mut rows);
+        }
+        return rows;
     };
     let lacks_trust = target.is_only_roles()
         && target.policy.is_none()

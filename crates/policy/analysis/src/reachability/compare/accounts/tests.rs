@@ -1,9 +1,10 @@
 //! Tests for comparing two versions of an account.
 
 use serde_json::{Value, json};
+use tidegate_policy::PolicySource;
 
 use super::*;
-use crate::reachability::{AccessChange, Outcome};
+use crate::reachability::{AccessChange, Outcome, Target, what_can, who_can};
 
 fn account(policy: &str, trusted: &str) -> Account {
     let text = format!(
@@ -130,4 +131,33 @@ fn one_principal_includes_sessions_and_trust_policies() {
     assert_eq!(widened(&old, &account("s3:*", "111122223333"), Some(session)), Outcome::Refuted);
     assert_eq!(widened(&old, &account("s3:GetObject", ADA), Some(ADA)), Outcome::Refuted);
     assert_eq!(widened(&old, &account("s3:GetObject", ADA), Some(session)), Outcome::Proved);
+}
+
+#[test]
+fn rcps_govern_only_the_resources_of_their_account() {
+    const SEND: &str = "sqs:SendMessage";
+    let rcp = json!({"Version": "2012-10-17", "Statement":
+        {"Effect": "Deny", "Principal": "*", "Action": "sqs:*", "Resource": "*"}});
+    let rcp = PolicyDocument::parse(&rcp.to_string(), PolicyKind::ResourceControl).unwrap();
+    let rcp = Arc::new(CompiledPolicy::compile(PolicySource::ResourceControl("p".into()), &rcp));
+    let account = |own: &Value| {
+        let rcps = vec![vec![Arc::clone(&rcp)]];
+        tagged_account(own, &trusts(ADA), ["red"; 2]).in_organization(None, Vec::new(), rcps)
+    };
+    let old = account(&statement("Allow", "s3:GetObject"));
+    for (resource, expected) in [
+        ("*", Outcome::Refuted),
+        ("arn:aws:sqs:eu-west-1:999999999999:q", Outcome::Refuted),
+        ("arn:aws:sqs:eu-west-1:123456789012:q", Outcome::Proved),
+        ("arn:aws:sqs:*:123456789012:*", Outcome::Proved),
+    ] {
+        let new = account(&json!({"Effect": "Allow", "Action": SEND, "Resource": resource}));
+        assert_eq!(widened(&old, &new, None), expected, "{resource}");
+        let grants = what_can(&new, &new.member(ADA).unwrap()).grants;
+        assert_eq!(grants.is_empty(), expected == Outcome::Proved, "{resource}");
+        let rows =
+            who_can(&new, &Target { is_policy_unknown: true, ..Target::new(SEND, resource) });
+        let ada = rows.iter().find(|row| &*row.caller.name == ADA).unwrap();
+        assert_eq!(ada.outcome, expected, "{resource}");
+    }
 }
