@@ -30,6 +30,7 @@ pub mod escalation;
 pub mod export;
 mod lint;
 pub mod reachability;
+pub mod service_control;
 mod shared_providers;
 
 pub use lint::{

@@ -242,8 +242,9 @@ fn compare_refutes_widening_for_any_caller_and_variable() {
     for (old, new, expected) in cases {
         write_policy(dir.path(), "old.json", old);
         write_policy(dir.path(), "new.json", new);
-        let command =
-            "policy compare old.json new.json --resource-account 123456789012 --fail-on widened";
+        let has_principal = new[0].contains(r#""Principal""#);
+        let owner = if has_principal { " --resource-account 123456789012" } else { "" };
+        let command = format!("policy compare old.json new.json{owner} --fail-on widened");
         let (code, out, err) = run(dir.path(), &format!("{command} -o json"));
         assert_eq!(code, 1, "{new:?}: {out}");
         let json: Value = serde_json::from_str(&out).expect(&err);

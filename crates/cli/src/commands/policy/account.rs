@@ -10,9 +10,12 @@ use std::{
 use tidegate_base::AccountId;
 use tidegate_files::InputDir;
 use tidegate_policy::{CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySource};
-use tidegate_policy_analysis::reachability::{
-    Account, AccountDetails, BoundaryDetail, Document, GroupDetail, InlinePolicy,
-    ManagedPolicyDetail, PolicyLevels, RoleDetail, UserDetail, VersionDetail,
+use tidegate_policy_analysis::{
+    reachability::{
+        Account, AccountDetails, BoundaryDetail, Document, GroupDetail, InlinePolicy,
+        ManagedPolicyDetail, PolicyLevels, RoleDetail, UserDetail, VersionDetail,
+    },
+    service_control::{FULL_ACCESS, FULL_ACCESS_NAME, check_levels},
 };
 
 use super::{
@@ -53,7 +56,8 @@ pub(crate) struct AccountContextArgs {
     pub(crate) org: Option<(String, String)>,
     /// Service control policies for one organization level
     ///
-    /// Repeat for each level, from the root to the account.
+    /// Repeat for each level, from the root to the account. Each level needs an Allow. The name
+    /// `FullAWSAccess` stands for the default policy.
     #[arg(long, value_name = "FILE,FILE")]
     pub(crate) scp: Vec<String>,
     /// Resource control policies for one organization level
@@ -66,7 +70,9 @@ pub(crate) struct AccountContextArgs {
 impl AccountArgs {
     /// Loads the account.
     pub(crate) fn read(&self) -> Result<Account, BoxError> {
-        self.context.read(&self.account)
+        let account = self.context.read(&self.account)?;
+        require_organization(&account)?;
+        Ok(account)
     }
 
     /// Loads the input if it is an organization export.
@@ -111,13 +117,19 @@ impl AccountContextArgs {
         path: &Path,
         is_needed: impl Fn(AccountId) -> bool,
     ) -> Result<LoadedExport, BoxError> {
-        let has_policies = !(self.scp.is_empty() && self.rcp.is_empty());
-        if has_policies || self.account_id.is_some() || self.org.is_some() {
+        if self.is_given() {
             let message = "--account-id, --org, --scp and --rcp do not apply to an organization \
                            export; edit a copy of it instead";
             return Err(usage_error(message));
         }
         LoadedExport::read(path, is_needed)
+    }
+
+    /// Returns `true` if any of these arguments is given.
+    pub(super) fn is_given(&self) -> bool {
+        self.account_id.is_some()
+            || self.org.is_some()
+            || !(self.scp.is_empty() && self.rcp.is_empty())
     }
 
     /// Returns an account with no principals.
@@ -130,9 +142,32 @@ impl AccountContextArgs {
             self.org.as_ref().map(|(id, path)| Arc::new(Organization::new(id, path)));
         let service_control =
             compile_levels(&self.scp, PolicyKind::ServiceControl, PolicySource::ServiceControl)?;
+        check_levels(&service_control)?;
         let resource_control =
             compile_levels(&self.rcp, PolicyKind::ResourceControl, PolicySource::ResourceControl)?;
         Ok(account.in_organization(organization, service_control, resource_control))
+    }
+}
+
+/// Fails if the SCPs or RCPs test the caller's organization, and it was not given. They would treat
+/// the account's own principals as outsiders.
+pub(super) fn require_organization(account: &Account) -> Result<(), BoxError> {
+    let mut policies = account.service_control.iter().chain(&account.resource_control).flatten();
+    if account.organization.is_none()
+        && policies.any(|policy| policy.text().to_ascii_lowercase().contains("aws:principalorg"))
+    {
+        return Err(usage_error("an SCP or RCP tests the caller's organization; pass --org"));
+    }
+    Ok(())
+}
+
+/// Fails if `--resource-account` contradicts the account in the ARN `resource`.
+pub(super) fn check_owner(resource: &str, owner: Option<AccountId>) -> Result<(), BoxError> {
+    match owner.zip(AccountId::in_arn(resource)) {
+        Some((owner, named)) if owner != named => {
+            Err(usage_error(format!("--resource-account {owner} does not own `{resource}`")))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -163,12 +198,14 @@ fn compile_levels(
     kind: PolicyKind,
     source: fn(Arc<str>) -> PolicySource,
 ) -> Result<PolicyLevels, BoxError> {
-    let level = |files: &String| {
-        files
-            .split(',')
-            .map(|file| compile_policy(Path::new(file), kind, source(file.into())))
-            .collect()
+    let policy = |file: &str| -> Result<Arc<CompiledPolicy>, BoxError> {
+        if kind == PolicyKind::ServiceControl && file == FULL_ACCESS_NAME {
+            let document = PolicyDocument::parse(FULL_ACCESS, kind)?;
+            return Ok(Arc::new(CompiledPolicy::compile(source(file.into()), &document)));
+        }
+        compile_policy(Path::new(file), kind, source(file.into()))
     };
+    let level = |files: &String| files.split(',').map(policy).collect();
     levels.iter().map(level).collect()
 }
 

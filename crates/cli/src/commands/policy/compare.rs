@@ -108,7 +108,11 @@ fn compare_and_print(
 ) -> Result<[Outcome; 2], BoxError> {
     let comparison = match (account::is_account(&args.old)?, account::is_account(&args.new)?) {
         (true, true) => {
+            if args.kind.is_some() || args.resource_account.is_some() {
+                return Err(usage_error("--kind and --resource-account do not apply to accounts"));
+            }
             let (old, new) = (args.context.read(&args.old)?, args.context.read(&args.new)?);
+            account::require_organization(&new)?;
             let new = Account { services: services.clone(), ..new };
             let only = args.principal.as_deref();
             if let Some(arn) = only.filter(|a| old.member(a).is_none() && new.member(a).is_none()) {
@@ -129,6 +133,10 @@ fn compare_files(
     args: &CompareArgs,
     services: &ServiceDefinitions,
 ) -> Result<Comparison, BoxError> {
+    if args.context.is_given() {
+        let message = "--account-id, --org, --scp and --rcp do not apply to policy files";
+        return Err(usage_error(message));
+    }
     let (old, new) = (files::read_policy(&args.old)?, files::read_policy(&args.new)?);
     let (kind, others) = match args.kind {
         Some(kind) => (PolicyKind::from(kind), Vec::new()),
@@ -142,8 +150,10 @@ fn compare_files(
     };
     let mut readings = vec![read(kind)?];
     readings.extend(others.into_iter().filter_map(|kind| read(kind).ok()));
-    // Without a resource policy, an owner would deny everything to callers in other accounts.
-    let owner = args.resource_account.filter(|_| kind.has_principals());
+    let owner = args.resource_account;
+    if owner.is_some() && !kind.has_principals() {
+        return Err(usage_error("--resource-account applies only to policies with a Principal"));
+    }
     let mut only = None;
     if let Some(arn) = &args.principal {
         let principal =

@@ -48,7 +48,7 @@ pub(crate) struct ExternalArgs {
     #[arg(long, value_name = "ARN=FILE", value_parser = parse_pair)]
     resource_policy: Vec<(String, String)>,
     /// Account in an organization export that owns the resources whose ARNs name none
-    #[arg(long, value_name = "ACCOUNT", requires = "account")]
+    #[arg(long, value_name = "ACCOUNT", requires_all = ["account", "resource_policy"])]
     resource_account: Option<AccountId>,
     /// Also analyze the account's resources in the cluster
     #[arg(long)]
@@ -137,9 +137,9 @@ fn analyze(
     let mut result = ExternalAccessReport::default();
     let mut add = |resource: &str, policy: &_| {
         let id = AccountId::in_arn(resource).or(args.resource_account);
-        let owner = accounts.iter().find(|account| accounts.len() == 1 || Some(account.id) == id);
+        let owner = accounts.iter().find(|a| id.map_or(accounts.len() == 1, |id| id == a.id));
         let owner = owner.ok_or_else(|| {
-            UsageError(format!("no exported account owns `{resource}`; see --resource-account"))
+            UsageError(format!("no analyzed account owns `{resource}`; see --resource-account"))
         })?;
         let found = external_access(owner, &zone, resource, policy, policy_must_allow(resource));
         result.findings.extend(found.findings);

@@ -45,12 +45,13 @@ pub(crate) struct ScenarioArgs {
     trust_policy: Option<String>,
     /// Service control policies for one organization level
     ///
-    /// Repeat for each level, from the root to the account.
+    /// Repeat for each level, from the root to the account. Each level needs an Allow. The name
+    /// `FullAWSAccess` stands for the default policy.
     #[arg(long, value_name = "FILE,FILE")]
     scp: Vec<String>,
     /// Resource control policies for one organization level
     ///
-    /// Repeat for each level, from the root to the account.
+    /// Repeat for each level, from the root to the account that owns the resource.
     #[arg(long, value_name = "FILE,FILE")]
     rcp: Vec<String>,
     /// Policy of the VPC endpoint that the request passes through

@@ -17,18 +17,18 @@ use tidegate_policy::{
 };
 use tidegate_policy_analysis::cases;
 
-use super::{files, scenario::ScenarioArgs};
+use super::{account::check_owner, files, scenario::ScenarioArgs};
 use crate::{
     commands::{
         BoxError, human,
         output::{OutputFormat, notice, print_result},
-        report::decision_exit_code,
+        report::{decision_exit_code, usage_error},
     },
     files::read_input,
 };
 
 /// Arguments that `--input` replaces.
-const CONFLICTS_WITH_INPUT: [&str; 18] = [
+const CONFLICTS_WITH_INPUT: [&str; 20] = [
     "action",
     "resource",
     "principal",
@@ -46,6 +46,8 @@ const CONFLICTS_WITH_INPUT: [&str; 18] = [
     "rcp",
     "endpoint_policy",
     "resource_account",
+    "resource_policy_must_allow",
+    "resource_tag",
     "context",
 ];
 
@@ -107,6 +109,12 @@ fn read_request(path: &Path) -> Result<SimulationRequest, BoxError> {
 fn simulate_args(args: &SimulateArgs) -> Result<SimulationResponse, BoxError> {
     let scenario = args.scenario.to_scenario(&args.action, &args.resource)?;
     let situation = scenario.resolve(&files::load_named)?;
+    if scenario.resource_policy_must_allow {
+        return Err(usage_error("only `policy explain` supports --resource-policy-must-allow"));
+    }
+    for resource in &args.resource {
+        check_owner(resource, situation.resource_account)?;
+    }
     let tags = situation.resource_facts.iter().flat_map(|facts| &facts.tags);
     let tags = tags.map(|(key, value)| (format!("aws:ResourceTag/{key}"), Value::from(&**value)));
     let context_keys = situation.context.iter().map(|(key, value)| (key.to_owned(), value.clone()));

@@ -15,7 +15,7 @@ use tidegate_policy_analysis::{
 };
 
 use super::{
-    account::{AccountArgs, compile_policy},
+    account::{AccountArgs, check_owner, compile_policy},
     compare::witness_json,
     decision::statement_json,
     organization::{Gaps, LoadedExport},
@@ -77,6 +77,7 @@ pub(super) async fn run(
 ) -> Result<ExitCode, BoxError> {
     validate_action(&args.action, &Catalog::new(services))
         .map_err(|error| UsageError(error.to_string()))?;
+    check_owner(&args.resource, args.resource_account)?;
     let read = |path: &PathBuf| {
         let is_trust = Target::new(&args.action, &args.resource).is_only_roles();
         let name = args.resource.as_str().into();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_yaml_ng::Value as Yaml;
 
 use super::schema::{KindSpec, OrderedMap};
+use crate::service_control::{FULL_ACCESS, FULL_ACCESS_NAME};
 use tidegate_base::Arn;
 use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Principal, aws_managed, iam_arn,
@@ -60,6 +61,9 @@ pub(crate) fn resolve(
     }
     match policies.get(text) {
         Some(named) => resolve_inline(named, text, loader),
+        None if text == FULL_ACCESS_NAME => {
+            Ok(PolicyText { name: text.clone(), text: FULL_ACCESS.to_owned() })
+        }
         None => Err(format!("unknown policy `{text}`")),
     }
 }

@@ -8,6 +8,7 @@ use super::{
     resolve::{ResolveError, ResolvedCase},
     schema::{CaseSpec, FileSpec, OneOrMany, OrderedMap, PrincipalRef},
 };
+use crate::service_control::FULL_ACCESS_NAME;
 
 /// A principal, actions, resources and the policies that apply. Each policy is a name for the
 /// [`Loader`] or the ARN of an AWS managed policy.
@@ -79,9 +80,9 @@ impl Query {
     }
 }
 
-/// Treats AWS managed policy ARNs as references and everything else as file names.
+/// Treats AWS managed policies as references and everything else as file names.
 fn reference(name: &str) -> Yaml {
-    if name.starts_with("arn:aws:iam::aws:policy/") {
+    if name.starts_with("arn:aws:iam::aws:policy/") || name == FULL_ACCESS_NAME {
         return Yaml::String(name.to_owned());
     }
     let file = (Yaml::String("file".to_owned()), Yaml::String(name.to_owned()));

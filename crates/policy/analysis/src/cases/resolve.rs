@@ -8,8 +8,9 @@ use super::{
     Loader,
     document::{self, boundary_source, compile, identity_source, scalar},
     principal::PrincipalSpec,
-    schema::{CaseSpec, FileSpec, OneOrMany, OrderedMap, PrincipalRef},
+    schema::{CaseSpec, DecidedBy, Expected, FileSpec, OneOrMany, OrderedMap, PrincipalRef},
 };
+use crate::service_control::check_levels;
 use tidegate_base::AccountId;
 use tidegate_policy::{
     Action, CompiledPolicy, Context, PolicyKind, PolicySet, PolicySource, Principal, Request,
@@ -67,8 +68,13 @@ impl ResolvedCase {
         let account: Option<&String> = case.resource_account.as_ref();
         let resource_account =
             account.map(|text| text.parse::<AccountId>().map_err(|e| e.to_string())).transpose()?;
+        let policies = PolicyResolver { file, loader, principal: &principal }.policy_set(case)?;
+        // A case can assert that a level does not allow. Others would pass for the wrong reason.
+        if (case.expect, case.decided_by) != (Some(Expected::ImplicitDeny), Some(DecidedBy::Scp)) {
+            check_levels(&policies.service_control).map_err(|e| e.to_string())?;
+        }
         Ok(Self {
-            policies: PolicyResolver { file, loader, principal: &principal }.policy_set(case)?,
+            policies,
             resource_facts: resource_facts(case, &principal, resource_account),
             context: context(file, case)?,
             targets: expand_targets(case)?,

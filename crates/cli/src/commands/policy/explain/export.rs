@@ -13,6 +13,7 @@ use super::ExplainArgs;
 use crate::{
     BoxError,
     commands::policy::{
+        account::check_owner,
         files,
         organization::{Gaps, LoadedExport},
         who_can::policy_must_allow,
@@ -40,6 +41,7 @@ pub(super) fn resolve(args: &ExplainArgs, path: &Path) -> Result<(ResolvedCase, 
     let query = scenario.to_scenario(&actions, &resources)?;
     let mut case = query.resolve(&files::load_named)?;
     case.principal = case.principal.in_partition(partition);
+    check_owner(&args.resource, case.resource_account)?;
     let owner = case.resource_account.or_else(|| AccountId::in_arn(&args.resource)).or(home);
     let owner = owner.ok_or("the resource's owner is unknown; pass --resource-account")?;
     case.resource_account = Some(owner);
