@@ -140,6 +140,11 @@ impl Administrators {
             (Outcome::Unknown { reason: Limit::Changes }, Phase::FullAccess) => {
                 Basis::LongerPath.into()
             }
+            (Outcome::Unknown { reason: Limit::PassRole { action, .. } }, Phase::FullAccess) => {
+                // An action that is not in the catalog is text from a policy, of any length.
+                let action = tidegate_policy::catalog::action(action).map(ToString::to_string);
+                Administrator { action: action.unwrap_or_default(), ..Basis::PassedRole.into() }
+            }
             (Outcome::Unknown { .. }, _) | (_, Phase::RenamingUsers | Phase::RenamingGroups) => {
                 Basis::Incomplete.into()
             }
@@ -149,6 +154,7 @@ impl Administrators {
             (Outcome::Certain(path), _) if path.steps.is_empty() => Basis::FullAccess.into(),
             (Outcome::Certain(path), _) => through(Basis::CertainPath, path),
             (Outcome::Conditional(path), _) => through(Basis::ConditionalPath, path),
+            (Outcome::Possible(path), _) => through(Basis::PossiblePath, path),
         };
         if self.phase != Phase::FullAccess {
             if let Some(known) = self.by_arn.get_mut(&principal).filter(|_| !is_stopped) {

@@ -216,6 +216,7 @@ fn a_possible_administrator_without_mfa_does_not_pass() {
     for (basis, status) in [
         (Basis::CertainPath, Fail),
         (Basis::ConditionalPath, Fail),
+        (Basis::PossiblePath, Fail),
         (Basis::GrantingPolicy, Fail),
         (Basis::GrantingRole, Fail),
         (Basis::Incomplete, Unknown),

@@ -129,6 +129,7 @@ impl Trial {
                     Outcome::Certain(path) if path.steps.is_empty() => "already administrators",
                     Outcome::Certain(_) => "certain",
                     Outcome::Conditional(_) => "conditional",
+                    Outcome::Possible(_) => "possible",
                     Outcome::Unknown { .. } => "unknown",
                     Outcome::NoPath => "no path",
                 });

@@ -104,6 +104,9 @@ pub enum Call {
     Service {
         service: String,
         actions: Vec<String>,
+        /// The ARN or pattern of the service's resource on which the actions are allowed. `None` if
+        /// they take no resource.
+        resource: Option<String>,
     },
     /// The request at the end of a path.
     #[default]

@@ -65,8 +65,11 @@ pub enum StartKind {
 pub enum Outcome {
     /// The path works as things stand.
     Certain(Path),
-    /// The path works if its conditions are met.
+    /// The path works whenever its conditions are met, such as MFA or an available service.
     Conditional(Path),
+    /// The path rests on a guess about something that the input does not show, such as a function
+    /// that already has the role. See [`ConditionKind::Data`].
+    Possible(Path),
     /// No path was found, but there may be one.
     Unknown { reason: Limit },
     /// No sequence of the documented steps reaches the goal, however long it is.
@@ -74,13 +77,39 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Returns the certain or conditional path.
+    /// Returns the certain, conditional or possible path.
     pub fn path(&self) -> Option<&Path> {
         match self {
-            Self::Certain(path) | Self::Conditional(path) => Some(path),
+            Self::Certain(path) | Self::Conditional(path) | Self::Possible(path) => Some(path),
             Self::Unknown { .. } | Self::NoPath => None,
         }
     }
+}
+
+impl From<Path> for Outcome {
+    /// Labels a path by its most doubtful step.
+    fn from(path: Path) -> Self {
+        let unlisted = path.steps.iter().find(|step| step.doubt() == Doubt::Unlisted);
+        if let Some(Step { action, resource, call: Call::Service { service, .. }, .. }) = unlisted {
+            let (role, service, action) = (resource.clone(), service.clone(), action.clone());
+            return Self::Unknown { reason: Limit::PassRole { role, service, action } };
+        }
+        match path.doubt() {
+            Doubt::None => Self::Certain(path),
+            Doubt::Condition => Self::Conditional(path),
+            Doubt::Guess | Doubt::Unlisted => Self::Possible(path),
+        }
+    }
+}
+
+/// The reason why a step may not work, in increasing order of doubt.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Doubt {
+    None,
+    Condition,
+    Guess,
+    /// The step passes a role to a service, but is no known technique.
+    Unlisted,
 }
 
 /// The limit that cut a search off.
@@ -93,6 +122,9 @@ pub enum Limit {
     Work,
     #[error("the search was stopped before it finished")]
     Stopped,
+    /// A role that reaches the goal can be passed to a service, but not by a documented step.
+    #[error("{role} can be passed to {service}, and a call such as {action} may use it")]
+    PassRole { role: String, service: String, action: String },
     /// A policy or group that the result depends on is missing or invalid.
     #[error("{0}")]
     Unreadable(String),
@@ -114,6 +146,10 @@ impl Path {
     /// Returns the distinct conditions of the steps and of the end.
     pub fn conditions(&self) -> BTreeSet<&Condition> {
         self.steps.iter().chain([&*self.end]).flat_map(|step| &step.conditions).collect()
+    }
+
+    pub(super) fn doubt(&self) -> Doubt {
+        self.steps.iter().map(Step::doubt).fold(self.end.doubt(), Doubt::max)
     }
 }
 
@@ -140,13 +176,28 @@ pub struct Step {
     pub context: BTreeMap<String, Option<String>>,
 }
 
+impl Step {
+    pub(super) fn doubt(&self) -> Doubt {
+        if matches!(self.call, Call::Service { .. }) && self.technique.is_none() {
+            Doubt::Unlisted
+        } else if self.conditions.iter().any(Condition::is_guess) {
+            Doubt::Guess
+        } else if self.conditions.is_empty() {
+            Doubt::None
+        } else {
+            Doubt::Condition
+        }
+    }
+}
+
 impl fmt::Display for Step {
     /// Formats the call without its actor, as `iam:AddUserToGroup on ARN (user ARN)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { action, resource, call, .. } = self;
         match (call, call.to_string()) {
-            (Call::Service { actions, .. }, _) => {
-                write!(f, "{} to run code as {resource}", actions.join(", "))
+            (Call::Service { actions, resource: through, .. }, _) => {
+                write!(f, "{} to run code as {resource}", actions.join(", "))?;
+                through.iter().try_for_each(|arn| write!(f, " (through {arn})"))
             }
             (_, arguments) if arguments.is_empty() => write!(f, "{action} on {resource}"),
             (_, arguments) => write!(f, "{action} on {resource} ({arguments})"),
@@ -208,6 +259,16 @@ pub struct ContextValue {
 }
 
 impl Condition {
+    /// Returns `true` if the condition makes a path [possible](Outcome::Possible).
+    pub fn is_guess(&self) -> bool {
+        self.kind == ConditionKind::Data
+    }
+
+    /// Returns the text after its verb, which is "assumes" for a guess and otherwise "needs".
+    pub fn phrase(&self) -> String {
+        format!("{} {self}", if self.is_guess() { "assumes" } else { "needs" })
+    }
+
     /// Returns every text that can mention an entity.
     pub(super) fn texts_mut(&mut self) -> impl Iterator<Item = &mut String> {
         let context = self.context.iter_mut().flat_map(|c| c.value.iter_mut().chain([&mut c.key]));
@@ -231,7 +292,7 @@ impl fmt::Display for Condition {
 pub enum ConditionKind {
     /// Multi-factor authentication.
     Mfa,
-    /// A value that the caller cannot simply choose, such as a source address or a later date.
+    /// Something that the caller cannot simply choose, such as a source address or a later date.
     Context,
     /// A service that runs code.
     Service,

@@ -39,7 +39,7 @@ const CERTAIN_ONWARD_WORK: usize = 100_000;
 const SHARED_WORK_FACTOR: usize = 4;
 
 /// Finds a shortest path to the goal from each principal. A certain path is preferred to a shorter
-/// conditional one.
+/// conditional one, and that to a possible one.
 ///
 /// The result is deterministic until `should_continue` returns `false`. The remaining principals
 /// are then reported as unknown, with [`Limit::Stopped`].
@@ -245,14 +245,13 @@ impl<'a> Search<'a> {
             let work = if is_brief { work.min(CERTAIN_ONWARD_WORK) } else { work };
             let (path, limit) =
                 meter.phase(work, || Shortest::find(engine, destination, start, pass));
-            if let Some(mut path) = path {
+            if let Some(path) = path {
+                let mut path = Shortest::firmest(engine, destination, start, path);
                 path.steps.first_mut().unwrap_or(&mut *path.end).require_enabled(&start.entity);
                 let Some(path) = self.secrets.conceal(path, meter) else {
                     return (Outcome::Unknown { reason: Limit::Stopped }, Vec::new());
                 };
-                let is_certain = path.conditions().is_empty();
-                let outcome = if is_certain { Outcome::Certain } else { Outcome::Conditional };
-                return (outcome(path), Vec::new());
+                return (path.into(), Vec::new());
             }
             reason = limit.or(reason);
             if pass == Pass::Conditional && reason == Some(Limit::Work) {

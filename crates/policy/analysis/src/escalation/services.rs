@@ -1,8 +1,9 @@
 //! The steps in which an AWS service runs the caller's code as a role.
 
-use std::sync::LazyLock;
+use std::{collections::BTreeMap, sync::LazyLock};
 
 use serde::Deserialize;
+use tidegate_policy::catalog::{self, ResourceType};
 
 /// A way to obtain a role's credentials through a service.
 #[derive(Clone, Debug)]
@@ -12,7 +13,7 @@ pub struct ServiceStep {
     pub id: String,
     /// The service principal that the role must trust.
     pub service: String,
-    /// The actions that the caller needs, each on some resource, apart from `iam:PassRole`.
+    /// The actions that the caller needs, apart from `iam:PassRole`.
     pub actions: Vec<String>,
     /// False if the caller enters a resource that already has the role.
     pub pass_role: bool,
@@ -20,6 +21,10 @@ pub struct ServiceStep {
     pub instance_profile: bool,
     /// A noun phrase for the resources that must exist, which IAM does not list.
     pub needs: Option<String>,
+    /// The types that the step's resource can have. Empty if no action takes a resource.
+    pub(super) resource_types: Vec<&'static ResourceType<'static>>,
+    /// The names of the types whose ARN is `aws:SourceArn` when the service assumes the role.
+    pub(super) source_types: Vec<String>,
     passed_to: String,
 }
 
@@ -27,11 +32,6 @@ impl ServiceStep {
     /// Returns the value of `iam:PassedToService`.
     pub fn passed_to(&self) -> &str {
         &self.passed_to
-    }
-
-    /// Returns whether the role trusts the service as a web identity provider.
-    pub fn is_federated(&self) -> bool {
-        self.service == "cognito-identity.amazonaws.com"
     }
 }
 
@@ -45,6 +45,8 @@ struct Section {
     also_passed_to: Option<String>,
     #[serde(default)]
     instance_profile: bool,
+    #[serde(default)]
+    source_types: Vec<String>,
     /// The steps that pass the role to a resource.
     pass_role: Vec<Row>,
     /// The steps that enter a resource that already has the role.
@@ -58,6 +60,19 @@ struct Row {
     id: String,
     actions: Vec<String>,
     needs: Option<String>,
+    /// The catalog's names for the types of the step's resource. The default is the first required
+    /// type of the last action that has one.
+    #[serde(default)]
+    types: Vec<String>,
+}
+
+impl Row {
+    fn resource_types(&self) -> Vec<&'static ResourceType<'static>> {
+        let all = || self.actions.iter().rev().flat_map(|action| resource_types(action));
+        let default = all().find(|(_, is_required)| *is_required && self.types.is_empty());
+        let named = self.types.iter().filter_map(|name| all().find(|(kind, _)| kind.name == name));
+        named.chain(default).map(|(kind, _)| kind).collect()
+    }
 }
 
 impl Section {
@@ -75,6 +90,8 @@ impl Section {
                     pass_role,
                     instance_profile: self.instance_profile,
                     needs: row.needs.clone(),
+                    resource_types: row.resource_types(),
+                    source_types: self.source_types.clone(),
                     passed_to: passed_to.clone(),
                 }));
             }
@@ -96,4 +113,47 @@ static STEPS: LazyLock<Vec<ServiceStep>> = LazyLock::new(|| {
 /// Returns every service step, starting with those that assume the least about the account.
 pub fn service_steps() -> &'static [ServiceStep] {
     &STEPS
+}
+
+/// Iterates over the resource types that an action supports, each with whether it is required.
+pub(super) fn resource_types(
+    action: &str,
+) -> impl Iterator<Item = (&'static ResourceType<'static>, bool)> {
+    catalog::action(action).into_iter().flat_map(|known| {
+        let service = catalog::service(known.service);
+        let types = known.resource_types.iter();
+        types.filter_map(move |kind| Some((service?.resource_type(kind.name)?, kind.required)))
+    })
+}
+
+/// Returns `true` if roles trust the service as a web identity provider.
+pub(super) fn is_federated(service: &str) -> bool {
+    service.starts_with("cognito-identity")
+}
+
+/// Returns `true` if the name of an action, or a pattern for it, starts with a verb for reading.
+pub(super) fn is_read(name: &str) -> bool {
+    let has = |verb: &&str| name.get(..verb.len()).is_some_and(|v| v.eq_ignore_ascii_case(verb));
+    ["get", "list", "describe", "batchget", "search", "view"].iter().any(has)
+}
+
+#[expect(clippy::expect_used, reason = "the file is compiled in, and the tests parse it")]
+pub(super) static PRINCIPALS: LazyLock<BTreeMap<String, Vec<String>>> = LazyLock::new(|| {
+    serde_yaml_ng::from_str(include_str!("../../data/service-principals.yaml"))
+        .expect("service-principals.yaml is valid")
+});
+
+/// Returns lowercase patterns for the actions that may hand a role to a service principal. For an
+/// unknown principal, they cover all actions.
+pub(super) fn passing_actions(principal: &str) -> Vec<String> {
+    let (name, mut patterns) = (principal.to_ascii_lowercase(), Vec::new());
+    let mut is_known = false;
+    for label in name.split('.').take_while(|label| *label != "amazonaws") {
+        let others = PRINCIPALS.get(label);
+        is_known |= others.is_some() || catalog::service(label).is_some();
+        patterns.push(format!("{label}:*"));
+        patterns.extend(others.into_iter().flatten().cloned());
+    }
+    patterns.extend((!is_known).then(|| "*:*".to_owned()));
+    patterns
 }

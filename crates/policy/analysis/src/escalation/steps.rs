@@ -22,7 +22,9 @@ mod credentials;
 mod equivalence;
 mod improve;
 mod managed;
+mod pass_role;
 mod prepare;
+mod resources;
 mod run_code;
 mod tags;
 
@@ -105,7 +107,7 @@ impl Step {
     pub(super) fn require_enabled(&mut self, entity: &Entity) {
         if entity.is_disabled {
             let text = format!("{} to be enabled or released from quarantine", entity.arn);
-            self.conditions.push(super::ConditionKind::Data.needs(text));
+            self.conditions.push(super::ConditionKind::Context.needs(text));
         }
     }
 

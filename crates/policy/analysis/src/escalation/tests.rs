@@ -69,9 +69,13 @@ fn summarize(outcome: &Outcome) -> String {
         Outcome::Unknown { reason: Limit::Unreadable(_) } => {
             return "unknown Unreadable".to_owned();
         }
+        Outcome::Unknown { reason: Limit::PassRole { .. } } => {
+            return "unknown PassRole".to_owned();
+        }
         Outcome::Unknown { reason } => return format!("unknown {reason:?}"),
         Outcome::Certain(path) => ("certain", path),
         Outcome::Conditional(path) => ("conditional", path),
+        Outcome::Possible(path) => ("possible", path),
     };
     let conditions: BTreeSet<_> = path.conditions().iter().map(|c| c.kind).collect();
     let mut words = vec![kind.to_owned()];

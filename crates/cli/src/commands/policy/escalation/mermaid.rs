@@ -1,5 +1,5 @@
 //! Formats the results as a Mermaid flowchart. Nodes are identities, and an edge has the calls that
-//! lead from one to the next. A dotted edge is conditional, unknown or not examined.
+//! lead from one to the next. A dotted edge is conditional, possible, unknown or not examined.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,7 +7,7 @@ use std::{
 };
 
 use tidegate_base::text::escape;
-use tidegate_policy_analysis::escalation::{Call, Path, Step};
+use tidegate_policy_analysis::escalation::{Call, Condition, Path, Step};
 
 use super::{results::Results, text::split_arn};
 
@@ -72,7 +72,7 @@ impl Graph {
                 (from, lines, is_certain) = (actor, Vec::new(), true);
             }
             lines.extend(call);
-            lines.extend(step.conditions.iter().map(|need| format!("needs {need}")));
+            lines.extend(step.conditions.iter().map(Condition::phrase));
             is_certain &= step.conditions.is_empty();
         }
         let goal = self.node(format!("[[{}]]", label(&[goal, &path.account])));
@@ -83,6 +83,9 @@ impl Graph {
 /// Names a call, and what it changes.
 fn describe(step: &Step) -> String {
     match (&step.call, split_arn(&step.resource)) {
+        (Call::Service { actions, resource: Some(arn), .. }, _) => {
+            format!("{} through {arn}", actions.join(", "))
+        }
         (Call::Service { actions, .. }, _) => actions.join(", "),
         (call, Some((_, name))) if call.is_change() => format!("{} on {name}", step.action),
         _ => step.action.clone(),

@@ -62,6 +62,7 @@ pub(super) struct Summary {
     pub(super) already: usize,
     pub(super) certain: usize,
     pub(super) conditional: usize,
+    pub(super) possible: usize,
     pub(super) unknown: usize,
     pub(super) no_path: usize,
 }
@@ -177,6 +178,7 @@ impl Results {
                 _ if row.has_goal_already() => summary.already += 1,
                 Outcome::Certain(_) => summary.certain += 1,
                 Outcome::Conditional(_) => summary.conditional += 1,
+                Outcome::Possible(_) => summary.possible += 1,
                 Outcome::Unknown { .. } => summary.unknown += 1,
                 Outcome::NoPath => summary.no_path += 1,
             }

@@ -21,7 +21,7 @@ pub(super) fn render(results: &Results, all: bool) -> String {
     let heading = format!("already have {}:", results.goal);
     let mut sections = vec![section(heading, names(already.iter().map(|(row, _)| *row)))];
 
-    paths.sort_by_key(|(row, _)| (row.onward, matches!(row.outcome, Outcome::Conditional(_))));
+    paths.sort_by_key(|(row, _)| (row.onward, label(&row.outcome)));
     sections.extend(paths.iter().map(|(row, path)| describe_path(row, path, &results.goal)));
 
     let mut unknown: BTreeMap<String, Vec<&Row>> = BTreeMap::new();
@@ -102,8 +102,17 @@ fn list<'a>(principals: impl Iterator<Item = &'a str>) -> Vec<String> {
     lines
 }
 
+/// Returns the rank and the name of an outcome that has a path.
+fn label(outcome: &Outcome) -> (u8, &'static str) {
+    match outcome {
+        Outcome::Certain(_) => (0, "certain"),
+        Outcome::Conditional(_) => (1, "conditional"),
+        _ => (2, "possible"),
+    }
+}
+
 fn describe_path(row: &Row, path: &Path, goal: &str) -> Vec<String> {
-    let result = if matches!(row.outcome, Outcome::Certain(_)) { "certain" } else { "conditional" };
+    let (_, result) = label(&row.outcome);
     let scope = if row.onward { ", on to another account" } else { "" };
     let verdict = match &row.replay {
         None => "",
@@ -121,7 +130,7 @@ fn describe_path(row: &Row, path: &Path, goal: &str) -> Vec<String> {
         lines.push(title.replace(&own, " "));
         let statements = step.statements.iter().map(|id| format!("     allowed by {id}"));
         lines.extend(statements.map(|line| line.replace(&own, " ")));
-        lines.extend(step.conditions.iter().map(|need| format!("     needs {need}")));
+        lines.extend(step.conditions.iter().map(|need| format!("     {}", need.phrase())));
         lines.extend(replayed.map(|outcome| format!("     {outcome}")));
     };
     let replay = row.replay.as_ref();
@@ -144,11 +153,13 @@ fn describe_path(row: &Row, path: &Path, goal: &str) -> Vec<String> {
 fn totals(results: &Results) -> Vec<String> {
     let summary = results.summary();
     let mut lines = vec![format!(
-        "{}: {} with the access already, {} certain, {} conditional, {} unknown, {} with no path",
+        "{}: {} with the access already, {} certain, {} conditional, {} possible, {} unknown, \
+         {} with no path",
         pluralize(summary.principals, "principal", "principals"),
         summary.already,
         summary.certain,
         summary.conditional,
+        summary.possible,
         summary.unknown,
         summary.no_path,
     )];

@@ -35,6 +35,10 @@ pub enum Basis {
     GrantingPolicy = 7,
     /// No path to full access is known, but it can assume a role that has such a policy.
     GrantingRole = 8,
+    /// The path rests on a guess, such as that a function already has a role.
+    PossiblePath = 9,
+    /// Unknown: the identity can pass a privileged role to a service, by no documented step.
+    PassedRole = 10,
 }
 
 impl Basis {
@@ -48,6 +52,8 @@ impl Basis {
             Self::FullAccess => "full-access",
             Self::CertainPath => "certain-path",
             Self::ConditionalPath => "conditional-path",
+            Self::PossiblePath => "possible-path",
+            Self::PassedRole => "passed-role",
             Self::GrantingPolicy => "granting-policy",
             Self::GrantingRole => "granting-role",
         }
@@ -75,12 +81,13 @@ impl Administrator {
     pub fn status(&self) -> AdministratorStatus {
         match self.basis() {
             Basis::NoPath => AdministratorStatus::No,
-            Basis::Incomplete | Basis::LongerPath | Basis::OtherAccount => {
+            Basis::Incomplete | Basis::LongerPath | Basis::OtherAccount | Basis::PassedRole => {
                 AdministratorStatus::Unknown
             }
             Basis::FullAccess
             | Basis::CertainPath
             | Basis::ConditionalPath
+            | Basis::PossiblePath
             | Basis::GrantingPolicy
             | Basis::GrantingRole => AdministratorStatus::Yes,
         }
@@ -98,6 +105,8 @@ impl fmt::Display for Administrator {
             Basis::FullAccess => "has full access",
             Basis::CertainPath => "has a path to administrator",
             Basis::ConditionalPath => "has a conditional path to administrator",
+            Basis::PossiblePath => "has a possible path to administrator",
+            Basis::PassedRole => "may be able to make a service use a privileged role",
             Basis::GrantingPolicy => "has a policy that allows granting permissions",
             Basis::GrantingRole => "can assume a role whose policy allows granting permissions",
         })?;

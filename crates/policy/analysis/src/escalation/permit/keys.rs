@@ -136,7 +136,8 @@ impl Solver<'_> {
                 actor.principal.session.is_some()
             }
             Key::Session(_) => actor.session.origin >= Origin::Service,
-            Key::PrincipalTag(_) => is_outsider,
+            // IAM Roles Anywhere takes the tags from the caller's certificate.
+            Key::PrincipalTag(_) => is_outsider || actor.entity.arn.starts_with("rolesanywhere."),
             Key::PrincipalArn | Key::PrincipalType | Key::UserId | Key::Username => {
                 is_outsider && iam_arn::is_root(&actor.entity.arn)
             }

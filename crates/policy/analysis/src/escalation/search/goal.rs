@@ -69,6 +69,9 @@ impl Engine<'_> {
 
     /// Returns `false` if `statement` covers neither the action of a step nor that of the goal.
     pub(crate) fn is_relevant(&self, statement: PolicyStatement<'_>) -> bool {
+        if statement.actions.is_empty() && self.may_cover_service_write(statement) {
+            return true;
+        }
         let Goal::Access { action, .. } = &self.options.goal else {
             return !statement.actions.is_empty();
         };

@@ -14,6 +14,7 @@ use super::Destination;
 use crate::escalation::{
     Call, Goal, Limit, Path, Step,
     engine::Engine,
+    report::Doubt,
     steps::{Actor, Calls, Demands, HopKind, Move, Scope},
     world::{Change, Entity, Identity, IdentityKey, Kind, World},
 };
@@ -22,6 +23,8 @@ use crate::escalation::{
 const CHANGES_MAX: usize = 2;
 /// The work for finding a shorter path, once there is one.
 const SHORTENING_WORK: usize = 20_000;
+/// The work for finding a path without a guess, once there is one with a guess.
+const FIRMING_WORK: usize = 100_000;
 
 /// Which paths a search considers.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -90,6 +93,8 @@ pub(super) struct Shortest<'a> {
     engine: &'a Engine<'a>,
     destination: &'a Destination,
     pass: Pass,
+    /// The greatest doubt that a step can have.
+    doubt: Doubt,
     log: Vec<Entry>,
     best: Option<Path>,
     /// The length that a path must stay below.
@@ -105,11 +110,43 @@ impl<'a> Shortest<'a> {
         start: &Rc<Identity>,
         pass: Pass,
     ) -> Option<Path> {
+        let is_certain = matches!(pass, Pass::Direct | Pass::Certain);
+        let doubt = if is_certain { Doubt::None } else { Doubt::Unlisted };
+        Self::find_within(engine, destination, start, pass, doubt)
+    }
+
+    /// Replaces `path` with a less doubtful one of any length, if it rests on a guess.
+    pub(super) fn firmest(
+        engine: &'a Engine<'a>,
+        destination: &'a Destination,
+        start: &Rc<Identity>,
+        mut path: Path,
+    ) -> Path {
+        let limit = engine.options.work_limit;
+        for (doubt, work) in [(Doubt::Guess, limit), (Doubt::Condition, limit.min(FIRMING_WORK))] {
+            if path.doubt() > doubt {
+                let find = |pass| Self::find_within(engine, destination, start, pass, doubt);
+                let search = || find(Pass::Conditional).or_else(|| find(Pass::Exhaustive));
+                let Some(firmer) = engine.meter.phase(work, search).0 else { break };
+                path = firmer;
+            }
+        }
+        path
+    }
+
+    fn find_within(
+        engine: &'a Engine<'a>,
+        destination: &'a Destination,
+        start: &Rc<Identity>,
+        pass: Pass,
+        doubt: Doubt,
+    ) -> Option<Path> {
         let limit = if pass == Pass::Direct { 2 } else { usize::MAX };
         let mut search = Self {
             engine,
             destination,
             pass,
+            doubt,
             log: Vec::new(),
             best: None,
             limit,
@@ -128,7 +165,7 @@ impl<'a> Shortest<'a> {
     }
 
     fn accepts(&self, step: &Step) -> bool {
-        step.is_certain() || matches!(self.pass, Pass::Conditional | Pass::Exhaustive)
+        step.doubt() <= self.doubt
     }
 
     /// Tries every sequence of up to `depth` moves.

@@ -70,14 +70,14 @@ impl Engine<'_> {
         };
         if facts.is_barred_from_sign_in {
             let text = format!("an exception that lets the service user {} sign in", user.arn);
-            steps.last_mut()?.conditions.push(ConditionKind::Data.needs(text));
+            steps.last_mut()?.conditions.push(ConditionKind::Context.needs(text));
         }
         if facts.has_mfa {
             if let Some(mut step) = call("iam:DeactivateMFADevice", Call::DeactivateMfaDevice) {
                 // Tidegate lets only an independent user remove the last required device.
                 if facts.requires_mfa && facts.has_password {
                     let text = format!("credentials from a user independent of {}", user.arn);
-                    step.conditions.push(ConditionKind::Data.needs(text));
+                    step.conditions.push(ConditionKind::Context.needs(text));
                 }
                 steps.insert(0, step);
             } else {

@@ -55,10 +55,13 @@ impl Engine<'_> {
         };
         cached.get_or_init(|| {
             let Identity { entity, principal, .. } = actor;
-            let is_relevant = |statement: &PolicyStatement<'_>| calls.overlap(statement.actions);
+            // Together with `iam:PassRole`, any action can matter.
+            let may_pass = matches!(calls, Calls::All) && actor.may("iam:PassRole");
+            let matters = |actions: &ActionSet| may_pass || calls.overlap(actions);
+            let is_relevant = |statement: &PolicyStatement<'_>| matters(statement.actions);
             let has_all = entity.has_every_allow();
             let mut own: Vec<_> = entity.grants.iter().map(|grant| &grant.policy).collect();
-            own.retain(|p| p.has_deny || !has_all && calls.overlap(&p.allowed));
+            own.retain(|p| p.has_deny || !has_all && matters(&p.allowed));
             let boundary = entity.boundary.as_ref().map(|boundary| &boundary.policy);
             let addresses: Vec<_> = own.iter().copied().map(Rc::as_ptr).collect();
             let fixed = (entity.account, principal.service_linked, boundary.map(Rc::as_ptr));

@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, fs};
 use tidegate_policy::catalog;
 
 use super::{Check, REFERENCE, Scenario, assert_all, locate};
-use crate::escalation::{Outcome, ServiceStep, service_steps};
+use crate::escalation::{
+    Call, Outcome, ServiceStep, service_steps,
+    services::{PRINCIPALS, resource_types},
+};
 
 /// The start of the generated table, which ends the reference page.
 pub(super) const HEADER: &str =
@@ -37,13 +40,17 @@ fn actions_are_in_the_catalog() {
     for action in service_steps().iter().flat_map(actions).chain(super::STEP_ACTIONS.to_vec()) {
         assert!(catalog::action(action).is_some(), "{action}");
     }
+    let patterns = PRINCIPALS.values().flatten();
+    let unknown: Vec<_> = patterns.filter(|pattern| catalog::expand(pattern).is_empty()).collect();
+    assert!(unknown.is_empty(), "{unknown:?}");
 }
 
 #[test]
 fn every_step_works() {
     for step in service_steps() {
         let outcome = Scenario::parse(&scenario(step)).search();
-        let Outcome::Conditional(path) = outcome else { panic!("{step:?}: {outcome:?}") };
+        let path = outcome.path().expect(&step.id);
+        assert_eq!(matches!(outcome, Outcome::Possible(_)), step.needs.is_some(), "{}", step.id);
         let techniques: Vec<_> = path.steps.iter().map(|s| s.technique.as_ref()).collect();
         assert_eq!(techniques, [Some(&step.id)]);
         let is_named = |needs: &String| path.conditions().iter().any(|c| c.text.contains(needs));
@@ -56,24 +63,66 @@ fn every_step_has_near_misses() {
     let mut checks = Vec::new();
     for step in service_steps() {
         let works = scenario(step);
-        let mut misses = vec![works.replace("trust ", "trust other.")];
+        let mut miss = |scenario: String, expected: &str| {
+            checks.push(Check { name: scenario.clone(), scenario, expected: expected.to_owned() });
+        };
+        miss(works.replace(&format!("trust {}", step.service), "trust sqs.amazonaws.com"), "none");
+        miss(works.replace("admin: allow *", "admin: allow s3:GetObject"), "none");
+        let mut partial = Vec::new();
         if step.instance_profile {
-            misses.push(works.replace("\nrole/admin: profile", ""));
+            partial.push(works.replace("\nrole/admin: profile", ""));
         }
         for denied in actions(step) {
             let is_left = |action: &&str| *action != denied && actions(step).contains(action);
             // The remaining actions may be enough for another step.
             if !service_steps().iter().any(|other| actions(other).iter().all(is_left)) {
-                misses.push(format!("{works}\nscp: allow *; deny {denied}"));
+                partial.push(format!("{works}\nscp: allow *; deny {denied}"));
             }
         }
-        checks.extend(misses.into_iter().map(|scenario| Check {
-            name: scenario.clone(),
-            scenario,
-            expected: "none".to_owned(),
-        }));
+        for scenario in partial {
+            // With `iam:PassRole`, any remaining write access makes the result unknown.
+            if step.pass_role && !scenario.ends_with("deny iam:PassRole") {
+                assert_eq!(Scenario::parse(&scenario).search().path(), None, "{scenario}");
+            } else {
+                miss(scenario, "none");
+            }
+        }
     }
     assert_all(&checks);
+}
+
+fn shown_resource(scenario: &str) -> Option<String> {
+    let outcome = Scenario::parse(scenario).search();
+    let call = &outcome.path().expect(scenario).steps[0].call;
+    let Call::Service { resource, .. } = call else { panic!("{scenario}") };
+    resource.clone()
+}
+
+#[test]
+fn every_step_keeps_its_resource() {
+    for step in service_steps() {
+        let works = scenario(step);
+        let Some(any) = shown_resource(&works) else {
+            let mut types = step.actions.iter().flat_map(|action| resource_types(action));
+            assert!(step.pass_role && types.all(|(_, required)| !required), "{}", step.id);
+            continue;
+        };
+        let arn = any.replace('*', "docs");
+        let supports = |a: &&String| resource_types(a).any(|(t, _)| t == step.resource_types[0]);
+        let action = step.actions.iter().find(supports).unwrap();
+        let only = format!("{works}\nuser/eve: deny {action} on !{arn}");
+        assert_eq!(shown_resource(&only), Some(arn), "{only}");
+    }
+}
+
+#[test]
+fn a_resource_from_a_hidden_scp_is_not_shown() {
+    let scenario = "user/eve: allow codebuild:StartBuild\n\
+        role/admin: allow *; trust codebuild.amazonaws.com\n\
+        scp: allow *; deny codebuild:* on !arn:aws:codebuild:*:*:project/secret";
+    assert!(shown_resource(scenario).unwrap().ends_with("project/secret"));
+    let hidden = Scenario::parse(&format!("{scenario}\nsearch: hide-guardrails")).search();
+    assert!(hidden.path().is_some() && !format!("{hidden:?}").contains("secret"));
 }
 
 #[test]

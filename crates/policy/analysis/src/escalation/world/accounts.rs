@@ -15,7 +15,7 @@ use tidegate_policy::{
 
 use super::{Entity, Kind, Policy, PolicyStatement, load::Loader};
 use crate::{
-    escalation::Input,
+    escalation::{Input, services::passing_actions},
     reachability::{
         PolicyLevels,
         caller::{has_not_principal, principal_entries},
@@ -88,6 +88,8 @@ pub(crate) struct Accounts {
     pub(crate) principal_patterns: BTreeSet<String>,
     /// The identity providers that trust policies name.
     pub(crate) providers: BTreeSet<String>,
+    /// The prefixes of the actions that can pass some role to a service, with `*` for any.
+    pub(crate) passing_prefixes: BTreeSet<String>,
     /// The values that entities have for each lowercase tag key.
     pub(crate) tag_values: BTreeMap<String, BTreeSet<String>>,
 }
@@ -113,6 +115,9 @@ impl Accounts {
         let entries = principal_entries(&trust.document);
         let providers = entries.iter().filter(|(kind, _)| &**kind == "Federated");
         self.providers.extend(providers.map(|(_, name)| name.to_string()));
+        for pattern in trust.services().flat_map(passing_actions) {
+            self.passing_prefixes.extend(pattern.split(':').next().map(str::to_owned));
+        }
         let mut keys: BTreeSet<String> = entries.iter().map(|(_, name)| trust_key(name)).collect();
         keys.extend(trust.document.iter().any(has_not_principal).then(|| "*".to_owned()));
         for key in keys {

@@ -10,7 +10,10 @@ use tidegate_policy::{
 };
 
 use super::{ActionSet, StepAction};
-use crate::reachability::simplify::{allows_everything, applies_everywhere, has_deny};
+use crate::{
+    escalation::services::is_federated,
+    reachability::simplify::{allows_everything, applies_everywhere, has_deny},
+};
 
 /// A policy document. Equal documents of the input share one allocation.
 #[derive(Default)]
@@ -77,6 +80,15 @@ impl Policy {
 
     pub(crate) fn text(&self) -> &str {
         self.compiled.as_ref().map_or("", |compiled| compiled.text())
+    }
+
+    /// Iterates over the AWS services that the `Allow` statements of a trust policy name.
+    pub(crate) fn services(&self) -> impl Iterator<Item = &str> {
+        let allows = self.statements().filter(|statement| statement.is_allow());
+        let entries = allows.flat_map(|statement| statement.source.principals.listed());
+        entries
+            .filter(|(kind, name)| &**kind == "Service" || is_federated(name))
+            .map(|(_, name)| &**name)
     }
 
     pub(crate) fn statements(&self) -> impl Iterator<Item = PolicyStatement<'_>> {
