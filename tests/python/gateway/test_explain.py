@@ -127,12 +127,12 @@ def test_an_operator_sees_the_policy_only_with_get_resource(world, gateway):
 def test_who_can(world, is_restricted):
     callers = (world.owner.root, world.ada, world.bob, world.eve, None)
     for key in ("ada/x", "eve/x", "public/x", "secret/x"):
-        rows = world.analyze("who-can", "s3:GetObject", f"{world.arn}/{key}")
+        rows = world.analyze("who-can", "s3:GetObject", f"{world.arn}/{key}")["access"]
         listed = {row["principal"] for row in rows}
         for who in callers:
             is_listed = (who.arn if who else "anonymous") in listed
             assert is_listed == world.can_get(who, key), (who, key, listed)
-    rows = world.analyze("who-can", "s3:GetBucketPolicy", world.arn)
+    rows = world.analyze("who-can", "s3:GetBucketPolicy", world.arn)["access"]
     assert [row["principal"] for row in rows] == [world.owner.root.arn]
     assert world.s3.get_bucket_policy(Bucket=world.bucket)["Policy"]
 

@@ -147,7 +147,7 @@ def test_followers_and_analysis_agree(gateway, bucket, tenant, tmp_path):
         export.write_text(json.dumps(tenant.iam.get_account_authorization_details(), default=str))
         args = ("policy", "who-can", "s3:GetObject", bucket.object, "--account", export)
         rows = json.loads(cluster.tidegate("--at", "n1", *args, "--registry", "-o", "json").stdout)
-        return {row["principal"] for row in rows}
+        return {row["principal"] for row in rows["access"]}
 
     with running_agent(cluster, tenant.root.keys) as agent, Client(agent=agent.address) as client:
 

@@ -47,7 +47,8 @@ def test_decisions_and_analysis_agree(policy, level):
     }.items():
         done = policy(f"explain {action} --principal {USER} --identity admin.json --rcp {level}")
         assert done.returncode == (0 if is_allowed else 2), done
-        done = policy(f"who-can {action} * --account account.json --rcp {level} -o json")
+        owned = f"* --resource-account {USER.split(':')[4]}"
+        done = policy(f"who-can {action} {owned} --account account.json --rcp {level} -o json")
         assert done.stdout and (USER in done.stdout) == is_allowed, done
 
 

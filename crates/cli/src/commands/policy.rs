@@ -4,6 +4,7 @@
 //! `escalation` on a live account.
 
 mod account;
+mod assumptions;
 mod check;
 mod compare;
 mod decision;

@@ -67,7 +67,7 @@ fn who_can_lists_allowed_principals() {
     assert!(!out.contains("user/bob"), "{out}");
     let (_, out, _) = run(dir.path(), &format!("{command} account.json --all -o json"));
     let json: Value = serde_json::from_str(&out).unwrap();
-    let verdicts: Vec<(&str, &str)> = json
+    let verdicts: Vec<(&str, &str)> = json["access"]
         .as_array()
         .unwrap()
         .iter()
@@ -77,7 +77,7 @@ fn who_can_lists_allowed_principals() {
         verdicts,
         [("root", "always"), ("user", "when"), ("user", "never"), ("role", "never")]
     );
-    assert_eq!(json[1]["statements"][0]["policy"], "group/ops/own");
+    assert_eq!(json["access"][1]["statements"][0]["policy"], "group/ops/own");
     let (code, out, _) = run(
         dir.path(),
         "policy who-can sts:AssumeRole arn:aws:iam::123456789012:role/deploy --account \
@@ -169,7 +169,7 @@ fn compare_honors_fail_on() {
     let ada = "--principal arn:aws:iam::123456789012:user/ada";
     let (code, out, _) =
         run(dir.path(), &format!("policy compare old.json same.json --fail-on different {ada}"));
-    assert_eq!((code, out.as_str()), (0, "equal: no request is decided differently\n"));
+    assert!(code == 0 && out.starts_with("equal: no request is decided differently\nassumes: "));
     let (_, out, _) = run(dir.path(), &format!("policy compare old.json new.json {ada} -o json"));
     let json: Value = serde_json::from_str(&out).unwrap();
     let difference = &json["differences"][0];
@@ -177,7 +177,7 @@ fn compare_honors_fail_on() {
     assert_eq!(difference["witness"]["resource"], "arn:aws:s3:::photos/x");
     assert_eq!(json["limits"], serde_json::json!([]));
     let (code, out, _) = run(dir.path(), "policy compare account.json account.json");
-    assert_eq!((code, out.as_str()), (0, "equal: no request is decided differently\n"));
+    assert!(code == 0 && out.starts_with("equal: no request is decided differently\nassumes: "));
     let (code, _, err) = run(dir.path(), "policy compare account.json old.json");
     assert!(code == 64 && err.contains("cannot compare an account with a policy"), "{err}");
 }

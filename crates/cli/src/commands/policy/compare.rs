@@ -25,6 +25,7 @@ use tidegate_policy_analysis::{
 use super::{
     PolicyKindArg,
     account::{self, AccountContextArgs},
+    assumptions::Assumptions,
     files,
     who_can::verdict_json,
 };
@@ -106,25 +107,33 @@ fn compare_and_print(
     services: &ServiceDefinitions,
     format: OutputFormat,
 ) -> Result<[Outcome; 2], BoxError> {
-    let comparison = match (account::is_account(&args.old)?, account::is_account(&args.new)?) {
-        (true, true) => {
-            if args.kind.is_some() || args.resource_account.is_some() {
-                return Err(usage_error("--kind and --resource-account do not apply to accounts"));
+    let (comparison, assumed) =
+        match (account::is_account(&args.old)?, account::is_account(&args.new)?) {
+            (true, true) => {
+                if args.kind.is_some() || args.resource_account.is_some() {
+                    return Err(usage_error(
+                        "--kind and --resource-account do not apply to accounts",
+                    ));
+                }
+                let (old, new) = (args.context.read(&args.old)?, args.context.read(&args.new)?);
+                account::require_organization(&new)?;
+                let new = Account { services: services.clone(), ..new };
+                let only = args.principal.as_deref();
+                if let Some(arn) =
+                    only.filter(|a| old.member(a).is_none() && new.member(a).is_none())
+                {
+                    return Err(usage_error(format!(
+                        "principal `{arn}` not found in either account"
+                    )));
+                }
+                (compare_accounts(&old, &new, only), Assumptions::for_account(&new))
             }
-            let (old, new) = (args.context.read(&args.old)?, args.context.read(&args.new)?);
-            account::require_organization(&new)?;
-            let new = Account { services: services.clone(), ..new };
-            let only = args.principal.as_deref();
-            if let Some(arn) = only.filter(|a| old.member(a).is_none() && new.member(a).is_none()) {
-                return Err(usage_error(format!("principal `{arn}` not found in either account")));
-            }
-            compare_accounts(&old, &new, only)
-        }
-        (false, false) => compare_files(args, services)?,
-        _ => return Err(usage_error("cannot compare an account with a policy")),
-    };
-    if !print_structured(format, &to_json(&comparison))? {
-        print(&to_text(&comparison)?)?;
+            (false, false) => compare_files(args, services)?,
+            _ => return Err(usage_error("cannot compare an account with a policy")),
+        };
+    let assumed = assumed.and_comparison(args.principal.as_deref());
+    if !print_structured(format, &assumed.add_to(to_json(&comparison)))? {
+        print(&(to_text(&comparison)? + &assumed.to_text()))?;
     }
     Ok(CHANGES.map(|change| comparison.outcome(change)))
 }
@@ -132,7 +141,7 @@ fn compare_and_print(
 fn compare_files(
     args: &CompareArgs,
     services: &ServiceDefinitions,
-) -> Result<Comparison, BoxError> {
+) -> Result<(Comparison, Assumptions), BoxError> {
     if args.context.is_given() {
         let message = "--account-id, --org, --scp and --rcp do not apply to policy files";
         return Err(usage_error(message));
@@ -173,7 +182,21 @@ fn compare_files(
             "note: any account may own the resource; to name its owner, pass --resource-account"
         );
     }
-    Ok(comparison)
+    let kinds: Vec<&str> = readings.iter().map(|(kind, _)| kind_name(*kind)).collect();
+    let kinds = format!("the policy's type is {} (see --kind)", kinds.join(" or "));
+    Ok((comparison, Assumptions::default().and(kinds).and_owner(owner)))
+}
+
+fn kind_name(kind: PolicyKind) -> &'static str {
+    match kind {
+        PolicyKind::Identity => "identity",
+        PolicyKind::Resource => "resource",
+        PolicyKind::Trust => "trust",
+        PolicyKind::Boundary => "boundary",
+        PolicyKind::Session => "session",
+        PolicyKind::ServiceControl => "SCP",
+        PolicyKind::ResourceControl => "RCP",
+    }
 }
 
 /// Returns the most likely type of two versions, and the other types that have the same elements.

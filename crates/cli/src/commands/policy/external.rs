@@ -16,6 +16,7 @@ use tidegate_policy_analysis::reachability::{
 
 use super::{
     account::{AccountContextArgs, compile_policy},
+    assumptions::Assumptions,
     compare::{truncated_list, witness_json},
     decision::statement_json,
     files::pluralize,
@@ -110,8 +111,9 @@ pub(super) async fn run(
     }
     let roles = accounts.iter().map(|account| account.trust.len()).sum();
     let resources = args.resource_policy.len() + registered.len();
-    print_result(format, &gaps.add_to(to_json(&result)), || {
-        to_text(&result, roles, resources) + &gaps.to_text()
+    let assumed = assumptions(args, &accounts);
+    print_result(format, &gaps.add_to(assumed.add_to(to_json(&result))), || {
+        to_text(&result, roles, resources) + &assumed.to_text() + &gaps.to_text()
     })?;
     let exposure = match args.fail_on {
         FailOn::Never => None,
@@ -121,6 +123,27 @@ pub(super) async fn run(
     };
     let fails = exposure.is_some_and(|exposure| result.outcome(exposure) != Outcome::Proved);
     Ok(if fails { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}
+
+/// Describes the zone of trust and the policies that were read. SCPs do not bind outside callers.
+fn assumptions(args: &ExternalArgs, accounts: &[Account]) -> Assumptions {
+    let own = accounts.first().map(|account| match &account.organization {
+        Some(organization) => organization.id().to_owned(),
+        None => account.id.to_string(),
+    });
+    let others = args.trust.iter().map(ToString::to_string).chain(args.network.iter().cloned());
+    let trusted: Vec<String> = own.into_iter().chain(others).collect();
+    let sources = [
+        args.account.is_some().then_some("the roles' trust policies"),
+        (!args.resource_policy.is_empty()).then_some("the given resource policies"),
+        args.registry.then_some("the registry's resource policies"),
+    ];
+    let sources: Vec<&str> = sources.into_iter().flatten().collect();
+    let has_rcps = accounts.iter().any(|account| !account.resource_control.is_empty());
+    Assumptions::default()
+        .and(format!("every caller in {} is trusted", trusted.join(", ")))
+        .and(format!("only {} grant access", sources.join(" and ")))
+        .and(if has_rcps { "the given RCPs apply" } else { "no RCPs apply" })
 }
 
 /// Finds access from outside of `accounts`, which are all in the zone of trust.

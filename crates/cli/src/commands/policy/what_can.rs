@@ -14,6 +14,7 @@ use tidegate_policy_analysis::reachability::{
 
 use super::{
     account::AccountArgs,
+    assumptions::Assumptions,
     decision::statement_json,
     organization::Gaps,
     registry::Registry,
@@ -48,10 +49,17 @@ pub(super) async fn run(
     format: OutputFormat,
 ) -> Result<ExitCode, BoxError> {
     let is_own = |id| Some(id) == AccountId::in_arn(&args.principal);
-    let (account, gaps) = match args.account.read_organization(is_own)? {
-        Some(export) => (export.member(&args.principal)?.0.clone(), export.gaps()),
-        None => (args.account.read()?, Gaps::default()),
+    let (assumed, account, gaps) = if let Some(export) = args.account.read_organization(is_own)? {
+        let account = export.member(&args.principal)?.0.clone();
+        (Assumptions::for_organization(&export.compiled), account, export.gaps())
+    } else {
+        let account = args.account.read()?;
+        (Assumptions::for_account(&account), account, Gaps::default())
     };
+    let other = if registry.is_some() { " outside the account's registry" } else { "" };
+    let assumed = assumed
+        .and(format!("no trust policy, and no resource policy{other}, grants more"))
+        .and("aws:ResourceAccount is the principal's own account");
     let account = Account { services: services.clone(), ..account };
     let member = account.member(&args.principal).ok_or_else(|| {
         UsageError(format!("`{}` is not a user or role in account {}", args.principal, account.id))
@@ -67,7 +75,7 @@ pub(super) async fn run(
         }
         members.insert("resource_policies".into(), statements.iter().map(access_json).collect());
     }
-    if !print_structured(format, &gaps.add_to(json))? {
+    if !print_structured(format, &gaps.add_to(assumed.add_to(json)))? {
         let has_own_table = !found.grants.is_empty() || statements.is_empty();
         if has_own_table {
             print(&to_text(&found, expand)?)?;
@@ -76,7 +84,7 @@ pub(super) async fn run(
             let separator = if has_own_table { "\n" } else { "" };
             print(&format!("{separator}{}", statements_table(&statements)))?;
         }
-        print(&gaps.to_text())?;
+        print(&(assumed.to_text() + &gaps.to_text()))?;
     }
     let is_empty = found.grants.is_empty()
         && statements.iter().all(|found| found.access.outcome == Outcome::Proved);

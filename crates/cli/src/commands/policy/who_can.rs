@@ -16,6 +16,7 @@ use tidegate_policy_analysis::{
 
 use super::{
     account::{AccountArgs, check_owner, compile_policy},
+    assumptions::Assumptions,
     compare::witness_json,
     decision::statement_json,
     organization::{Gaps, LoadedExport},
@@ -23,7 +24,7 @@ use super::{
 };
 use crate::commands::{
     BoxError, human,
-    output::{OutputFormat, merge, notice, print, print_structured},
+    output::{OutputFormat, eprint, merge, notice, print, print_structured},
     report::{UsageError, exit_code},
 };
 
@@ -95,7 +96,14 @@ pub(super) async fn run(
     };
     if let Some(export) = args.account.read_organization(|_| true)? {
         let found = search_organization(args, &export, &target)?;
-        return report(args, &found, &export.gaps(), format);
+        let assumed = Assumptions::for_organization(&export.compiled).and_all(
+            target.known_owner().is_none().then_some("the organization owns the resource"),
+        );
+        let is_own =
+            target.known_owner().is_none_or(|id| export.compiled.accounts.contains_key(&id));
+        let assumed =
+            assumed.and_all((!is_own).then_some("only the organization's principals matter"));
+        return report(args, &found, &export.gaps(), assumed, format);
     }
     let account = args.account.read()?;
     let found = if let Some(registry) = registry {
@@ -111,7 +119,10 @@ pub(super) async fn run(
         discard_assumed_examples(&mut rows);
         rows
     };
-    report(args, &found, &Gaps::default(), format)
+    let is_default_owner = target.known_owner().is_none() && registry.is_none();
+    let assumed =
+        Assumptions::for_account(&account).and_owner(is_default_owner.then_some(account.id));
+    report(args, &found, &Gaps::default(), assumed, format)
 }
 
 fn search_organization(
@@ -150,15 +161,29 @@ fn report(
     args: &WhoCanArgs,
     found: &[PrincipalAccess],
     gaps: &Gaps,
+    assumed: Assumptions,
     format: OutputFormat,
 ) -> Result<ExitCode, BoxError> {
     let shown: Vec<&PrincipalAccess> =
         found.iter().filter(|access| args.all || access.outcome != Outcome::Proved).collect();
     let rows: Value = shown.iter().map(|access| access_json(access)).collect();
-    let json = if gaps.0.is_some() { gaps.add_to(json!({ "access": rows })) } else { rows };
+    let has_policy = args.resource_policy.is_some()
+        || args.registry
+        || Target::new(&args.action, &args.resource).is_only_roles();
+    let assumed = assumed
+        .and_owner(args.resource_account)
+        .and_all((!has_policy).then_some("no resource policy grants more (see --resource-policy)"))
+        .and("callers do not first assume a role or change a policy (see `policy escalation`)");
+    let json = gaps.add_to(assumed.add_to(json!({ "access": rows })));
     if !print_structured(format, &json)? {
         let principals: BTreeSet<_> = found.iter().map(|access| &access.caller.name).collect();
         print(&(to_text(&shown, principals.len()) + &gaps.to_text()))?;
+        // Scripts read the table line by line.
+        if shown.is_empty() {
+            print(&assumed.to_text())?;
+        } else {
+            eprint(&assumed.to_text());
+        }
     }
     let has = |outcome| found.iter().any(|access| access.outcome == outcome);
     // One unknown row makes the list unreliable, even if other rows are confirmed.

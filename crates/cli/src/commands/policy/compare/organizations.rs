@@ -27,7 +27,7 @@ use crate::{
     BoxError,
     commands::{
         output::{OutputFormat, print, print_structured},
-        policy::{files::pluralize, organization::Gaps},
+        policy::{assumptions::Assumptions, files::pluralize, organization::Gaps},
         report::usage_error,
     },
 };
@@ -52,6 +52,7 @@ pub(super) fn run(
         old.member(arn).or_else(|_| new.member(arn))?;
     }
     let result = compare_organizations([&old.compiled, &new.compiled], only, services);
+    let assumed = Assumptions::for_organization(&new.compiled).and_comparison(only);
     let gaps = Gaps(Some(old.compiled.unread.into_iter().chain(new.compiled.unread).collect()));
     let findings = lint_changed(&old.export, &new.export, &Catalog::new(services));
     let unattached = new.export.policies.iter().filter(|policy| {
@@ -67,9 +68,10 @@ pub(super) fn run(
             let name = escape(&policy.name);
             writeln!(text, "note: `{name}` has no effect until you add it to attachments.txt")?;
         }
-        print(&(text + &gaps.to_text()))?;
+        print(&(text + &assumed.to_text() + &gaps.to_text()))?;
     } else {
-        print_structured(format, &gaps.add_to(to_json(&result, &findings, unattached)))?;
+        let json = assumed.add_to(to_json(&result, &findings, unattached));
+        print_structured(format, &gaps.add_to(json))?;
     }
     Ok(CHANGES.map(|change| result.outcome(change)))
 }

@@ -78,6 +78,11 @@ impl Impact {
         } else {
             impact.add_principals(ctx, &draft).await?;
         }
+        impact.notes.insert(
+            "This result assumes that all other policies, and all tags, stay as they are. It does \
+             not follow the roles that a principal can assume."
+                .to_owned(),
+        );
         impact.losses.sort_by_key(|change| core::cmp::Reverse(change.uses));
         for (lines, name) in [(&mut impact.gains, "gains"), (&mut impact.losses, "losses")] {
             if lines.len() > EFFECTS_MAX {

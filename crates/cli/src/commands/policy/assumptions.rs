@@ -1,0 +1,78 @@
+//! The assumptions under which the result of an analysis is proved.
+
+use serde_json::{Value, json};
+use tidegate_base::{AccountId, text::escape};
+use tidegate_policy_analysis::{
+    reachability::{Account, OrganizationAccounts},
+    service_control::check_levels,
+};
+
+use crate::commands::output::merge;
+
+/// Statements that a proof relies on, and that its input does not establish.
+#[derive(Default)]
+pub(super) struct Assumptions(Vec<String>);
+
+impl Assumptions {
+    /// Returns the assumptions about an account whose organization is described by arguments.
+    pub(super) fn for_account(account: &Account) -> Self {
+        let guardrails = match (account.service_control.len(), account.resource_control.len()) {
+            (0, 0) => "no SCPs or RCPs apply (see --scp and --rcp)",
+            (_, 0) => "exactly the given SCPs apply, and no RCPs",
+            (0, _) => "exactly the given RCPs apply, and no SCPs",
+            _ => "exactly the given SCPs and RCPs apply",
+        };
+        let standalone = "the account's principals have no organization ID (see --org)";
+        Self::default()
+            .and(guardrails)
+            .and_all(account.organization.is_none().then_some(standalone))
+    }
+
+    /// Returns the assumptions about an organization export. A level of SCPs without an `Allow` is
+    /// valid there, for example in a unit for suspended accounts.
+    pub(super) fn for_organization(organization: &OrganizationAccounts) -> Self {
+        let closed =
+            organization.accounts.values().filter(|a| check_levels(&a.service_control).is_err());
+        let closed = closed.map(|account| {
+            format!(
+                "account {} is meant to be denied everything: one of its SCP levels has no Allow, \
+                 such as FullAWSAccess",
+                account.id
+            )
+        });
+        Self::default().and("the export has all active accounts, SCPs and RCPs").and_all(closed)
+    }
+
+    pub(super) fn and(self, statement: impl Into<String>) -> Self {
+        self.and_all([statement])
+    }
+
+    pub(super) fn and_all<S: Into<String>>(
+        mut self,
+        statements: impl IntoIterator<Item = S>,
+    ) -> Self {
+        self.0.extend(statements.into_iter().map(Into::into));
+        self
+    }
+
+    /// Adds the owner of the analyzed resource, if there is one.
+    pub(super) fn and_owner(self, owner: Option<AccountId>) -> Self {
+        self.and_all(owner.map(|id| format!("account {id} owns the resource")))
+    }
+
+    /// Adds the assumptions of every comparison. `only` is the value of `--principal`.
+    pub(super) fn and_comparison(self, only: Option<&str>) -> Self {
+        self.and("policies outside the input, such as other resource policies, do not change")
+            .and_all(only.map(|arn| format!("only the requests of {arn} matter")))
+    }
+
+    /// Returns the lines that follow a text result.
+    pub(super) fn to_text(&self) -> String {
+        self.0.iter().fold(String::new(), |text, line| text + "assumes: " + &escape(line) + "\n")
+    }
+
+    /// Adds the member `assumptions` to a JSON object.
+    pub(super) fn add_to(&self, result: Value) -> Value {
+        merge(result, json!({ "assumptions": self.0 }))
+    }
+}
