@@ -279,6 +279,7 @@ def test_unknown_policy_is_never_reported_as_no_access(mia, resource, reason):
         ("role/missing", "", "does not exist"),
         (f"arn:aws:iam:us-east-1:{OTHER}:role/backup", "", "has no region"),
         ("who-photos", "s3:GetObjct", "did you mean s3:GetObject?"),
+        ("role/backup", "sts:PassRole", "did you mean iam:PassRole?"),
         ("jobs", "sqs:SendMessage", "Enter the ARN of jobs"),
         ("*", "", "Enter an action"),
         (XSS, "", "not a valid bucket name"),

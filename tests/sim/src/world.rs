@@ -136,6 +136,7 @@ fn config(
         cluster_key: dir.join("cluster.key"),
         sealing_key: None,
         standby: false,
+        allow_unknown_actions: false,
         console: tidegate_cluster::config::console::ConsoleConfig::default(),
         recovery_key: Some(dir.join("recovery.pem")),
         peers: peers.iter().filter(|(n, _)| *n != node).map(to_peer).collect(),

@@ -82,7 +82,7 @@ enum PolicyCommand {
     /// Run policy test cases (offline)
     ///
     /// Exits with 1 if a case fails. See docs/guides/policy-tests.md.
-    Test(test::PolicyTestArgs),
+    Test(WithServices<test::PolicyTestArgs>),
 }
 
 /// A command's own arguments, and the service definitions that it uses.
@@ -104,12 +104,9 @@ impl PolicyCommand {
             | Self::WhoCan(WithServices { services, .. })
             | Self::WhatCan(WithServices { services, .. })
             | Self::Escalation(WithServices { services, .. })
+            | Self::Test(WithServices { services, .. })
             | Self::External(WithServices { services, .. }) => Some(services),
-            Self::Check(_)
-            | Self::ExportScript
-            | Self::ContextKeys(_)
-            | Self::Generate(_)
-            | Self::Test(_) => None,
+            Self::Check(_) | Self::ExportScript | Self::ContextKeys(_) | Self::Generate(_) => None,
         }
     }
 }
@@ -196,6 +193,6 @@ pub(crate) async fn run(
         PolicyCommand::Escalation(c) => escalation::run(&c.args, services, globals).await,
         PolicyCommand::ExportScript => print(crate::export::SCRIPT).map(|()| ExitCode::SUCCESS),
         PolicyCommand::Generate(args) => generate::run(args, globals),
-        PolicyCommand::Test(args) => test::run(&args, format),
+        PolicyCommand::Test(c) => test::run(&c.args, services, format),
     }
 }

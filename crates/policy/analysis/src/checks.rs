@@ -4,12 +4,11 @@
 use std::sync::Arc;
 
 use tidegate_policy::{
-    Action, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, StatementEffect,
-    StatementRef, catalog::Catalog,
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, StatementEffect, StatementRef,
 };
 
 use crate::{
-    lint::suggest::intended_action,
+    names::NameValidator,
     reachability::{
         SearchLimit,
         compare::{allow_statements, relevant_classes},
@@ -80,44 +79,17 @@ pub fn access_not_granted(
     policy_type: PolicyType,
     actions: &[String],
     resources: &[String],
-    catalog: &Catalog<'_>,
+    names: NameValidator<'_>,
     should_continue: &dyn Fn() -> bool,
 ) -> Result<CheckResult, CheckError> {
     let policy = compile(document, policy_type)?;
     if actions.is_empty() && resources.is_empty() {
         return Err(CheckError::InvalidParameter("an action or a resource is required".to_owned()));
     }
-    actions.iter().try_for_each(|action| validate_action(action, catalog))?;
-    if let Some(resource) = resources.iter().find(|r| !r.starts_with("arn:") && *r != "*") {
-        return Err(CheckError::InvalidParameter(format!("invalid resource `{resource}`")));
-    }
+    names.access(actions, resources).map_err(|e| CheckError::InvalidParameter(e.to_string()))?;
     let actions = actions.iter().map(|action| Glob::new(&action.to_ascii_lowercase())).collect();
     let resources = resources.iter().map(|resource| Glob::new(resource)).collect();
     Ok(Check { actions, resources, ..Check::new(&policy, policy_type) }.run(should_continue))
-}
-
-/// Validates the action or action pattern that a query asks about. A misspelled name matches
-/// nothing, so the query would prove that nobody has access.
-///
-/// # Errors
-///
-/// Returns [`CheckError::InvalidParameter`] if `action` is malformed, or if it is not in the
-/// catalog but is a typo of an action that is, or the name of an API that requires one.
-pub fn validate_action(action: &str, catalog: &Catalog<'_>) -> Result<(), CheckError> {
-    let invalid =
-        |hint: &str| CheckError::InvalidParameter(format!("invalid action `{action}`: {hint}"));
-    if action != "*" && Action::parse(&action.replace(['*', '?'], "x")).is_err() {
-        return Err(invalid("expected `service:Name`"));
-    }
-    if let Some((prefix, name)) = action.split_once(':')
-        && let Some(service) = catalog.service(prefix)
-        && !name.contains(['*', '?'])
-        && catalog.action(action).is_none()
-        && let Some(known) = intended_action(service, name)
-    {
-        return Err(invalid(&format!("did you mean `{prefix}:{known}`?")));
-    }
-    Ok(())
 }
 
 /// Checks that the resource-based policy `document` grants no public access. `resource_type` is a

@@ -29,6 +29,7 @@ pub mod checks;
 pub mod escalation;
 pub mod export;
 mod lint;
+mod names;
 pub mod reachability;
 pub mod service_control;
 mod shared_providers;
@@ -37,6 +38,7 @@ pub use lint::{
     AppliedFix, Finding, Fix, FixedPolicy, LintCode, LintLevel, apply_fixes, apply_fixes_with,
     lint, lint_text, lint_text_with, validation,
 };
+pub use names::{NameError, NameValidator};
 
 #[cfg(test)]
 mod tests;

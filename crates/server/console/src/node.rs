@@ -115,6 +115,7 @@ pub trait Node: Sync {
 
 /// The signed-in user.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Viewer {
     /// The user's principal.
     pub principal: Principal,
@@ -134,6 +135,8 @@ pub struct Viewer {
     pub is_development: bool,
     /// The account's own services, for checking the policies and requests that the user enters.
     pub services: ServiceDefinitions,
+    /// True if the node analyzes actions that are in no catalog.
+    pub allow_unknown_actions: bool,
     /// The account's maximum access key age in days, or 0 for no limit.
     pub key_age_days_max: u32,
     /// The current time on the cluster clock.

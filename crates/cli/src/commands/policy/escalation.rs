@@ -11,10 +11,10 @@ use std::{path::PathBuf, process::ExitCode};
 
 use tidegate_base::AccountId;
 use tidegate_policy::catalog::{Catalog, ServiceDefinitions};
-use tidegate_policy_analysis::{checks::validate_action, escalation::Goal};
+use tidegate_policy_analysis::{NameValidator, escalation::Goal};
 
 use self::{baseline::Baseline, results::Results};
-use super::account::AccountContextArgs;
+use super::{account::AccountContextArgs, services::CatalogArgs};
 use crate::commands::{
     BoxError, GlobalOptions,
     output::{OutputFormat, notice, print, print_structured},
@@ -68,6 +68,8 @@ pub(super) struct EscalationArgs {
     work_limit: Option<usize>,
     #[command(flatten)]
     context: AccountContextArgs,
+    #[command(flatten)]
+    catalog: CatalogArgs,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -91,14 +93,17 @@ impl EscalationArgs {
     }
 
     fn validate(&self, services: &ServiceDefinitions) -> Result<(), UsageError> {
-        if let Some(action) = &self.action {
-            validate_action(action, &Catalog::new(services))
-                .map_err(|error| UsageError(error.to_string()))?;
+        let (is_live, allow_unknown) = (self.account.is_none(), self.catalog.allow_unknown_actions);
+        if is_live && allow_unknown {
+            let message = "--allow-unknown-actions requires --account; for a live account, set \
+                           `allow_unknown_actions` on the node";
+            return Err(UsageError(message.to_owned()));
         }
-        if !self.resource.starts_with("arn:") && !self.resource.contains('*') {
-            return Err(UsageError(format!("`{}` is not an ARN or a pattern", self.resource)));
-        }
-        Ok(())
+        let Some(action) = &self.action else { return Ok(()) };
+        // The node checks a live query against its own catalog and the account's definitions.
+        NameValidator::new(&Catalog::new(services), is_live || allow_unknown)
+            .access(&[action], &[&self.resource])
+            .map_err(|error| UsageError(error.to_string()))
     }
 }
 

@@ -7,6 +7,16 @@ use tidegate_proto::definition::v1::ListServiceDefinitionsRequest;
 
 use crate::commands::{BoxError, GlobalOptions, connect, report::usage_error, service};
 
+/// The option of the commands that reject actions that are in no catalog.
+#[derive(Debug, clap::Args)]
+pub(super) struct CatalogArgs {
+    /// Accept actions that are newer than the built-in catalog
+    ///
+    /// A misspelled action is then analyzed as written. For your own services, use --service.
+    #[arg(long)]
+    pub(super) allow_unknown_actions: bool,
+}
+
 /// The sources of service definitions.
 #[derive(Debug, clap::Args)]
 pub(super) struct ServiceArgs {

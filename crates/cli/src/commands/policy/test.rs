@@ -7,9 +7,13 @@ use std::{
 
 use tidegate_base::text::escape;
 use tidegate_files::InputDir;
-use tidegate_policy_analysis::cases::{self, Report};
+use tidegate_policy::catalog::{Catalog, ServiceDefinitions};
+use tidegate_policy_analysis::{
+    NameValidator,
+    cases::{self, CaseFile, Report},
+};
 
-use super::files;
+use super::{files, services::CatalogArgs};
 use crate::{
     commands::{
         BoxError,
@@ -30,6 +34,8 @@ pub(crate) struct PolicyTestArgs {
     /// Also list cases that passed
     #[arg(long)]
     all: bool,
+    #[command(flatten)]
+    catalog: CatalogArgs,
 }
 
 /// Returns `true` for a YAML file with a top-level `cases` key.
@@ -74,19 +80,27 @@ fn load_policy(root: &Path, case_file: &Path, name: &Path) -> Result<String, Str
 }
 
 /// Runs all cases. Exits with 1 if any fails.
-pub(crate) fn run(args: &PolicyTestArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
+pub(crate) fn run(
+    args: &PolicyTestArgs,
+    services: &ServiceDefinitions,
+    format: OutputFormat,
+) -> Result<ExitCode, BoxError> {
+    let catalog = Catalog::new(services);
+    let names = NameValidator::new(&catalog, args.catalog.allow_unknown_actions);
     let mut reports = Vec::new();
     for files::FoundFile { path, root, text, .. } in
         files::find_each(&args.paths, "test case", is_case_file)?
     {
         let loader = |name: &str| load_policy(&root, &path, Path::new(name));
         let (file, text) = (path.display().to_string(), text?);
-        let report = cases::run(&file, &text, &loader);
+        let parsed = CaseFile::parse(&file, &text);
         // The parser's error quotes the file, which can be a link to a secret.
-        if report.is_err() && !has_cases(&text) {
+        if parsed.is_err() && !has_cases(&text) {
             return Err(format!("{file}: expected YAML or JSON with a valid `cases` list").into());
         }
-        reports.push(report?);
+        let parsed = parsed?;
+        parsed.validate_actions(names)?;
+        reports.push(parsed.run(&loader));
     }
     if let Some(path) = &args.junit {
         files::write_junit(path, &cases::junit(&reports))?;

@@ -10,7 +10,7 @@ use tidegate_policy::{
     catalog::{Catalog, ServiceDefinitions},
 };
 use tidegate_policy_analysis::{
-    checks::validate_action,
+    NameValidator,
     reachability::{Outcome, PrincipalAccess, Target, Verdict, who_can, who_can_in_organization},
 };
 
@@ -21,6 +21,7 @@ use super::{
     decision::statement_json,
     organization::{Gaps, LoadedExport},
     registry::{Registry, note_restriction},
+    services::CatalogArgs,
 };
 use crate::commands::{
     BoxError, human,
@@ -52,6 +53,8 @@ pub(crate) struct WhoCanArgs {
     /// Also list principals that are never allowed
     #[arg(long)]
     all: bool,
+    #[command(flatten)]
+    catalog: CatalogArgs,
 }
 
 /// Returns `true` for a KMS key, whose resource policy must allow a request regardless of identity
@@ -76,7 +79,8 @@ pub(super) async fn run(
     registry: Option<&Registry>,
     format: OutputFormat,
 ) -> Result<ExitCode, BoxError> {
-    validate_action(&args.action, &Catalog::new(services))
+    NameValidator::new(&Catalog::new(services), args.catalog.allow_unknown_actions)
+        .access(&[&args.action], &[&args.resource])
         .map_err(|error| UsageError(error.to_string()))?;
     check_owner(&args.resource, args.resource_account)?;
     let read = |path: &PathBuf| {

@@ -464,6 +464,7 @@ fn node_config(
         cluster_key: dir.join("cluster.key"),
         sealing_key: None,
         standby: false,
+        allow_unknown_actions: false,
         recovery_key: Some(dir.join(RECOVERY_PUBLIC_KEY_FILE)),
         peers: peers.iter().filter(|p| p.node != this_node.node).cloned().collect(),
         bootstrap,

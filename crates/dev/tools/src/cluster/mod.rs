@@ -71,6 +71,8 @@ pub(crate) struct DevCluster {
     gateways: Option<DevGateways>,
     layout: DevLayout,
     storage: StorageMode,
+    /// Enables `allow_unknown_actions` on every node, whatever its configuration says.
+    allow_unknown_actions: bool,
     /// The propagation model and its seed, preserved across resets.
     propagation: (PropagationModel, u64),
     /// One task per node, which reports the node's failure to `failure`.
@@ -84,6 +86,7 @@ impl DevCluster {
         dir: &Path,
         network: &NetworkOptions,
         storage: StorageMode,
+        allow_unknown_actions: bool,
     ) -> Result<Self, DevError> {
         let layout = DevLayout::new(dir);
         if layout.exists() {
@@ -96,6 +99,7 @@ impl DevCluster {
             gateways: None,
             layout,
             storage,
+            allow_unknown_actions,
             propagation: (PropagationModel::default(), 1),
             monitors: JoinSet::new(),
             failure: watch::Sender::default(),
@@ -111,6 +115,7 @@ impl DevCluster {
         numbers.rotate_left(1);
         for &number in &numbers {
             let mut config = self.layout.config(number)?;
+            config.allow_unknown_actions |= self.allow_unknown_actions;
             if let Some(bootstrap) = &mut config.bootstrap {
                 if !bootstrap.development && TimeoutFactor::current() != TimeoutFactor::ONE {
                     return Err(DevError::TimeoutFactorUnsupported);

@@ -67,7 +67,8 @@ async fn play(args: &DemoArgs) -> Result<ExitCode, BoxError> {
     );
     let start = Instant::now();
     let cluster =
-        DevCluster::start(dir.path(), &NetworkOptions::any_port(), StorageMode::Disk).await?;
+        DevCluster::start(dir.path(), &NetworkOptions::any_port(), StorageMode::Disk, false)
+            .await?;
     println!("   Ready after {} ms.", start.elapsed().as_millis());
     for (region, nodes) in REGIONS {
         let names: Vec<String> = nodes.iter().map(|n| format!("n{n}")).collect();

@@ -95,6 +95,9 @@ pub struct DevArgs {
     /// Data is discarded on restart and by `tidegate dev reset`.
     #[arg(long)]
     in_memory: bool,
+    /// Let policy analysis accept actions that are newer than the built-in catalog
+    #[arg(long, conflicts_with_all = ["write_configs_only", "add_node"])]
+    allow_unknown_actions: bool,
     /// Run in the background until `tidegate dev stop`
     ///
     /// Returns once the cluster is ready. `dev.log` in the data directory lists all addresses.
@@ -205,7 +208,8 @@ async fn serve(args: &DevArgs, network: &NetworkOptions) -> Result<(), BoxError>
     let is_in_memory = args.in_memory || !imports.plans.is_empty();
     let storage = if is_in_memory { StorageMode::Memory { imports } } else { StorageMode::Disk };
     let gateway = args.gateway.options()?;
-    let mut cluster = DevCluster::start(&args.data, network, storage).await?;
+    let mut cluster =
+        DevCluster::start(&args.data, network, storage, args.allow_unknown_actions).await?;
     let started = match gateway {
         Some(options) => cluster.start_gateways(options).await,
         None => Ok(()),

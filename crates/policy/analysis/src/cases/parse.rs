@@ -12,6 +12,7 @@ use super::{
     resolve::{ResolveError, ResolvedCase},
     schema::{CaseSpec, FileSpec},
 };
+use crate::names::NameValidator;
 
 /// Maximum file size in bytes.
 const FILE_MAX: usize = 4 << 20;
@@ -92,6 +93,24 @@ impl CaseFile {
             lines.push(line.unwrap_or_default());
         }
         Ok(Self { file: file.to_owned(), spec, lines })
+    }
+
+    /// Validates the actions of every case. A misspelled one would be denied by any policy.
+    ///
+    /// # Errors
+    ///
+    /// Fails on the first action that `names` rejects.
+    pub fn validate_actions(&self, names: NameValidator<'_>) -> Result<(), CaseFileError> {
+        for (case, line) in self.spec.cases.iter().zip(&self.lines) {
+            let mut actions = case.action.iter().flat_map(|actions| &actions.0);
+            actions.try_for_each(|action| names.action(action)).map_err(|error| CaseFileError {
+                file: self.file.clone(),
+                line: Some(*line).filter(|line| *line > 0),
+                case: case.name.clone(),
+                message: error.to_string(),
+            })?;
+        }
+        Ok(())
     }
 
     /// Runs every case.

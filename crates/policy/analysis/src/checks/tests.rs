@@ -1,6 +1,7 @@
 //! Tests of the custom policy checks.
 
 use serde_json::{Value, json};
+use tidegate_policy::catalog::Catalog;
 
 use super::*;
 
@@ -145,7 +146,7 @@ fn checks_listed_actions_and_resources() {
             PolicyType::Identity,
             &owned(actions),
             &owned(resources),
-            Catalog::built_in(),
+            NameValidator::new(Catalog::built_in(), false),
             &|| true,
         )
     };
@@ -160,16 +161,13 @@ fn checks_listed_actions_and_resources() {
 
 #[test]
 fn rejects_misspelled_actions() {
-    for action in ["*", "s3:Get*", "S3:getobject", "s3:NotInTheCatalogYet", "shop:Refund"] {
-        assert_eq!(validate_action(action, Catalog::built_in()), Ok(()), "{action}");
-    }
-    let actions = ["iam:PassRolee".to_owned()];
+    let actions = ["sts:PassRole".to_owned()];
     let error = access_not_granted(
         &policy(&[allow("*")]),
         PolicyType::Identity,
         &actions,
         &[],
-        Catalog::built_in(),
+        NameValidator::new(Catalog::built_in(), false),
         &|| true,
     );
     assert!(error.unwrap_err().to_string().contains("did you mean `iam:PassRole`"));

@@ -28,6 +28,7 @@ fn example() -> NodeConfig {
         cluster_key: "cluster.key".into(),
         sealing_key: None,
         standby: false,
+        allow_unknown_actions: false,
         console: console::ConsoleConfig::default(),
         recovery_key: None,
         peers: vec![PeerConfig {

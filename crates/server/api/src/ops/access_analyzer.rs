@@ -5,6 +5,7 @@ use tidegate_audit_log::search::invalid;
 use tidegate_aws_protocol::Fields;
 use tidegate_policy::{PolicyKind, catalog::Catalog};
 use tidegate_policy_analysis::{
+    NameValidator,
     checks::{self, CheckError, CheckResult, PolicyType, Reason},
     validation::{self, Issue, Location, Locator, PathElement, Position, Target},
 };
@@ -78,7 +79,7 @@ pub(crate) async fn access_not_granted(cx: &Context, input: &Fields) -> Result<V
         policy_type(input),
         &actions,
         &resources,
-        &catalog,
+        NameValidator::new(&catalog, cx.config().allow_unknown_actions),
         &|| !cx.is_cancelled(),
     );
     respond(result, &wording)

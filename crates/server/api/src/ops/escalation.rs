@@ -7,12 +7,12 @@ use std::{collections::BTreeMap, time::Duration};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use tidegate_account_analysis::search_input;
-use tidegate_base::{AccountId, Arn};
+use tidegate_base::AccountId;
 use tidegate_escalation_replay::{Outcome, Replay, Sandbox};
 use tidegate_model::registered_resource::ResourceArn;
 use tidegate_policy::catalog::Catalog;
 use tidegate_policy_analysis::{
-    checks::validate_action,
+    NameValidator,
     escalation::{Goal, Options, Report, search},
 };
 use tidegate_proto::iam::v1 as pb;
@@ -42,7 +42,9 @@ pub(crate) async fn find_paths(
 ) -> Result<MessageStream<pb::FindEscalationPathsResponse>, ApiError> {
     let action = "iam:GetAccountAuthorizationDetails";
     let (view, account) = cx.read_as(cx.caller()?, action, ResourceRef::Account).await?;
-    let goal = parse_goal(&request, &Catalog::new(account.service_definitions()))?;
+    let catalog = Catalog::new(account.service_definitions());
+    let names = NameValidator::new(&catalog, cx.config().allow_unknown_actions);
+    let goal = parse_goal(&request, names)?;
     let options = Options {
         principals: request.principals.into_iter().collect(),
         hide_guardrails: !cx.revalidate(&view)?.can_read_guardrails(&view),
@@ -80,7 +82,7 @@ pub(crate) async fn find_paths(
 
 fn parse_goal(
     request: &pb::FindEscalationPathsRequest,
-    catalog: &Catalog<'_>,
+    names: NameValidator<'_>,
 ) -> Result<Goal, ApiError> {
     let pb::FindEscalationPathsRequest { action, resource, principals, .. } = request;
     if principals.iter().chain([action, resource]).any(|text| text.len() > PARAMETER_BYTES_MAX) {
@@ -91,11 +93,8 @@ fn parse_goal(
     if action.is_empty() && resource.is_empty() {
         return Ok(Goal::Administrator);
     }
-    validate_action(action, catalog).map_err(|error| ApiError::invalid(error.to_string()))?;
     let resource = if resource.is_empty() { "*" } else { resource };
-    if !resource.contains('*') && Arn::parse(resource).is_err() {
-        return Err(ApiError::invalid(format!("`{resource}` is not an ARN or a pattern")));
-    }
+    names.access(&[action.as_str()], &[resource]).map_err(|e| ApiError::invalid(e.to_string()))?;
     Ok(Goal::Access { action: action.clone(), resource: resource.to_owned() })
 }
 

@@ -87,7 +87,12 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         return Ok(Page::new(TITLE, &page));
     }
     let snapshot = ctx.node.snapshot("GetAccountAuthorizationDetails", None).await?;
-    let question = Question::parse(input, &snapshot.account, &Catalog::new(&ctx.viewer.services));
+    let question = Question::parse(
+        input,
+        &snapshot.account,
+        &Catalog::new(&ctx.viewer.services),
+        ctx.viewer.allow_unknown_actions,
+    );
     let page = match question {
         Ok(question) => answer(ctx, &snapshot, question).await?,
         Err(error) => blank("Check your input", &error.message, Vec::new()),
@@ -295,10 +300,13 @@ fn lead(findings: &Findings, question: &Question) -> String {
 /// Returns the commands that run the first check.
 fn commands(question: &Question, ownership: &Ownership) -> Vec<Command> {
     let Some(check) = question.checks.first() else { return Vec::new() };
-    let analyze = Command::new("tidegate policy who-can")
+    let mut analyze = Command::new("tidegate policy who-can")
         .value("", &check.action)
         .value("", &check.resource)
         .literal("--account account.json");
+    if catalog::expand(&check.action).is_empty() {
+        analyze = analyze.literal("--allow-unknown-actions");
+    }
     let is_registered = matches!(ownership, Ownership::Registered(_));
     vec![
         Command::iam("GetAccountAuthorizationDetails").literal("--output json > account.json"),

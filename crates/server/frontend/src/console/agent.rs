@@ -67,6 +67,7 @@ impl Node for ConsoleAgent<'_> {
             is_operator: is_operator(&view, caller),
             is_development: Cluster::is_development(&view),
             services: caller.state.service_definitions().clone(),
+            allow_unknown_actions: self.cluster.config.allow_unknown_actions,
             key_age_days_max: caller.state.controls().key_age_days_max,
             now,
             switched_role: self.user.switched_role.clone(),

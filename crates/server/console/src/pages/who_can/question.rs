@@ -3,7 +3,7 @@
 use tidegate_base::{AccountId, Arn, ArnRef};
 use tidegate_model::{AccountState, EntityKind, registered_resource::ResourceArn};
 use tidegate_policy::catalog::{self, AccessLevel, Catalog};
-use tidegate_policy_analysis::checks::validate_action;
+use tidegate_policy_analysis::NameValidator;
 
 use crate::{humanize::short_name, node::ConsoleError};
 
@@ -141,6 +141,7 @@ impl Question {
         input: Input<'_>,
         account: &AccountState,
         catalog: &Catalog<'_>,
+        allow_unknown_actions: bool,
     ) -> Result<Self, ConsoleError> {
         if input.action.len().max(input.resource.len()) > INPUT_BYTES_MAX {
             return Err(ConsoleError::invalid(format!(
@@ -151,7 +152,8 @@ impl Question {
         let (verb, actions) = if input.action.is_empty() {
             actions_for(input.access, &resource, catalog)?
         } else {
-            validate_action(input.action, catalog)
+            NameValidator::new(catalog, allow_unknown_actions)
+                .action(input.action)
                 .map_err(|error| ConsoleError::invalid(error.to_string().replace('`', "")))?;
             let known = catalog.action(input.action).map(ToString::to_string);
             // Policies can allow another service's actions on any ARN, but they have no effect.
