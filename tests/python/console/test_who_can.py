@@ -461,3 +461,14 @@ def test_in_a_browser(account, mia, chromium):
         console.expect_text("can read who-photos", "h1")
         console.follow("Home", "Find out who has access")
         console.expect_text("Who can read who-photos?")
+
+
+def test_uses_the_owner_of_a_registered_bucket(shared_cluster):
+    account, arn = Account(shared_cluster, "who-can-owner"), "arn:aws:s3:::who-owned"
+    read = {"Action": "s3:GetObject", "Resource": "*"}
+    elsewhere = {"StringNotEquals": {"s3:ResourceAccount": account.id}}
+    account.user("deploy", read | {"Condition": elsewhere})
+    account.bucket(arn, read | {"Resource": f"{arn}/*", "Principal": {"AWS": OTHER}})
+    browser = account.browser("mia", EVERYTHING)
+    assert "deploy" not in rows(ask(browser, "who-owned"))
+    assert "deploy" in rows(ask(browser, "who-unregistered"))

@@ -65,7 +65,7 @@ pub use compare::{
 };
 pub use external::{Exposure, ExternalAccess, ExternalAccessReport, TrustZone, external_access};
 pub use formula::{Formula, Literal, Predicate};
-pub use known::Unknowns;
+pub use known::{KnownResource, Unknowns};
 pub use prove::Outcome;
 pub use registered::{Registered, StatementAccess};
 pub use symbolic::{StatementMatch, SymbolicDecision, SymbolicRequest, Verdict, evaluate_symbolic};

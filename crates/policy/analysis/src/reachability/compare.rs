@@ -269,7 +269,7 @@ impl Comparer<'_> {
         let start = base(&Action::placeholder(), "*");
         let witness = start.with_assignment(&BTreeMap::new());
         let request = witness.request();
-        let known = PartialRequest { request: &request, open: caller.open };
+        let known = PartialRequest::new(&request, caller.open);
         let compiled_statements: Vec<&CompiledStatement> =
             self.statements.iter().filter_map(compiled).collect();
         let (resources, complete) = if let Some(resource) = &self.scope.resource {

@@ -297,7 +297,7 @@ impl CandidateBuilder<'_> {
                 &context,
             )
         };
-        let known = PartialRequest { request: &request, open: self.open };
+        let known = PartialRequest::new(&request, self.open);
         let (mut patterns, mut listed, mut seeds) = (Vec::new(), Vec::new(), Vec::new());
         for condition in self.conditions {
             let comparison = condition.entry.operator.comparison;

@@ -266,7 +266,7 @@ impl AccessFinder<'_> {
         let mut resources = vec![vec![TypedResource::new(self.catalog, resource_arn.clone())]];
         let witness = self.base.with_assignment(&Assignment::new());
         let request = witness.request();
-        let known = PartialRequest { request: &request, open: Self::OPEN };
+        let known = PartialRequest::new(&request, Self::OPEN);
         let compiled_statements = self.statements.iter().filter_map(compiled);
         let (cells, complete) =
             resource_cells(self.catalog, compiled_statements, types, known, &self.base, &|| true);

@@ -1,8 +1,8 @@
-//! Partial evaluation with what is known before a request is made: the caller and the resource's
-//! owner.
+//! Partial evaluation with what is known before a request is made: the caller, and facts about
+//! the resource.
 
 use tidegate_policy::{
-    PrincipalKind, Request,
+    Context, PrincipalKind, Request, ResourceFacts,
     internals::{Condition, Key, Template, TemplatePart, Truth},
 };
 
@@ -14,6 +14,32 @@ pub(crate) struct PartialRequest<'a> {
     /// Valid only for keys for which [`PartialRequest::is_known`] is true.
     pub(crate) request: &'a Request<'a>,
     pub(crate) open: Unknowns,
+    /// The facts that `request` has about the resource.
+    pub(crate) resource: Option<&'a KnownResource>,
+}
+
+/// The condition keys that have the same value in every request for a resource.
+#[derive(Clone, Debug, Default)]
+pub struct KnownResource {
+    /// The organization, if it is known, and the tags.
+    pub(crate) facts: ResourceFacts,
+    /// The keys that a service derives from the resource, such as `s3:ResourceAccount`.
+    pub(crate) context: Context,
+    /// Whether the resource is a user or role whose tags are all known.
+    pub(crate) has_all_tags: bool,
+}
+
+impl KnownResource {
+    /// Returns `true` if the key's value, or its absence, is known.
+    pub(crate) fn determines(&self, key: &Key) -> bool {
+        match key {
+            Key::ResourceOrgId(_) | Key::ResourceOrgPaths(_) => self.facts.organization.is_some(),
+            Key::ResourceTag(_) => self.has_all_tags,
+            Key::Context(name) if name.starts_with("iam:resourcetag/") => self.has_all_tags,
+            Key::Context(name) => self.context.get(name).is_some(),
+            _ => false,
+        }
+    }
 }
 
 /// The caller attributes that stay symbolic. Each level includes the previous ones.
@@ -53,7 +79,12 @@ pub(crate) enum PatternMatch {
     Nothing,
 }
 
-impl PartialRequest<'_> {
+impl<'a> PartialRequest<'a> {
+    /// Creates a request without facts about the resource, other than its owner.
+    pub(crate) fn new(request: &'a Request<'a>, open: Unknowns) -> Self {
+        Self { request, open, resource: None }
+    }
+
     /// Returns `true` if the key's value does not depend on anything symbolic.
     pub(crate) fn is_known(self, key: &Key) -> bool {
         let kind = self.request.principal.kind;
@@ -67,7 +98,7 @@ impl PartialRequest<'_> {
             | Key::ResourceTag(..)
             | Key::CalledViaFirst(_)
             | Key::CalledViaLast(_)
-            | Key::Context(_) => false,
+            | Key::Context(_) => self.resource.is_some_and(|known| known.determines(key)),
             _ if kind.is_accountless() => true,
             Key::UserId if kind == PrincipalKind::AssumedRole => self.open < Unknowns::SessionName,
             Key::UserId if kind == PrincipalKind::User => self.open < Unknowns::Entity,

@@ -17,13 +17,14 @@ use std::collections::BTreeSet;
 use tidegate_base::AccountId;
 use tidegate_policy::{
     ConditionEntry, PolicySet, StatementRef, authorize,
-    internals::{Condition, Qualifier, Truth},
+    internals::{Condition, Key, Qualifier, Truth},
 };
 
 use super::{
     compare::{SearchLimit, compiled},
     documents::{DocumentCache, policies},
     glob::Glob,
+    known::KnownResource,
     witness::Witness,
 };
 
@@ -132,6 +133,8 @@ pub(crate) struct Query<'a> {
     pub(crate) owner: Option<AccountId>,
     /// Requires an allow in the resource policy.
     pub(crate) policy_must_allow: bool,
+    /// Facts about the resource.
+    pub(crate) known_resource: Option<&'a KnownResource>,
 }
 
 impl<'a> Query<'a> {
@@ -147,6 +150,7 @@ impl<'a> Query<'a> {
             excluded: &[],
             owner: None,
             policy_must_allow: false,
+            known_resource: None,
         }
     }
 
@@ -167,6 +171,10 @@ impl<'a> Query<'a> {
             }
         }
         result
+    }
+
+    fn is_resource_fact(&self, key: &Key) -> bool {
+        self.known_resource.is_some_and(|known| known.determines(key))
     }
 
     /// Returns the lowercase keys that a policy tests with a set operator.

@@ -9,13 +9,13 @@ use super::{
     documents::DocumentCache,
     formula::{Formula, Literal, Predicate},
     glob::{Glob, Step},
-    known::{PartialRequest, PatternMatch, Unknowns},
+    known::{KnownResource, PartialRequest, PatternMatch, Unknowns},
     witness::Witness,
 };
 use tidegate_base::AccountId;
 use tidegate_policy::{
-    Action, CompiledPolicy, Context, PolicySet, PolicyType, Principal, Request, ResourceFacts,
-    Statement, StatementEffect, StatementRef,
+    Action, CompiledPolicy, PolicySet, PolicyType, Principal, Request, ResourceFacts, Statement,
+    StatementEffect, StatementRef,
     internals::{
         CompiledStatement, Logic, PrincipalMatch, Requirement, Rules, Truth, requirements,
     },
@@ -35,6 +35,8 @@ pub struct SymbolicRequest<'a> {
     pub policy_must_allow: bool,
     /// The caller attributes that stay symbolic.
     pub open: Unknowns,
+    /// Facts that hold for all of the requests.
+    pub known_resource: Option<&'a KnownResource>,
 }
 
 impl<'a> SymbolicRequest<'a> {
@@ -47,6 +49,7 @@ impl<'a> SymbolicRequest<'a> {
             resource_account: None,
             policy_must_allow: false,
             open: Unknowns::Session,
+            known_resource: None,
         }
     }
 }
@@ -156,13 +159,14 @@ pub(crate) fn evaluate_symbolic_with(
     query: &SymbolicRequest<'_>,
     (action, resource): (&Glob, &Glob),
 ) -> SymbolicDecision {
-    let (any_action, context) = (Action::placeholder(), Context::default());
-    let facts =
-        ResourceFacts { policy_must_allow: query.policy_must_allow, ..ResourceFacts::default() };
+    let any_action = Action::placeholder();
+    let KnownResource { facts, context, .. } = query.known_resource.cloned().unwrap_or_default();
+    let facts = ResourceFacts { policy_must_allow: query.policy_must_allow, ..facts };
     let mut request = Request::new(query.principal, &any_action, "*", &context);
     request.resource_account = query.resource_account;
     request.resource_facts = Some(&facts);
-    let known = PartialRequest { request: &request, open: query.open };
+    let known =
+        PartialRequest { request: &request, open: query.open, resource: query.known_resource };
     let mut evaluator = SymbolicEvaluator {
         known,
         has_boundary: set.boundary.is_some(),

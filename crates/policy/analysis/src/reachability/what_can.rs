@@ -206,7 +206,7 @@ impl GrantCollector<'_> {
         let Some(element) = listed else { return vec![Glob::new("*")] };
         let (action, context) = (Action::placeholder(), Context::default());
         let request = Request::new(&self.caller.principal, &action, "*", &context);
-        let known = PartialRequest { request: &request, open: self.caller.open };
+        let known = PartialRequest::new(&request, self.caller.open);
         element.patterns.iter().filter_map(|template| known.upper_bound(template)).collect()
     }
 

@@ -9,6 +9,7 @@ use super::{
     compare::{SearchLimit, literal_glob, resource_policy},
     documents::DocumentCache,
     glob::Glob,
+    known::KnownResource,
     prove::{Budget, CallerClass, Outcome, Proof, Query, all_classes, allows_witness},
     symbolic::{StatementMatch, SymbolicRequest, Verdict, evaluate_symbolic_with, resource_glob},
     witness::Witness,
@@ -20,6 +21,7 @@ use tidegate_policy::{
     StatementEffect, authorize,
 };
 
+mod facts;
 mod organization;
 
 pub use organization::who_can_in_organization;
@@ -37,6 +39,8 @@ pub struct Target<'a> {
     /// The account that owns the resource. Defaults to the account in the ARN, then to the analyzed
     /// account.
     pub owner: Option<AccountId>,
+    /// Whether `owner` is only a guess, from which no facts about the resource follow.
+    pub is_owner_assumed: bool,
     /// Whether access always requires an allow in the resource-based policy, as it does for KMS
     /// keys.
     pub policy_must_allow: bool,
@@ -53,6 +57,7 @@ impl<'a> Target<'a> {
             resource,
             policy: None,
             owner: None,
+            is_owner_assumed: false,
             policy_must_allow: false,
             is_policy_unknown: false,
         }
@@ -192,6 +197,7 @@ pub fn who_can_while(
             account,
             target,
             owner,
+            known: facts::known_resource(account, target),
             policy,
             patterns,
             documents,
@@ -212,6 +218,7 @@ pub fn who_can_while(
             account,
             target,
             owner,
+            known: facts::known_resource(account, target),
             policy: Some(trust),
             patterns: (Glob::new(&action), literal_glob(role)),
             documents: &mut documents,
@@ -270,6 +277,7 @@ struct AccessEvaluator<'a> {
     account: &'a Account,
     target: &'a Target<'a>,
     owner: AccountId,
+    known: KnownResource,
     policy: Option<&'a Arc<CompiledPolicy>>,
     patterns: (Glob, Glob),
     documents: &'a mut DocumentCache,
@@ -421,6 +429,7 @@ impl AccessEvaluator<'_> {
             resources: core::slice::from_ref(&self.patterns.1),
             owner: Some(self.owner),
             policy_must_allow: self.target.policy_must_allow,
+            known_resource: Some(&self.known),
             ..Query::new(self.documents, set)
         }
     }
@@ -439,6 +448,7 @@ impl AccessEvaluator<'_> {
             resource_account: Some(self.owner),
             policy_must_allow: self.target.policy_must_allow,
             open: caller.open,
+            known_resource: Some(&self.known),
         };
         let evaluation = evaluate_symbolic_with(
             self.documents,

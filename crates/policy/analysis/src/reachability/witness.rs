@@ -150,6 +150,7 @@ impl BaseRequest {
             resource_account: self.resource_account,
             policy_must_allow: self.policy_must_allow,
             open,
+            known_resource: None,
         }
     }
 

@@ -46,7 +46,7 @@ pub(crate) fn resolve<'t>(template: &'t Template, request: &Request<'_>) -> Opti
             }
         }
     }
-    let known = PartialRequest { request, open: Unknowns::Nothing };
+    let known = PartialRequest::new(request, Unknowns::Nothing);
     known.upper_bound(template).map(|glob| glob.to_string().into())
 }
 

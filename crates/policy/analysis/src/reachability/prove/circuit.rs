@@ -89,13 +89,13 @@ pub(super) fn build<'a>(
     set_keys: &'a BTreeSet<String>,
     budget: &Budget<'_>,
 ) -> Result<Circuit<'a>, Exhausted> {
-    let (action, context) = (Action::placeholder(), Context::default());
-    let facts =
-        ResourceFacts { policy_must_allow: query.policy_must_allow, ..ResourceFacts::default() };
+    let (action, known) =
+        (Action::placeholder(), query.known_resource.cloned().unwrap_or_default());
+    let facts = ResourceFacts { policy_must_allow: query.policy_must_allow, ..known.facts };
     let request = Request {
         resource_account: query.owner,
         resource_facts: Some(&facts),
-        ..Request::new(&class.caller.principal, &action, "*", &context)
+        ..Request::new(&class.caller.principal, &action, "*", &known.context)
     };
     let nodes = vec![Node::All { inputs: Vec::new(), is_choice: false }];
     let circuit = Circuit { nodes, goal: FALSE, known: Valuation::new(), set_keys };
@@ -319,7 +319,7 @@ impl Builder<'_, '_> {
 
     /// Records the value of `key` if all requests have the same one.
     fn learn(&mut self, key: &Key) {
-        if keys::is_known(key, self.class, self.request) {
+        if self.query.is_resource_fact(key) || keys::is_known(key, self.class, self.request) {
             self.circuit.known.insert(key_name(key), keys::value_in(key, self.request));
         }
     }

@@ -217,7 +217,10 @@ impl Concretizer<'_> {
         let Query { owner, policy_must_allow, .. } = *self.query;
         let base =
             BaseRequest { principal, action, resource, resource_account: owner, policy_must_allow };
-        values.retain(|name, _| !self.circuit.known.contains_key(name));
+        // The other known keys are derived from `base`.
+        values.retain(|name, _| {
+            !self.circuit.known.contains_key(name) || self.query.is_resource_fact(&Key::new(name))
+        });
         let mut witness = with_values(&base, &values);
         witness.has_boundary = self.class.has_boundary;
         if is_iam {

@@ -1,7 +1,7 @@
 //! Tests of symbolic evaluation results as displayed to users.
 
 use super::*;
-use tidegate_policy::{PolicyDocument, PolicyKind, PolicySource};
+use tidegate_policy::{Context, PolicyDocument, PolicyKind, PolicySource};
 
 fn policy_set(identity: &str, boundary: Option<&str>) -> PolicySet {
     let compile = |text: &str, kind| {

@@ -7,7 +7,9 @@ use tidegate_policy::{
     Action, CompiledPolicy, Context, PolicySet, Principal, Request, internals::Key,
 };
 
-use super::{AccessEvaluator, PrincipalAccess, Target, add_foreign_access, who_can};
+use super::{
+    AccessEvaluator, PrincipalAccess, Target, add_foreign_access, facts::known_resource, who_can,
+};
 use crate::reachability::{
     OrganizationAccounts, account::Account, caller::CallerKind, documents::DocumentCache,
     glob::Glob, simplify::Simplifier, symbolic::resource_glob,
@@ -55,7 +57,8 @@ impl Finder<'_> {
     /// Returns everyone's access to the matching resources of `owner`.
     fn access_to(&mut self, owner: &Account, target: &Target<'_>) -> Vec<PrincipalAccess> {
         let is_any_role = target.is_only_roles() && target.known_owner().is_none();
-        let target = &Target { owner: Some(owner.id), ..*target };
+        let is_owner_assumed = target.is_owner_assumed || target.known_owner().is_none();
+        let target = &Target { owner: Some(owner.id), is_owner_assumed, ..*target };
         let owner = &self.resolve(owner, owner);
         let mut rows = who_can(owner, target);
         let roles = owner.members.iter().filter(|member| member.is_any_session());
@@ -121,6 +124,7 @@ fn named_members(
         account: owner,
         target,
         owner: owner.id,
+        known: known_resource(owner, target),
         policy: Some(policy),
         patterns: (Glob::new(&action), resource_glob(&action, target.resource, root)),
         documents: &mut DocumentCache::default(),

@@ -157,3 +157,61 @@ fn stopped_analysis_reports_every_member_as_unknown() {
     assert_eq!(rows.len(), account.members.len());
     assert!(rows.iter().all(|row| row.outcome == Outcome::Unknown && row.grants.is_empty()));
 }
+
+/// Checks the access of a user who is allowed everything under `condition`.
+#[track_caller]
+fn check_condition(target: &Target<'_>, condition: &str, expected: &str) {
+    let words: Vec<&str> = condition.split(' ').collect();
+    let document = json!({"Version": "2012-10-17", "Statement": {
+        "Effect": "Allow", "Action": "*", "Resource": "*",
+        "Condition": {words[0]: {words[1]: words[2]}},
+    }});
+    let mut account = account();
+    let organization = tidegate_policy::Organization::new("o-1", "o-1/r-1/ou-1/");
+    account.organization = Some(Arc::new(organization));
+    account.members[1].identity =
+        vec![policy(&document.to_string(), PolicyKind::Identity, PolicySource::Session(0))];
+    account.members[4].principal = account.members[4].principal.clone().with_tags([("Team", "a")]);
+    let rows = who_can(&account, target);
+    assert!(rows[1].verdict.to_string().starts_with(expected), "{condition}: {}", rows[1].verdict);
+    assert_ne!(rows[1].outcome, Outcome::Unknown, "{condition}");
+}
+
+#[test]
+fn uses_the_owner_only_if_it_is_known() {
+    let unknown = Target::new("s3:Get*", "arn:aws:s3:::b/*");
+    let own = Target { owner: "123456789012".parse().ok(), ..unknown };
+    let foreign = Target { owner: "210987654321".parse().ok(), is_policy_unknown: true, ..unknown };
+    for (condition, if_own, if_foreign) in [
+        ("StringNotEquals s3:ResourceAccount 123456789012", "never", "always"),
+        ("StringEquals s3:ResourceAccount ${aws:PrincipalAccount}", "always", "never"),
+        ("StringEquals aws:ResourceOrgID o-1", "always", "when"),
+        ("ForAnyValue:StringLike aws:ResourceOrgPaths o-1/*/ou-1/*", "always", "when"),
+        ("ForAnyValue:StringLike aws:ResourceOrgPaths o-1/*/ou-2/*", "never", "when"),
+        ("StringEquals aws:ResourceTag/team a", "when", "when"),
+    ] {
+        check_condition(&own, condition, if_own);
+        check_condition(&foreign, condition, if_foreign);
+        check_condition(&unknown, condition, "when");
+        check_condition(&Target { is_owner_assumed: true, ..own }, condition, "when");
+    }
+    // The requests of other services do not have the key.
+    check_condition(&Target { action: "*", ..own }, "Null s3:ResourceAccount true", "when");
+}
+
+#[test]
+fn uses_the_tags_of_users_and_roles() {
+    for (action, entity, condition, expected) in [
+        ("iam:DeleteRole", "role/deploy", "StringEquals aws:ResourceTag/team a", "always"),
+        ("iam:DeleteRole", "role/deploy", "StringEquals iam:ResourceTag/team a", "always"),
+        ("iam:DeleteRole", "role/deploy", "StringEquals iam:ResourceTag/team b", "never"),
+        ("iam:DeleteRole", "role/deploy", "StringLike aws:Referer ${aws:ResourceTag/team}", "when"),
+        ("iam:DeleteUser", "user/bob", "Null aws:ResourceTag/team false", "never"),
+        ("iam:DeleteRole", "role/*", "StringEquals aws:ResourceTag/team b", "when"),
+        ("iam:CreateRole", "role/deploy", "StringEquals aws:ResourceTag/team b", "when"),
+        ("iam:PassRole", "role/deploy", "StringEquals aws:ResourceTag/team b", "when"),
+    ] {
+        let arn = format!("arn:aws:iam::123456789012:{entity}");
+        check_condition(&Target::new(action, &arn), condition, expected);
+    }
+}

@@ -186,7 +186,11 @@ impl Analysis {
                 let target = Target { owner: Some(*owner), is_policy_unknown: true, ..target };
                 who_can_while(account, &target, should_continue)
             }
-            _ => who_can_while(account, &target, should_continue),
+            _ => who_can_while(
+                account,
+                &Target { is_owner_assumed: true, ..target },
+                should_continue,
+            ),
         }
     }
 

@@ -43,7 +43,7 @@ struct Inputs {
 
 impl Inputs {
     fn new(sets: &[PolicySet; 2], requests: [PartialRequest<'_>; 2], scope: &CompareScope) -> Self {
-        let [_, PartialRequest { request, open }] = requests;
+        let [_, PartialRequest { request, open, .. }] = requests;
         let policies = sets.each_ref().map(|set| {
             let own = [set.identity.as_slice(), set.boundary.as_slice(), set.resource.as_slice()];
             // Simplified RCPs have exactly one level, so the list is unambiguous.
@@ -97,7 +97,7 @@ impl ComparisonCache {
             ..Request::new(&member.principal, &action, "*", &context)
         });
         let open = scope.callers.first().map_or(Unknowns::Account, |caller| caller.open);
-        let requests = requests.each_ref().map(|request| PartialRequest { request, open });
+        let requests = requests.each_ref().map(|request| PartialRequest::new(request, open));
         let sets = zip(sets, requests).map(|(mut set, known)| {
             if known.request.principal.service_linked {
                 (set.service_control, set.resource_control) = (Vec::new(), Vec::new());

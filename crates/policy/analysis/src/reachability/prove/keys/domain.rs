@@ -33,7 +33,7 @@ pub(crate) fn is_known(key: &Key, class: &CallerClass, request: &Request<'_>) ->
             true
         }
         Key::ResourceAccount => request.resource_account.is_some(),
-        _ => PartialRequest { request, open }.is_known(key),
+        _ => PartialRequest::new(request, open).is_known(key),
     }
 }
 
