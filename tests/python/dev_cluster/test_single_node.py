@@ -42,3 +42,10 @@ def test_rejects_delays_that_no_node_would_see(tidegate):
             refused = cluster.tidegate("dev", *options, "--propagation", "aws-like", code=None)
             assert refused.returncode != 0 and "needs --nodes 5" in refused.stderr
         assert not new.exists()
+
+
+def test_rejects_delays_at_run_time(cluster):
+    for target in [], ["--at", "n1"]:
+        refused = cluster.tidegate("cluster", "set-propagation", "aws-like", *target, code=1)
+        assert "needs --nodes 5" in refused.stderr
+    cluster.tidegate("cluster", "set-propagation", "instant")

@@ -7,7 +7,10 @@ mod summary;
 use std::{collections::BTreeMap, time::Duration};
 
 use tidegate_base::UnixMillis;
-use tidegate_cluster::{Cluster, ClusterHandle, propagation_delay::UnknownPropagationModel};
+use tidegate_cluster::{
+    Cluster, ClusterHandle,
+    propagation_delay::{PropagationModel, UnknownPropagationModel},
+};
 use tidegate_model::{
     Command,
     command::{SetClock, clock_run},
@@ -170,9 +173,14 @@ pub(crate) async fn set_propagation_model(
 ) -> Result<pb::SetPropagationModelResponse, ApiError> {
     let cluster = begin_change(cx)?;
     let pb::SetPropagationModelRequest { model, seed } = request;
-    let model = model
+    let model: PropagationModel = model
         .parse()
         .map_err(|error: UnknownPropagationModel| ApiError::invalid(error.to_string()))?;
+    if model.has_delay() && cluster.views.load().directory.nodes().count() == 1 {
+        return Err(ApiError::invalid(format!(
+            "the propagation model `{model}` delays changes between regions, so it needs --nodes 5"
+        )));
+    }
     tracing::warn!(%model, seed, "changing the development cluster's propagation model");
     cluster.propagation_delay().set(model, seed);
     Ok(pb::SetPropagationModelResponse {})
