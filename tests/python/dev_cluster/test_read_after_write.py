@@ -3,7 +3,7 @@
 import pytest
 
 from support.aws import READ_POLICY_JSON
-from support.callers import Connection
+from support.callers import Connection, trust_policy
 from support.cluster import ACCOUNT, dev_cluster
 from support.permission_matrix.entities import numbered
 from support.sign_in import Browser, ConsoleCluster, concurrently
@@ -72,3 +72,11 @@ def test_propagation_model_delays_a_write_at_the_node_that_acknowledged_it(
         assert not create_then_get()
     finally:
         cluster.tidegate("cluster", "set-propagation", "instant")
+
+
+def test_forwarded_instance_defaults_to_the_region_of_the_endpoint(cluster):
+    operator = Connection(cluster, "n5").operator
+    trust = trust_policy({"Service": "ec2.amazonaws.com"}, "sts:AssumeRole")
+    operator.call_ok("iam CreateRole", RoleName="Web", AssumeRolePolicyDocument=trust)
+    registered = operator.call_ok("InstanceService/RegisterInstance", role_name="Web")
+    assert registered["instance"]["region"] == cluster.endpoint("n5")["region"]

@@ -27,7 +27,7 @@ pub(crate) async fn register_instance(
     cx: &Context,
     request: pb::RegisterInstanceRequest,
 ) -> Result<pb::RegisterInstanceResponse, ApiError> {
-    let region = if request.region.is_empty() { cx.node_region() } else { &request.region };
+    let region = if request.region.is_empty() { cx.endpoint_region() } else { &request.region };
     RegionName::new(region).map_err(|error| ApiError::invalid(error.to_string()))?;
     let id = format!("i-{:.INSTANCE_ID_DIGITS$}", hex::encode(cx.random_id()));
     let secret = InstanceSecret::new(cx.caller()?.account, &id, cx.random());
