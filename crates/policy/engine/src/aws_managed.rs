@@ -87,10 +87,12 @@ fn parse_line(line: &[u8]) -> Option<ManagedPolicy> {
     })
 }
 
-/// Adds a statement that denies every mutating `tidegate:` action to a policy document.
+/// Adds a statement that denies every mutating `tidegate:` action to a policy document. It also
+/// denies backups, which only read but copy the whole cluster.
 fn deny_tidegate_changes(document: &str) -> String {
     const START: &str = r#""Statement":["#;
-    let actions: serde_json::Value = catalog::mutating_tidegate_actions().collect();
+    let backup = "tidegate:CreateBackup".to_owned();
+    let actions: serde_json::Value = catalog::mutating_tidegate_actions().chain([backup]).collect();
     let statement =
         format!(r#"{{"Sid":"TidegateChanges","Effect":"Deny","Resource":"*","Action":{actions}}}"#);
     document.replacen(START, &format!("{START}{statement},"), 1)

@@ -139,3 +139,15 @@ fn tidegate_actions_exclude_power_users_and_compromised_keys() {
         }
     }
 }
+
+#[test]
+fn compromised_key_policies_deny_backups() {
+    let principal = Principal::user("123456789012".parse().unwrap(), "/", "eve", "AIDAEVE");
+    let (action, context) = (Action::parse("tidegate:CreateBackup").unwrap(), Context::default());
+    for version in ["", "V2", "V3"] {
+        let arn = format!("arn:aws:iam::aws:policy/{COMPROMISED_KEY_PREFIX}{version}");
+        let set = PolicySet { identity: vec![compiled(&arn).unwrap()], ..PolicySet::default() };
+        let decision = authorize(&set, &Request::new(&principal, &action, "*", &context));
+        assert_eq!(decision.effect, Effect::ExplicitDeny, "{arn}");
+    }
+}
