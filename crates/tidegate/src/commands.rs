@@ -26,9 +26,8 @@ use tidegate_net::telemetry::trace::Telemetry;
     name = "tidegate",
     version,
     after_help = "Exit codes:\n  \
-        0 success or allowed, 1 error or failed policy check, 2 denied, 3 not yet propagated,\n  \
-        4 too stale, 5 guarantee or requirement violated or cluster unhealthy,\n  \
-        6 compliance status unknown, 64 invalid usage"
+        0 success or allowed, 1 error, 2 denied, 3 not yet propagated, 4 too stale,\n  \
+        5 check failed, 6 result unknown, 64 invalid usage"
 )]
 struct Cli {
     #[command(flatten)]

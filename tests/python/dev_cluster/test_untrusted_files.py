@@ -162,7 +162,7 @@ def test_policies_and_cases_forge_no_line(run):
     case = {"name": HOSTILE, "document": {"file": HOSTILE}, "expect": "wellFormed"}
     cases = write(f"{HOSTILE}.yaml", f"cases: [{json.dumps(case)}]")
     for command in (("check",), ("lint",), ("lint", "--fix", "--dry-run")):
-        run("policy", *command, f"::error::{HOSTILE}.json", f"{HOSTILE}.json")
+        run("policy", *command, f"::error::{HOSTILE}.json", f"{HOSTILE}.json", code=5)
     assert "FAILED" in run("policy", "test", cases)
     run("policy", "lint", f"--{HOSTILE}", code=None)
     run("policy", "lint", f"-o{HOSTILE}", code=64)

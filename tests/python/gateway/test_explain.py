@@ -7,7 +7,7 @@ import pytest
 
 from support.gateway import Identity, Tenant, policy, unique
 
-ALLOWED, UNKNOWN, DENIED = 0, 1, 2
+ALLOWED, ERROR, DENIED, UNKNOWN = 0, 1, 2, 6
 
 
 @pytest.fixture(scope="module")
@@ -95,7 +95,7 @@ def test_another_account_learns_nothing_about_the_policy(world):
         for key in ("public/x", "secret/x"):
             args = (command, "s3:GetObject", f"{world.arn}/{key}", "--principal", principal)
             result = world.run(root, *args)
-            assert result.returncode == UNKNOWN, result
+            assert result.returncode == (UNKNOWN if command == "explain" else ERROR), result
             outputs.add((result.stdout + result.stderr).replace(key, "KEY"))
         assert len(outputs) == 1 and "unknown" in outputs.pop()
     # The user's own policies are enough to deny this.

@@ -90,7 +90,7 @@ def test_analysis_commands_know_the_service(cluster, tmp_path):
     ada = f"arn:aws:iam::{ACCOUNT}:user/ada"
     account = ("--account", str(tmp_path / "account"), "--account-id", ACCOUNT, *service)
     assert "docs:Reap" in cluster.tidegate("policy", "what-can", ada, "--expand", *account).stdout
-    assert "docs:Reap" in cluster.tidegate("policy", "compare", old, new, *service).stdout
+    assert "docs:Reap" in cluster.tidegate("policy", "compare", old, new, *service, code=5).stdout
     rejected = cluster.tidegate("policy", "who-can", "docs:Raed", *account, code=64)
     assert "did you mean `docs:Read`" in rejected.stderr
 

@@ -80,7 +80,7 @@ def not_widened(run, *args) -> str:
     result = run("compare", *args, "--fail-on", "widened", "-o", "json")
     assert result.stdout, result
     outcome = json.loads(result.stdout)["not_widened"]["result"]
-    assert result.returncode == (outcome != "proved")
+    assert result.returncode == {"proved": 0, "refuted": 5, "unknown": 6}[outcome]
     return outcome
 
 
@@ -202,14 +202,14 @@ def test_missing_resource_policy_is_unknown(run, action, resource, listed):
     export = account(trust(CI), ada=[allow("*")], ci=[deny("*")])
     result = run("who-can", action, resource, "--account", export)
     rows = result.stdout.splitlines()[1:]
-    assert result.returncode == 1 and all(ASSUMED in row for row in rows), result
+    assert result.returncode == 6 and all(ASSUMED in row for row in rows), result
     assert {row.split()[0] for row in rows} == listed
     assert "the result is unknown" in result.stderr and "pass --resource-policy" in result.stderr
 
 
 def test_nobody_is_proved_if_no_identity_policy_allows_any_role(run):
     result = run("who-can", "sts:AssumeRole", ADMIN.replace(OWN, "*"), "--account", account())
-    assert result.returncode == 2, result
+    assert result.returncode == 0 and result.stdout.startswith("none of"), result
 
 
 def test_who_can_lists_a_session_that_its_id_names(run):

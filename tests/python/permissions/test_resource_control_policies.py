@@ -54,7 +54,7 @@ def test_decisions_and_analysis_agree(policy, level):
 
 def test_deny_without_effect_is_no_difference(policy):
     assert policy("compare sqs.json lambda.json --kind rcp --fail-on different").returncode == 0
-    assert policy("compare sqs.json wide.json --kind rcp --fail-on narrowed").returncode == 1
+    assert policy("compare sqs.json wide.json --kind rcp --fail-on narrowed").returncode == 5
 
 
 def test_linter_warns_about_actions_without_effect(policy):

@@ -89,7 +89,7 @@ def test_lint_does_not_pass_what_it_has_not_read(tidegate, tmp_path, name, text,
     (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
     (tmp_path / name).write_text(text)
     code, output = policy_command(tidegate, "lint", tmp_path, "-o", "json")
-    assert code == 1 and error in output, output
+    assert code == (5 if name == "BROKEN.JSON" else 1) and error in output, output
 
 
 def test_external_access_needs_every_trust_policy(tidegate, tmp_path):
@@ -99,7 +99,7 @@ def test_external_access_needs_every_trust_policy(tidegate, tmp_path):
     (tmp_path / "roles/deploy").mkdir(parents=True)
     (tmp_path / "roles/deploy/read.json").write_text(POLICY)
     code, output = policy_command(tidegate, *args)
-    assert code == 1 and "its trust policy was not given" in output, output
+    assert code == 6 and "its trust policy was not given" in output, output
     assert empty[0] == 0 and empty[1].startswith(proved)
 
 

@@ -398,7 +398,7 @@ async fn explain(
     print_result(globals.output, &json, || response.text.clone())?;
     let decision = response.decision.ok_or("the response has no decision")?;
     if decision.error.is_some() {
-        return Ok(ExitCode::FAILURE);
+        return Ok(ExitCode::from(exit_code::CHECK_UNKNOWN));
     }
     Ok(decision_exit_code(decision.effect() == Effect::Allow))
 }

@@ -36,15 +36,15 @@ use super::{BoxError, GlobalOptions, output::print, report::usage_error};
 enum PolicyCommand {
     /// Check the syntax of policy files (offline)
     ///
-    /// Exits with 1 if a policy is malformed.
+    /// Exits with 5 if a policy is malformed.
     Check(check::PolicyCheckArgs),
     /// Find and fix problems in policies (offline)
     ///
-    /// Accepts files, directories or a whole account. Exits with 1 if a policy fails.
+    /// Accepts files, directories or a whole account. Exits with 5 if a policy fails.
     Lint(WithServices<lint::LintArgs>),
     /// Explain why policy files allow or deny a request (offline)
     ///
-    /// Exits with 0 if allowed and 2 if denied.
+    /// Exits with 0 if allowed, 2 if denied, and 6 if an export lacks the data to decide.
     Explain(WithServices<explain::ExplainArgs>),
     /// Evaluate actions and resources against policy files (offline)
     ///
@@ -54,15 +54,20 @@ enum PolicyCommand {
     ContextKeys(simulate::ContextKeysArgs),
     /// Compare two versions of a policy, account or organization (offline)
     ///
-    /// Shows an example request for each difference.
+    /// Shows an example request for each difference. Exits with 5 if access is widened, and with 6
+    /// if that is unknown.
     Compare(WithServices<compare::CompareArgs>),
     /// List the principals that can perform an action (offline)
     ///
-    /// Includes principals outside the account. Exits with 2 if it is proved that there are none.
+    /// Includes principals outside the account. Exits with 6 if any result is unknown.
     WhoCan(WithServices<who_can::WhoCanArgs>),
     /// List what a principal's own policies allow (offline)
+    ///
+    /// Exits with 6 if any result is unknown.
     WhatCan(WithServices<what_can::WhatCanArgs>),
     /// Find access from outside an account or organization (offline)
+    ///
+    /// Exits with 5 if there is any, and with 6 if that is unknown.
     External(WithServices<external::ExternalArgs>),
     /// Find privilege escalation paths in your account or in an export
     ///
@@ -81,7 +86,7 @@ enum PolicyCommand {
     Generate(generate::GenerateArgs),
     /// Run policy test cases (offline)
     ///
-    /// Exits with 1 if a case fails. See docs/guides/policy-tests.md.
+    /// Exits with 5 if a case fails. See docs/guides/policy-tests.md.
     Test(WithServices<test::PolicyTestArgs>),
 }
 

@@ -19,7 +19,7 @@ pub mod exit_code {
     pub const NOT_PROPAGATED: u8 = 3;
     /// The node's data exceeds the staleness bound.
     pub const TOO_STALE: u8 = 4;
-    /// A guarantee or requirement was violated, or the cluster is unhealthy.
+    /// A check has a finding, such as widened access, a violated guarantee or an unhealthy node.
     pub const CHECK_FAILED: u8 = 5;
     /// No check failed, but some lacked the data for a result.
     pub const CHECK_UNKNOWN: u8 = 6;
@@ -31,6 +31,30 @@ pub mod exit_code {
 pub(crate) fn decision_exit_code(allowed: bool) -> ExitCode {
     if allowed { ExitCode::SUCCESS } else { ExitCode::from(exit_code::DENIED) }
 }
+
+/// The result of an analysis command that ran without an error.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CheckStatus {
+    /// Whether the check found what it fails on. The answer to a query is not a finding.
+    pub(crate) has_finding: bool,
+    /// Whether a part of the result is unknown.
+    pub(crate) has_unknown: bool,
+}
+
+impl CheckStatus {
+    pub(crate) fn exit_code(self) -> ExitCode {
+        match (self.has_finding, self.has_unknown) {
+            (true, _) => ExitCode::from(exit_code::CHECK_FAILED),
+            (false, true) => ExitCode::from(exit_code::CHECK_UNKNOWN),
+            (false, false) => ExitCode::SUCCESS,
+        }
+    }
+}
+
+/// The reason why a valid input has too little data for any result. The exit code is 6.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct UnknownResult(pub(crate) String);
 
 /// Invalid command-line arguments.
 #[derive(Debug, thiserror::Error)]
@@ -225,6 +249,9 @@ fn describe_with(
     if error.is::<UsageError>() {
         text += "  see `tidegate --help`\n";
         return (text, exit_code::USAGE);
+    }
+    if error.is::<UnknownResult>() {
+        return (text, exit_code::CHECK_UNKNOWN);
     }
     let write = error.downcast_ref::<WriteError>();
     let call = write.map(|c| &c.source).or_else(|| error.downcast_ref::<CallError>());

@@ -80,8 +80,8 @@ fn cli_reference_is_up_to_date() {
         "# Command-line reference\n\n\
          This page is generated from the program's help. To update it, run\n\
          `TIDEGATE_UPDATE=1 cargo test -p tidegate --lib`.\n\n\
-         Exit codes: 0 success or allowed, 1 error or failed policy check, 2 denied, 3 not yet\n\
-         propagated, 4 too stale, 5 guarantee violated or cluster unhealthy, 64 invalid usage.\n\
+         Exit codes: 0 success or allowed, 1 error, 2 denied, 3 not yet propagated, 4 too stale,\n\
+         5 check failed, 6 result unknown, 64 invalid usage.\n\
          Data goes to standard output; progress and errors go to standard error.\n\n\
          Global options:\n\n",
     );

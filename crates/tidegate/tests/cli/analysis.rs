@@ -97,7 +97,7 @@ fn who_can_lists_allowed_principals() {
         "policy who-can sts:TagSession arn:aws:iam::123456789012:role/new --account account.json \
          --resource-policy tree/roles/deploy/trust.json",
     );
-    assert_eq!(code, 2, "{out}");
+    assert!(code == 0 && out.starts_with("none of"), "{out}");
     fs::write(dir.path().join("empty.json"), r#"{"UserDetailList": []}"#).unwrap();
     let (code, _, err) = run(dir.path(), &format!("{command} empty.json"));
     assert!(code == 1 && err.contains("cannot determine the account ID"), "{code} {err}");
@@ -160,12 +160,12 @@ fn account_directory_includes_every_user() {
 fn compare_honors_fail_on() {
     let dir = fixture_dir();
     let (code, out, err) = run(dir.path(), "policy compare old.json new.json --fail-on narrowed");
-    assert_eq!(code, 1, "{err}");
+    assert_eq!(code, 5, "{err}");
     assert!(out.starts_with("newly denied: s3:GetObject\n") && out.contains("photos/x"), "{out}");
     let (code, _, _) = run(dir.path(), "policy compare old.json new.json --fail-on widened");
     assert_eq!(code, 0);
     let (code, _, _) = run(dir.path(), "policy compare new.json old.json --fail-on widened");
-    assert_eq!(code, 1);
+    assert_eq!(code, 5);
     let ada = "--principal arn:aws:iam::123456789012:user/ada";
     let (code, out, _) =
         run(dir.path(), &format!("policy compare old.json same.json --fail-on different {ada}"));
@@ -191,7 +191,7 @@ fn external_distinguishes_public_from_trusted() {
     assert_eq!(code, 0, "{err}");
     assert!(out.contains("role/deploy") && !out.contains("s3:::photos"), "{out}");
     let (code, out, _) = run(dir.path(), &format!("{command}open.json --fail-on public"));
-    assert!(code == 1 && out.contains("public: anonymous"), "{out}");
+    assert!(code == 5 && out.contains("public: anonymous"), "{out}");
     let (code, _, _) =
         run(dir.path(), &format!("{command}bucket.json --trust 210987654321 --fail-on any"));
     assert_eq!(code, 0);
@@ -246,7 +246,7 @@ fn compare_refutes_widening_for_any_caller_and_variable() {
         let owner = if has_principal { " --resource-account 123456789012" } else { "" };
         let command = format!("policy compare old.json new.json{owner} --fail-on widened");
         let (code, out, err) = run(dir.path(), &format!("{command} -o json"));
-        assert_eq!(code, 1, "{new:?}: {out}");
+        assert_eq!(code, 5, "{new:?}: {out}");
         let json: Value = serde_json::from_str(&out).expect(&err);
         assert_eq!(json["not_widened"]["result"], "refuted", "{new:?}");
         let witness = json["differences"][0]["witness"].to_string();
@@ -264,15 +264,15 @@ fn unknown_fails_a_gate() {
     write_policy(dir.path(), "old.json", &[&statement.replace("ListBucket", "GetBucketAcl")]);
     write_policy(dir.path(), "new.json", &[statement]);
     let (code, out, _) = run(dir.path(), "policy compare old.json new.json --fail-on widened");
-    assert!(code == 1 && out.starts_with("unknown whether widened"), "{code} {out}");
+    assert!(code == 6 && out.starts_with("unknown whether widened"), "{code} {out}");
     let command = "policy external --account-id 123456789012 --fail-on public \
          --resource-policy arn:aws:s3:::photos=new.json";
     let (code, out, _) = run(dir.path(), command);
-    assert!(code == 1 && out.starts_with("unknown whether"), "{code} {out}");
+    assert!(code == 6 && out.starts_with("unknown whether"), "{code} {out}");
     let command = "policy who-can s3:ListBucket arn:aws:s3:::photos --account account.json \
          --resource-account 210987654321 --resource-policy new.json";
     let (code, out, _) = run(dir.path(), command);
-    assert!(out.contains("unknown; at most when") && code == 1, "{code} {out}");
+    assert!(out.contains("unknown; at most when") && code == 6, "{code} {out}");
 }
 
 #[test]
@@ -287,7 +287,7 @@ fn finds_outsiders_that_only_conditions_name() {
         (
             "policy external --account-id 123456789012 --fail-on account \
              --resource-policy arn:aws:s3:::photos=ci.json",
-            1,
+            5,
         ),
         (
             "policy who-can s3:GetObject arn:aws:s3:::photos/k --account account.json \

@@ -55,7 +55,7 @@ fn a_move_changes_scps_and_trust_in_other_accounts() {
     assert_eq!((code, &result["not_widened"]["result"]), (0, &json!("proved")));
     let actions = column(&result["differences"], "actions");
     assert_eq!(actions, json!([["s3:DeleteBucket"], ["sts:AssumeRole"]]));
-    assert_eq!(policy(&dir, "compare new old --fail-on widened").0, 1);
+    assert_eq!(policy(&dir, "compare new old --fail-on widened").0, 5);
     assert_eq!(policy(&dir, "compare old old --fail-on different").0, 0);
     let explain = format!("explain sts:AssumeRole {REPORTS} --principal {BOB} --export");
     assert_eq!(["old", "new"].map(|name| policy(&dir, &format!("{explain} {name}")).0), [0, 2]);
@@ -65,7 +65,7 @@ fn a_move_changes_scps_and_trust_in_other_accounts() {
 fn an_rcp_locks_out_trusted_outsiders_but_not_service_linked_roles() {
     let dir = edited(&[("rcps/own.json", "", PERIMETER), ("attachments.txt", "", "own r-ab12\n")]);
     let (code, result) = policy(&dir, "compare old new --fail-on narrowed");
-    assert_eq!(code, 1);
+    assert_eq!(code, 5);
     let differences = result["differences"].to_string();
     assert!(differences.contains("role/monitoring") && differences.contains("any_caller"));
     assert!(!differences.contains("AutoScaling") && !differences.contains("111111111111"));
@@ -108,7 +108,7 @@ fn a_wildcard_lists_all_actions_with_an_example_from_each_group() {
 fn changes_in_iam_are_compared_too() {
     let dir = edited(&[("accounts/222222222222.json", r#""ec2:*""#, r#""ec2:*", "sns:Publish""#)]);
     let (code, result) = policy(&dir, "compare old new --fail-on widened");
-    assert_eq!((code, column(&result["differences"], "principals")), (1, json!([[DEPLOY]])));
+    assert_eq!((code, column(&result["differences"], "principals")), (5, json!([[DEPLOY]])));
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn what_the_export_lacks_is_unknown() {
     ] {
         let (code, result) = policy(&dir, command);
         let unread = json!([{"account": "333333333333", "reason": "AccessDenied"}]);
-        assert_eq!((code, &result["unread_accounts"]), (1, &unread), "{command}");
+        assert_eq!((code, &result["unread_accounts"]), (6, &unread), "{command}");
     }
     for command in [
         format!("what-can {BOB}"),
@@ -131,7 +131,7 @@ fn what_the_export_lacks_is_unknown() {
         format!("explain s3:GetObject --principal {DEPLOY} --resource-account 111111111111"),
     ] {
         let (code, _, err) = run(dir.path(), &format!("policy {command} --export new"));
-        assert!(code == 1 && err.contains("is unknown because"), "{command}: {err}");
+        assert!(code == 6 && err.contains("is unknown because"), "{command}: {err}");
     }
 }
 

@@ -53,7 +53,7 @@ fn check_reports_error_position() {
     assert_eq!(code, 0, "{out}");
     assert!(out.starts_with("reads.json: well formed, 1 statement, "), "{out}");
     let (code, out, err) = run(dir.path(), "policy check reads.json wrong.json");
-    assert_eq!((code, err.as_str()), (1, ""));
+    assert_eq!((code, err.as_str()), (5, ""));
     assert!(
         out.ends_with(
             "wrong.json:3:27: expected `Allow` or `Deny`, found `allow`\n  |\n3 |   \
@@ -63,9 +63,9 @@ fn check_reports_error_position() {
     );
     let (code, out, _) = run(dir.path(), "policy check wrong.json -o json");
     let json: Value = serde_json::from_str(&out).unwrap();
-    assert_eq!((code, &json[0]["line"], &json[0]["column"]), (1, &3.into(), &27.into()));
+    assert_eq!((code, &json[0]["line"], &json[0]["column"]), (5, &3.into(), &27.into()));
     let (code, out, _) = run(dir.path(), "policy check bucket.json --kind identity");
-    assert!(code == 1 && out.contains("no principal in this kind of policy"), "{out}");
+    assert!(code == 5 && out.contains("no principal in this kind of policy"), "{out}");
     let (code, _, err) = run(dir.path(), "policy check gone.json");
     assert!(code == 1 && err.contains("failed to read `gone.json`"), "{err}");
     let (code, _, err) = run(dir.path(), "policy check reads.json --dry-run");
@@ -79,11 +79,11 @@ fn lint_prints_findings_and_honors_fail_on() {
     assert!(code == 0 && out.contains("open/open.json:2:"), "{code} {out}");
     assert!(out.contains("PASS_ROLE") && !out.contains("notes.json"), "{out}");
     let (code, _, _) = run(dir.path(), "policy lint open --fail-on security-warning");
-    assert_eq!(code, 1);
+    assert_eq!(code, 5);
     let (code, out, _) = run(dir.path(), "policy lint reads.json");
     assert_eq!((code, out.as_str()), (0, "no findings in 1 policy\n"));
     let (code, out, _) = run(dir.path(), "policy lint wrong.json -o yaml");
-    assert!(code == 1 && out.contains("line: 3") && out.contains("level: error"), "{out}");
+    assert!(code == 5 && out.contains("line: 3") && out.contains("level: error"), "{out}");
     assert!(out.contains("code: INVALID_EFFECT"), "{out}");
     let (code, _, err) = run(dir.path(), "policy lint empty");
     assert!(code == 1 && err.contains("no policy files found in `empty`"), "{err}");
@@ -128,7 +128,7 @@ fn lint_infers_trust_policy() {
         "Action": "sts:AssumeRole"}}"#;
     fs::write(dir.path().join("trust.json"), text).unwrap();
     let (code, out, _) = run(dir.path(), "policy lint trust.json");
-    assert!(code == 1, "{out}");
+    assert!(code == 5, "{out}");
     assert!(out.contains("ROLE_TRUST_POLICY_UNSUPPORTED_WILDCARD_IN_PRINCIPAL"), "{out}");
     assert!(!out.contains("MISSING_RESOURCE"), "{out}");
 }
@@ -148,7 +148,7 @@ fn lint_fixes_files_and_reports_changes() {
     let path = dir.path().join("typos.json");
     fs::write(&path, TYPOS).unwrap();
     let (code, out, _) = run(dir.path(), "policy lint typos.json --fix --dry-run");
-    assert_eq!((code, fs::read_to_string(&path).unwrap().as_str()), (1, TYPOS), "{out}");
+    assert_eq!((code, fs::read_to_string(&path).unwrap().as_str()), (5, TYPOS), "{out}");
     assert!(
         out.contains(
             "@@ -1,7 +1,8 @@\n {\n+  \"Version\": \"2012-10-17\",\n   \"Statement\": {\n     \
@@ -218,7 +218,7 @@ fn lint_covers_all_account_policies() {
     );
     fs::write(dir.path().join("account.json"), account).unwrap();
     let (code, out, _) = run(dir.path(), "policy lint account.json");
-    assert!(code == 1 && out.contains("account.json user/ada/open:1:"), "{out}");
+    assert!(code == 5 && out.contains("account.json user/ada/open:1:"), "{out}");
     assert!(out.contains("account.json role/deploy/trust:"), "{out}");
     let (_, out, _) = run(dir.path(), "policy lint account.json --fix -o json");
     let json: Value = serde_json::from_str(&out).unwrap();
@@ -492,14 +492,14 @@ fn test_runs_and_reports_cases() {
     fs::write(dir.path().join("cases/photos.yaml"), CASES.replace("implicitDeny", "allowed"))
         .unwrap();
     let (code, out, _) = run(dir.path(), "policy test cases");
-    assert!(code == 1 && out.contains("FAILED: writes (line 6)"), "{out}");
+    assert!(code == 5 && out.contains("FAILED: writes (line 6)"), "{out}");
     assert!(
         out.contains("would allow") || out.contains("policy: implicit deny"),
         "the explanation: {out}"
     );
     let (code, out, _) = run(dir.path(), "policy test cases/photos.yaml -o json");
     let reports: Value = serde_json::from_str(&out).unwrap();
-    assert_eq!((code, &reports[0]["results"][1]["verdict"]), (1, &"failed".into()));
+    assert_eq!((code, &reports[0]["results"][1]["verdict"]), (5, &"failed".into()));
     fs::write(dir.path().join("cases/photos.yaml"), "cases:\n  - {name: a, acton: b}\n").unwrap();
     let (code, _, err) = run(dir.path(), "policy test cases");
     assert!(

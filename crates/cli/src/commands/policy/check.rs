@@ -12,6 +12,7 @@ use crate::{
     commands::{
         BoxError,
         output::{OutputFormat, print_result},
+        report::CheckStatus,
     },
     files::read_input,
 };
@@ -27,13 +28,20 @@ pub(crate) struct PolicyCheckArgs {
     kind: Option<PolicyKindArg>,
 }
 
-/// Checks every file. Exits with 1 if any is malformed.
+/// Checks every file. Exits with 5 if any is malformed.
 pub(crate) fn run(args: &PolicyCheckArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
     let (mut text, mut results, mut all_valid) = (String::new(), Vec::new(), true);
     for path in &args.files {
         let name = files::display_name(path);
-        let policy =
-            cases::policy_text(&read_input(path)?).map_err(|e| format!("`{name}`: {e}"))?;
+        let policy = match cases::policy_text(&read_input(path)?) {
+            Ok(policy) => policy,
+            Err(error) => {
+                all_valid = false;
+                writeln!(text, "{}: {}", escape(&name), escape(&error))?;
+                results.push(json!({"file": name, "well_formed": false, "error": error}));
+                continue;
+            }
+        };
         match files::parse(&policy, args.kind.map(Into::into)) {
             Ok(document) => {
                 let (statements, characters) =
@@ -66,7 +74,7 @@ pub(crate) fn run(args: &PolicyCheckArgs, format: OutputFormat) -> Result<ExitCo
         }
     }
     print_result(format, &results.into(), || text)?;
-    Ok(if all_valid { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(CheckStatus { has_finding: !all_valid, has_unknown: false }.exit_code())
 }
 
 /// Maximum number of characters shown around an error.

@@ -33,7 +33,7 @@ use crate::{
     commands::{
         BoxError,
         output::{OutputFormat, notice, print, print_structured},
-        report::{UsageError, usage_error},
+        report::{CheckStatus, UsageError, usage_error},
     },
     export::is_export,
 };
@@ -58,8 +58,8 @@ pub(crate) struct CompareArgs {
     /// Account that owns the resources of a resource policy
     #[arg(long, value_name = "ACCOUNT")]
     resource_account: Option<AccountId>,
-    /// Exit with 1 unless this kind of difference is proved absent
-    #[arg(long, value_enum, default_value = "never", value_name = "DIFFERENCE")]
+    /// Exit with 5 on this kind of difference, and with 6 if it cannot be ruled out
+    #[arg(long, value_enum, default_value = "widened", value_name = "DIFFERENCE")]
     fail_on: FailOn,
     #[command(flatten)]
     context: AccountContextArgs,
@@ -68,7 +68,7 @@ pub(crate) struct CompareArgs {
 /// The differences that make the command fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum FailOn {
-    /// Never fail
+    /// Fail only if a result is unknown
     Never,
     /// A request is newly allowed
     Widened,
@@ -86,27 +86,30 @@ pub(crate) fn run(
     services: &ServiceDefinitions,
     format: OutputFormat,
 ) -> Result<ExitCode, BoxError> {
-    let outcomes = if is_export(&args.old) || is_export(&args.new) {
+    let ([widened, narrowed], is_partial) = if is_export(&args.old) || is_export(&args.new) {
         organizations::run(args, services, format)?
     } else {
         compare_and_print(args, services, format)?
     };
-    let [widened, narrowed] = outcomes.map(|outcome| outcome != Outcome::Proved);
-    let fails = match args.fail_on {
-        FailOn::Never => false,
-        FailOn::Widened => widened,
-        FailOn::Narrowed => narrowed,
-        FailOn::Different => widened || narrowed,
+    let checked: &[Outcome] = match args.fail_on {
+        FailOn::Never => &[],
+        FailOn::Widened => &[widened],
+        FailOn::Narrowed => &[narrowed],
+        FailOn::Different => &[widened, narrowed],
     };
-    Ok(if fails { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    let has_unknown = checked.contains(&Outcome::Unknown) || checked.is_empty() && is_partial;
+    Ok(CheckStatus { has_finding: checked.contains(&Outcome::Refuted), has_unknown }.exit_code())
 }
 
-/// Compares two policies or accounts, and returns the outcome for each of [`CHANGES`].
+/// The outcome for each of [`CHANGES`], and whether any part of the comparison is unknown.
+type Outcomes = ([Outcome; 2], bool);
+
+/// Compares two policies or accounts.
 fn compare_and_print(
     args: &CompareArgs,
     services: &ServiceDefinitions,
     format: OutputFormat,
-) -> Result<[Outcome; 2], BoxError> {
+) -> Result<Outcomes, BoxError> {
     let (comparison, assumed) =
         match (account::is_account(&args.old)?, account::is_account(&args.new)?) {
             (true, true) => {
@@ -135,7 +138,7 @@ fn compare_and_print(
     if !print_structured(format, &assumed.add_to(to_json(&comparison)))? {
         print(&(to_text(&comparison)? + &assumed.to_text()))?;
     }
-    Ok(CHANGES.map(|change| comparison.outcome(change)))
+    Ok((CHANGES.map(|change| comparison.outcome(change)), comparison.has_unknown()))
 }
 
 fn compare_files(

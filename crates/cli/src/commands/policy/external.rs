@@ -29,7 +29,7 @@ use crate::{
     commands::{
         BoxError, human,
         output::{OutputFormat, merge, print_result},
-        report::{UsageError, usage_error},
+        report::{CheckStatus, UsageError, usage_error},
     },
     export::is_export,
 };
@@ -62,15 +62,15 @@ pub(crate) struct ExternalArgs {
     /// Trusted VPC or VPC endpoint, vpc-… or vpce-… (repeatable)
     #[arg(long, value_name = "ID")]
     network: Vec<String>,
-    /// Exit with 1 unless this kind of access is proved absent
-    #[arg(long, value_enum, default_value = "never", value_name = "ACCESS")]
+    /// Exit with 5 on this kind of access, and with 6 if it cannot be ruled out
+    #[arg(long, value_enum, default_value = "any", value_name = "ACCESS")]
     fail_on: FailOn,
 }
 
 /// The kinds of access that make the command fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum FailOn {
-    /// Never fail
+    /// Fail only if a result is unknown
     Never,
     /// Public access
     Public,
@@ -121,8 +121,9 @@ pub(super) async fn run(
         FailOn::Account => Some(Exposure::Account),
         FailOn::Any => Some(Exposure::Any),
     };
-    let fails = exposure.is_some_and(|exposure| result.outcome(exposure) != Outcome::Proved);
-    Ok(if fails { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    let outcome = exposure.map(|exposure| result.outcome(exposure));
+    let has_unknown = outcome.map_or(!result.unknown.is_empty(), |o| o == Outcome::Unknown);
+    Ok(CheckStatus { has_finding: outcome == Some(Outcome::Refuted), has_unknown }.exit_code())
 }
 
 /// Describes the zone of trust and the policies that were read. SCPs do not bind outside callers.

@@ -20,7 +20,7 @@ use super::{PolicyKindArg, files};
 use crate::commands::{
     BoxError, GlobalOptions,
     output::{notice, print, print_structured},
-    report::usage_error,
+    report::{CheckStatus, usage_error},
 };
 
 /// Arguments of `tidegate policy lint`.
@@ -34,13 +34,13 @@ pub(crate) struct LintArgs {
     /// Policy type [default: inferred]
     #[arg(long, value_enum)]
     kind: Option<PolicyKindArg>,
-    /// Minimum severity that causes exit code 1
+    /// Minimum severity that causes exit code 5
     #[arg(long, value_enum, default_value = "error", value_name = "LEVEL")]
     fail_on: LintLevelArg,
     /// Apply the suggested fixes to the files
     ///
     /// Reports which fixes change a policy's meaning. With --dry-run, prints a diff instead and
-    /// exits with 1 if there are any fixes.
+    /// exits with 5 if there are any fixes.
     #[arg(long)]
     pub(super) fix: bool,
     /// Also write the results as `JUnit` XML
@@ -86,6 +86,8 @@ struct LintResult {
     diff: String,
     /// The error that prevented linting or fixing.
     error: Option<String>,
+    /// Whether `error` is about the syntax of a policy, which makes it a finding.
+    is_malformed: bool,
 }
 
 impl LintResult {
@@ -98,7 +100,7 @@ impl LintResult {
     }
 }
 
-/// Lints every policy. An unreadable file is reported as an error finding.
+/// Lints every policy. An unreadable file is an error, but does not stop the other files.
 pub(crate) fn run(
     args: &LintArgs,
     services: &ServiceDefinitions,
@@ -146,10 +148,13 @@ pub(crate) fn run(
             notice!("note: to lint policies for your own services, pass --service or --online");
         }
     }
+    if results.iter().any(|result| result.error.is_some() && !result.is_malformed) {
+        return Ok(ExitCode::FAILURE);
+    }
     let fails = |result: &LintResult| {
         result.fails(args.fail_on.into()) || globals.dry_run && !result.amendments.is_empty()
     };
-    Ok(if results.iter().any(fails) { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    Ok(CheckStatus { has_finding: results.iter().any(fails), has_unknown: false }.exit_code())
 }
 
 /// Lints one policy file, and fixes it if `--fix` is set.
@@ -165,7 +170,7 @@ fn lint_file(
         Ok(policy) => policy,
         Err(cause) => {
             let message = format!("`{file}` does not contain a policy: {cause}");
-            return LintResult::failed(file, message);
+            return LintResult { is_malformed: true, ..LintResult::failed(file, message) };
         }
     };
     let kind = args.kind.map_or_else(|| files::infer_kind(&policy), PolicyKind::from);

@@ -12,7 +12,7 @@ use tidegate_policy_analysis::{
 use crate::{
     commands::{
         BoxError,
-        report::{UsageError, usage_error},
+        report::{UnknownResult, UsageError, usage_error},
     },
     export,
 };
@@ -43,7 +43,8 @@ impl LoadedExport {
         match (account.member(arn), self.compiled.unread.get(&account.id)) {
             (Some(member), _) => Ok((account, member)),
             (None, Some(reason)) => {
-                Err(format!("`{arn}` is unknown because its account was not read: {reason}").into())
+                let text = format!("`{arn}` is unknown because its account was not read: {reason}");
+                Err(UnknownResult(text).into())
             }
             (None, None) => {
                 Err(usage_error(format!("`{arn}` is not a user or role in the export")))

@@ -13,7 +13,11 @@ use tidegate_proto::{
     sts::v1::GetCallerIdentityRequest,
 };
 
-use crate::commands::{BoxError, GlobalOptions, connect, output::notice, report::UsageError};
+use crate::commands::{
+    BoxError, GlobalOptions, connect,
+    output::notice,
+    report::{UnknownResult, UsageError},
+};
 
 const ACTIVE: &str = "ACTIVE";
 
@@ -45,7 +49,7 @@ impl Registry {
         self.get(resource).await?.ok_or_else(|| {
             let causes = "it is not registered, is still being created, or belongs to another \
                           account";
-            format!("access to {resource} is unknown: {causes}").into()
+            UnknownResult(format!("access to {resource} is unknown: {causes}")).into()
         })
     }
 

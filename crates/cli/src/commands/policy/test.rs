@@ -1,6 +1,7 @@
 //! `tidegate policy test`: runs test case files against the policy engine.
 
 use std::{
+    cell::Cell,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -18,6 +19,7 @@ use crate::{
     commands::{
         BoxError,
         output::{OutputFormat, print_result},
+        report::CheckStatus,
     },
     files::read_in,
 };
@@ -79,7 +81,7 @@ fn load_policy(root: &Path, case_file: &Path, name: &Path) -> Result<String, Str
     }
 }
 
-/// Runs all cases. Exits with 1 if any fails.
+/// Runs all cases. A policy file that cannot be loaded fails its cases, and is also an error.
 pub(crate) fn run(
     args: &PolicyTestArgs,
     services: &ServiceDefinitions,
@@ -87,11 +89,13 @@ pub(crate) fn run(
 ) -> Result<ExitCode, BoxError> {
     let catalog = Catalog::new(services);
     let names = NameValidator::new(&catalog, args.catalog.allow_unknown_actions);
-    let mut reports = Vec::new();
+    let (mut reports, has_error) = (Vec::new(), Cell::new(false));
     for files::FoundFile { path, root, text, .. } in
         files::find_each(&args.paths, "test case", is_case_file)?
     {
-        let loader = |name: &str| load_policy(&root, &path, Path::new(name));
+        let loader = |name: &str| {
+            load_policy(&root, &path, Path::new(name)).inspect_err(|_| has_error.set(true))
+        };
         let (file, text) = (path.display().to_string(), text?);
         let parsed = CaseFile::parse(&file, &text);
         // The parser's error quotes the file, which can be a link to a secret.
@@ -106,8 +110,11 @@ pub(crate) fn run(
         files::write_junit(path, &cases::junit(&reports))?;
     }
     print_result(format, &serde_json::to_value(&reports)?, || to_text(&reports, args.all))?;
-    let passed = reports.iter().all(Report::passed);
-    Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    if has_error.get() {
+        return Ok(ExitCode::FAILURE);
+    }
+    let has_finding = !reports.iter().all(Report::passed);
+    Ok(CheckStatus { has_finding, has_unknown: false }.exit_code())
 }
 
 /// Renders the failures and a summary line.

@@ -23,7 +23,7 @@ use super::{
 use crate::commands::{
     BoxError, human,
     output::{OutputFormat, merge, print, print_structured},
-    report::{UsageError, exit_code},
+    report::{CheckStatus, UsageError},
 };
 
 /// Arguments of `tidegate policy what-can`.
@@ -41,7 +41,7 @@ pub(crate) struct WhatCanArgs {
     pub(super) registry: bool,
 }
 
-/// Lists the principal's permissions. Exits with 2 if it has none.
+/// Lists the principal's permissions. Exits with 6 if any result is unknown.
 pub(super) async fn run(
     args: &WhatCanArgs,
     services: &ServiceDefinitions,
@@ -86,9 +86,8 @@ pub(super) async fn run(
         }
         print(&(assumed.to_text() + &gaps.to_text()))?;
     }
-    let is_empty = found.grants.is_empty()
-        && statements.iter().all(|found| found.access.outcome == Outcome::Proved);
-    Ok(if is_empty { ExitCode::from(exit_code::DENIED) } else { ExitCode::SUCCESS })
+    let has_unknown = statements.iter().any(|found| found.access.outcome == Outcome::Unknown);
+    Ok(CheckStatus { has_finding: false, has_unknown }.exit_code())
 }
 
 fn effect_name(found: &StatementAccess) -> &'static str {

@@ -26,7 +26,7 @@ use super::{
 use crate::commands::{
     BoxError, human,
     output::{OutputFormat, eprint, merge, notice, print, print_structured},
-    report::{UsageError, exit_code},
+    report::{CheckStatus, UsageError},
 };
 
 /// Arguments of `tidegate policy who-can`.
@@ -71,8 +71,7 @@ fn is_key_action(action: &str) -> bool {
     })
 }
 
-/// Runs the analysis. Exits with 2 if it is proved that no principal has access, and with 1 if that
-/// is unknown.
+/// Runs the analysis. Exits with 6 if any result is unknown.
 pub(super) async fn run(
     args: &WhoCanArgs,
     services: &ServiceDefinitions,
@@ -189,15 +188,10 @@ fn report(
             eprint(&assumed.to_text());
         }
     }
-    let has = |outcome| found.iter().any(|access| access.outcome == outcome);
     // One unknown row makes the list unreliable, even if other rows are confirmed.
-    Ok(if has(Outcome::Unknown) || gaps.has_unread_accounts() {
-        ExitCode::FAILURE
-    } else if has(Outcome::Refuted) {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::from(exit_code::DENIED)
-    })
+    let has_unknown =
+        found.iter().any(|access| access.outcome == Outcome::Unknown) || gaps.has_unread_accounts();
+    Ok(CheckStatus { has_finding: false, has_unknown }.exit_code())
 }
 
 fn note_other_owner(owner: AccountId) {

@@ -17,12 +17,13 @@ use tidegate_policy_analysis::{
     export::{ExportedPolicy, OrganizationExport},
     lint_text_with,
     reachability::{
-        AccessChange, AccessKind, DifferenceGroup, OrganizationComparison, Outcome,
-        compare_organizations,
+        AccessChange, AccessKind, DifferenceGroup, OrganizationComparison, compare_organizations,
     },
 };
 
-use super::{CHANGES, CompareArgs, change_name, difference_json, truncated_list, write_difference};
+use super::{
+    CHANGES, CompareArgs, Outcomes, change_name, difference_json, truncated_list, write_difference,
+};
 use crate::{
     BoxError,
     commands::{
@@ -40,7 +41,7 @@ pub(super) fn run(
     args: &CompareArgs,
     services: &ServiceDefinitions,
     format: OutputFormat,
-) -> Result<[Outcome; 2], BoxError> {
+) -> Result<Outcomes, BoxError> {
     if args.kind.is_some() || args.resource_account.is_some() {
         let message = "--kind and --resource-account do not apply to an organization export";
         return Err(usage_error(message));
@@ -73,7 +74,7 @@ pub(super) fn run(
         let json = assumed.add_to(to_json(&result, &findings, unattached));
         print_structured(format, &gaps.add_to(json))?;
     }
-    Ok(CHANGES.map(|change| result.outcome(change)))
+    Ok((CHANGES.map(|change| result.outcome(change)), !result.unknown.is_empty()))
 }
 
 /// Returns the errors and unknown names in new, edited and newly attached SCPs and RCPs.

@@ -12,11 +12,14 @@ use tidegate_policy_analysis::{
 use super::ExplainArgs;
 use crate::{
     BoxError,
-    commands::policy::{
-        account::check_owner,
-        files,
-        organization::{Gaps, LoadedExport},
-        who_can::policy_must_allow,
+    commands::{
+        policy::{
+            account::check_owner,
+            files,
+            organization::{Gaps, LoadedExport},
+            who_can::policy_must_allow,
+        },
+        report::UnknownResult,
     },
 };
 
@@ -49,14 +52,15 @@ pub(super) fn resolve(args: &ExplainArgs, path: &Path) -> Result<(ResolvedCase, 
     if home.is_some_and(|id| organization.export.accounts.contains_key(&id)) {
         add_principal(&mut case, &organization)?;
     } else if home.is_some() && case.principal.kind != PrincipalKind::Root {
-        let unknown = || format!("`{name}` is outside the organization; pass --identity");
+        let unknown =
+            || UnknownResult(format!("`{name}` is outside the organization; pass --identity"));
         case.policies.identity.first().ok_or_else(unknown)?;
     }
     add_resource(&mut case, &organization, args)?;
     if case.requests().any(|request| depends_on_resource_policy(&case.policies, &request)) {
-        return Err("the result is unknown because it depends on the resource's policy, which is \
-                    not in the export; pass --resource-policy or --trust-policy"
-            .into());
+        let text = "the result is unknown because it depends on the resource's policy, which is \
+                    not in the export; pass --resource-policy or --trust-policy";
+        return Err(UnknownResult(text.to_owned()).into());
     }
     Ok((case, organization.gaps()))
 }

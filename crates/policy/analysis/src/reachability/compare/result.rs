@@ -190,6 +190,11 @@ impl Comparison {
         self.unproved.get(&change).copied().filter(|_| !self.has_change(change))
     }
 
+    /// Returns `true` if some requests are undecided, even if others have a difference.
+    pub fn has_unknown(&self) -> bool {
+        !self.unproved.is_empty()
+    }
+
     /// Returns `true` if any difference is in the given direction.
     pub fn has_change(&self, change: AccessChange) -> bool {
         self.differences.iter().any(|difference| difference.change == change)
