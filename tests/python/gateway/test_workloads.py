@@ -88,7 +88,7 @@ def test_subscription_findings_follow_the_current_policies(dev):
     topic, queue = sns.create_topic(Name="orders")["TopicArn"], create_queue(sqs, "inbox")
     sns.subscribe(TopicArn=topic, Protocol="email", Endpoint="ada@example.com")
     subscription = sns.subscribe(TopicArn=topic, Protocol="sqs", Endpoint=queue)["SubscriptionArn"]
-    printed = dev.tidegate("dev", "findings", code=1).stdout
+    printed = dev.tidegate("dev", "findings", code=5).stdout
     assert f"subscription: {topic} -> {queue}\n" in printed and "sqs:SendMessage" in printed
 
     set_queue(sqs, queue, Policy=policy(grant(SNS, "sqs:SendMessage", topic + "-other")))
@@ -134,7 +134,7 @@ def test_rule_targets_need_a_policy_or_a_role(dev):
         ("unknown", group),
     )
 
-    assert "\x1b" not in dev.tidegate("dev", "findings", code=1).stdout
+    assert "\x1b" not in dev.tidegate("dev", "findings", code=5).stdout
 
     events.remove_targets(Rule="paid", Ids=["2", "3"], **bus)
     iam.update_assume_role_policy(RoleName="rule", PolicyDocument=trust(EVENTS))

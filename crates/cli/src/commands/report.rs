@@ -34,15 +34,16 @@ pub(crate) fn decision_exit_code(allowed: bool) -> ExitCode {
 
 /// The result of an analysis command that ran without an error.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct CheckStatus {
+pub struct CheckStatus {
     /// Whether the check found what it fails on. The answer to a query is not a finding.
-    pub(crate) has_finding: bool,
+    pub has_finding: bool,
     /// Whether a part of the result is unknown.
-    pub(crate) has_unknown: bool,
+    pub has_unknown: bool,
 }
 
 impl CheckStatus {
-    pub(crate) fn exit_code(self) -> ExitCode {
+    /// Returns 5 for a finding, or else 6 for an unknown result, or else 0.
+    pub fn exit_code(self) -> ExitCode {
         match (self.has_finding, self.has_unknown) {
             (true, _) => ExitCode::from(exit_code::CHECK_FAILED),
             (false, true) => ExitCode::from(exit_code::CHECK_UNKNOWN),

@@ -124,7 +124,7 @@ enum DevCommand {
     Env(control::DevEnvArgs),
     /// List the references between resources that would not work on AWS
     ///
-    /// An example is a subscription to a queue whose policy does not allow the topic. Exits with 1
+    /// An example is a subscription to a queue whose policy does not allow the topic. Exits with 5
     /// if there are findings. See docs/guides/application-testing.md.
     Findings,
     /// Reset an in-memory cluster and reload its import and seed file, if any

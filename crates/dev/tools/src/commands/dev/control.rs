@@ -11,7 +11,7 @@ use tokio::{net::TcpStream, time::timeout};
 
 use tidegate_cli::{
     BoxError,
-    commands::{GlobalOptions, environment, output},
+    commands::{GlobalOptions, environment, output, report::CheckStatus},
     profile::{self, AdminEndpoint},
 };
 
@@ -94,7 +94,7 @@ pub(super) async fn env(args: &DevEnvArgs, globals: &GlobalOptions) -> Result<Ex
     environment::print_with(&args.common, globals, credentials).await
 }
 
-/// Prints the findings. The exit code is 1 if there are any.
+/// Prints the findings. The exit code is 5 if there are any.
 pub(super) async fn findings(globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let (body, _) = admin_request(globals, "/findings", None).await?;
     let findings = body.get("findings").and_then(Value::as_array).ok_or("invalid response")?;
@@ -112,7 +112,7 @@ pub(super) async fn findings(globals: &GlobalOptions) -> Result<ExitCode, BoxErr
             count => format!("{count} findings.\n"),
         })?;
     }
-    Ok(if findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(CheckStatus { has_finding: !findings.is_empty(), has_unknown: false }.exit_code())
 }
 
 /// Resets the cluster and prints the result.
