@@ -24,6 +24,7 @@ pub(crate) const TEST_FOLDERS: [(&str, &[&str]); 2] = [
         "release check",
         &[
             "crates/tidegate/tests/cluster",
+            "crates/tidegate/tests/cli",
             "crates/policy/analysis/src",
             "crates/iam/escalation-replay/src",
         ],
@@ -141,6 +142,12 @@ pub(crate) const RELEASE: &[Step] = &[
         name: "policy-analysis",
         script: "cargo test --profile integration -p tidegate-policy-analysis --lib -- \
                    --ignored --nocapture",
+        requires: &[],
+    },
+    Step {
+        name: "analysis-commands",
+        script: "use_release
+                 cargo test ${INTEGRATION_BUILD[@]} --test cli -- --ignored --nocapture random::",
         requires: &[],
     },
     Step {

@@ -10,3 +10,4 @@ mod compatibility;
 mod escalation;
 mod organization;
 mod policy;
+mod random;
