@@ -237,6 +237,21 @@ def test_trust_follows_unique_ids(account, mia):
     assert "repo:acme/shop" in rows(page)[provider]
 
 
+def test_anyone_on_the_internet_is_listed_first(account, mia):
+    gitlab = account.iam.create_open_id_connect_provider(Url="https://gitlab.com")
+    statement = {
+        "Action": "sts:AssumeRoleWithWebIdentity",
+        "Principal": {"Federated": gitlab["OpenIDConnectProviderArn"]},
+        "Condition": {"StringLike": {"gitlab.com:sub": "project_path:*"}},
+    }
+    account.role("open", statement)
+    queue = f"{account.arn.replace(':iam::', ':sqs:us-east-1:')}:open"
+    document = policy({"Action": "sqs:PurgeQueue", "Resource": queue})
+    account.iam.put_role_policy(RoleName="open", PolicyName="own", PolicyDocument=document)
+    for page in (ask(mia, "role/open"), ask(mia, queue, action="sqs:PurgeQueue")):
+        assert next(iter(rows(page))) == "Anyone on the internet", page
+
+
 def test_wildcards_in_a_path_do_not_hide_a_role(account, mia):
     account.role("hidden", {"Action": "sts:AssumeRole", "Principal": {"AWS": ACCOUNT}}, Path="/*/")
     for resource in ("role/hidden", f"{account.arn}:role/*/hidden"):

@@ -21,7 +21,8 @@ def search(tidegate, export, *args) -> tuple[dict, float]:
     assert result.stdout, result.stderr
     report = json.loads(result.stdout)
     print(f"{elapsed:.1f} s", *args, report["summary"])
-    assert result.returncode == 0, "a result is unknown, or a replay failed"
+    assert result.returncode == 5, "the injected paths are findings"
+    assert not [row for row in report["findings"] if row["result"] == "unknown"]
     return {row["principal"]: row for row in report["findings"] if not row["onward"]}, elapsed
 
 

@@ -71,8 +71,8 @@ enum PolicyCommand {
     External(WithServices<external::ExternalArgs>),
     /// Find privilege escalation paths in your account or in an export
     ///
-    /// Prints a shortest path for each principal. Exits with 1 if a result is unknown, fails its
-    /// replay or is not in the baseline. Without a baseline, exits with 2 if nobody has a path. See
+    /// Prints a shortest path for each principal. Exits with 5 if there is a path, and otherwise
+    /// with 6 if a result is unknown. Having the access already is not a finding. See
     /// docs/guides/escalation.md.
     Escalation(WithServices<escalation::EscalationArgs>),
     /// Print a read-only script that exports an AWS organization (offline)

@@ -7,6 +7,7 @@
 //! | `permit` | whether a caller can make one call, and with which values |
 //! | `steps` | the hops and changes that are possible with given credentials |
 //! | `search` | an upper bound that proves "no path", and the search for a shortest path |
+//! | `ways`, `widening` | every way into a privileged identity, and the new or wider ones |
 //!
 //! # Invariants
 //!
@@ -22,16 +23,20 @@ mod report;
 mod search;
 mod services;
 mod steps;
+mod ways;
+mod widening;
 mod world;
 
 pub use call::{ALLOW_ALL, Call, Tags};
 pub use input::{AccountInput, Facts, Goal, Input, Options, UserFacts};
 pub use report::{
-    Condition, ConditionKind, ContextValue, Finding, Limit, NotExamined, Outcome, Path, Report,
-    StartKind, StatementId, Step,
+    Condition, ConditionKind, ContextValue, Entrance, Finding, Limit, NotExamined, Outcome, Path,
+    Report, StartKind, StatementId, Step,
 };
-pub use search::search;
+pub use search::{admits_anyone, search};
 pub use services::{ServiceStep, service_steps};
+pub use ways::Ways;
+pub use widening::{Widening, widenings};
 pub use world::STEP_ACTIONS;
 
 /// The name of what a path creates, unless a policy requires another.

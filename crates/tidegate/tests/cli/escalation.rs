@@ -36,7 +36,7 @@ fn example_with(from: &str, to: &str) -> String {
 #[test]
 fn reports_each_principal_and_confirms_only_fully_replayed_paths() {
     let (code, text) = search(&TempDir::new().unwrap(), EXAMPLE, "--verify -o json");
-    assert_eq!(code, 0, "{text}");
+    assert_eq!(code, 5, "{text}");
     let report: Value = serde_json::from_str(&text).unwrap();
     for (name, result, steps, confirmed) in [
         ("ada", "certain", 0, true),
@@ -61,14 +61,14 @@ fn options_select_the_principal_the_goal_and_the_format() {
     let scp = r#"{"Statement": {"Effect": "Allow", "NotAction": "iam:Add*", "Resource": "*"}}"#;
     fs::write(dir.path().join("scp.json"), scp).unwrap();
     for (args, code, expected) in [
-        ("bob", 0, "allowed by statement 1 (ManageTeams) of the inline policy own of user/bob"),
-        ("bob --scp scp.json", 2, "1 with no path"),
-        ("carol --scp scp.json --verify", 0, "certain, confirmed on Tidegate"),
-        ("carol --format mermaid", 0, r#"n1 -->|"sts#58;AssumeRole"| n2"#),
-        ("dave --format mermaid", 0, "n0 -.->|"),
-        ("erin", 2, "none among the documented steps"),
-        ("erin --action s3:GetObject --resource arn:aws:s3:::a/*", 0, "1. iam:PutUserPolicy"),
-        ("erin --action s3:PutObject", 2, "the export has no resource policies"),
+        ("bob", 5, "allowed by statement 1 (ManageTeams) of the inline policy own of user/bob"),
+        ("bob --scp scp.json", 0, "1 with no path"),
+        ("carol --scp scp.json --verify", 5, "certain, confirmed on Tidegate"),
+        ("carol --format mermaid", 5, r#"n1 -->|"sts#58;AssumeRole"| n2"#),
+        ("dave --format mermaid", 5, "n0 -.->|"),
+        ("erin", 0, "none among the documented steps"),
+        ("erin --action s3:GetObject --resource arn:aws:s3:::a/*", 5, "1. iam:PutUserPolicy"),
+        ("erin --action s3:PutObject", 0, "the export has no resource policies"),
         ("erin --action s3:GetObjcet", 64, "did you mean"),
         ("erin --action s3:GetObject --resource photos", 64, "not an ARN"),
         ("erin --in-account 999999999999", 64, "not an active account"),
@@ -84,16 +84,16 @@ fn a_baseline_rejects_new_and_easier_paths() {
     let dir = TempDir::new().unwrap();
     check(&dir, EXAMPLE, CHECK, 1, "does not exist");
     check(&dir, &example_with(BOB, BOB_WITH_MFA), UPDATE, 0, "nothing new");
-    check(&dir, EXAMPLE, CHECK, 1, "user/bob: certain");
+    check(&dir, EXAMPLE, CHECK, 5, "user/bob: certain");
     check(&dir, EXAMPLE, UPDATE, 0, "nothing new");
     check(&dir, EXAMPLE, &format!("{CHECK} --action s3:*"), 64, "is a baseline for administrator");
     let name = r#""UserName": "bob","#;
     for (from, to, code, expected) in [
         (BOB, BOB_WITH_MFA, 0, "nothing new"),
-        ("iam:AddUserToGroup", "iam:GetGroup", 0, "user/bob has changed or is gone"),
-        ("s3:Get*", "*", 1, "user/erin: certain"),
-        (name, &format!(r#"{name} "GroupList": ["admins"],"#), 1, "111122223333  user/bob\n"),
-        ("111122223333:root", "999999999999:root", 1, "999999999999"),
+        ("iam:AddUserToGroup", "iam:GetGroup", 0, "has changed or is gone"),
+        ("s3:Get*", "*", 5, "user/erin: certain"),
+        (name, &format!(r#"{name} "GroupList": ["admins"],"#), 5, "111122223333  user/bob\n"),
+        ("111122223333:root", "999999999999:root", 5, "999999999999"),
     ] {
         check(&dir, &example_with(from, to), CHECK, code, expected);
     }
@@ -134,12 +134,12 @@ fn a_baseline_does_not_depend_on_the_order_of_the_input() {
 fn an_unknown_result_fails_unless_it_is_accepted_by_hand() {
     let dir = TempDir::new().unwrap();
     let bob = format!("--work-limit 0 --principal {USER}/bob");
-    check(&dir, EXAMPLE, &bob, 1, "unknown, because the search reached its work limit");
-    check(&dir, EXAMPLE, &format!("{bob} --format mermaid"), 1, "work limit");
-    check(&dir, EXAMPLE, &format!("--work-limit 0 {UPDATE}"), 1, "wrote");
-    check(&dir, EXAMPLE, &format!("{bob} {CHECK}"), 1, "1 new result");
+    check(&dir, EXAMPLE, &bob, 6, "unknown, because the search reached its work limit");
+    check(&dir, EXAMPLE, &format!("{bob} --format mermaid"), 6, "work limit");
+    check(&dir, EXAMPLE, &format!("--work-limit 0 {UPDATE}"), 6, "wrote");
+    check(&dir, EXAMPLE, &format!("{bob} {CHECK}"), 6, "1 new result");
     let unknown = [format!("{USER}/bob")];
-    let baseline = json!({"goal": "administrator access", "paths": [], "unknown": unknown});
+    let baseline = json!({"goal": "administrator access", "ways": {}, "unknown": unknown});
     fs::write(dir.path().join("baseline.json"), baseline.to_string()).unwrap();
     check(&dir, EXAMPLE, &format!("{bob} {CHECK}"), 0, "1 unknown");
 }
@@ -149,11 +149,11 @@ fn follows_paths_across_accounts_and_fails_if_one_is_unread() {
     let dir = edited(&[]);
     fs::remove_file(dir.path().join("new/accounts/333333333333.json")).unwrap();
     for (args, code, expected) in [
-        ("old --verify", 0, "user/ada: certain, on to another account, confirmed on Tidegate"),
-        ("old --in-account 333333333333", 0, "1. sts:AssumeRole on arn:aws:iam::333333333333:"),
-        ("old", 0, "999999999999:root may assume arn:aws:iam::222222222222:role/monitoring"),
-        ("old", 0, "4 principals may also assume roles outside the organization"),
-        (&format!("new {UPDATE}"), 1, "unknown: account 333333333333 was not read"),
+        ("old --verify", 5, "user/ada: certain, on to another account, confirmed on Tidegate"),
+        ("old --in-account 333333333333", 5, "1. sts:AssumeRole on arn:aws:iam::333333333333:"),
+        ("old", 5, "999999999999:root may assume arn:aws:iam::222222222222:role/monitoring"),
+        ("old", 5, "4 principals may also assume roles outside the organization"),
+        (&format!("new {UPDATE}"), 6, "unknown: account 333333333333 was not read"),
     ] {
         let (actual, out, err) = run(dir.path(), &format!("policy escalation --export {args}"));
         assert!(actual == code && out.contains(expected), "{args}: {actual}\n{out}{err}");

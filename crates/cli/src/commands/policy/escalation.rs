@@ -51,10 +51,10 @@ pub(super) struct EscalationArgs {
     /// Replay each path's IAM and STS calls on an in-memory copy
     #[arg(long)]
     verify: bool,
-    /// Show only the results that this file does not accept, and exit with 1 if there are any
+    /// Fail only on the ways to the goal that are new or wider than in this file
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
-    /// Write the current paths to the --baseline file
+    /// Write the current ways to the --baseline file
     #[arg(long, requires = "baseline", conflicts_with = "principal")]
     update_baseline: bool,
     /// Print a graph instead of a list
@@ -84,6 +84,11 @@ impl EscalationArgs {
             action,
             resource: self.resource.clone(),
         })
+    }
+
+    /// Returns the principals to search from. A baseline needs every privileged identity.
+    fn starts(&self) -> &[String] {
+        if self.baseline.is_some() { &[] } else { &self.principal }
     }
 
     /// Describes the goal as a noun phrase.
@@ -121,11 +126,12 @@ pub(super) async fn run(
     };
     check_principals(args, &results)?;
     if let Some((mut baseline, path)) = baseline.zip(args.baseline.as_ref()) {
+        let ways = results.ways.take().ok_or("the node does not support baselines; upgrade it")?;
         if args.update_baseline {
-            baseline.update(&results, path)?;
+            baseline.update(&results, &ways, path)?;
             notice!("wrote `{}`", path.display());
         }
-        baseline.apply(&mut results, &args.principal);
+        baseline.apply(&mut results, &ways, args);
     }
     match (args.format, globals.output) {
         (Some(Format::Mermaid), _) => print(&mermaid::render(&results))?,
@@ -147,15 +153,11 @@ fn check_principals(args: &EscalationArgs, results: &Results) -> Result<(), BoxE
 }
 
 fn exit_code_for(results: &Results) -> ExitCode {
-    let is_unreliable = results.gaps.has_unread_accounts()
-        || results.shown().any(|row| row.limit().is_some() || row.has_failed_replay());
-    match &results.baseline {
-        _ if is_unreliable => ExitCode::FAILURE,
-        Some(comparison) if comparison.new > 0 => ExitCode::FAILURE,
-        Some(_) => ExitCode::SUCCESS,
-        None if results.paths().next().is_some() => ExitCode::SUCCESS,
-        // A path may lead through an account that was not examined.
-        None if !results.not_examined.is_empty() => ExitCode::FAILURE,
-        None => ExitCode::from(exit_code::DENIED),
+    if results.has_finding() {
+        ExitCode::from(exit_code::CHECK_FAILED)
+    } else if results.has_unknown() {
+        ExitCode::from(exit_code::CHECK_UNKNOWN)
+    } else {
+        ExitCode::SUCCESS
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use tidegate_policy::iam_arn;
 
-use super::{Call, Goal};
+use super::{Call, Goal, Ways};
 
 /// The result for each starting principal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +18,11 @@ pub struct Report {
     pub not_examined: Vec<NotExamined>,
     /// The IDs of the accounts that could not be read, with the reason.
     pub unread: BTreeMap<String, String>,
+    /// The entrances of the roles that meet the goal or have a path, starting with the public ones.
+    pub entrances: Vec<Entrance>,
+    /// Every way to the goal, if [`super::Options::include_ways`] is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ways: Option<Ways>,
 }
 
 impl Report {
@@ -140,6 +145,9 @@ pub struct Path {
     /// A request that the goal allows after the steps. Its actor is the identity that meets the
     /// goal, and its call is [`Call::Request`]. For [`Goal::Principals`], it has no action.
     pub end: Box<Step>,
+    /// The actions that the administrator lacks. Empty for a full administrator.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub exceptions: BTreeSet<String>,
 }
 
 impl Path {
@@ -319,6 +327,22 @@ impl ConditionKind {
         };
         Condition { kind: self, text, context: Some(ContextValue { key: key.to_owned(), value }) }
     }
+}
+
+/// A trust statement that lets federated or outside principals assume a role.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Entrance {
+    pub role: String,
+    /// The callers, in the form of [`Finding::principal`].
+    pub principals: Vec<String>,
+    /// The statement's conditions, with all their values.
+    pub conditions: Vec<String>,
+    /// The trust policy's `Deny` statements.
+    pub denies: Vec<String>,
+    /// Whether anyone on the internet can be such a caller.
+    pub is_public: bool,
+    /// Whether a request was neither found nor ruled out.
+    pub is_unknown: bool,
 }
 
 /// A possible `sts:AssumeRole` call of which only one side is in the input.

@@ -12,7 +12,7 @@ use tidegate_policy::{
 };
 
 use super::{
-    Finding, Goal, Input, Limit, NotExamined, Options, Outcome, Report, StartKind, Step,
+    Entrance, Finding, Goal, Input, Limit, NotExamined, Options, Outcome, Report, StartKind, Step,
     engine::Engine,
     world::{Entity, Identity, Kind, Origin, PolicyStatement},
 };
@@ -20,11 +20,14 @@ use crate::reachability::{Caller, CallerKind};
 
 mod bound;
 mod conceal;
+mod entrances;
 mod goal;
+mod record;
 mod shortest;
 
 use bound::Bound;
 use conceal::Secrets;
+pub use entrances::admits_anyone;
 use shortest::{Pass, Shortest};
 
 /// The approximate size of a report at which the remaining principals become unknown. Many users
@@ -64,8 +67,11 @@ pub fn search(input: &Input, options: &Options, should_continue: &dyn Fn() -> bo
     findings.sort_by(|one, other| one.principal.cmp(&other.principal));
     Report {
         goal: options.goal.clone(),
+        not_examined: core::mem::take(&mut search.not_examined).into_iter().collect(),
+        entrances: search.entrances(&findings),
+        ways: (options.include_ways && options.principals.is_empty())
+            .then(|| record::ways(engine, &findings)),
         findings,
-        not_examined: search.not_examined.into_iter().collect(),
         unread: input.unread.iter().map(|(id, why)| (id.to_string(), why.clone())).collect(),
     }
 }
@@ -156,6 +162,42 @@ impl<'a> Search<'a> {
         }
         starts.retain(|name, _| engine.options.includes(name));
         starts.into_values().collect()
+    }
+
+    /// Returns the entrances of the roles that lead to the goal. `findings` must be sorted.
+    fn entrances(&mut self, findings: &[Finding]) -> Vec<Entrance> {
+        let (engine, mut all) = (self.engine, Vec::new());
+        let external =
+            findings.iter().filter(|f| matches!(f.kind, StartKind::Federated | StartKind::Outside));
+        let first_steps = external.filter_map(|finding| finding.outcome.path()?.steps.first());
+        let mut entered: BTreeSet<&str> = first_steps.map(|step| &*step.resource).collect();
+        if let Goal::Principals(arns) = &engine.options.goal {
+            entered.extend(arns.iter().map(String::as_str));
+        }
+        for role in engine.accounts.entities().filter(|entity| entity.kind == Kind::Role) {
+            let index = findings.binary_search_by(|f| f.principal.as_str().cmp(&role.arn));
+            let known = index.ok().and_then(|index| findings.get(index));
+            let has_path =
+                entered.contains(&*role.arn) || known.is_some_and(|f| f.outcome.path().is_some());
+            if known.is_some() && !has_path {
+                continue;
+            }
+            let mut found = entrances::of_role(engine, role).unwrap_or_default();
+            if !has_path
+                && !found.is_empty()
+                && let Some(start) = start(engine, role)
+            {
+                let outcome = self.finding(StartKind::Role, &start).outcome;
+                found.retain(|_| outcome != Outcome::NoPath);
+                for entrance in &mut found {
+                    entrance.is_unknown |= outcome.path().is_none();
+                }
+            }
+            all.extend(found);
+        }
+        all.sort_by(|one, other| (!one.is_public, one).cmp(&(!other.is_public, other)));
+        all.dedup();
+        all
     }
 
     /// Returns the caller for a principal that `role` trusts, if its account is not in the input.

@@ -6,6 +6,7 @@ use super::{Limit, Outcome, STEP_ACTIONS};
 
 mod scenario;
 mod services;
+mod ways;
 
 use scenario::Scenario;
 

@@ -1,70 +1,32 @@
-//! The file of accepted results. It identifies a path by its calls and conditions, and not by its
-//! statements, so that reordering or moving statements does not change it.
+//! The file of accepted ways to the goal (ADR 48).
 
 use std::{collections::BTreeSet, path::Path};
 
 use serde::{Deserialize, Serialize};
-use tidegate_base::text::escape_multiline;
-use tidegate_policy_analysis::escalation::{Limit, NotExamined, Outcome};
+use tidegate_base::{AccountId, text::escape_multiline};
+use tidegate_policy_analysis::escalation::{Limit, NotExamined, StartKind, Ways, widenings};
 
 use super::{
     EscalationArgs,
-    results::{Results, Row},
+    results::{Comparison, Results},
 };
 use crate::{BoxError, commands::report::usage_error, files};
+
+const ACCEPTED: &str = "every way that the baseline holds was reviewed and is acceptable";
+const HIDDEN: &str = "the SCPs and RCPs, which you may not read, are unchanged if their checksum \
+                      is, and no tag that only they test has changed";
 
 /// The accepted results of one search.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Baseline {
     goal: String,
-    paths: BTreeSet<Entry>,
+    ways: Ways,
     #[serde(default)]
     not_examined: BTreeSet<NotExamined>,
     /// The principals whose unknown result is accepted. They are only ever added by hand.
     #[serde(default)]
     unknown: BTreeSet<String>,
-}
-
-/// An accepted path.
-#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Entry {
-    pub(super) principal: String,
-    /// The account in which the path ends.
-    account: String,
-    /// Each call's action and resource. Empty if the principal meets the goal already.
-    steps: Vec<String>,
-    /// Empty for a certain path.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    needs: Vec<String>,
-}
-
-/// How the results differ from a baseline.
-#[derive(Serialize)]
-pub(super) struct Comparison {
-    /// The number of paths, unknown results and unexamined steps that it does not accept.
-    pub(super) new: usize,
-    /// The accepted paths that were not found again.
-    pub(super) unused: Vec<Entry>,
-}
-
-impl Entry {
-    fn of(row: &Row) -> Option<Self> {
-        let path = row.outcome.path()?;
-        Some(Self {
-            principal: row.principal.clone(),
-            account: path.account.clone(),
-            steps: path.steps.iter().map(|s| format!("{} on {}", s.action, s.resource)).collect(),
-            needs: path.conditions().iter().map(ToString::to_string).collect(),
-        })
-    }
-
-    /// Returns `true` if `found` takes the same steps, and needs at least as much.
-    fn accepts(&self, found: &Self) -> bool {
-        (&self.account, &self.steps) == (&found.account, &found.steps)
-            && self.needs.iter().all(|need| found.needs.contains(need))
-    }
 }
 
 impl Baseline {
@@ -88,10 +50,17 @@ impl Baseline {
         Ok(baseline)
     }
 
-    /// Accepts exactly the paths and unexamined steps in `results`, and writes the file.
-    pub(super) fn update(&mut self, results: &Results, path: &Path) -> Result<(), BoxError> {
-        self.paths = results.rows.iter().filter_map(Entry::of).collect();
-        self.not_examined = results.crossings().cloned().collect();
+    /// Accepts exactly `ways` and the unexamined steps in `results`, and writes the file.
+    pub(super) fn update(
+        &mut self,
+        results: &Results,
+        ways: &Ways,
+        path: &Path,
+    ) -> Result<(), BoxError> {
+        self.ways.clone_from(ways);
+        let outsiders = outsiders(results);
+        self.not_examined =
+            results.crossings().filter(|step| !outsiders.contains(&step.from)).cloned().collect();
         self.unknown.retain(|principal| {
             results.rows.iter().any(|row| row.principal == *principal && row.limit().is_some())
         });
@@ -99,28 +68,45 @@ impl Baseline {
         Ok(files::write(path, &escape_multiline(&text))?)
     }
 
-    /// Marks the accepted results. `only` has the principals that were searched, or is empty.
-    pub(super) fn apply(mut self, results: &mut Results, only: &[String]) {
+    /// Compares `ways` with the accepted ones, and marks the results that no change concerns.
+    pub(super) fn apply(&self, results: &mut Results, ways: &Ways, args: &EscalationArgs) {
+        let outsiders = outsiders(results);
+        select(results, &args.principal);
+        let changes = widenings(&self.ways, ways, &args.goal(), &args.principal);
+        let changed: BTreeSet<&String> = changes.iter().map(|change| &change.subject).collect();
         for row in &mut results.rows {
             row.accepted = match row.limit() {
                 Some(limit) => *limit != Limit::Stopped && self.unknown.contains(&row.principal),
-                None => Entry::of(row).is_some_and(|found| self.take(&found)),
+                None => row.outcome.path().is_some() && !changed.contains(&row.principal),
             };
         }
+        results.entrances.retain(|entrance| changed.contains(&entrance.role));
         for crossing in &mut results.not_examined {
-            crossing.accepted = self.not_examined.contains(&crossing.step);
+            let step = &crossing.step;
+            crossing.accepted = outsiders.contains(&step.from) || self.not_examined.contains(step);
         }
-        let new = results.rows.iter().filter(|row| !row.accepted && row.outcome != Outcome::NoPath);
-        let new = new.count() + results.crossings().count();
-        self.paths.retain(|entry| only.is_empty() || only.contains(&entry.principal));
-        results.baseline = Some(Comparison { new, unused: Vec::from_iter(self.paths) });
+        let unknown = results.shown().filter(|row| row.limit().is_some()).count();
+        let new = changes.len() + unknown + results.crossings().count();
+        results.assumptions.push(ACCEPTED.to_owned());
+        results.assumptions.extend(ways.has_hidden_guardrails().then(|| HIDDEN.to_owned()));
+        results.baseline = Some(Comparison { new, changes, is_outdated: self.ways != *ways });
     }
+}
 
-    /// Removes an entry that accepts `found`. Returns `false` if there is none.
-    fn take(&mut self, found: &Entry) -> bool {
-        let first = Entry { principal: found.principal.clone(), ..Entry::default() };
-        let mut own = self.paths.range(first..).take_while(|e| e.principal == found.principal);
-        let entry = own.find(|entry| entry.accepts(found)).cloned();
-        entry.is_some_and(|entry| self.paths.remove(&entry))
+/// Returns the principals of other accounts. The ways already cover the roles that trust them.
+fn outsiders(results: &Results) -> BTreeSet<String> {
+    let rows = results.rows.iter().filter(|row| row.kind == StartKind::Outside);
+    rows.map(|row| row.principal.clone()).collect()
+}
+
+/// Keeps the results that concern `principals`, unless there are none.
+fn select(results: &mut Results, principals: &[String]) {
+    if principals.is_empty() {
+        return;
     }
+    results.rows.retain(|row| principals.contains(&row.principal));
+    results.not_examined.retain(|crossing| {
+        let account = AccountId::digits_in_arn(&crossing.step.to).unwrap_or("*");
+        results.rows.iter().any(|row| row.unexamined_accounts.contains(account))
+    });
 }

@@ -20,6 +20,16 @@ struct Graph {
 
 pub(super) fn render(results: &Results) -> String {
     let mut graph = Graph::default();
+    for entrance in &results.entrances {
+        for name in &entrance.principals {
+            let from = if entrance.is_public { "Anyone on the internet" } else { name.as_str() };
+            let ends = [graph.identity(from), graph.identity(&entrance.role)];
+            graph.add_edge(ends, &entrance.conditions, false);
+        }
+    }
+    for change in results.changes() {
+        graph.add_remark(&change.subject, &change.reason);
+    }
     for (row, path) in results.paths() {
         graph.add_path(&row.principal, path, &results.goal);
         if row.has_failed_replay() {

@@ -8,14 +8,23 @@ use serde_json::{Value, json};
 use tidegate_base::AccountId;
 use tidegate_escalation_replay::Replay;
 use tidegate_policy_analysis::escalation::{
-    Finding, Limit, NotExamined, Outcome, Path, Report, StartKind, StatementId,
+    Entrance, Finding, Limit, NotExamined, Outcome, Path, Report, StartKind, StatementId, Ways,
+    Widening,
 };
 
-use super::{EscalationArgs, baseline::Comparison};
+use super::EscalationArgs;
 use crate::commands::policy::{files::pluralize, organization::Gaps};
 
 const NO_PATH_NOTE: &str =
     "\"no path\" means none among the documented steps; see docs/guides/escalation.md";
+
+/// The assumptions of "no path" and of a passed baseline, for any input.
+const ASSUMPTIONS: [&str; 4] = [
+    "attackers act alone, and use only the steps in docs/reference/escalation-steps.md",
+    "nobody has a root user's credentials, or finds credentials in stored data",
+    "no resource policy other than a trust policy grants a step or the goal",
+    "no path leads through an account that was not read",
+];
 
 /// Everything that the command prints.
 pub(super) struct Results {
@@ -26,14 +35,27 @@ pub(super) struct Results {
     pub(super) not_examined: Vec<Crossing>,
     pub(super) notes: Vec<String>,
     pub(super) gaps: Gaps,
+    pub(super) entrances: Vec<Entrance>,
+    pub(super) ways: Option<Ways>,
+    pub(super) assumptions: Vec<String>,
     pub(super) baseline: Option<Comparison>,
+}
+
+/// The differences between the results and a baseline.
+#[derive(Serialize)]
+pub(super) struct Comparison {
+    /// The number of changes, unknown results and unexamined steps that it does not accept.
+    pub(super) new: usize,
+    pub(super) changes: Vec<Widening>,
+    /// Whether an update would change the recorded ways.
+    pub(super) is_outdated: bool,
 }
 
 /// One outcome for one starting principal.
 #[derive(Serialize)]
 pub(super) struct Row {
     pub(super) principal: String,
-    kind: StartKind,
+    pub(super) kind: StartKind,
     /// Whether this is the principal's second row, for accounts other than its own.
     pub(super) onward: bool,
     #[serde(flatten)]
@@ -111,6 +133,11 @@ impl Results {
         if args.account.is_none() && args.action.is_some() {
             notes.push("resource policies other than trust policies were not examined".to_owned());
         }
+        let mut assumptions = ASSUMPTIONS.map(str::to_owned).to_vec();
+        if args.account.is_some() {
+            assumptions
+                .push("the input is current, and any SCPs and RCPs in it are in effect".to_owned());
+        }
         let is_export = args.account.is_some() || !report.unread.is_empty();
         let unread = report.unread.into_iter().filter_map(|(id, r)| Some((id.parse().ok()?, r)));
         let crossing = |step| Crossing { step, accepted: false };
@@ -120,6 +147,9 @@ impl Results {
             not_examined: report.not_examined.into_iter().map(crossing).collect(),
             notes,
             gaps: Gaps(is_export.then(|| unread.collect())),
+            entrances: report.entrances,
+            ways: report.ways,
+            assumptions,
             baseline: None,
         }
     }
@@ -139,6 +169,36 @@ impl Results {
                 row.unexamined_accounts.remove("*");
             }
         }
+    }
+
+    /// Returns the ways that are new or wider than in the baseline.
+    pub(super) fn changes(&self) -> impl Iterator<Item = &Widening> {
+        self.baseline.iter().flat_map(|comparison| &comparison.changes)
+    }
+
+    /// Returns `true` if there is a way to the goal that no baseline accepts. Without a baseline,
+    /// meeting the goal already is not one.
+    pub(super) fn has_finding(&self) -> bool {
+        if self.baseline.is_some() {
+            return self.changes().any(|change| !change.is_unknown);
+        }
+        self.paths().any(|(_, path)| !path.steps.is_empty())
+            || self.entrances.iter().any(|entrance| !entrance.is_unknown)
+    }
+
+    /// Returns `true` if a finding may have been missed.
+    pub(super) fn has_unknown(&self) -> bool {
+        let may_leave =
+            |row: &Row| row.outcome == Outcome::NoPath && !row.unexamined_accounts.is_empty();
+        let is_open = match &self.baseline {
+            Some(_) => self.crossings().next().is_some(),
+            None => self.rows.iter().any(may_leave),
+        };
+        is_open
+            || self.gaps.has_unread_accounts()
+            || self.shown().any(|row| row.limit().is_some() || row.has_failed_replay())
+            || self.changes().any(|change| change.is_unknown)
+            || self.entrances.iter().any(|entrance| entrance.is_unknown)
     }
 
     /// Returns the rows that need the reader's attention.
@@ -189,6 +249,7 @@ impl Results {
     /// Returns the lines that say what the results do not cover.
     pub(super) fn caveats(&self) -> Vec<String> {
         let notes = self.notes.iter().map(|note| format!("note: {note}"));
+        let notes = notes.chain(self.assumptions.iter().map(|text| format!("assumed: {text}")));
         self.gaps.to_text().lines().map(str::to_owned).chain(notes).collect()
     }
 
@@ -197,11 +258,13 @@ impl Results {
         self.gaps.add_to(json!({
             "goal": self.goal,
             "summary": self.summary(),
+            "entrances": self.entrances,
             "findings": self.rows,
             "not_examined": self.not_examined,
             "ranking": self.ranking().into_iter().map(ranked).collect::<Value>(),
             "baseline": self.baseline,
             "scope": self.notes,
+            "assumptions": self.assumptions,
         }))
     }
 }

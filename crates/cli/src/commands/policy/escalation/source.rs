@@ -37,7 +37,8 @@ pub(super) fn search_files(args: &EscalationArgs, path: &Path) -> Result<Results
     }
     let mut options = Options::new(args.goal(), now);
     options.account = args.in_account;
-    options.principals = args.principal.iter().cloned().collect();
+    options.principals = args.starts().iter().cloned().collect();
+    options.include_ways = args.baseline.is_some();
     options.work_limit = args.work_limit.unwrap_or(options.work_limit);
     let report = search(&input, &options, &|| true);
     let mut results = Results::new(args, report, |principal, path| {
@@ -88,7 +89,8 @@ pub(super) async fn search_live(
     let message = FindEscalationPathsRequest {
         action: args.action.clone().unwrap_or_default(),
         resource: args.action.as_ref().map(|_| args.resource.clone()).unwrap_or_default(),
-        principals: args.principal.clone(),
+        principals: args.starts().to_vec(),
+        include_ways: args.baseline.is_some(),
         verify: args.verify,
         consistency: globals.consistency.0.clone(),
     };

@@ -1,9 +1,9 @@
 //! Formats the results for a terminal.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use tidegate_base::{ArnRef, text::escape};
-use tidegate_policy_analysis::escalation::{Outcome, Path, Step};
+use tidegate_policy_analysis::escalation::{Outcome, Path, Step, Widening};
 
 use super::results::{Results, Row};
 use crate::commands::policy::files::pluralize;
@@ -19,7 +19,10 @@ pub(super) fn render(results: &Results, all: bool) -> String {
     let (already, mut paths): (Vec<_>, Vec<_>) =
         results.paths().partition(|(row, _)| row.has_goal_already() && !row.has_failed_replay());
     let heading = format!("already have {}:", results.goal);
-    let mut sections = vec![section(heading, names(already.iter().map(|(row, _)| *row)))];
+    let mut sections = vec![entrances(results, true)];
+    sections.extend(results.changes().map(describe_change));
+    sections.push(entrances(results, false));
+    sections.push(section(heading, names(already.iter().map(|(row, _)| *row))));
 
     paths.sort_by_key(|(row, _)| (row.onward, label(&row.outcome)));
     sections.extend(paths.iter().map(|(row, path)| describe_path(row, path, &results.goal)));
@@ -55,6 +58,28 @@ pub(super) fn render(results: &Results, all: bool) -> String {
     sections.push([totals(results), results.caveats()].concat());
     sections.retain(|lines| !lines.is_empty());
     sections.join(&String::new()).iter().map(|line| escape(line) + "\n").collect()
+}
+
+/// Lists the roles that anyone can assume, or those that only particular outsiders can.
+fn entrances(results: &Results, is_public: bool) -> Vec<String> {
+    let mut lines = Vec::new();
+    for entrance in results.entrances.iter().filter(|entrance| entrance.is_public == is_public) {
+        let doubt = if entrance.is_unknown { " (unknown)" } else { "" };
+        lines.push(format!("  {}{doubt}", entrance.role));
+        lines.extend(entrance.principals.iter().map(|name| format!("     from {}", caller(name))));
+        lines.extend(entrance.conditions.iter().map(|text| format!("     if {text}")));
+        lines.extend(entrance.denies.iter().map(|text| format!("     limited by: {text}")));
+    }
+    let who = if is_public { "Anyone on the internet" } else { "federated or outside principals" };
+    section(format!("{who} can assume these roles, which lead to {}:", results.goal), lines)
+}
+
+fn describe_change(change: &Widening) -> Vec<String> {
+    let label = if change.is_unknown { "may be wider than" } else { "is not covered by" };
+    let mut lines = vec![format!("{} {label} the baseline: {}", change.subject, change.reason)];
+    lines.extend(change.removed.iter().map(|line| format!("  - {line}")));
+    lines.extend(change.added.iter().map(|line| format!("  + {line}")));
+    lines
 }
 
 /// Adds a heading to lines, unless there are none.
@@ -183,9 +208,9 @@ fn totals(results: &Results) -> Vec<String> {
                 format!("baseline: {}, shown above", pluralize(new, "new result", "new results"))
             }
         });
-        let unused: BTreeSet<_> = comparison.unused.iter().map(|entry| &entry.principal).collect();
-        let line = |name| format!("baseline: an accepted path of {name} has changed or is gone");
-        lines.extend(unused.into_iter().map(line));
+        if comparison.is_outdated && comparison.new == 0 {
+            lines.push("baseline: an accepted way has changed or is gone; update the file".into());
+        }
     }
     lines
 }

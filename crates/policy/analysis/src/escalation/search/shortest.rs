@@ -427,6 +427,7 @@ impl<'a> Shortest<'a> {
             steps: logged.map(|entry| numbered(&entry.step, entry.credentials)).collect(),
             account: held.identity.entity.account.to_string(),
             end: Box::new(numbered(end, held.entry)),
+            exceptions: BTreeSet::new(),
         });
         self.limit = held.length;
         self.engine.meter.cap(SHORTENING_WORK);

@@ -7,7 +7,7 @@ use tidegate_base::UnixMillis;
 use tidegate_policy::{CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySource};
 
 use crate::{
-    escalation::{AccountInput, Facts, Goal, Input, Options, Outcome, search},
+    escalation::{AccountInput, Facts, Goal, Input, Options, Outcome, Report, search},
     reachability::{AccountDetails, PolicyLevels, Tag},
 };
 
@@ -65,6 +65,10 @@ impl Scenario {
             ["work", limit] => self.options.work_limit = limit.parse().unwrap(),
             ["roles-only"] => self.options.roles_only = true,
             ["hide-guardrails"] => self.options.hide_guardrails = true,
+            ["ways"] => {
+                self.options.include_ways = true;
+                self.options.principals.clear();
+            }
             ["export"] => self.is_export = true,
             ["stopped"] => self.is_stopped = true,
             _ => panic!("unknown option {clause:?}"),
@@ -72,6 +76,11 @@ impl Scenario {
     }
 
     pub(super) fn search(self) -> Outcome {
+        let start = self.options.principals.first().unwrap().clone();
+        self.report().finding(&start).expect(&start).outcome.clone()
+    }
+
+    pub(super) fn report(self) -> Report {
         let accounts = self.accounts.into_iter().map(|(id, account)| {
             let list = |kind: &str| -> Vec<&Value> {
                 account.entities.iter().filter(|e| e.0.starts_with(kind)).map(|e| e.1).collect()
@@ -92,9 +101,7 @@ impl Scenario {
             }
         });
         let input = Input { accounts: accounts.collect(), ..Input::default() };
-        let report = search(&input, &self.options, &|| !self.is_stopped);
-        let start = self.options.principals.first().unwrap();
-        report.finding(start).expect(start).outcome.clone()
+        search(&input, &self.options, &|| !self.is_stopped)
     }
 }
 

@@ -10,6 +10,7 @@ use tidegate_model::{Membership, ResolvedCaller, record::Role};
 use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal, iam_arn,
 };
+use tidegate_policy_analysis::escalation::admits_anyone;
 use tidegate_policy_analysis::reachability::{
     Account, Caller, CallerKind, Formula, Member, Outcome, PrincipalAccess, Registered, Target,
     Verdict, who_can_while,
@@ -18,7 +19,7 @@ use tidegate_service::guardrails;
 
 use super::{
     chains::DirectAccess,
-    findings::{Access, Findings, outsider},
+    findings::{Access, Findings, anyone_at, outsider},
     question::{Check, Question, is_pattern},
 };
 use crate::{conditions::is_tls_rule, humanize::short_name, node::Snapshot};
@@ -65,6 +66,9 @@ impl Analysis {
             for access in found.into_iter().filter(|access| self.passes_filter(access.caller())) {
                 let is_own = self.is_own(access.caller());
                 direct.add(&access, is_own);
+                if let Some(public) = self.for_anyone(&access, should_continue) {
+                    findings.add(&self.after, false, public);
+                }
                 findings.add(&self.after, is_own, access);
             }
         }
@@ -81,6 +85,17 @@ impl Analysis {
         }
         self.add_chains(&direct, &mut findings, should_continue);
         findings
+    }
+
+    /// Repeats a provider's access to the role in question, if anyone can get a suitable token.
+    fn for_anyone(&self, access: &Access, should_continue: &dyn Fn() -> bool) -> Option<Access> {
+        let Caller { kind, name, .. } = access.caller();
+        let is_public = *kind == CallerKind::Provider
+            && !access.is_limited
+            && admits_anyone(&self.question.resource, self.trust_policy()?, name, should_continue);
+        let mut public = is_public.then(|| access.clone())?;
+        public.result.caller = anyone_at(name);
+        Some(public)
     }
 
     /// Returns the principals of other accounts that may assume the role with this ARN directly.

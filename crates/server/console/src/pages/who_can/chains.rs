@@ -7,13 +7,13 @@ use std::{
 
 use tidegate_policy::Principal;
 use tidegate_policy_analysis::{
-    escalation::{Finding, Goal, Input, Options, Outcome, Path, StartKind, search},
+    escalation::{Entrance, Finding, Goal, Input, Options, Outcome, Path, StartKind, search},
     reachability::{Caller, CallerKind, Verdict},
 };
 
 use super::{
     analysis::Analysis,
-    findings::{Access, Certainty, Chain, Findings, outsider},
+    findings::{Access, Certainty, Chain, Findings, anyone_at, outsider},
 };
 use crate::{
     conditions::{describe, requirement},
@@ -79,6 +79,7 @@ impl Analysis {
         };
         for (goals, checks) in checks_by_goals {
             let (mut paths, mut exposed) = (Paths::new(), BTreeSet::new());
+            let mut public = BTreeSet::new();
             for roles in goals {
                 if !should_continue() {
                     findings.are_chains_unknown = true;
@@ -87,6 +88,7 @@ impl Analysis {
                 let options = Options::new(Goal::Principals(roles), self.snapshot.now);
                 let options = Options { roles_only: true, hide_guardrails: true, ..options };
                 let report = search(&input, &options, should_continue);
+                public.extend(report.entrances.into_iter().filter(|entrance| entrance.is_public));
                 exposed.extend(report.not_examined.into_iter().map(|step| step.to));
                 for finding in report.findings.into_iter().filter(|f| f.outcome != Outcome::NoPath)
                 {
@@ -102,6 +104,11 @@ impl Analysis {
             for (caller, paths) in paths.values().filter(|(caller, _)| self.passes_filter(caller)) {
                 for access in checks.iter().filter_map(|check| best_chain(check, caller, paths)) {
                     findings.add(&self.after, self.is_own(caller), access);
+                }
+            }
+            for entrance in &public {
+                for access in checks.iter().filter_map(|c| public_chain(entrance, c, &paths)) {
+                    findings.add(&self.after, false, access);
                 }
             }
             self.add_outsiders(&exposed, &checks, &paths, findings, should_continue);
@@ -187,6 +194,27 @@ impl Analysis {
         caller.as_mut()?.principal.entity_id = id.as_str().into();
         caller
     }
+}
+
+/// Returns the access that anyone gets through a shared identity provider. The principal `*` has a
+/// row of its own.
+fn public_chain(entrance: &Entrance, direct: &DirectAccess, paths: &Paths) -> Option<Access> {
+    let (role, provider) = (&entrance.role, entrance.principals.iter().find(|name| *name != "*")?);
+    let mut access = direct.roles.get(role).cloned().or_else(|| {
+        let (caller, paths) = paths.get(role.as_str())?;
+        best_chain(direct, caller, paths)
+    })?;
+    if access.check.action.starts_with("sts:AssumeRole") && access.check.resource == *role {
+        return None;
+    }
+    let mut conditions = vec![format!("a token from {provider}, which anyone can get")];
+    conditions.extend(entrance.conditions.iter().cloned());
+    let mut chain = Chain { caller: anyone_at(provider), roles: vec![role.clone()], conditions };
+    if let Some(rest) = access.chain.take() {
+        chain.roles.extend(rest.roles);
+        chain.conditions.extend(rest.conditions);
+    }
+    Some(Access { chain: Some(chain), ..access })
 }
 
 /// Gives a role's `access` to the outsider that `trusted` allows to assume the role.

@@ -13,6 +13,9 @@ use crate::{conditions::needs_only_tls, humanize::short_name};
 /// Principals per page.
 const ROWS_MAX: usize = 50;
 
+/// The name of the caller that stands for the users of identity providers that anyone can use.
+const INTERNET: &str = "Anyone on the internet";
+
 /// One way in which a principal may pass a check. It contains no text from SCPs and RCPs, except
 /// for a condition that requires TLS.
 #[derive(Clone)]
@@ -78,6 +81,11 @@ pub(super) fn outsider(kind: CallerKind, name: &str, principal: Principal) -> Ca
     Caller { kind, name: name.into(), principal, open: Unknowns::Account }
 }
 
+/// Describes everyone who can sign up with a shared identity provider.
+pub(super) fn anyone_at(provider: &str) -> Caller {
+    outsider(CallerKind::Provider, INTERNET, Principal::federated(provider))
+}
+
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Findings {
@@ -104,6 +112,7 @@ impl Findings {
         let Caller { kind, name, .. } = access.caller();
         let rank = match kind {
             CallerKind::Anonymous => 0,
+            CallerKind::Provider if &**name == INTERNET => 0,
             CallerKind::AnyAccount => 1,
             _ if !is_own => 2,
             CallerKind::Root => 3,

@@ -1,0 +1,256 @@
+//! Records the [`Ways`] of a finished search.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+    sync::Arc,
+};
+
+use tidegate_base::AccountId;
+use tidegate_policy::{CompiledPolicy, Organization, PolicyDocument};
+
+use crate::{
+    escalation::{
+        Finding, Goal, Limit, Outcome, STEP_ACTIONS,
+        engine::Engine,
+        service_steps,
+        steps::Scope,
+        ways::{
+            Guardrails, Privileged, Rule, Rules, Standing, UNLISTED_ACTION, Ways, merge,
+            service_prefix,
+        },
+        world::{Account, Entity, Identity, Kind, Policy, PolicyStatement},
+    },
+    reachability::{caller::principal_entries, glob::Glob},
+};
+
+/// The approximate size at which no more identities are recorded.
+const WAYS_BYTES_MAX: usize = 16 << 20;
+
+struct Recorder<'a> {
+    engine: &'a Engine<'a>,
+    /// The entities to record by name, each with its relation to the goal.
+    found: BTreeMap<String, (Rc<Entity>, Privileged)>,
+    limit: Option<Limit>,
+}
+
+/// Returns the ways into the principals of `findings`, which must cover all principals.
+pub(super) fn ways(engine: &Engine<'_>, findings: &[Finding]) -> Ways {
+    let mut recorder = Recorder { engine, found: BTreeMap::new(), limit: None };
+    let entity = |arn: &str| engine.account(AccountId::in_arn(arn)?)?.entities.get(arn);
+    let mut actors = Vec::new();
+    for Finding { principal, outcome, .. } in findings {
+        let (own, path) = (entity(principal).filter(|e| e.kind != Kind::Other), outcome.path());
+        let Some(own) = own else {
+            // A role can have a path only with the session that an outsider gives it.
+            let steps = path.iter().flat_map(|path| path.steps.iter().chain([&*path.end]));
+            let roles = steps.filter_map(|step| entity(&step.actor));
+            roles.filter(|e| e.kind == Kind::Role).take(1).for_each(|role| recorder.add(role));
+            continue;
+        };
+        let access = match outcome {
+            Outcome::NoPath => continue,
+            Outcome::Certain(_) => Standing::Certain,
+            _ if path.is_some() => Standing::Conditional,
+            _ => Standing::Unknown,
+        };
+        let already = path.is_some_and(|path| path.steps.is_empty());
+        let exceptions =
+            path.filter(|_| already).map(|path| path.exceptions.clone()).unwrap_or_default();
+        let can_gain = path.is_some() && !already || !exceptions.is_empty();
+        let privileged = Privileged { access, already, exceptions, ..Privileged::default() };
+        recorder.found.insert(principal.clone(), (Rc::clone(own), privileged));
+        actors.extend(super::start(engine, own).filter(|_| can_gain));
+    }
+    recorder.add_indirect(actors);
+    recorder.finish()
+}
+
+impl Recorder<'_> {
+    fn add(&mut self, entity: &Rc<Entity>) {
+        let entry = self.found.entry(entity.arn.to_string());
+        entry.or_insert_with(|| (Rc::clone(entity), Privileged::default()));
+    }
+
+    /// Adds the entities that have no path, but can be part of one for the `pending` actors.
+    fn add_indirect(&mut self, mut pending: Vec<Rc<Identity>>) {
+        let engine = self.engine;
+        let (mut seen, mut classes) = (BTreeSet::new(), BTreeSet::new());
+        let searched = self.found.iter().filter(|(_, (_, one))| one.access != Standing::Indirect);
+        let searched: BTreeSet<String> = searched.map(|(arn, _)| arn.clone()).collect();
+        while let Some(actor) = pending.pop().filter(|_| engine.meter.poll()) {
+            let ((), limit) = engine.meter.phase(engine.options.work_limit, || {
+                self.add_grants(&actor);
+                for &kind in engine.hop_kinds(&actor, &mut classes) {
+                    for to in engine.hops(&actor, kind, Scope::Input).iter().map(|hop| &hop.to) {
+                        let (arn, has_tags) = (&to.entity.arn, !to.session.tags.is_empty());
+                        if searched.contains(&**arn) || !seen.insert((Rc::clone(arn), has_tags)) {
+                            continue;
+                        }
+                        if to.actions.has_permission_changes()
+                            || has_tags && to.actions.has_iam_or_sts()
+                        {
+                            self.add(&to.entity);
+                        }
+                        pending.push(Rc::clone(to));
+                    }
+                }
+            });
+            self.limit = self.limit.take().or(limit.filter(|limit| *limit == Limit::Work));
+        }
+    }
+
+    /// Adds the groups that `actor` may join, and the policies that it may restore or is
+    /// specifically allowed to attach.
+    fn add_grants(&mut self, actor: &Identity) {
+        let engine = self.engine;
+        let Some(home) = actor.home.as_ref().filter(|_| actor.may_write()) else { return };
+        let matching = |kind, pattern: &str| {
+            let mut all = home.candidates(kind, pattern);
+            all.retain(|entity| engine.meter.matches(pattern, &entity.arn));
+            all
+        };
+        let is_useful = |policy: &Rc<Policy>| {
+            policy.statements().any(|s| s.is_allow() && engine.is_relevant(s))
+        };
+        let patterns = |action| engine.allowed_patterns(actor, action).into_iter();
+        let live = |_: &_| !engine.meter.is_spent();
+        for pattern in patterns("iam:AddUserToGroup").take_while(live) {
+            let groups = matching(Kind::Group, &pattern).into_iter();
+            groups.filter(|group| group.policies().any(is_useful)).for_each(|g| self.add(g));
+        }
+        let statements = actor.entity.policies().flat_map(|policy| policy.statements());
+        let tests = statements.flat_map(PolicyStatement::conditions).filter(|(_, entry)| {
+            let mut keys = ["iam:PolicyARN", "iam:PermissionsBoundary"].into_iter();
+            keys.any(|key| entry.key.eq_ignore_ascii_case(key))
+        });
+        let named = engine.patterns(actor, tests.flat_map(|(test, _)| test.templates()));
+        let named = named.into_iter().take_while(live).map(|pattern| (pattern, true));
+        let stored = patterns("iam:SetDefaultPolicyVersion").take_while(live).map(|p| (p, false));
+        for (pattern, is_default) in named.chain(stored) {
+            for policy in matching(Kind::Policy, &pattern) {
+                for (index, version) in policy.versions.iter().enumerate() {
+                    if (index == 0) == is_default && is_useful(&version.1) {
+                        let id = if is_default { "" } else { &version.0 };
+                        let entity =
+                            Entity { versions: vec![version.clone()], ..(**policy).clone() };
+                        let name = format!("{} {id}", policy.arn).trim_end().to_owned();
+                        self.found.insert(name, (Rc::new(entity), Privileged::default()));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns patterns for all actions that a comparison can ask about.
+    fn relevant_actions(&self) -> Vec<Glob> {
+        let of_services = service_steps().iter().flat_map(|step| &step.actions).map(String::as_str);
+        let goal = match &self.engine.options.goal {
+            Goal::Access { action, .. } => action,
+            _ => UNLISTED_ACTION,
+        };
+        let named = STEP_ACTIONS.iter().copied().chain(of_services).chain([goal]);
+        let mut all: BTreeSet<_> = named.map(str::to_ascii_lowercase).collect();
+        for trust in self.found.values().filter_map(|(entity, _)| entity.trust.as_ref()) {
+            for (_, name) in principal_entries(&trust.document) {
+                if service_steps().iter().all(|step| *step.service != **name) {
+                    all.extend(service_prefix(name).map(|prefix| format!("{prefix}:*")));
+                }
+            }
+        }
+        all.iter().map(|pattern| Glob::new(pattern)).collect()
+    }
+
+    fn finish(mut self) -> Ways {
+        let (engine, actions, mut ways) = (self.engine, self.relevant_actions(), Ways::default());
+        let accounts = engine.accounts.by_id.values();
+        ways.guardrails = accounts.map(|a| (a.id.to_string(), guardrails(engine, a))).collect();
+        ways.guardrails.retain(|_, guardrails| *guardrails != Guardrails::default());
+        let (mut cache, mut bytes) = (BTreeMap::new(), 0);
+        for (name, (entity, mut one)) in self.found {
+            let keeps_all = !one.exceptions.is_empty();
+            let mut relevant = |policy: &Rc<Policy>| -> Vec<Rule> {
+                let compute = || {
+                    let mut all: Vec<_> = policy.document.iter().flat_map(rules).collect();
+                    all.retain_mut(|rule| keeps_all || restrict(engine, rule, &actions));
+                    all
+                };
+                cache.entry((Rc::as_ptr(policy), keeps_all)).or_insert_with(compute).clone()
+            };
+            let granted = entity.grants.iter().map(|grant| &grant.policy);
+            let policies = granted.chain(entity.versions.iter().map(|(_, policy)| policy));
+            one.permissions = merge(policies.flat_map(&mut relevant));
+            one.boundary = entity.boundary.as_ref().map(|grant| merge(relevant(&grant.policy)));
+            let trust = entity.trust.iter().filter(|trust| trust.problem.is_none());
+            one.trust = merge(trust.flat_map(|trust| &trust.document).flat_map(rules));
+            one.unreadable =
+                entity.policies().chain(&entity.trust).filter_map(|p| p.problem.clone()).collect();
+            one.instance_profile = entity.has_instance_profile;
+            one.attributes = attributes(engine, &entity);
+            bytes += serde_json::to_vec(&one).map_or(0, |json| json.len());
+            if bytes > WAYS_BYTES_MAX || !engine.meter.poll() {
+                self.limit = Some(Limit::Work);
+                break;
+            }
+            ways.identities.insert(name, one);
+        }
+        let tested = ways.tested_attributes();
+        for one in ways.identities.values_mut() {
+            one.attributes.retain(|name, _| tested.contains(name));
+        }
+        let limit = engine.meter.is_stopped().then_some(Limit::Stopped).or(self.limit);
+        Ways { incomplete: limit.map(|limit| limit.to_string()), ..ways }
+    }
+}
+
+fn rules(document: &PolicyDocument) -> Vec<Rule> {
+    document.statements().iter().map(|s| Rule::new(s, document.version())).collect()
+}
+
+/// Removes the allowed actions that are not among `actions`. Returns `false` if nothing remains.
+/// Denies stay whole, so a record never allows more than the policy did.
+fn restrict(engine: &Engine<'_>, rule: &mut Rule, actions: &[Glob]) -> bool {
+    if !rule.is_allow() || !rule.not_action.is_empty() {
+        return true;
+    }
+    rule.action.retain(|pattern| {
+        let pattern = pattern.to_ascii_lowercase();
+        let live =
+            actions.iter().take_while(|a| engine.meter.tick(pattern.len() * a.steps().len()));
+        live.filter(|a| !a.is_trivially_disjoint(&pattern))
+            .any(|action| Glob::new(&pattern).intersects(action))
+    });
+    !rule.action.is_empty()
+}
+
+/// Returns the values that an entity gives to condition keys, other than through its ARN.
+fn attributes(engine: &Engine<'_>, entity: &Entity) -> BTreeMap<String, String> {
+    let home = engine.account(entity.account).filter(|_| !engine.options.hide_guardrails);
+    let organization = home.and_then(|home| home.organization.as_deref());
+    let paths = organization.into_iter().flat_map(Organization::paths);
+    let id = organization.map(|organization| ("orgid", organization.id()));
+    let of_account = paths.map(|path| ("orgpaths", path.as_str())).chain(id);
+    let boundary = entity.boundary_arn().map(|arn| ("permissionsboundary", arn));
+    let fixed = of_account.chain(boundary).chain([("userid", &*entity.unique_id)]);
+    let tags = entity.tags.iter().map(|(k, v)| (format!("tag/{}", k.to_lowercase()), v.clone()));
+    fixed.map(|(name, value)| (name.to_owned(), value.to_owned())).chain(tags).collect()
+}
+
+fn guardrails(engine: &Engine<'_>, account: &Account) -> Guardrails {
+    let level = |policies: &Vec<Arc<CompiledPolicy>>| -> Rules {
+        merge(policies.iter().filter_map(|policy| policy.document()).flat_map(|d| rules(&d)))
+    };
+    let scps = account.service_control.iter().map(level).collect();
+    let rcps = merge(account.resource_control.iter().flat_map(level).filter(|r| !r.is_allow()));
+    let all = Guardrails { scps, rcps, hidden: None };
+    if !engine.options.hide_guardrails || all == Guardrails::default() {
+        return all;
+    }
+    // FNV-1a, folded. A longer checksum would let the caller recover a value by guessing it.
+    let step = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+    let hash = serde_json::to_vec(&all).unwrap_or_default().into_iter().fold(0x811c_9dc5, step);
+    Guardrails {
+        hidden: u16::try_from((hash >> 16) ^ (hash & 0xffff)).ok(),
+        ..Guardrails::default()
+    }
+}

@@ -1,0 +1,193 @@
+//! Compares the ways before and after an edit, and lists entrances.
+
+use super::{edit, scenario::Scenario};
+use crate::escalation::{Report, Ways, widenings};
+
+const ACCOUNT: &str = "\
+role/api: allow *; trust GITHUB if SUB StringLike repo:acme/api:*
+role/web: allow *; trust GITHUB if SUB StringLike repo:acme/web:*
+role/vendor: allow *; trust c:root if sts:ExternalId StringEquals one
+role/function: allow *; trust lambda.amazonaws.com; trust iotevents.amazonaws.com
+role/ops: allow *; tag team red; trust root
+role/last: allow *; trust role/middle; trust user/denied
+role/middle: trust user/carol if aws:SourceVpc StringEquals vpc-1
+user/carol: allow sts:AssumeRole if aws:ResourceTag/team StringEquals blue
+user/deployer: allow lambda:UpdateFunctionCode on arn:aws:lambda:*:*:function:web
+user/passer: allow iam:PassRole,sts:AssumeRole on role/function,role/ops
+user/denied: allow iam:PutUserPolicy; deny sts:AssumeRole
+user/bounded: allow iam:*; boundary policy/limit
+user/joiner: allow iam:AddUserToGroup,iam:AttachUserPolicy on group/a*,user/joiner
+user/remote: allow * if aws:SourceIp IpAddress 10.0.0.0/16
+policy/limit: allow iam:CreateAccessKey
+group/admins: allow *
+scp: allow *; deny iam:AttachUserPolicy; deny s3:DeleteBucket
+rcp: deny sts:AssumeRole if aws:SourceVpc StringEquals vpc-9";
+
+/// Edits of [`ACCOUNT`], each with the name of an identity that must be reported.
+const EDITS: &str = "\
+~ repo:acme/web:* -> repo:* => web
+~ repo:acme/web:* -> repo:acme/web:*,repo:evil/x:* => web
+~ c:root if sts:ExternalId StringEquals one -> c:root => vendor
+~ StringEquals one -> StringEquals one,two => vendor
+~ function:web -> function:* => deployer
++ user/deployer: allow iam:PutUserPolicy => deployer
++ user/deployer: allow sts:AssumeRole on role/ops => deployer
++ role/ops: trust user/deployer => deployer
++ user/passer: allow iotevents:* => passer
++ user/passer: allow lambda:CreateFunction,lambda:InvokeFunction => passer
+~ ; deny sts:AssumeRole -> ; => denied
+~ ; boundary policy/limit -> ; => bounded
+~ ; deny iam:AttachUserPolicy; -> ; => joiner
+~ vpc-9 -> vpc-8 => vendor
+~ vpc-1 -> vpc-1,vpc-2 => middle
+~ 10.0.0.0/16 -> 10.0.0.0/8 => remote
++ user/new: allow * => new
++ user/deployer: in admins => deployer
++ group/also: allow * => also
++ role/web: trust ec2.amazonaws.com => web
++ role/web: trust b:root => web
+~ tag team red -> tag team blue => ops
++ role/new: trust user/deployer; allow iam:PutUserPolicy on user/deployer => new
++ role/new: allow s3:GetObject; trust GITHUB; trust c:root => none
++ role/new: trust root & + user/deployer: allow sts:AssumeRole,iam:PassRole on role/new => none
++ user/deployer: allow s3:GetObject,lambda:GetFunction,ec2:RunInstances; tag cost 1 => none
++ user/passer: allow iotevents:List* => none
++ group/auditors: allow s3:GetObject => none
+~ repo:acme/web:* -> repo:acme/web:ref:main => none
+~ function:web -> function:web if aws:PrincipalTag/x StringNotEquals y => none
+~ trust c:root -> trust c:role/one => none
+~ trust root -> trust user/passer => none
+~ ,role/ops -> ; allow iam:PassRole,sts:AssumeRole on role/ops => none
+~ ; deny s3:DeleteBucket -> ; => none";
+
+fn survey(text: &str) -> Report {
+    let issuer = "token.actions.githubusercontent.com";
+    let text = text.replace("GITHUB", &format!("oidc-provider/{issuer}"));
+    let text = text.replace("SUB", &format!("{issuer}:sub"));
+    let text = text.replace("COGNITO", "cognito-identity.amazonaws.com");
+    Scenario::parse(&format!("{text}\nsearch: export; ways")).report()
+}
+
+/// Checks each line of `edits`, and returns the file for `account`.
+fn check(account: &str, edits: &str, principals: &[String]) -> String {
+    let file = serde_json::to_string(&survey(account).ways).unwrap();
+    let old: Ways = serde_json::from_str(&file).unwrap();
+    let failed = edits.lines().filter_map(|line| {
+        let (edits, expected) = line.split_once(" => ").unwrap();
+        let new = survey(&edits.split(" & ").fold(account.to_owned(), edit));
+        let found = widenings(&old, &new.ways.unwrap(), &new.goal, principals);
+        let is_right = match expected {
+            "none" => found.is_empty(),
+            "unknown" => found.iter().any(|one| one.is_unknown),
+            name => found.iter().any(|one| one.subject.ends_with(name) && !one.is_unknown),
+        };
+        (!is_right).then(|| format!("{line}\n  {found:?}"))
+    });
+    let failed: Vec<_> = failed.collect();
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    file
+}
+
+#[test]
+fn only_new_and_wider_ways_are_reported() {
+    check(ACCOUNT, EDITS, &[]);
+}
+
+#[test]
+fn a_principal_selects_the_identities_that_it_can_use() {
+    let edits = "~ function:web -> function:* => deployer\n~ vpc-1 -> vpc-2 => none";
+    let account = ACCOUNT.replace("role/function: allow *", "role/function: allow s3:*");
+    let deployer = ["arn:aws:iam::111111111111:user/deployer".to_owned()];
+    check(&format!("{account}\nsearch: to s3:GetObject *"), edits, &deployer);
+}
+
+#[test]
+fn policies_that_a_principal_can_attach_or_restore_are_ways() {
+    let account = "user/a: allow iam:PutUserPolicy,iam:SetDefaultPolicyVersion; attach policy/own\n\
+                   user/a: allow iam:AttachUserPolicy if iam:PolicyARN ArnLike policy/team-*\n\
+                   policy/own: allow s3:GetObject";
+    let edits = "+ policy/own: allow * => v2\n+ policy/team-a: allow iam:* => team-a\n\
+                 + policy/team-a: allow s3:GetObject => none\n+ policy/other: allow * => none";
+    check(account, edits, &[]);
+}
+
+#[test]
+fn large_managed_policies_are_compared() {
+    let account = "role/a: attach aws:policy/PowerUserAccess; attach aws:policy/ReadOnlyAccess\n\
+                   role/a: allow iam:PassRole on role/x; trust root\n\
+                   role/b: allow *; trust lambda.amazonaws.com; trust ec2.amazonaws.com";
+    check(account, "~ role/x -> role/* => a\n+ role/a: allow lambda:*; deny ec2:* => none", &[]);
+}
+
+#[test]
+fn an_action_goal_compares_the_access_itself() {
+    let account = "user/a: allow s3:GetObject on arn:aws:s3:::pay/a\n\
+                   search: to s3:Get* arn:aws:s3:::pay/*";
+    let edits = "~ pay/a -> pay/a* => a\n+ user/a: allow s3:* on arn:aws:s3:::docs/* => none";
+    check(account, edits, &[]);
+}
+
+#[test]
+fn an_administrator_gains_ways_only_into_other_accounts() {
+    let account = "user/a: allow *\nb:role/b: allow *; trust root\n\
+                   scp: allow *; deny sts:AssumeRole; deny iam:CreateRole";
+    check(account, "~ sts:AssumeRole -> s3:* => a\n~ iam:CreateRole -> s3:* => none", &[]);
+}
+
+#[test]
+fn hidden_guardrails_are_compared_without_their_text() {
+    let account = "user/a: allow iam:PutUserPolicy\nsearch: hide-guardrails\n\
+                   scp: allow *; deny iam:* if aws:SourceVpc StringNotEquals secret";
+    let file = check(account, "~ secret -> secret,other => unknown\n+ user/b => none", &[]);
+    assert!(!file.contains("secret"), "{file}");
+}
+
+#[test]
+fn an_exception_cannot_be_removed_or_narrowed() {
+    let ways = |denied: &str, exceptions: &[&str]| -> Ways {
+        let permissions = serde_json::json!([
+            {"Effect": "Allow", "Action": ["*"], "Resource": ["*"]},
+            {"Effect": "Deny", "Action": [denied], "Resource": ["*"]},
+        ]);
+        let ways = serde_json::json!({"identities": {"arn:aws:iam::111111111111:user/a": {
+            "access": "certain", "already": true,
+            "exceptions": exceptions, "permissions": permissions,
+        }}});
+        serde_json::from_value(ways).unwrap()
+    };
+    let wider = [ways("kms:*", &["kms:*"]), ways("kms:D*", &["kms:D*"]), ways("kms:D*", &[])];
+    let count = |old, new| widenings(old, new, &crate::escalation::Goal::Administrator, &[]).len();
+    for pair in wider.windows(2) {
+        assert_eq!([count(&pair[0], &pair[1]), count(&pair[1], &pair[0])], [1, 0]);
+    }
+}
+
+#[test]
+fn entrances_say_whether_anyone_can_use_them() {
+    let pool = "COGNITO if COGNITO:aud StringEquals pool if COGNITO:amr ForAnyValue:StringLike";
+    let cases = [
+        ("*", Some(true)),
+        ("GITHUB", Some(true)),
+        ("GITHUB if SUB StringLike repo:*", Some(true)),
+        ("GITHUB if SUB StringLike repo:acme*", Some(true)),
+        (&format!("{pool} unauthenticated"), Some(true)),
+        (&format!("{pool} authenticated"), Some(false)),
+        ("GITHUB if SUB StringLike repo:acme/*", Some(false)),
+        ("GITHUB; deny-trust GITHUB if SUB StringNotLike repo:acme/*", Some(false)),
+        ("saml-provider/corp", Some(false)),
+        ("333333333333", Some(false)),
+        ("* if aws:PrincipalOrgID StringEquals o-other", Some(false)),
+        ("* if aws:PrincipalAccount StringEquals 111111111111", None),
+        ("* if aws:PrincipalArn ArnLike role/*", None),
+        ("c:root; deny-trust *", None),
+        ("root", None),
+    ];
+    let failed = cases.iter().filter(|(trust, expected)| {
+        let roles = format!("role/a: allow *; trust {trust}\nrole/b: deny *; trust {trust}");
+        let report = survey(&roles);
+        let found = report.entrances.iter().map(|one| (one.is_public, one.is_unknown));
+        !found.eq(expected.map(|is_public| (is_public, false)))
+    });
+    let failed: Vec<_> = failed.collect();
+    assert!(failed.is_empty(), "{failed:?}");
+}
