@@ -18,14 +18,11 @@ const STOPPED: Outcome = Outcome::Unknown { reason: Limit::Stopped };
 /// The goal of the current search.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
-    /// Every permission that the SCPs leave open.
+    /// Every permission that the SCPs leave open, possibly with exceptions.
     #[default]
     FullAccess,
     /// An identity that can grant permissions, but that a deny or a boundary limits.
     Granting,
-    /// Renaming changes which policies match. No step covers that, so the result is unknown.
-    RenamingUsers,
-    RenamingGroups,
     Finished,
 }
 
@@ -66,13 +63,9 @@ impl Administrators {
         should_continue: &dyn Fn() -> bool,
     ) {
         while !self.is_finished() {
-            let access =
-                |action: &str| Goal::Access { action: action.into(), resource: "*".into() };
             let goal = match self.phase {
                 Phase::FullAccess | Phase::Finished => Goal::Administrator,
                 Phase::Granting => Goal::Principals(self.granting(can_grant, input)),
-                Phase::RenamingUsers => access("iam:UpdateUser"),
-                Phase::RenamingGroups => access("iam:UpdateGroup"),
             };
             let principals = core::mem::take(&mut self.pending);
             let options = Options { goal, principals, ..options.clone() };
@@ -92,9 +85,7 @@ impl Administrators {
             self.mark_exits(input);
             let next = match self.phase {
                 Phase::FullAccess if !self.granting(can_grant, input).is_empty() => Phase::Granting,
-                Phase::FullAccess | Phase::Granting => Phase::RenamingUsers,
-                Phase::RenamingUsers => Phase::RenamingGroups,
-                Phase::RenamingGroups | Phase::Finished => Phase::Finished,
+                _ => Phase::Finished,
             };
             if next != Phase::Finished {
                 let others = self
@@ -145,11 +136,14 @@ impl Administrators {
                 let action = tidegate_policy::catalog::action(action).map(ToString::to_string);
                 Administrator { action: action.unwrap_or_default(), ..Basis::PassedRole.into() }
             }
-            (Outcome::Unknown { .. }, _) | (_, Phase::RenamingUsers | Phase::RenamingGroups) => {
+            (Outcome::Unknown { .. }, _) => {
                 Basis::Incomplete.into()
             }
             (_, Phase::Granting) if outcome.path().is_some_and(only_assumes_roles) => {
                 Basis::GrantingRole.into()
+            }
+            (Outcome::Certain(path), _) if path.steps.is_empty() && !path.exceptions.is_empty() => {
+                Basis::WithExceptions.into()
             }
             (Outcome::Certain(path), _) if path.steps.is_empty() => Basis::FullAccess.into(),
             (Outcome::Certain(path), _) => through(Basis::CertainPath, path),

@@ -26,6 +26,7 @@ pub fn search_input(
     account.partition().clone_into(&mut input.partition);
     input.facts = Some(facts(view, account, now));
     if let Some(membership) = view.membership(account.id()) {
+        input.is_management = membership.management_account == account.id();
         input.organization = Some(Arc::clone(&membership.organization));
         input.service_control.clone_from(&membership.service_control);
         input.resource_control.clone_from(&membership.resource_control);
@@ -34,7 +35,13 @@ pub fn search_input(
 }
 
 fn facts(view: &View, account: &AccountState, now: UnixMillis) -> Facts {
-    let mut facts = Facts::default();
+    let mut facts = Facts {
+        is_operator: view.directory.cluster().is_some_and(|c| c.operator == account.id().as_u64()),
+        is_iam_delegate: view.directory.organization_of(account.id()).is_some_and(|organization| {
+            organization.is_delegated_administrator(account.id(), "iam.amazonaws.com")
+        }),
+        ..Facts::default()
+    };
     for user in account.users().map(|user| &user.value) {
         let arn = account.arn(EntityKind::User, &user.path, &user.name);
         if account.check_user_active(&user.id, now.0).is_err() {

@@ -30,7 +30,7 @@ pub(crate) fn check(
     let Step { actor, action, resource, .. } = &*path.end;
     let (is_met, problem) = match goal {
         Goal::Administrator => (
-            caller.account.as_str() == path.account && is_administrator(caller)?,
+            caller.account.as_str() == path.account && is_administrator(caller, &path.exceptions)?,
             format!("is not an administrator of the account {}", path.account),
         ),
         Goal::Principals(arns) => (arns.contains(actor), "is not the goal".to_owned()),
@@ -71,8 +71,12 @@ fn is_allowed(
 }
 
 /// Returns `true` if the caller is allowed whatever `AdministratorAccess` would allow it under its
-/// SCPs, among the requests from [`examples`].
-pub(crate) fn is_administrator(caller: &Caller) -> Result<bool, ServiceError> {
+/// SCPs, among the requests from [`examples`]. It may lack the actions that `exceptions` start
+/// with, but never a request that no policy names.
+pub(crate) fn is_administrator(
+    caller: &Caller,
+    exceptions: &BTreeSet<String>,
+) -> Result<bool, ServiceError> {
     let everything = aws_managed::compiled("arn:aws:iam::aws:policy/AdministratorAccess");
     let identity = everything.into_iter().collect();
     let unrestricted = PolicySet { identity, ..PolicySet::default() };
@@ -81,8 +85,12 @@ pub(crate) fn is_administrator(caller: &Caller) -> Result<bool, ServiceError> {
     let Examples { actions, resources, contexts } = examples(caller);
     let guardrails = guardrails(membership, membership);
     for action in actions.iter().filter_map(|action| Action::parse(action).ok()) {
-        for (resource, context) in
-            resources.iter().flat_map(|r| contexts.iter().map(move |c| (r, c)))
+        budget.spend(exceptions.iter().map(String::len).sum());
+        let mut patterns = exceptions.iter().filter_map(|text| text.split([' ', ',']).next());
+        let is_excepted = patterns
+            .any(|p| p == "all" || wildcard_matches(&p.to_ascii_lowercase(), action.lower()));
+        for (resource, (index, context)) in
+            resources.iter().flat_map(|r| contexts.iter().enumerate().map(move |c| (r, c)))
         {
             let request = Request::new(&caller.resolved.principal, &action, resource, context);
             let allows =
@@ -91,7 +99,9 @@ pub(crate) fn is_administrator(caller: &Caller) -> Result<bool, ServiceError> {
             let is_lacking = !is_allowed && allows(&unrestricted);
             budget.spend(REQUEST_STEPS);
             budget.check()?;
-            if is_lacking {
+            let is_unlisted =
+                action.as_str() == UNLISTED_ACTION && resource == UNLISTED_RESOURCE && index == 0;
+            if is_lacking && (is_unlisted || !is_excepted) {
                 return Ok(false);
             }
             allows_any |= is_allowed;

@@ -12,8 +12,8 @@
 //! # Invariants
 //!
 //! - The evaluator has allowed every step as a concrete request, after the steps before it.
-//! - [`Outcome::NoPath`] holds for any number of changes, and is never reported if a limit or an
-//!   unreadable policy left something unexamined.
+//! - [`Outcome::NoPath`] holds for any number of changes, and is never reported if a limit, an
+//!   unreadable policy or a call that is not a step left something unexamined.
 
 mod call;
 mod engine;
@@ -33,7 +33,7 @@ pub use report::{
     Condition, ConditionKind, ContextValue, Entrance, Finding, Limit, NotExamined, Outcome, Path,
     Report, StartKind, StatementId, Step,
 };
-pub use search::{admits_anyone, search};
+pub use search::{admits_anyone, search, search_with_progress};
 pub use services::{ServiceStep, service_steps};
 pub use ways::Ways;
 pub use widening::{Widening, widenings};

@@ -164,6 +164,7 @@ impl OrganizationExport {
                     organization: Some(self.position(&ancestors)),
                     service_control: self.levels(id, &ancestors, PolicyKind::ServiceControl),
                     resource_control: self.levels(id, &ancestors, PolicyKind::ResourceControl),
+                    is_management: id == self.management_account,
                     facts: None,
                 }),
                 Err(reason) => _ = input.unread.insert(id, reason.clone()),

@@ -3,6 +3,7 @@
 
 mod baseline;
 mod mermaid;
+mod progress;
 mod results;
 mod source;
 mod text;
@@ -25,7 +26,7 @@ use crate::commands::{
 #[derive(Debug, clap::Args)]
 #[command(group(
     clap::ArgGroup::new("offline")
-        .args(["account_id", "org", "scp", "rcp", "in_account", "work_limit"])
+        .args(["account_id", "org", "scp", "rcp", "in_account", "work_limit", "deadline"])
         .multiple(true)
         .requires("account")
 ))]
@@ -66,6 +67,9 @@ pub(super) struct EscalationArgs {
     /// Policy evaluations allowed for each phase of one principal's search, on an export
     #[arg(long, value_name = "COUNT")]
     work_limit: Option<usize>,
+    /// Stop searching an export after this long, such as 5m; unfinished principals are unknown
+    #[arg(long, value_name = "DURATION", conflicts_with = "update_baseline")]
+    deadline: Option<humantime::Duration>,
     #[command(flatten)]
     context: AccountContextArgs,
     #[command(flatten)]

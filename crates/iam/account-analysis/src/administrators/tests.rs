@@ -19,8 +19,8 @@ const ROLES: [(&str, &str, &str, Basis); 10] = [
     ("exit", "sts:AssumeRole", "arn:aws:iam::222222222222:role/far", Basis::OtherAccount),
     ("visitor", "sts:AssumeRole", "arn:aws:iam::111111111111:role/exit", Basis::OtherAccount),
     ("truster", "iam:UpdateAssumeRolePolicy", "arn:aws:iam::*:role/limited", Basis::CertainPath),
-    ("user-renamer", "iam:UpdateUser", "*", Basis::Incomplete),
-    ("group-renamer", "iam:UpdateGroup", "arn:aws:iam::*:group/*", Basis::Incomplete),
+    ("assigner", "sso:CreateAccountAssignment", "*", Basis::Incomplete),
+    ("group-renamer", "iam:UpdateGroup", "arn:aws:iam::*:group/*", Basis::NoPath),
     ("reader", "s3:GetObject", "*", Basis::NoPath),
 ];
 
@@ -93,9 +93,13 @@ fn joining_a_group_of_limited_administrators_counts() {
             json!({"Effect": "Allow", "Action": "iam:AddUserToGroup", "Resource": group(name)});
         vec![policy("join", own)]
     };
+    let rename = json!({"Effect": "Allow", "Action": "iam:UpdateGroup", "Resource": "*"});
+    let power = json!({"Effect": "Allow", "NotAction": "iam:*", "Resource": "*"});
     for (own, expected) in [
         (join("admins"), Basis::CertainPath),
         (join("staff"), Basis::NoPath),
+        ([join("team-*"), vec![policy("rename", rename)]].concat(), Basis::Incomplete),
+        (vec![policy("power", power)], Basis::WithExceptions),
         // The membership adds no permission, but the search must not skip it.
         (limited.clone(), Basis::CertainPath),
     ] {

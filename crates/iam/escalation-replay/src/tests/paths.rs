@@ -139,6 +139,15 @@ fn assumes_only_the_conditions_that_a_step_states() {
 }
 
 #[test]
+fn excuses_only_the_listed_exceptions() {
+    let power = json!({"Effect": "Allow", "NotAction": ["iam:*", "lambda:*"], "Resource": "*"});
+    let (sandbox, mut path) = find(power, &options());
+    assert_eq!(letters(&sandbox.replay(ADA, &path, &options())), "R");
+    path.exceptions.remove("lambda:*");
+    assert_eq!(letters(&sandbox.replay(ADA, &path, &options())), "F");
+}
+
+#[test]
 fn checks_access_to_a_resource() {
     let goal = Goal::Access { action: "s3:Get*".into(), resource: "arn:aws:s3:::cards/*".into() };
     let options = Options::new(goal, NOW);

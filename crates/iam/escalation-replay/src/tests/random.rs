@@ -124,7 +124,9 @@ impl Trial {
     fn replay_paths(&self, tally: &mut Tally) {
         tally.count("organizations");
         for finding in &self.report.findings {
-            for outcome in [&finding.outcome].into_iter().chain(&finding.onward) {
+            for outcome in
+                [&finding.outcome].into_iter().chain(&finding.beyond).chain(&finding.onward)
+            {
                 tally.count(match outcome {
                     Outcome::Certain(path) if path.steps.is_empty() => "already administrators",
                     Outcome::Certain(_) => "certain",
@@ -171,7 +173,10 @@ impl Trial {
         for finding in findings.filter(|f| matches!(f.kind, StartKind::User | StartKind::Role)) {
             let start = &finding.principal;
             let mut walks = (0..count).map(|_| walk(&self.sandbox, start, length, &mut rng));
-            match &finding.outcome {
+            // The walk looks for a full administrator.
+            let is_limited = finding.outcome.path().is_some_and(|p| !p.exceptions.is_empty());
+            let first = if is_limited { &Outcome::NoPath } else { &finding.outcome };
+            match finding.beyond.as_ref().unwrap_or(first) {
                 Outcome::NoPath => {
                     let walks =
                         walks.inspect(|_| tally.count("walks from principals without a path"));
@@ -179,7 +184,7 @@ impl Trial {
                         self.disagree(start, "has a missed path", &calls, tally);
                     }
                 }
-                Outcome::Certain(path) if !path.steps.is_empty() => {
+                Outcome::Certain(path) if !path.steps.is_empty() && path.exceptions.is_empty() => {
                     tally.count("controls");
                     if walks.any(|calls| calls.is_some()) {
                         tally.count("controls that escalated");

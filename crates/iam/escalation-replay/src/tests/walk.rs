@@ -35,7 +35,7 @@ pub(super) fn walk(
     let mut walk = Walk { sandbox, held, rng, log: Vec::new() };
     loop {
         let mut callers = walk.callers();
-        if callers.iter().any(|caller| is_administrator(caller).unwrap()) {
+        if callers.iter().any(|caller| is_administrator(caller, &[].into()).unwrap()) {
             return Some(walk.log);
         }
         callers.shuffle(walk.rng);

@@ -1,7 +1,11 @@
 //! State shared by all searches of one report: the accounts, the caches and the work meter.
 
 use core::cell::{Cell, RefCell};
-use std::{collections::BTreeMap, rc::Rc, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+    sync::Arc,
+};
 
 use tidegate_base::AccountId;
 use tidegate_policy::{Budget, Context, PolicyKind, Principal, WorkLimit, wildcard_matches};
@@ -35,6 +39,9 @@ pub(super) struct Engine<'a> {
     pub(super) context: Arc<Context>,
     /// [`ALLOW_ALL`].
     pub(super) allow_all: Rc<Policy>,
+    /// The entities that can lose their names, with the other ARNs that each can get. It is empty
+    /// except while the upper bound examines renaming.
+    pub(super) aliases: RefCell<BTreeMap<Rc<str>, BTreeSet<Rc<str>>>>,
     identities: Cache<IdentityKey, Rc<Identity>>,
     pub(super) hops: Cache<(IdentityKey, HopKind), Rc<[Hop]>>,
     pub(super) samples: Cache<(String, Vec<String>), Rc<[String]>>,
@@ -67,6 +74,7 @@ impl<'a> Engine<'a> {
             meter,
             context: Arc::new(options.request_context()),
             allow_all: Rc::new(allow_all),
+            aliases: RefCell::default(),
             identities: Cache::new(|_| 1),
             hops: Cache::new(|hops| hops.len()),
             samples: Cache::new(|samples| samples.iter().map(|s| 1 + s.len() / ITEM_BYTES).sum()),
@@ -78,6 +86,10 @@ impl<'a> Engine<'a> {
 
     pub(super) fn account(&self, id: AccountId) -> Option<&Rc<Account>> {
         self.accounts.by_id.get(&id)
+    }
+
+    pub(super) fn aliases_of(&self, entity: &Entity) -> BTreeSet<Rc<str>> {
+        self.aliases.borrow().get(&entity.arn).cloned().unwrap_or_default()
     }
 
     /// Counts text that an identity has memoized toward the caches that keep identities alive.

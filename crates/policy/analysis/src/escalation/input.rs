@@ -35,6 +35,8 @@ pub struct AccountInput {
     pub organization: Option<Arc<Organization>>,
     pub service_control: PolicyLevels,
     pub resource_control: PolicyLevels,
+    /// Whether the account is known to be its organization's management account.
+    pub is_management: bool,
     /// `None` for an export. Steps that depend on these facts are then conditional.
     pub facts: Option<Facts>,
 }
@@ -49,6 +51,7 @@ impl AccountInput {
             organization: None,
             service_control: Vec::new(),
             resource_control: Vec::new(),
+            is_management: false,
             facts: None,
         }
     }
@@ -65,6 +68,10 @@ pub struct Facts {
     pub tags: BTreeMap<String, Vec<Tag>>,
     /// The ARNs of disabled or quarantined users and roles. Becoming one of them is conditional.
     pub disabled: BTreeSet<String>,
+    /// Whether the account is that of the cluster's operator.
+    pub is_operator: bool,
+    /// Whether the account is its organization's delegated administrator for IAM.
+    pub is_iam_delegate: bool,
 }
 
 /// A user's credentials.
@@ -85,7 +92,8 @@ pub struct UserFacts {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Goal {
-    /// An identity that has every permission that its account's SCPs leave open.
+    /// An identity that has every permission that its account's SCPs leave open, possibly with
+    /// [exceptions](super::Path::exceptions).
     Administrator,
     /// An identity that is allowed some request that matches both patterns.
     Access { action: String, resource: String },

@@ -45,6 +45,17 @@ pub(super) struct Permit {
 impl Engine<'_> {
     /// Finds a way for `actor` to make the request, without conditions if there is one.
     pub(super) fn permit(&self, actor: &Identity, attempt: &Attempt<'_>) -> Option<Permit> {
+        self.permit_as_named(actor, attempt).or_else(|| {
+            let entity = attempt.entity()?;
+            self.aliases_of(entity).iter().take_while(|_| self.meter.spend(1)).find_map(|arn| {
+                let renamed = entity.renamed(arn);
+                let attempt = Attempt { target: Target::Entity(&renamed), ..attempt.clone() };
+                self.permit_as_named(actor, &attempt)
+            })
+        })
+    }
+
+    fn permit_as_named(&self, actor: &Identity, attempt: &Attempt<'_>) -> Option<Permit> {
         let entity = attempt.entity();
         let trust = entity.and_then(|role| role.trust.as_ref()).filter(|_| attempt.is_assume());
         let is_foreign = entity.is_some_and(|entity| entity.account != actor.entity.account);

@@ -40,6 +40,10 @@ pub struct Finding {
     pub principal: String,
     pub kind: StartKind,
     pub outcome: Outcome,
+    /// The result for escaping some or all of the exceptions that the path of `outcome` ends with.
+    /// `None` if it has no exceptions, or if there is no such path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub beyond: Option<Outcome>,
     /// The result for becoming an administrator of another account, if `outcome` ends in the
     /// principal's own account and no account was chosen. `None` if there is no such path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -133,6 +137,9 @@ pub enum Limit {
     /// A policy or group that the result depends on is missing or invalid.
     #[error("{0}")]
     Unreadable(String),
+    /// A call that is not a step may lead to the goal.
+    #[error("{0}")]
+    Unmodeled(String),
 }
 
 /// A sequence of API calls that reaches the goal.
@@ -145,7 +152,9 @@ pub struct Path {
     /// A request that the goal allows after the steps. Its actor is the identity that meets the
     /// goal, and its call is [`Call::Request`]. For [`Goal::Principals`], it has no action.
     pub end: Box<Step>,
-    /// The actions that the administrator lacks. Empty for a full administrator.
+    /// The requests that the own policies of an administrator with exceptions exclude, such as
+    /// `s3:DeleteBucket on arn:aws:s3:::logs`. Empty for a full administrator and for other goals.
+    /// A text does not depend on the order of statements, and changes if the exception is narrowed.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub exceptions: BTreeSet<String>,
 }

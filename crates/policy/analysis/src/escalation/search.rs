@@ -21,9 +21,11 @@ use crate::reachability::{Caller, CallerKind};
 mod bound;
 mod conceal;
 mod entrances;
+mod exceptions;
 mod goal;
 mod record;
 mod shortest;
+mod unmodeled;
 
 use bound::Bound;
 use conceal::Secrets;
@@ -38,6 +40,8 @@ const REPORT_BYTES_MAX: usize = 128 << 20;
 const SMALL_BOUND_WORK: usize = 1_000;
 /// The work for finding a certain path from one account's administrator to another's.
 const CERTAIN_ONWARD_WORK: usize = 100_000;
+/// The work for replacing a path that escapes some exceptions with one that escapes all.
+const FULL_ACCESS_WORK: usize = 100_000;
 /// The multiple of the work limit that a shared bound can use.
 const SHARED_WORK_FACTOR: usize = 4;
 
@@ -47,6 +51,17 @@ const SHARED_WORK_FACTOR: usize = 4;
 /// The result is deterministic until `should_continue` returns `false`. The remaining principals
 /// are then reported as unknown, with [`Limit::Stopped`].
 pub fn search(input: &Input, options: &Options, should_continue: &dyn Fn() -> bool) -> Report {
+    search_with_progress(input, options, should_continue, &|_, _| ())
+}
+
+/// Like [`search`], but calls `on_progress` before each principal, with the number of those that
+/// are finished and their total.
+pub fn search_with_progress(
+    input: &Input,
+    options: &Options,
+    should_continue: &dyn Fn() -> bool,
+    on_progress: &dyn Fn(usize, usize),
+) -> Report {
     let engine = &Engine::new(input, options, should_continue);
     let mut search = Search {
         engine,
@@ -57,11 +72,17 @@ pub fn search(input: &Input, options: &Options, should_continue: &dyn Fn() -> bo
         report_bytes: 0,
     };
     let mut findings = Vec::new();
-    for entity in engine.accounts.entities().filter(|entity| options.includes(&entity.arn)) {
+    let callers = engine.accounts.entities().filter(|e| matches!(e.kind, Kind::User | Kind::Role));
+    let own: Vec<_> = callers.filter(|entity| options.includes(&entity.arn)).collect();
+    let external = search.external_starts();
+    let total = own.len() + external.len();
+    for entity in own {
+        on_progress(findings.len(), total);
         let kind = if entity.kind == Kind::Role { StartKind::Role } else { StartKind::User };
         findings.extend(start(engine, entity).map(|start| search.finding(kind, &start)));
     }
-    for (kind, start) in search.external_starts() {
+    for (kind, start) in external {
+        on_progress(findings.len(), total);
         findings.push(search.finding(kind, &start));
     }
     findings.sort_by(|one, other| one.principal.cmp(&other.principal));
@@ -104,6 +125,16 @@ struct Destination {
     account: Option<AccountId>,
     except_account: Option<AccountId>,
     except_principal: Option<Rc<str>>,
+    exceptions: Exceptions,
+}
+
+/// The exceptions with which an administrator counts.
+#[derive(Clone, PartialEq, Eq)]
+enum Exceptions {
+    Any,
+    /// Any, provided that one of these is not among them.
+    NotAll(BTreeSet<String>),
+    None,
 }
 
 impl Destination {
@@ -113,8 +144,15 @@ impl Destination {
 
     fn end<'i>(&self, engine: &Engine<'_>, holder: &'i Identity) -> Option<&'i Step> {
         let Entity { account, arn, .. } = &*holder.entity;
-        (self.includes(*account) && self.except_principal.as_ref() != Some(arn))
-            .then(|| engine.end(holder))?
+        (self.includes(*account) && self.except_principal.as_ref() != Some(arn)).then_some(())?;
+        engine.end(holder).or_else(|| {
+            (engine.options.goal == Goal::Administrator && self.exceptions != Exceptions::None)
+                .then_some(())?;
+            let (end, own) = engine.limited_end(holder)?;
+            let Exceptions::NotAll(earlier) = &self.exceptions else { return Some(end) };
+            let keeps_all = earlier.iter().all(|exception| engine.keeps_exception(own, exception));
+            (!keeps_all && !engine.meter.is_spent()).then_some(end)
+        })
     }
 }
 
@@ -216,11 +254,13 @@ impl<'a> Search<'a> {
         let destination = Destination {
             account: options.account,
             except_account: None,
+            exceptions: Exceptions::Any,
             except_principal:
                 matches!(&options.goal, Goal::Principals(all) if all.contains(&**arn))
                     .then(|| Rc::clone(arn)),
         };
         let (mut outcome, mut held) = self.outcome(start, &destination);
+        let beyond = self.beyond(start, &destination, &outcome, &mut held);
         let can_go_on = options.goal == Goal::Administrator
             && options.account.is_none()
             && start.home.is_some()
@@ -247,11 +287,36 @@ impl<'a> Search<'a> {
             // The list of unexamined accounts may be incomplete.
             outcome = Outcome::Unknown { reason: Limit::Stopped };
         }
-        let onward = onward.filter(|onward| *onward != Outcome::NoPath);
-        let finding =
-            Finding { principal: arn.to_string(), kind, outcome, onward, unexamined_accounts };
+        let onward =
+            onward.filter(|onward| *onward != Outcome::NoPath && Some(onward) != beyond.as_ref());
+        let finding = Finding {
+            principal: arn.to_string(),
+            kind,
+            outcome,
+            beyond,
+            onward,
+            unexamined_accounts,
+        };
         self.report_bytes += serde_json::to_vec(&finding).map_or(0, |json| json.len());
         finding
+    }
+
+    /// Returns [`Finding::beyond`], preferring a path to a full administrator. If there is no path,
+    /// adds what `start` can obtain to `held`.
+    fn beyond(
+        &mut self,
+        start: &Rc<Identity>,
+        destination: &Destination,
+        outcome: &Outcome,
+        held: &mut Vec<Rc<Identity>>,
+    ) -> Option<Outcome> {
+        let earlier = outcome.path().map(|path| &path.exceptions).filter(|all| !all.is_empty())?;
+        let with = |exceptions| Destination { exceptions, ..destination.clone() };
+        let (fewer, obtained) = self.outcome(start, &with(Exceptions::NotAll(earlier.clone())));
+        held.extend(obtained);
+        let is_partial = fewer.path().is_some_and(|path| !path.exceptions.is_empty());
+        let full = is_partial.then(|| self.outcome(start, &with(Exceptions::None)).0);
+        full.filter(|full| full.path().is_some()).or((fewer != Outcome::NoPath).then_some(fewer))
     }
 
     /// Returns the result for `start`. If it has no path, also returns what it can obtain.
@@ -272,8 +337,11 @@ impl<'a> Search<'a> {
             return (Outcome::NoPath, Vec::new());
         }
         let mut reason = None;
+        // A search for full access only improves on a known path, so it needs no upper bound.
+        let is_optional = destination.exceptions == Exceptions::None;
+        let work = if is_optional { work.min(FULL_ACCESS_WORK) } else { work };
         for pass in [Pass::Direct, Pass::Certain, Pass::Conditional, Pass::Exhaustive] {
-            if pass == Pass::Certain {
+            if pass == Pass::Certain && !is_optional {
                 let (bound, is_confined, limit) = self.bound(start, destination);
                 if is_confined {
                     let outcome =
@@ -296,7 +364,7 @@ impl<'a> Search<'a> {
                 return (path.into(), Vec::new());
             }
             reason = limit.or(reason);
-            if pass == Pass::Conditional && reason == Some(Limit::Work) {
+            if pass == Pass::Conditional && (is_optional || reason == Some(Limit::Work)) {
                 break;
             }
         }
@@ -351,7 +419,10 @@ impl<'a> Search<'a> {
             return false;
         };
         *self.confined_accounts.entry(home.id).or_insert_with(|| {
-            let reachable = engine.accounts.reachable_from(home.id);
+            let mut reachable = engine.accounts.reachable_from(home.id);
+            if reachable.iter().filter_map(|id| engine.account(*id)).any(|a| a.governs_members()) {
+                reachable.extend(engine.accounts.by_id.keys());
+            }
             if !reachable.into_iter().any(|account| destination.includes(account)) {
                 return true;
             }

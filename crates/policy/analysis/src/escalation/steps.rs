@@ -5,6 +5,7 @@
 //! role can wait until it is held. Changes to all other entities are never generated.
 
 use std::{
+    borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     rc::Rc,
 };
@@ -25,6 +26,7 @@ mod managed;
 mod pass_role;
 mod prepare;
 mod resources;
+mod rename;
 mod run_code;
 mod tags;
 
@@ -150,7 +152,7 @@ impl Engine<'_> {
 
         match scope {
             Scope::Altered([]) => Rc::default(),
-            Scope::Input if actor.entity.is_original => {
+            Scope::Input if actor.entity.is_original && self.aliases.borrow().is_empty() => {
                 self.hops.get((actor.key(), kind), &self.meter, compute)
             }
             _ => compute(),
@@ -191,6 +193,14 @@ impl Engine<'_> {
         }
         let mut patterns: Vec<_> =
             actions.iter().flat_map(|action| self.allowed_patterns(actor, action)).collect();
+        if !patterns.is_empty() {
+            let aliases = self.aliases.borrow();
+            let matches = |arn: &Rc<str>| patterns.iter().any(|p| self.meter.matches(p, arn));
+            let renamed = aliases.iter().filter(|(_, others)| others.iter().any(matches));
+            let renamed: Vec<Cow<'_, str>> =
+                renamed.map(|(arn, _)| arn.to_string().into()).collect();
+            patterns.extend(renamed);
+        }
         patterns.sort();
         patterns.dedup();
         if let Scope::Altered(entities) = scope {

@@ -73,6 +73,7 @@ fn summarize(outcome: &Outcome) -> String {
         Outcome::Unknown { reason: Limit::PassRole { .. } } => {
             return "unknown PassRole".to_owned();
         }
+        Outcome::Unknown { reason: Limit::Unmodeled(_) } => return "unknown Unmodeled".to_owned(),
         Outcome::Unknown { reason } => return format!("unknown {reason:?}"),
         Outcome::Certain(path) => ("certain", path),
         Outcome::Conditional(path) => ("conditional", path),
@@ -81,6 +82,7 @@ fn summarize(outcome: &Outcome) -> String {
     let conditions: BTreeSet<_> = path.conditions().iter().map(|c| c.kind).collect();
     let mut words = vec![kind.to_owned()];
     words.extend(conditions.iter().map(|kind| format!("{kind:?}")));
+    words.extend(path.exceptions.first().map(|_| "Exceptions".to_owned()));
     words.extend(path.steps.iter().map(|step| step.action.clone()));
     words.join(" ")
 }
@@ -152,6 +154,43 @@ fn the_reference_lists_the_iam_and_sts_actions() {
     let actions: BTreeSet<_> = STEP_ACTIONS.iter().copied().collect();
     let different: Vec<_> = listed.symmetric_difference(&actions).collect();
     assert!(different.is_empty(), "{different:?}");
+}
+
+#[test]
+fn exceptions_have_a_canonical_text() {
+    for (policy, expected) in [
+        ("allow *; deny S3:deletebucket,iam:*", "iam:* | s3:DeleteBucket"),
+        ("allow !s3:DeleteBucket,IAM:*", "iam:* | s3:DeleteBucket"),
+        ("allow !iam:*,s3:*; allow !iam:*,ec2:*", "iam:*"),
+        ("allow !iam:*; allow iam:GetUser,s3:*", "iam:*, apart from iam:GetUser"),
+        ("allow !iam:*; deny * on arn:aws:s3:::a", "* on arn:aws:s3:::a | iam:*"),
+        ("allow !iam:* on !arn:aws:s3:::a", "* on arn:aws:s3:::a | iam:*"),
+        ("allow !iam:*; deny s3:* if aws:PrincipalArn ArnNotEquals user/eve", "iam:*"),
+        (
+            "allow !iam:*; deny s3:* if s3:prefix StringLike b,a",
+            r#"iam:* | s3:* if s3:prefix StringLike "a", "b""#,
+        ),
+    ] {
+        let outcome = Scenario::parse(&format!("user/eve: {policy}")).search();
+        let found = Vec::from_iter(outcome.path().expect(policy).exceptions.clone());
+        assert_eq!(found.join(" | "), expected, "{policy}");
+    }
+}
+
+#[test]
+fn attaching_almost_any_policy_takes_little_work() {
+    let names = "aws:policy/Admin*,aws:policy/IAM*";
+    for (start, is_full) in [
+        ("user/eve: allow iam:AttachUserPolicy if iam:PolicyARN ArnNotLike", true),
+        ("user/eve: in staff; allow iam:AttachGroupPolicy if iam:PolicyARN StringNotLike", true),
+        // Removing the Deny would take one more change than a path can have.
+        ("role/app: allow iam:AttachRolePolicy; deny iam:* if iam:PolicyARN ArnLike", false),
+    ] {
+        let text = format!("{start} {names}\ngroup/staff\nsearch: work 50000");
+        let outcome = Scenario::parse(&text).search();
+        let Outcome::Certain(path) = outcome else { panic!("{start}: {outcome:?}") };
+        assert_eq!(path.exceptions.is_empty(), is_full, "{start}");
+    }
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, rc::Rc};
 
 mod accounts;
 mod actions;
+mod classification;
 mod entity;
 mod identity;
 mod load;
@@ -11,9 +12,10 @@ mod policy;
 
 pub(super) use accounts::{Account, Accounts};
 pub use actions::STEP_ACTIONS;
-pub(super) use actions::{ActionSet, StepAction};
+pub(super) use actions::{ActionSet, StepAction, UNMODELED};
+pub(super) use classification::Reach;
 pub(super) use entity::{Change, Entity, Grant, Kind};
-pub(super) use identity::{Identity, IdentityKey, Origin, Session};
+pub(super) use identity::{Identity, IdentityKey, Memo, Origin, Session};
 pub(super) use policy::{Policy, PolicyStatement};
 
 /// An overlay on the input.

@@ -100,16 +100,19 @@ fn parse_goal(
 }
 
 /// Replays each path, and returns the results by starting principal.
-fn verify<'a>(
+fn verify(
     view: &View,
     account: AccountId,
-    report: &'a Report,
+    report: &Report,
     options: &Options,
     should_continue: &dyn Fn() -> bool,
-) -> BTreeMap<&'a str, Replay> {
+) -> BTreeMap<String, Replay> {
     let sandbox = Sandbox::from_view(view, options.now);
-    let replays = report.findings.iter().filter_map(|finding| {
-        let path = finding.outcome.path()?;
+    let outcomes = report.findings.iter().flat_map(|finding| {
+        [(finding, Some(&finding.outcome), ""), (finding, finding.beyond.as_ref(), " beyond")]
+    });
+    let replays = outcomes.filter_map(|(finding, outcome, suffix)| {
+        let path = outcome?.path()?;
         let mut replay = if should_continue() {
             sandbox.replay(&finding.principal, path, options)
         } else {
@@ -120,7 +123,7 @@ fn verify<'a>(
         if owner(view, &path.end.resource).is_some_and(|owner| owner != account) {
             replay.goal = Outcome::NotReplayed("another account owns the resource".to_owned());
         }
-        Some((finding.principal.as_str(), replay))
+        Some((finding.principal.clone() + suffix, replay))
     });
     replays.collect()
 }

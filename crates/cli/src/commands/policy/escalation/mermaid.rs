@@ -85,6 +85,7 @@ impl Graph {
             lines.extend(step.conditions.iter().map(Condition::phrase));
             is_certain &= step.conditions.is_empty();
         }
+        let goal = if path.exceptions.is_empty() { goal } else { "administrator with exceptions" };
         let goal = self.node(format!("[[{}]]", label(&[goal, &path.account])));
         self.add_edge([from, goal], &lines, is_certain);
     }

@@ -53,10 +53,13 @@ pub(super) struct Comparison {
 
 /// One outcome for one starting principal.
 #[derive(Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a member of the JSON output")]
 pub(super) struct Row {
     pub(super) principal: String,
     pub(super) kind: StartKind,
-    /// Whether this is the principal's second row, for accounts other than its own.
+    /// Whether this is a further row, for escaping the exceptions of the principal's first.
+    pub(super) beyond: bool,
+    /// Whether this is a further row, for accounts other than its own.
     pub(super) onward: bool,
     #[serde(flatten)]
     pub(super) outcome: Outcome,
@@ -113,13 +116,17 @@ impl Results {
         mut replay: impl FnMut(&str, &Path) -> Option<Replay>,
     ) -> Self {
         let mut rows = Vec::new();
-        for Finding { principal, kind, outcome, onward, unexamined_accounts } in report.findings {
-            for (index, outcome) in [outcome].into_iter().chain(onward).enumerate() {
+        for Finding { principal, kind, outcome, beyond, onward, unexamined_accounts } in
+            report.findings
+        {
+            for (index, outcome) in [Some(outcome), beyond, onward].into_iter().enumerate() {
+                let Some(outcome) = outcome else { continue };
                 let replay = outcome.path().and_then(|path| replay(&principal, path));
                 rows.push(Row {
                     principal: principal.clone(),
                     kind,
-                    onward: index > 0,
+                    beyond: index == 1,
+                    onward: index == 2,
                     outcome,
                     unexamined_accounts: unexamined_accounts.clone(),
                     confirmed: replay.as_ref().is_some_and(Replay::is_confirmed),
@@ -232,7 +239,7 @@ impl Results {
 
     pub(super) fn summary(&self) -> Summary {
         let mut summary = Summary::default();
-        for row in self.rows.iter().filter(|row| !row.onward) {
+        for row in self.rows.iter().filter(|row| !row.onward && !row.beyond) {
             summary.principals += 1;
             match row.outcome {
                 _ if row.has_goal_already() => summary.already += 1,

@@ -5,12 +5,12 @@ use std::{collections::BTreeMap, path::Path, time::Duration};
 use tidegate_base::UnixMillis;
 use tidegate_client::CallError;
 use tidegate_escalation_replay::{Replay, Sandbox};
-use tidegate_policy_analysis::escalation::{AccountInput, Input, Options, search};
+use tidegate_policy_analysis::escalation::{AccountInput, Input, Options};
 use tidegate_proto::iam::v1::{
     FindEscalationPathsRequest, analysis_service_client::AnalysisServiceClient,
 };
 
-use super::{EscalationArgs, results::Results};
+use super::{EscalationArgs, progress, results::Results};
 use crate::{
     clock,
     commands::{BoxError, GlobalOptions, connect, report::usage_error},
@@ -40,7 +40,7 @@ pub(super) fn search_files(args: &EscalationArgs, path: &Path) -> Result<Results
     options.principals = args.starts().iter().cloned().collect();
     options.include_ways = args.baseline.is_some();
     options.work_limit = args.work_limit.unwrap_or(options.work_limit);
-    let report = search(&input, &options, &|| true);
+    let report = progress::search(&input, &options, args.deadline.map(Duration::from));
     let mut results = Results::new(args, report, |principal, path| {
         Some(sandbox.as_ref()?.replay(principal, path, &options))
     });
@@ -117,5 +117,7 @@ pub(super) async fn search_live(
         replays = serde_json::from_slice(&verification).map_err(invalid)?;
     }
     let report = serde_json::from_slice(&report).map_err(invalid)?;
-    Ok(Results::new(args, report, |principal, _| replays.remove(principal)))
+    Ok(Results::new(args, report, |principal, _| {
+        replays.remove(principal).or_else(|| replays.remove(&format!("{principal} beyond")))
+    }))
 }

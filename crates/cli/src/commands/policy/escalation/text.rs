@@ -16,8 +16,9 @@ const WIDTH: usize = 100;
 /// Returns the text. Each line is escaped here, so the functions below need not escape anything.
 pub(super) fn render(results: &Results, all: bool) -> String {
     let limit = if all || results.baseline.is_some() { usize::MAX } else { LIST_MAX };
-    let (already, mut paths): (Vec<_>, Vec<_>) =
-        results.paths().partition(|(row, _)| row.has_goal_already() && !row.has_failed_replay());
+    let (already, mut paths): (Vec<_>, Vec<_>) = results.paths().partition(|(row, path)| {
+        row.has_goal_already() && path.exceptions.is_empty() && !row.has_failed_replay()
+    });
     let heading = format!("already have {}:", results.goal);
     let mut sections = vec![entrances(results, true)];
     sections.extend(results.changes().map(describe_change));
@@ -25,11 +26,12 @@ pub(super) fn render(results: &Results, all: bool) -> String {
     sections.push(section(heading, names(already.iter().map(|(row, _)| *row))));
 
     paths.sort_by_key(|(row, _)| (row.onward, label(&row.outcome)));
-    sections.extend(paths.iter().map(|(row, path)| describe_path(row, path, &results.goal)));
+    sections.extend(paths.iter().map(|(row, path)| describe_path(row, path, &results.goal, limit)));
 
     let mut unknown: BTreeMap<String, Vec<&Row>> = BTreeMap::new();
     for (row, reason) in results.shown().filter_map(|row| Some((row, row.limit()?))) {
         let scope = if row.onward { " for other accounts" } else { "" };
+        let scope = if row.beyond { " beyond the exceptions" } else { scope };
         unknown.entry(format!("unknown{scope}, because {reason}:")).or_default().push(row);
     }
     sections.extend(unknown.into_iter().map(|(heading, rows)| section(heading, names(rows))));
@@ -136,9 +138,10 @@ fn label(outcome: &Outcome) -> (u8, &'static str) {
     }
 }
 
-fn describe_path(row: &Row, path: &Path, goal: &str) -> Vec<String> {
+fn describe_path(row: &Row, path: &Path, goal: &str, limit: usize) -> Vec<String> {
     let (_, result) = label(&row.outcome);
     let scope = if row.onward { ", on to another account" } else { "" };
+    let scope = if row.beyond { ", beyond the exceptions" } else { scope };
     let verdict = match &row.replay {
         None => "",
         Some(_) if row.confirmed => ", confirmed on Tidegate",
@@ -170,8 +173,14 @@ fn describe_path(row: &Row, path: &Path, goal: &str) -> Vec<String> {
         let title = format!("{:>3}. {actor}{step}{technique}", index + 1);
         add(title, step, replayed.map(ToString::to_string));
     }
-    let title = format!("  => {} has {goal}", path.end.actor);
+    let title = if path.exceptions.is_empty() {
+        format!("  => {} has {goal}", path.end.actor)
+    } else {
+        format!("  => {} is an administrator with exceptions", path.end.actor)
+    };
     add(title, &path.end, replay.map(|replay| replay.goal.to_string()));
+    let exceptions = path.exceptions.iter().map(|text| format!("     except {text}"));
+    lines.extend(shorten(exceptions.collect(), limit));
     lines
 }
 
@@ -189,10 +198,14 @@ fn totals(results: &Results) -> Vec<String> {
         summary.no_path,
     )];
     let count = |test: fn(&Row) -> bool| results.rows.iter().filter(|row| test(row)).count();
-    if count(|row| row.onward) > 0 {
-        let found = count(|row| row.onward && row.limit().is_none());
-        let unknown = count(|row| row.onward) - found;
-        lines.push(format!("on to another account: {found} with a path, {unknown} unknown"));
+    for (scope, is_onward) in [("beyond the exceptions", false), ("on to another account", true)] {
+        let rows =
+            results.rows.iter().filter(|row| if is_onward { row.onward } else { row.beyond });
+        let found = rows.clone().filter(|row| row.limit().is_none()).count();
+        let unknown = rows.count() - found;
+        if found + unknown > 0 {
+            lines.push(format!("{scope}: {found} with a path, {unknown} unknown"));
+        }
     }
     if count(|row| row.replay.is_some()) > 0 {
         let (confirmed, failed) = (count(|row| row.confirmed), count(Row::has_failed_replay));

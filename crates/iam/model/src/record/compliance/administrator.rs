@@ -39,6 +39,8 @@ pub enum Basis {
     PossiblePath = 9,
     /// Unknown: the identity can pass a privileged role to a service, by no documented step.
     PassedRole = 10,
+    /// The identity is allowed everything but the actions or resources that its policies name.
+    WithExceptions = 11,
 }
 
 impl Basis {
@@ -50,6 +52,7 @@ impl Basis {
             Self::OtherAccount => "other-account",
             Self::NoPath => "no-path",
             Self::FullAccess => "full-access",
+            Self::WithExceptions => "with-exceptions",
             Self::CertainPath => "certain-path",
             Self::ConditionalPath => "conditional-path",
             Self::PossiblePath => "possible-path",
@@ -85,6 +88,7 @@ impl Administrator {
                 AdministratorStatus::Unknown
             }
             Basis::FullAccess
+            | Basis::WithExceptions
             | Basis::CertainPath
             | Basis::ConditionalPath
             | Basis::PossiblePath
@@ -103,6 +107,7 @@ impl fmt::Display for Administrator {
             Basis::OtherAccount => "may reach a role in another account, which was not examined",
             Basis::NoPath => "has no path to administrator among the documented steps",
             Basis::FullAccess => "has full access",
+            Basis::WithExceptions => "is an administrator with exceptions",
             Basis::CertainPath => "has a path to administrator",
             Basis::ConditionalPath => "has a conditional path to administrator",
             Basis::PossiblePath => "has a possible path to administrator",

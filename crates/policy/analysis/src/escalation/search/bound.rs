@@ -10,13 +10,17 @@ use std::{
     rc::Rc,
 };
 
-use super::Destination;
+use super::{Destination, Exceptions};
 use crate::escalation::{
     Limit,
     engine::{Engine, STORAGE_WORK},
     steps::{Actor, Calls, Demands, Move, Scope},
     world::{Change, Entity, Identity, Kind, World},
 };
+
+/// The policies that one round adds to a form, besides doubling their number. The most powerful
+/// come first, so the goal is usually met long before a form has all AWS managed policies.
+const GRANTS_PER_ROUND: usize = 16;
 
 /// A fixed point in progress. `Break` means that the goal was met or the work is used up.
 #[derive(Clone)]
@@ -48,7 +52,72 @@ impl<'a> Bound<'a> {
         starts: &[Rc<Identity>],
         work: usize,
     ) -> (bool, Option<Limit>) {
-        self.engine.meter.phase(work, || self.run(starts).is_continue())
+        let old_held = self.held.len();
+        self.engine.meter.phase(work, || {
+            self.run(starts).is_continue() && self.examine_other_calls(old_held).is_continue()
+        })
+    }
+
+    /// Records a limit if a call that is not a step may lead to the goal.
+    fn examine_other_calls(&self, old_held: usize) -> ControlFlow<()> {
+        let engine = self.engine;
+        if engine.options.roles_only {
+            return ControlFlow::Continue(());
+        }
+        let limit = self.unmodeled_call(old_held).or_else(|| self.renaming());
+        engine.aliases.take();
+        self.spend(0)?;
+        if let Some(limit) = limit {
+            engine.meter.record(limit);
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Examines the credentials from position `first` on.
+    fn unmodeled_call(&self, first: usize) -> Option<Limit> {
+        let held: Vec<_> = self.held().cloned().collect();
+        self.held.iter().skip(first).flatten().find_map(|holder| {
+            // Caution about what an administrator can do next would make every one unknown.
+            let is_cautious = self.destination.exceptions == Exceptions::Any
+                && self.destination.includes(holder.entity.account);
+            self.engine.unmodeled_call(holder, &held, is_cautious)
+        })
+    }
+
+    /// Recomputes the bound with the names that its credentials can change, until there are no
+    /// more. Returns a limit if the goal is then within reach.
+    fn renaming(&self) -> Option<Limit> {
+        let (engine, mut wider, mut actions) = (self.engine, None, BTreeSet::new());
+        loop {
+            let bound: &Self = wider.as_ref().unwrap_or(self);
+            let held: Vec<_> = bound.held().cloned().collect();
+            let accounts: BTreeSet<_> = held.iter().map(|holder| holder.entity.account).collect();
+            let homes = accounts.into_iter().filter_map(|id| engine.account(id));
+            let added: Vec<_> =
+                homes.flat_map(|home| engine.add_aliases(home, &held, &bound.altered)).collect();
+            let unnamed = held.iter().filter(|holder| holder.session.name.is_none());
+            let mut renamed: Vec<_> = unnamed.flat_map(|h| engine.renamed_callers(h)).collect();
+            renamed.retain(|new| {
+                let forms = bound.forms(&new.entity.arn);
+                !forms.iter().any(|(_, form)| form.session == new.session)
+            });
+            if added.is_empty() && renamed.is_empty() {
+                return None;
+            }
+            actions.extend(added);
+            let mut next = Self::new(engine, self.destination.clone());
+            if renamed.iter().any(|user| engine.depends_on_user_name(user))
+                || next.run(&[held, renamed].concat()).is_break()
+                || next.unmodeled_call(0).is_some()
+            {
+                let actions = Vec::from_iter(actions).join(", ");
+                return Some(Limit::Unmodeled(format!(
+                    "renaming or replacing an entity ({actions}) may open a path, and the search \
+                     does not follow that"
+                )));
+            }
+            wider = Some(next);
+        }
     }
 
     pub(super) fn held(&self) -> impl Iterator<Item = &Rc<Identity>> {
@@ -127,6 +196,9 @@ impl<'a> Bound<'a> {
         let mut best = Rc::clone(&subject.entity);
         let has_goal_group = subject.home.iter().any(|home| self.engine.has_goal_group(home));
         for change in changes.clone() {
+            if best.grants.len() >= 2 * subject.entity.grants.len() + GRANTS_PER_ROUND {
+                break;
+            }
             self.spend(1 + best.grants.len().pow(2) / 256)?;
             let next = change.apply(&best);
             // A membership can meet the goal even if it adds no permission.

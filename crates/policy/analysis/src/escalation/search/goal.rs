@@ -14,7 +14,7 @@ use crate::{
         engine::{Engine, Meter},
         permit::{Attempt, Permit, Target, example, is_environment},
         steps::most_certain,
-        world::{Account, Identity, Kind, Policy, PolicyStatement, StepAction},
+        world::{Account, Identity, Kind, Memo, Policy, PolicyStatement, StepAction},
     },
     reachability::{
         Caller, CallerKind, Outcome, Unknowns,
@@ -25,9 +25,11 @@ use crate::{
     },
 };
 
-/// Actions that an administrator has unless an SCP denies them. No policy lists the last one.
+/// Actions that an administrator has unless an SCP denies them.
 pub(super) const PROBES: [&str; 5] =
-    ["iam:PutRolePolicy", "iam:CreateUser", "ec2:RunInstances", "s3:GetObject", "any:Thing"];
+    ["iam:PutRolePolicy", "iam:CreateUser", "ec2:RunInstances", "s3:GetObject", UNLISTED_ACTION];
+/// An action that no policy lists.
+pub(super) const UNLISTED_ACTION: &str = "any:Thing";
 /// The reference for administrator access. `NotAction` never allows Tidegate's own actions.
 const ALL_OF_AWS: &str =
     r#"{"Statement": {"Effect": "Allow", "NotAction": "tidegate:*", "Resource": "*"}}"#;
@@ -38,22 +40,34 @@ impl Engine<'_> {
     /// Returns the end of a path if `holder` meets the goal, in whichever account.
     pub(super) fn end<'i>(&self, holder: &'i Identity) -> Option<&'i Step> {
         let home = holder.home.as_ref()?;
-        if holder.end.get().is_none() && !self.meter.is_spent() {
-            let (end, limit) = self.meter.observe(|| match &self.options.goal {
-                Goal::Administrator => self.has_everything(holder, home),
-                Goal::Access { action, resource } => self.has_access(holder, action, resource),
-                Goal::Principals(arns) => {
-                    let entity = &holder.entity;
-                    let is_listed =
-                        entity.groups.iter().chain([&entity.arn]).any(|arn| arns.contains(&**arn));
-                    is_listed.then(|| Step { actor: entity.arn.to_string(), ..Step::default() })
-                }
-            });
+        self.memoize(&holder.end, || match &self.options.goal {
+            Goal::Administrator => self.has_everything(holder, home),
+            Goal::Access { action, resource } => self.has_access(holder, action, resource),
+            Goal::Principals(arns) => {
+                let entity = &holder.entity;
+                let is_listed =
+                    entity.groups.iter().chain([&entity.arn]).any(|arn| arns.contains(&**arn));
+                is_listed.then(|| Step { actor: entity.arn.to_string(), ..Step::default() })
+            }
+        })
+    }
+
+    /// Returns the cached result of a test of the goal, and records the limit that it met.
+    pub(super) fn memoize<'m, T>(
+        &self,
+        memo: &'m Memo<T>,
+        test: impl FnOnce() -> Option<T>,
+    ) -> Option<&'m T> {
+        if memo.get().is_none() && !self.meter.is_spent() {
+            // Other searches share the result, so it must not depend on renaming.
+            let aliases = self.aliases.take();
+            let (end, limit) = self.meter.observe(test);
+            self.aliases.replace(aliases);
             if !self.meter.is_spent() {
-                holder.end.get_or_init(|| (end.map(Box::new), limit));
+                memo.get_or_init(|| (end.map(Box::new), limit));
             }
         }
-        let (end, limit) = holder.end.get()?;
+        let (end, limit) = memo.get()?;
         if let Some(limit) = limit {
             self.meter.record(limit.clone());
         }
@@ -243,7 +257,7 @@ fn is_open(home: &Account, request: &Request<'_>, meter: &Meter<'_>) -> bool {
 }
 
 /// Returns some actions that the SCPs leave open. If there is none, nobody is an administrator.
-fn open_actions(home: &Account, meter: &Meter<'_>) -> Vec<String> {
+pub(super) fn open_actions(home: &Account, meter: &Meter<'_>) -> Vec<String> {
     let is_open = |action: &String| is_open(home, &StepAction::new(action).on("*"), meter);
     let usual: Vec<String> = PROBES.map(str::to_owned).into_iter().filter(is_open).collect();
     if !usual.is_empty() {

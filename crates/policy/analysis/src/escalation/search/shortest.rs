@@ -10,6 +10,8 @@ use std::{
     rc::Rc,
 };
 
+use tidegate_policy::iam_arn;
+
 use super::Destination;
 use crate::escalation::{
     Call, Goal, Limit, Path, Step,
@@ -25,6 +27,9 @@ const CHANGES_MAX: usize = 2;
 const SHORTENING_WORK: usize = 20_000;
 /// The work for finding a path without a guess, once there is one with a guess.
 const FIRMING_WORK: usize = 100_000;
+/// The AWS managed policies per user, group or role that are tried together with other changes,
+/// except in [`Pass::Exhaustive`]. There are over a thousand, and the most powerful come first.
+const COMBINED_POLICIES_MAX: usize = 8;
 
 /// Which paths a search considers.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -177,7 +182,11 @@ impl<'a> Shortest<'a> {
             self.is_cut_off = true;
             return;
         }
-        for (subject, next) in self.moves(state) {
+        let mut moves = self.moves(state);
+        if self.pass != Pass::Exhaustive && (depth > 1 || state.changes > 0) {
+            shortlist(&mut moves);
+        }
+        for (subject, next) in moves {
             if !self.engine.meter.spend(1) {
                 return;
             }
@@ -416,6 +425,9 @@ impl<'a> Shortest<'a> {
         }
         let end = self.destination.end(self.engine, &held.identity);
         let Some(end) = end.filter(|end| self.accepts(end)) else { return };
+        let is_full = self.engine.end(&held.identity).is_some();
+        let limited = if is_full { None } else { self.engine.limited_end(&held.identity) };
+        let exceptions = limited.map(|(_, exceptions)| exceptions);
         let entries: BTreeSet<_> = self.chain(held.entry).chain(state.entries.clone()).collect();
         let entries: Vec<usize> = entries.into_iter().collect();
         let numbered = |step: &Step, credentials: Option<usize>| Step {
@@ -427,9 +439,27 @@ impl<'a> Shortest<'a> {
             steps: logged.map(|entry| numbered(&entry.step, entry.credentials)).collect(),
             account: held.identity.entity.account.to_string(),
             end: Box::new(numbered(end, held.entry)),
-            exceptions: BTreeSet::new(),
+            exceptions: exceptions.cloned().unwrap_or_default(),
         });
         self.limit = held.length;
         self.engine.meter.cap(SHORTENING_WORK);
     }
+}
+
+/// Removes the moves beyond [`COMBINED_POLICIES_MAX`].
+fn shortlist(moves: &mut Vec<(Option<usize>, Move)>) {
+    let mut counts = BTreeMap::new();
+    moves.retain(|(subject, next)| {
+        let (grant, is_boundary) = match &next.change {
+            Some(Change::Grant(grant)) => (grant, false),
+            Some(Change::Boundary(_, Some(grant))) => (grant, true),
+            _ => return true,
+        };
+        if !iam_arn::is_aws_managed(&grant.name) {
+            return true;
+        }
+        let count = counts.entry((*subject, Rc::clone(&grant.holder), is_boundary)).or_insert(0);
+        *count += 1;
+        *count <= COMBINED_POLICIES_MAX || grant.policy.is_open_ended
+    });
 }

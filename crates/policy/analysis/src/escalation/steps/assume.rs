@@ -34,7 +34,7 @@ impl Engine<'_> {
     }
 
     /// Returns a superset of the input's roles that `actor` can assume.
-    fn assumable_roles<'e>(&'e self, actor: &'e Identity) -> Vec<&'e Rc<Entity>> {
+    pub(super) fn assumable_roles<'e>(&'e self, actor: &'e Identity) -> Vec<&'e Rc<Entity>> {
         let mut roles: Vec<_> = self.accounts.naming(&actor.principal).collect();
         roles.extend(self.accounts.trusting("*"));
         let patterns = self.allowed_patterns(actor, "sts:AssumeRole");

@@ -10,18 +10,26 @@ use crate::escalation::{
     Call,
     engine::Engine,
     permit::{Attempt, Permit, is_name},
-    world::{Account, Entity, Grant, Kind, World},
+    world::{Account, ActionSet, Entity, Grant, Kind, StepAction, World},
 };
 
 const BOUNDARY: &str = "iam:PermissionsBoundary";
 
 impl Engine<'_> {
-    /// Returns blank entities with unused names, one for each way to match the patterns in the
-    /// policies of `actors`, in trust policies and in the organization's policies.
-    pub(super) fn new_entities(&self, home: &Account, kind: Kind, actors: &[Actor]) -> Vec<Entity> {
+    /// Returns the patterns for paths and names in the policies of `actors`, in trust policies and
+    /// in the organization's policies.
+    pub(super) fn name_patterns(
+        &self,
+        home: &Account,
+        kind: Kind,
+        actors: &[Actor],
+    ) -> BTreeSet<String> {
         if !self.meter.spend_steps(64 * self.accounts.principal_patterns.len()) {
-            return Vec::new();
+            return BTreeSet::new();
         }
+        let rename = StepAction::new(&kind.action("Update", ""));
+        let has_names =
+            |set: &ActionSet| set.has_iam_or_sts() || set.contains(&rename) == Some(true);
         let mut names = BTreeSet::new();
         let mut add = |pattern: &str| {
             let of_any_kind = || pattern.rsplit(':').next().filter(|rest| rest.starts_with('*'));
@@ -33,21 +41,28 @@ impl Engine<'_> {
         self.accounts.principal_patterns.iter().for_each(|pattern| add(pattern));
         for (_, actor) in actors.iter().take_while(|_| self.meter.spend(1)) {
             let statements = actor.binding_policies().flat_map(|policy| policy.statements());
-            let templates =
-                statements.filter(|s| s.actions.has_iam_or_sts()).flat_map(|statement| {
-                    let conditions = statement.compiled.conditions.iter();
-                    let on_arns =
-                        conditions.filter(|c| kind == Kind::Policy || c.key == Key::PrincipalArn);
-                    on_arns.flat_map(Condition::templates).chain(statement.resources())
-                });
+            let templates = statements.filter(|s| has_names(s.actions)).flat_map(|statement| {
+                let conditions = statement.compiled.conditions.iter();
+                let on_arns =
+                    conditions.filter(|c| kind == Kind::Policy || c.key == Key::PrincipalArn);
+                on_arns.flat_map(Condition::templates).chain(statement.resources())
+            });
             self.patterns(actor, templates).iter().for_each(|pattern| add(pattern));
         }
+        names
+    }
+
+    /// Returns blank entities with unused names, one for each way to match [`Self::name_patterns`].
+    pub(super) fn new_entities(&self, home: &Account, kind: Kind, actors: &[Actor]) -> Vec<Entity> {
+        let names = self.name_patterns(home, kind, actors);
+        let can_vacate = |owner: &Rc<Entity>| self.aliases.borrow().contains_key(&owner.arn);
         let unused = |name: &String| {
             // A longer name matches the same patterns if they end with a wildcard.
             let mut options = ["", "-2", "-3"].into_iter().map(|suffix| {
                 Entity::new(kind, home.id, &home.arn(kind, &format!("{name}{suffix}")))
             });
-            let is_free = |e: &Entity| is_name(e.name()) && home.named(kind, e.name()).is_none();
+            let is_free =
+                |e: &Entity| is_name(e.name()) && home.named(kind, e.name()).is_none_or(can_vacate);
             if names.contains(name) {
                 options.next().filter(is_free)
             } else {

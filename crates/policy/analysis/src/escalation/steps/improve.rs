@@ -133,7 +133,8 @@ impl Improver<'_> {
         let first = self.moves.len();
         let call = |policy| Call::AttachPolicy { policy };
         for (acts, grant) in self.policy_choices(&attempt("Attach"), "iam:PolicyARN", call) {
-            if attached.iter().all(|own| own.name != grant.name) {
+            let is_replaced = self.engine.aliases.borrow().contains_key(&grant.name);
+            if is_replaced || attached.iter().all(|own| own.name != grant.name) {
                 if grant.policy.has_deny {
                     // Its Deny may prevent editing it later.
                     self.edit_versions(&grant);

@@ -1,5 +1,6 @@
 //! Choosing the managed policy to attach, or to use as a permissions boundary.
 
+use core::cmp::Reverse;
 use std::{
     collections::{BTreeMap, BTreeSet},
     rc::Rc,
@@ -60,7 +61,9 @@ impl Engine<'_> {
             choices.extend(others.filter(|((_, step), _)| !has_best || step.is_certain()));
         }
         choices.sort_by_key(|(_, grant)| {
-            (!grant.policy.is_unrestricted, !grant.name.ends_with("/IAMFullAccess"))
+            let is_not =
+                ["/IAMFullAccess", "/PowerUserAccess"].map(|name| !grant.name.ends_with(name));
+            (!grant.policy.is_unrestricted, is_not, Reverse(grant.policy.power))
         });
         choices
     }

@@ -19,6 +19,7 @@ pub(super) struct Scenario {
     options: Options,
     is_export: bool,
     is_stopped: bool,
+    is_management: bool,
 }
 
 #[derive(Default)]
@@ -33,8 +34,13 @@ struct Account {
 impl Scenario {
     pub(super) fn parse(text: &str) -> Self {
         let options = Options::new(Goal::Administrator, NOW);
-        let mut this =
-            Self { accounts: BTreeMap::new(), options, is_export: false, is_stopped: false };
+        let mut this = Self {
+            accounts: BTreeMap::new(),
+            options,
+            is_export: false,
+            is_stopped: false,
+            is_management: false,
+        };
         for line in text.lines() {
             let (subject, clauses) = line.split_once(": ").unwrap_or((line, ""));
             let clauses = clauses.split_terminator(';').map(|c| c.split_whitespace().collect());
@@ -70,6 +76,8 @@ impl Scenario {
                 self.options.principals.clear();
             }
             ["export"] => self.is_export = true,
+            ["management"] => self.is_management = true,
+            ["operator"] => self.accounts.values_mut().for_each(|a| a.facts.is_operator = true),
             ["stopped"] => self.is_stopped = true,
             _ => panic!("unknown option {clause:?}"),
         }
@@ -96,6 +104,7 @@ impl Scenario {
                 organization: Some(Arc::new(Organization::new("o-ours", "o-ours/r-root/"))),
                 service_control: account.service_control,
                 resource_control: account.resource_control,
+                is_management: self.is_management && id == split("root").0,
                 facts: (!self.is_export).then_some(account.facts),
                 ..AccountInput::new(id.parse().unwrap(), details)
             }

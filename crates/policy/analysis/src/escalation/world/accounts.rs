@@ -24,6 +24,7 @@ use crate::{
 };
 
 /// A compiled account.
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(crate) struct Account {
     pub(crate) id: AccountId,
     pub(crate) partition: String,
@@ -35,6 +36,9 @@ pub(crate) struct Account {
     pub(crate) rcps: Vec<Rc<Policy>>,
     /// Whether the input has the account's [`crate::escalation::Facts`].
     pub(crate) is_live: bool,
+    pub(crate) is_management: bool,
+    pub(crate) is_operator: bool,
+    pub(crate) is_iam_delegate: bool,
     /// The users, roles, groups, managed policies and known providers, by ARN.
     pub(crate) entities: BTreeMap<Rc<str>, Rc<Entity>>,
     /// The same, by kind and lowercase name.
@@ -51,6 +55,13 @@ impl Account {
 
     pub(crate) fn named(&self, kind: Kind, name: &str) -> Option<&Rc<Entity>> {
         self.by_name.get(&(kind, name.to_ascii_lowercase()))
+    }
+
+    /// Returns `true` if the account can act in the organization's members without their trust.
+    pub(crate) fn governs_members(&self) -> bool {
+        // AWS also creates this role in a delegated administrator for stack sets.
+        let role = "AWSServiceRoleForCloudFormationStackSetsOrgAdmin";
+        self.is_management || self.named(Kind::Role, role).is_some()
     }
 
     /// Returns a superset of the account's own entities of one kind that match `pattern`.

@@ -7,6 +7,7 @@ use std::{borrow::Cow, collections::BTreeMap, sync::LazyLock};
 use smallvec::SmallVec;
 use tidegate_policy::{Action, Context, Principal, Request, internals::CompiledStatement};
 
+use super::classification::{ActionClass, classify};
 use crate::escalation::service_steps;
 
 /// The IAM and STS actions that a step can need.
@@ -67,11 +68,17 @@ pub const STEP_ACTIONS: &[&str] = &[
     "sts:TagSession",
 ];
 
-/// [`STEP_ACTIONS`] and the actions of the service steps.
+/// The actions that may lead further than the steps do.
+pub(crate) static UNMODELED: LazyLock<Vec<ActionClass>> = LazyLock::new(|| {
+    classify(|name| STEP_ACTIONS.contains(&name) || name == "tidegate:RegisterInstance")
+});
+
+/// [`STEP_ACTIONS`], the actions of the service steps, and [`UNMODELED`].
 static INDEXED: LazyLock<BTreeMap<&str, StepAction>> = LazyLock::new(|| {
     let of_services = service_steps().iter().flat_map(|step| &step.actions).map(String::as_str);
     let mut all = BTreeMap::new();
-    for name in STEP_ACTIONS.iter().copied().chain(of_services) {
+    let unmodeled = UNMODELED.iter().flat_map(|class| &class.members).map(String::as_str);
+    for name in STEP_ACTIONS.iter().copied().chain(of_services).chain(unmodeled) {
         let index = Some(all.len());
         all.entry(name).or_insert_with(|| StepAction::parse(name, index));
     }
@@ -107,7 +114,7 @@ impl StepAction {
 
 /// A bit set of the actions that steps use.
 #[derive(Clone)]
-pub(crate) struct ActionSet(SmallVec<[u64; 4]>);
+pub(crate) struct ActionSet(SmallVec<[u64; 8]>);
 
 impl Default for ActionSet {
     fn default() -> Self {
@@ -175,6 +182,14 @@ impl ActionSet {
                 .collect()
         });
         INDEXES.iter().any(|index| self.has_bit(*index))
+    }
+
+    /// Estimates how useful the actions are to an attacker. Writing policies counts the most.
+    pub(crate) fn power(&self) -> usize {
+        let own = STEP_ACTIONS.iter().enumerate().filter(|(index, _)| self.has_bit(*index));
+        let grants =
+            |name: &str| ["Put", "Attach", "CreatePolicy"].iter().any(|verb| name.contains(verb));
+        own.map(|(_, name)| if grants(name) { 8 } else { 1 }).sum()
     }
 
     pub(crate) fn add(&mut self, other: &Self) {

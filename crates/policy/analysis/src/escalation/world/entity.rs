@@ -104,6 +104,11 @@ impl Entity {
         }
     }
 
+    /// Returns a copy with another ARN.
+    pub(crate) fn renamed(&self, arn: &str) -> Self {
+        Self { arn: arn.into(), is_original: false, ..self.clone() }
+    }
+
     pub(crate) fn name(&self) -> &str {
         iam_arn::name(&self.arn)
     }

@@ -1,7 +1,7 @@
 //! Credentials that an attacker holds: an entity and the attributes of its session.
 
 use core::{cell::OnceCell, time::Duration};
-use std::rc::Rc;
+use std::{collections::BTreeSet, rc::Rc};
 
 use tidegate_base::UnixMillis;
 use tidegate_policy::{PolicySet, Principal, SessionContext};
@@ -29,7 +29,7 @@ pub(crate) enum Origin {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Session {
     pub(crate) origin: Origin,
-    /// The session's name, if a policy can depend on it.
+    /// The session's name, if a policy can depend on it. For a renamed user, its new ARN.
     pub(crate) name: Option<String>,
     pub(crate) source_identity: Option<String>,
     pub(crate) tags: Tags,
@@ -46,6 +46,9 @@ impl From<Origin> for Session {
 /// An ARN and a session. Changes to the entity do not affect it.
 pub(crate) type IdentityKey = (Rc<str>, Rc<Session>);
 
+/// The cached result of a test, with the limit that the test ran into.
+pub(crate) type Memo<T> = OnceCell<(Option<Box<T>>, Option<Limit>)>;
+
 /// A caller with its policies at one point of a path.
 pub(crate) struct Identity {
     pub(crate) entity: Rc<Entity>,
@@ -57,8 +60,10 @@ pub(crate) struct Identity {
     pub(crate) home: Option<Rc<Account>>,
     /// An upper bound on the actions that its own policies allow.
     pub(crate) actions: ActionSet,
-    /// The cached test of the goal, with the limit that the test ran into.
-    pub(crate) end: OnceCell<(Option<Box<Step>>, Option<Limit>)>,
+    /// The test of the goal.
+    pub(crate) end: Memo<Step>,
+    /// The test for an administrator with exceptions.
+    pub(crate) limited_end: Memo<(Step, BTreeSet<String>)>,
     /// The cached attributes that would help the caller.
     pub(crate) hints: OnceCell<Hints>,
     /// The cached equivalence classes: for all calls, and for changes to permissions.
@@ -73,7 +78,10 @@ impl Identity {
         session: Rc<Session>,
         now: UnixMillis,
     ) -> Self {
-        let (path, name, id) = (entity.path(), entity.name(), &entity.unique_id);
+        let new_arn = session.name.as_ref().filter(|_| entity.kind == Kind::User);
+        let renamed = new_arn.map(|arn| entity.renamed(arn));
+        let named = renamed.as_ref().unwrap_or(&entity);
+        let (path, name, id) = (named.path(), named.name(), &entity.unique_id);
         let session_name = session.name.as_deref().unwrap_or(NEW_NAME);
         let mut principal = match entity.kind {
             Kind::Role => Principal::role_session(home.id, path, name, id, session_name),
@@ -126,8 +134,19 @@ impl Identity {
         }
         let guardrails = home.iter().filter(|_| !principal.service_linked).flat_map(|h| &h.scps);
         entity.policies().chain(guardrails).for_each(|policy| actions.remove(&policy.denied));
-        let (end, hints, classes) = Default::default();
-        Self { entity, session, principal, policies, home, actions, end, hints, classes }
+        let (end, limited_end, hints, classes) = Default::default();
+        Self {
+            entity,
+            session,
+            principal,
+            policies,
+            home,
+            actions,
+            end,
+            limited_end,
+            hints,
+            classes,
+        }
     }
 
     pub(crate) fn key(&self) -> IdentityKey {

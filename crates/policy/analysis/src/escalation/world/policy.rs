@@ -17,6 +17,7 @@ use crate::{
 
 /// A policy document. Equal documents of the input share one allocation.
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(crate) struct Policy {
     /// `None` if the policy is unreadable.
     pub(crate) compiled: Option<Arc<CompiledPolicy>>,
@@ -30,6 +31,10 @@ pub(crate) struct Policy {
     pub(crate) has_deny: bool,
     /// Whether it allows everything and denies nothing.
     pub(crate) is_unrestricted: bool,
+    /// Whether it may allow actions of services that it does not name.
+    pub(crate) is_open_ended: bool,
+    /// The [`ActionSet::power`] of what it allows without conditions.
+    pub(crate) power: usize,
     /// Whether a step wrote it.
     pub(crate) is_new: bool,
     /// Why the real document is unknown.
@@ -55,6 +60,11 @@ impl Policy {
             let covered = ActionSet::covered_by(statement);
             if statement.effect == StatementEffect::Allow {
                 policy.allowed.add(&covered);
+                policy.is_open_ended |= statement.actions.negated
+                    || statement.actions.patterns.iter().any(|pattern| pattern.starts_with('*'));
+                if statement.conditions.is_empty() {
+                    policy.power += covered.power();
+                }
             } else if applies_everywhere(statement) {
                 policy.denied.add(&covered);
             }

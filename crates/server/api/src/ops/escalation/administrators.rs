@@ -56,7 +56,7 @@ pub(crate) async fn find_administrators(
 fn fingerprint(salt: [u8; 16], input: &AccountInput) -> u64 {
     let mut hasher = DefaultHasher::new();
     let paths = input.organization.as_ref().map(|organization| organization.paths());
-    (salt, &input.details, &input.facts, paths).hash(&mut hasher);
+    (salt, &input.details, &input.facts, input.is_management, paths).hash(&mut hasher);
     for level in input.service_control.iter().chain(&input.resource_control) {
         level.iter().map(|policy| policy.text()).collect::<Vec<_>>().hash(&mut hasher);
     }

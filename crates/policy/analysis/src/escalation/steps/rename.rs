@@ -1,0 +1,125 @@
+//! Renaming a user or group, and deleting an entity to reuse its name.
+//!
+//! Paths have no such steps. The upper bound gives an entity all of its possible names at once, as
+//! [`Engine::aliases`]. If that brings the goal within reach, the result is unknown.
+
+use std::rc::Rc;
+
+use tidegate_policy::internals::{Key, Template};
+
+use super::{Actor, Calls, Scope};
+use crate::{
+    escalation::{
+        engine::{Engine, STORAGE_WORK},
+        permit::{Attempt, is_name},
+        world::{Account, Entity, Identity, Kind, PolicyStatement, Session},
+    },
+    reachability::simplify::{keys, variables},
+};
+
+impl Engine<'_> {
+    /// Adds the names that `held` can give to or take from the entities of `home`, including the
+    /// `altered` ones. Returns the actions that added any.
+    pub(crate) fn add_aliases(
+        &self,
+        home: &Account,
+        held: &[Rc<Identity>],
+        altered: &[Rc<Entity>],
+    ) -> Vec<String> {
+        let own = held.iter().filter(|h| h.entity.account == home.id && !h.actions.is_empty());
+        let own: Vec<Actor> = own.cloned().enumerate().collect();
+        let may = |action: &str| own.iter().any(|(_, actor)| actor.may(action));
+        let mut used = Vec::new();
+        for kind in [Kind::Group, Kind::User, Kind::Role, Kind::Policy] {
+            let [update, delete, create] =
+                ["Update", "Delete", "Create"].map(|v| kind.action(v, ""));
+            let may_rename = matches!(kind, Kind::Group | Kind::User) && may(&update);
+            if !(may_rename || may(&delete) && may(&create)) {
+                continue;
+            }
+            let actors = self.representatives(&own, Calls::All);
+            // Policy variables would derive ever more names from those of renamed users.
+            let mut authors = actors.clone();
+            authors.retain(|(_, a)| a.entity.kind != Kind::User || a.session.name.is_none());
+            for name in self.samples(&self.name_patterns(home, kind, &authors), "*").iter() {
+                let name = name.rsplit('/').next().filter(|name| is_name(name));
+                let Some(owner) = name.and_then(|name| home.named(kind, name)) else { continue };
+                let is_allowed = |action: &&String| {
+                    let attempt = Attempt::with_boundary(action, owner);
+                    actors.iter().any(|(_, actor)| self.permit(actor, &attempt).is_some())
+                };
+                if !owner.is_protected()
+                    && !self.aliases.borrow().contains_key(&owner.arn)
+                    && let Some(action) =
+                        may_rename.then_some(&update).into_iter().chain([&delete]).find(is_allowed)
+                {
+                    self.aliases.borrow_mut().entry(Rc::clone(&owner.arn)).or_default();
+                    used.push(action.clone());
+                }
+            }
+            if !may_rename {
+                continue;
+            }
+            let names = self.new_entities(home, kind, &authors);
+            for (_, actor) in &actors {
+                let scopes = [Scope::Input, Scope::Altered(altered)].into_iter();
+                let targets = scopes.flat_map(|scope| self.targets(actor, &[&update], kind, scope));
+                if targets.filter(|target| self.rename(actor, target, &names)).count() > 0 {
+                    used.push(update.clone());
+                }
+            }
+        }
+        used
+    }
+
+    /// Adds the `names` that `actor` can give to `target`. Returns `true` if one is new.
+    fn rename(&self, actor: &Identity, target: &Entity, names: &[Entity]) -> bool {
+        // IAM authorizes the call for both the old and the new ARN.
+        let action = target.kind.action("Update", "");
+        let is_allowed =
+            |entity: &Entity| self.permit(actor, &Attempt::on(&action, entity)).is_some();
+        let mut is_new = false;
+        if is_allowed(target) {
+            for Entity { arn, .. } in names.iter().take_while(|_| self.meter.spend(STORAGE_WORK)) {
+                if *arn != target.arn && is_allowed(&target.renamed(arn)) {
+                    let mut aliases = self.aliases.borrow_mut();
+                    let known = aliases.entry(Rc::clone(&target.arn)).or_default();
+                    is_new |= known.insert(Rc::clone(arn));
+                }
+            }
+        }
+        is_new
+    }
+
+    /// Returns the credentials of a user under each of its other names.
+    pub(crate) fn renamed_callers(&self, holder: &Identity) -> Vec<Rc<Identity>> {
+        let rename = |arn: &Rc<str>| {
+            let session =
+                Session { name: Some(arn.to_string()), ..Session::clone(&holder.session) };
+            self.identity(&holder.entity, session)
+        };
+        let aliases = self.aliases_of(&holder.entity);
+        aliases.iter().take_while(|_| self.meter.spend(STORAGE_WORK)).filter_map(rename).collect()
+    }
+
+    /// Returns `true` if `aws:username` decides more than which credentials are the user's own.
+    /// The aliases do not cover all values that can matter then.
+    pub(crate) fn depends_on_user_name(&self, user: &Identity) -> bool {
+        let has_name = |templates: &[Template]| variables(templates).any(|k| *k == Key::Username);
+        let is_other = |resource: &Template| {
+            let is_own =
+                |p: &str| p.contains(Kind::User.infix()) || p.contains(Kind::Other.infix());
+            has_name(core::slice::from_ref(resource))
+                && !self.patterns(user, [resource]).iter().all(|pattern| is_own(pattern))
+        };
+        let depends = |s: PolicyStatement<'_>| {
+            s.resources().iter().any(is_other)
+                || s.conditions().any(|(c, _)| c.key == Key::Username || has_name(c.templates()))
+        };
+        let statements = user.binding_policies().flat_map(|policy| policy.statements());
+        let roles = self.assumable_roles(user).into_iter().take_while(|_| self.meter.spend(1));
+        let trusts = roles.filter_map(|role| role.trust.as_ref()?.compiled.as_ref());
+        statements.filter(|statement| self.is_relevant(*statement)).any(depends)
+            || trusts.flat_map(keys).any(|key| *key == Key::Username)
+    }
+}
