@@ -25,7 +25,8 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
 /// Like [`read`], but reads stdin if `path` is `-`.
 pub(crate) fn read_input(path: &Path) -> Result<String, String> {
     if path == Path::new("-") {
-        io::read_to_string(io::stdin()).map_err(read_error(path))
+        let text = io::read_to_string(io::stdin()).map_err(read_error(path))?;
+        Ok(text.trim_start_matches('\u{feff}').to_owned())
     } else {
         read(path)
     }

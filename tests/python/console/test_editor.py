@@ -8,9 +8,11 @@ import urllib.parse
 import pytest
 from playwright.sync_api import expect
 
+from support.callers import Connection
 from support.cluster import ACCOUNT
 from support.console import Console
 from support.sign_in import PASSWORD, SESSION_COOKIE, Browser, policy
+from support.tenant_organization import TenantOrganization
 
 AUTHOR, COLLEAGUE = "editor-author", "editor-colleague"
 NEW_POLICY = "/edit?kind=policy"
@@ -256,3 +258,25 @@ def test_preview_shows_what_a_removed_deny_lets_a_resource_policy_grant(cluster)
     path = "/edit?kind=user&name=editor-denied&inline=own"
     shown = gains(cluster, path, {"PolicyDocument": deny("s3:PutObject")})
     assert "can perform s3:GetObject, with a resource policy that allows it" in shown
+
+
+def test_preview_applies_scps_without_showing_their_text(cluster):
+    organization = TenantOrganization(Connection(cluster))
+    account = organization.member()
+    account.user("ada", "sns:Publish")
+    account.root.call_ok("iam CreateLoginProfile", UserName="admin", Password=PASSWORD)
+    organization.deny(account.id, "sqs:*")
+    network = {"StringNotEquals": {"aws:SourceVpc": "vpc-secret"}}
+    organization.deny(account.id, "s3:*", Condition=network)
+    organization.connection.sync()
+    browser = Browser(cluster).signed_in("admin", account=account.id)
+
+    def preview(*actions: str) -> str:
+        draft = policy({"Action": actions, "Resource": "*"})
+        page = browser.send("/edit?kind=user&name=ada", {"PolicyDocument": draft}).text
+        assert "vpc-secret" not in page
+        return re.search('<section id="gains".*?</section>', page, re.S)[0]
+
+    assert "can perform" not in preview("sqs:*")
+    shown = preview("sqs:SendMessage", "s3:GetObject")
+    assert "can perform s3:GetObject" in shown and "sqs:" not in shown

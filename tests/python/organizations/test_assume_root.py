@@ -148,3 +148,19 @@ def test_access_report_covers_only_paths_of_the_organization(organization, membe
         assert (failed["JobStatus"], failed["ErrorDetails"]["Code"]) == ("FAILED", "InvalidInput")
     for caller in (member.root, manager.connection.operator):
         assert caller.call(generate, {"EntityPath": root}).code == "AccessDenied"
+
+
+def test_access_report_omits_services_that_scps_deny(organization):
+    manager, account = organization.manager, organization.member()
+    root = f"{organization.id}/{organization.root}"
+
+    def accessible(path: str) -> int:
+        job = manager.call_ok("iam GenerateOrganizationsAccessReport", EntityPath=path)["JobId"]
+        report = manager.call_ok("iam GetOrganizationsAccessReport", JobId=job)
+        return int(report["NumberOfServicesAccessible"])
+
+    organization.deny(account.id, "sqs:*")
+    organization.deny(account.id, "s3:Get*")
+    organization.deny(account.id, "sns:*", Condition={"Bool": {"aws:SecureTransport": "false"}})
+    organization.connection.sync()
+    assert accessible(f"{root}/{account.id}") == accessible(root) - 1

@@ -266,7 +266,13 @@ def organization_files() -> dict:
         "AwsManaged": True,
     }
     return {f"scps/{name}.json": document(*content) for name, (content, _) in scps.items()} | {
-        "organization.json": {"Organization": {"Id": ORGANIZATION, "MasterAccountId": MANAGEMENT}},
+        "organization.json": {
+            "Organization": {
+                "Id": ORGANIZATION,
+                "Arn": f"arn:aws:organizations::{MANAGEMENT}:organization/{ORGANIZATION}",
+                "MasterAccountId": MANAGEMENT,
+            }
+        },
         "roots.json": {"Roots": [{"Id": ROOT, "PolicyTypes": types}]},
         "accounts.json": {"Accounts": accounts},
         "scps.json": {"Policies": [full_access]},

@@ -28,7 +28,12 @@ fn read_at_most(file: File, limit: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn to_text(bytes: Vec<u8>) -> io::Result<String> {
+/// Decodes text, without the byte order mark that some editors and shells add.
+fn to_text(mut bytes: Vec<u8>) -> io::Result<String> {
+    let mark = "\u{feff}".as_bytes();
+    if bytes.starts_with(mark) {
+        bytes.drain(..mark.len());
+    }
     String::from_utf8(bytes).map_err(|_| refused("the file does not contain valid UTF-8"))
 }
 

@@ -9,8 +9,9 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_model::compliance::{Administrator, AdministratorStatus, Basis};
-use tidegate_policy_analysis::escalation::{
-    Call, Finding, Goal, Input, Limit, Options, Outcome, Path, StartKind, Step, search,
+use tidegate_policy_analysis::{
+    escalation::{Call, Finding, Goal, Limit, Options, Outcome, Path, StartKind, Step, search},
+    snapshot::Snapshot,
 };
 
 const STOPPED: Outcome = Outcome::Unknown { reason: Limit::Stopped };
@@ -58,7 +59,7 @@ impl Administrators {
     pub fn advance(
         &mut self,
         can_grant: &dyn Fn(&str) -> bool,
-        input: &Input,
+        input: &Snapshot,
         options: &Options,
         should_continue: &dyn Fn() -> bool,
     ) {
@@ -99,19 +100,19 @@ impl Administrators {
     }
 
     /// Returns the limited administrators, and the groups whose members can grant permissions.
-    fn granting(&self, can_grant: &dyn Fn(&str) -> bool, input: &Input) -> BTreeSet<String> {
+    fn granting(&self, can_grant: &dyn Fn(&str) -> bool, input: &Snapshot) -> BTreeSet<String> {
         let granting =
             self.by_arn.iter().filter(|(_, found)| found.basis() == Basis::GrantingPolicy);
-        let groups = input.accounts.iter().flat_map(|account| &account.details.group_detail_list);
+        let groups = input.accounts.values().flat_map(|account| &account.groups);
         let groups = groups.map(|group| &group.arn).filter(|arn| can_grant(arn));
         granting.map(|(arn, _)| arn).chain(groups).cloned().collect()
     }
 
     /// Marks the identities that may leave the account as unknown. A wildcard for the account
     /// counts only within an organization, or if a path could lead back from outside.
-    fn mark_exits(&mut self, input: &Input) {
+    fn mark_exits(&mut self, input: &Snapshot) {
         let counts_wildcards = self.has_outside_path
-            || input.accounts.iter().any(|account| account.organization.is_some());
+            || input.accounts.values().any(|account| account.organization.is_some());
         for (arn, is_named) in core::mem::take(&mut self.exits) {
             if let Some(known) = self.by_arn.get_mut(&arn).filter(|_| is_named || counts_wildcards)
             {

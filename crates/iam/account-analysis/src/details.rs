@@ -8,9 +8,9 @@ use tidegate_model::{
     resource::ResourceBody,
 };
 use tidegate_policy::expand_account_principals;
-use tidegate_policy_analysis::reachability::{
-    AccountDetails, AttachedPolicy, BoundaryDetail, Document, GroupDetail, InlinePolicy,
-    InstanceProfileDetail, ManagedPolicyDetail, RoleDetail, Tag, UserDetail, VersionDetail,
+use tidegate_policy_analysis::snapshot::{
+    AccountDetails, AttachedPolicy, BoundaryDetail, Document, EntityDetail, InlinePolicy, Tag,
+    VersionDetail,
 };
 use tidegate_service::{View, display_role};
 
@@ -19,10 +19,10 @@ const INPUT_BYTES_MAX: usize = 128 << 20;
 /// The estimated size of an entity without its documents and tags.
 const ENTITY_BYTES: usize = 1 << 10;
 
-/// Error for an account that a node cannot search.
+/// Error for an account that a node cannot analyze.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the account's entities and policies exceed {} MiB; export the account and search the export",
+    "the account's entities and policies exceed {} MiB; export the account and analyze the export",
     INPUT_BYTES_MAX >> 20
 )]
 pub struct TooLarge;
@@ -31,7 +31,7 @@ pub struct TooLarge;
 ///
 /// A trust policy is bound to unique IDs, so it follows a rename. A deleted principal appears as
 /// its unique ID, which a new principal with the same name does not match.
-pub fn trust_policy(view: &View, account: &AccountState, role: &Role) -> String {
+fn trust_policy(view: &View, account: &AccountState, role: &Role) -> String {
     expand_account_principals(&display_role(view, role).trust_policy, account.partition())
 }
 
@@ -64,18 +64,24 @@ pub(crate) fn details(view: &View, account: &AccountState) -> Result<AccountDeta
             is_default_version: true,
             ..VersionDetail::default()
         };
-        Some(ManagedPolicyDetail { arn: arn.to_owned(), policy_version_list: vec![version] })
+        Some(EntityDetail {
+            arn: arn.to_owned(),
+            policy_version_list: vec![version],
+            ..EntityDetail::default()
+        })
     }));
     Ok(details)
 }
 
 /// Returns the instance profiles by the lowercase name of their role.
-fn instance_profiles(account: &AccountState) -> BTreeMap<&str, Vec<InstanceProfileDetail>> {
+fn instance_profiles(account: &AccountState) -> BTreeMap<&str, Vec<EntityDetail>> {
     let (kind, mut all) = (ResourceKind::InstanceProfile, BTreeMap::<_, Vec<_>>::new());
     for resource in account.resources(kind).map(|stored| &stored.value) {
         if let Some(ResourceBody::InstanceProfile(profile)) = &resource.body {
             let arn = kind.arn(account, &resource.path, &resource.name);
-            all.entry(profile.role.as_str()).or_default().push(InstanceProfileDetail { arn });
+            all.entry(profile.role.as_str())
+                .or_default()
+                .push(EntityDetail { arn, ..EntityDetail::default() });
         }
     }
     all
@@ -91,59 +97,63 @@ struct Copier<'a> {
 }
 
 impl<'a> Copier<'a> {
-    fn user(&mut self, user: &'a User) -> Result<UserDetail, TooLarge> {
+    fn user(&mut self, user: &'a User) -> Result<EntityDetail, TooLarge> {
         self.count_entity(&user.tags)?;
         let account = self.account;
         let groups = account.groups_of(&user.name).filter_map(|name| account.group(name));
-        Ok(UserDetail {
+        Ok(EntityDetail {
             arn: account.arn(EntityKind::User, &user.path, &user.name),
-            user_id: user.id.clone(),
-            user_policy_list: self.inline(EntityKind::User, &user.name),
+            id: user.id.clone(),
+            inline_policies: self.inline(EntityKind::User, &user.name),
             group_list: groups.map(|group| group.value.name.clone()).collect(),
             attached_managed_policies: self.attached(EntityKind::User, &user.name),
             permissions_boundary: self.boundary(&user.boundary),
             tags: tags(&user.tags),
+            ..EntityDetail::default()
         })
     }
 
-    fn group(&mut self, group: &Group) -> Result<GroupDetail, TooLarge> {
+    fn group(&mut self, group: &Group) -> Result<EntityDetail, TooLarge> {
         self.count_entity(&[])?;
-        Ok(GroupDetail {
+        Ok(EntityDetail {
             arn: self.account.arn(EntityKind::Group, &group.path, &group.name),
-            group_name: group.name.clone(),
-            group_policy_list: self.inline(EntityKind::Group, &group.name),
+            listed_name: group.name.clone(),
+            inline_policies: self.inline(EntityKind::Group, &group.name),
             attached_managed_policies: self.attached(EntityKind::Group, &group.name),
+            ..EntityDetail::default()
         })
     }
 
     fn role(
         &mut self,
         role: &'a Role,
-        instance_profile_list: Vec<InstanceProfileDetail>,
-    ) -> Result<RoleDetail, TooLarge> {
+        instance_profile_list: Vec<EntityDetail>,
+    ) -> Result<EntityDetail, TooLarge> {
         self.count_entity(&role.tags)?;
         let trust = trust_policy(self.view, self.account, role);
-        Ok(RoleDetail {
+        Ok(EntityDetail {
             arn: self.account.arn(EntityKind::Role, &role.path, &role.name),
-            role_id: role.id.clone(),
+            id: role.id.clone(),
             assume_role_policy_document: Some(self.document(&trust)),
-            role_policy_list: self.inline(EntityKind::Role, &role.name),
+            inline_policies: self.inline(EntityKind::Role, &role.name),
             attached_managed_policies: self.attached(EntityKind::Role, &role.name),
             permissions_boundary: self.boundary(&role.boundary),
             tags: tags(&role.tags),
             instance_profile_list,
+            ..EntityDetail::default()
         })
     }
 
-    fn policy(&mut self, policy: &PolicyState) -> Result<ManagedPolicyDetail, TooLarge> {
+    fn policy(&mut self, policy: &PolicyState) -> Result<EntityDetail, TooLarge> {
         self.count_entity(&policy.meta.tags)?;
         let arn = self.account.policy_arn(&policy.meta);
         let versions = policy.versions.values().map(|version| VersionDetail {
             version_id: format!("v{}", version.number),
             document: self.document(&version.document),
             is_default_version: version.number == policy.meta.default_version,
+            ..VersionDetail::default()
         });
-        Ok(ManagedPolicyDetail { arn, policy_version_list: versions.collect() })
+        Ok(EntityDetail { arn, policy_version_list: versions.collect(), ..EntityDetail::default() })
     }
 
     fn inline(&mut self, kind: EntityKind, name: &str) -> Vec<InlinePolicy> {

@@ -1,10 +1,10 @@
-//! Builds the input of an escalation search, with the facts that an export lacks.
+//! Builds the snapshot of a live account, with the facts that an export lacks.
 
 use std::sync::Arc;
 
 use tidegate_base::UnixMillis;
 use tidegate_model::{AccountState, EntityKind, ResourceKind};
-use tidegate_policy_analysis::escalation::{AccountInput, Facts, UserFacts};
+use tidegate_policy_analysis::snapshot::{Account, Facts, UserFacts};
 use tidegate_service::{View, list_quarantines, quarantine_deny_policy};
 
 use crate::details::{TooLarge, details, tags};
@@ -17,19 +17,21 @@ use crate::details::{TooLarge, details, tags};
 /// # Errors
 ///
 /// Fails if the copy would take too much memory.
-pub fn search_input(
+pub fn snapshot_account(
     view: &View,
     account: &AccountState,
     now: UnixMillis,
-) -> Result<AccountInput, TooLarge> {
-    let mut input = AccountInput::new(account.id(), details(view, account)?);
-    account.partition().clone_into(&mut input.partition);
+) -> Result<Account, TooLarge> {
+    let mut input = Account::resolve(&details(view, account)?, account.id(), account.partition());
+    input.services.clone_from(account.service_definitions());
     input.facts = Some(facts(view, account, now));
     if let Some(membership) = view.membership(account.id()) {
         input.is_management = membership.management_account == account.id();
-        input.organization = Some(Arc::clone(&membership.organization));
-        input.service_control.clone_from(&membership.service_control);
-        input.resource_control.clone_from(&membership.resource_control);
+        input = input.in_organization(
+            Some(Arc::clone(&membership.organization)),
+            membership.service_control.clone(),
+            membership.resource_control.clone(),
+        );
     }
     Ok(input)
 }

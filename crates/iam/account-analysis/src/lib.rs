@@ -1,12 +1,12 @@
 //! Describes a live account in the terms of [`tidegate_policy_analysis`].
 //!
-//! The API, the console, access reviews and the evidence report all take the input of an escalation
-//! search from [`search_input`], so they cannot disagree about an account.
+//! The API, the console, access reviews and the evidence report all take their model of an account
+//! from [`snapshot_account`], so they cannot disagree about it.
 
 mod administrators;
 mod details;
 mod input;
 
 pub use administrators::Administrators;
-pub use details::{TooLarge, trust_policy};
-pub use input::search_input;
+pub use details::TooLarge;
+pub use input::snapshot_account;

@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use tidegate_authn::{ClusterKey, NodeKey};
-use tidegate_base::{AccountId, ArnRef, UnixMillis};
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     ACCESS_KEYS_MAX, AccountState, CallerRef, Command, EntityKind, Envelope, Membership, Rejection,
     command::{CreateAccessKey, SignIn, SignInAttempt, SignInStep, UpdateAccessKey, caller_kind},
@@ -12,7 +12,7 @@ use tidegate_model::{
 };
 use tidegate_organization_import::{ImportError, Model, envelope};
 use tidegate_policy::{Context, Organization};
-use tidegate_policy_analysis::{export::OrganizationExport, reachability::Account};
+use tidegate_policy_analysis::{export::OrganizationExport, snapshot::Account};
 use tidegate_service::{
     AssumeRole, Caller, Reason, ServiceError, View, assume_role, authorize_command,
     encoded_condition_keys, find_principals, find_unknown_principal, sign_in,
@@ -63,9 +63,7 @@ impl Sandbox {
         account: &Account,
         now: UnixMillis,
     ) -> Result<Self, ImportError> {
-        let partition =
-            account.members.first().and_then(|root| Some(ArnRef::parse(&root.arn)?.partition));
-        let model = Model::of_account(text, account.id, partition.unwrap_or("aws"))?;
+        let model = Model::of_account(text, account.id, &account.partition)?;
         let mut sandbox = Self::from_model(model, now);
         let has_guardrails =
             !(account.service_control.is_empty() && account.resource_control.is_empty());

@@ -19,8 +19,9 @@ use tidegate_model::{
     resource::{InstanceProfile, Resource, ResourceBody},
 };
 use tidegate_policy::PolicyKind;
+use tidegate_policy_analysis::snapshot::{AccountDetails, EntityDetail};
 
-use crate::details::{Details, Entity, millis};
+use crate::details::{millis, tags};
 
 /// The export omits a role's maximum session duration, so every role gets AWS's default.
 const SESSION_SECONDS: u32 = 3_600;
@@ -44,7 +45,7 @@ impl Accounts {
         &mut self,
         id: AccountId,
         placement: &AccountPlacement,
-        details: &Details,
+        details: &AccountDetails,
     ) -> Outcome {
         self.model.add_account(placement, &[])?;
         let partition =
@@ -118,10 +119,14 @@ struct Translator<'a> {
 }
 
 impl Translator<'_> {
-    fn each(&mut self, entities: &[Entity], import: impl Fn(&mut Self, &Entity) -> Outcome) {
+    fn each(
+        &mut self,
+        entities: &[EntityDetail],
+        import: impl Fn(&mut Self, &EntityDetail) -> Outcome,
+    ) {
         for entity in entities {
             if let Err(reason) = import(self, entity) {
-                let name = if entity.arn.is_empty() { &entity.group_name } else { &entity.arn };
+                let name = if entity.arn.is_empty() { &entity.listed_name } else { &entity.arn };
                 self.all.report.add(name, Skipped(reason));
             }
         }
@@ -150,7 +155,7 @@ impl Translator<'_> {
 
     /// Returns the entity's unique ID. One that is missing, malformed or taken is replaced, because
     /// a principal could otherwise be mistaken for another.
-    fn unique_id(&mut self, kind: IdKind, entity: &Entity) -> String {
+    fn unique_id(&mut self, kind: IdKind, entity: &EntityDetail) -> String {
         let (id, taken) = (&entity.id, &mut self.all.unique_ids);
         let is_well_formed = id.starts_with(kind.prefix())
             && id.len() <= 128
@@ -168,9 +173,9 @@ impl Translator<'_> {
         new
     }
 
-    fn group(&mut self, entity: &Entity) -> Outcome {
+    fn group(&mut self, entity: &EntityDetail) -> Outcome {
         let arn = match entity.arn.as_str() {
-            "" => self.arn(&format!("group/{}", entity.group_name)),
+            "" => self.arn(&format!("group/{}", entity.listed_name)),
             arn => arn.to_owned(),
         };
         let (path, name) = self.path_and_name(&arn, "group")?;
@@ -180,7 +185,7 @@ impl Translator<'_> {
         self.identity_policies((EntityKind::Group, &lower, &arn), entity)
     }
 
-    fn user(&mut self, entity: &Entity) -> Outcome {
+    fn user(&mut self, entity: &EntityDetail) -> Outcome {
         let (path, name) = self.path_and_name(&entity.arn, "user")?;
         let (account, lower) = (self.id.as_u64(), name.to_ascii_lowercase());
         let user = User {
@@ -189,7 +194,7 @@ impl Translator<'_> {
             id: self.unique_id(IdKind::User, entity),
             created: millis(&entity.create_date),
             boundary: self.boundary(entity),
-            tags: entity.tags(),
+            tags: tags(entity),
             created_by: self.id.to_string(),
             ..User::default()
         };
@@ -210,9 +215,10 @@ impl Translator<'_> {
         self.identity_policies(owner, entity)
     }
 
-    fn role(&mut self, entity: &Entity) -> Outcome {
+    fn role(&mut self, entity: &EntityDetail) -> Outcome {
         let (path, name) = self.path_and_name(&entity.arn, "role")?;
-        let (lower, trust) = (name.to_ascii_lowercase(), &entity.assume_role_policy_document.0);
+        let lower = name.to_ascii_lowercase();
+        let trust = entity.assume_role_policy_document.as_ref().map_or("", |text| text.0.as_str());
         let role = Role {
             name,
             path,
@@ -222,7 +228,7 @@ impl Translator<'_> {
             description: entity.description.clone(),
             session_seconds_max: SESSION_SECONDS,
             boundary: self.boundary(entity),
-            tags: entity.tags(),
+            tags: tags(entity),
             ..Role::default()
         };
         self.create(Key::Role(self.id.as_u64(), lower.clone()), &role)?;
@@ -230,7 +236,7 @@ impl Translator<'_> {
         self.identity_policies((EntityKind::Role, &lower, &entity.arn), entity)
     }
 
-    fn instance_profile(&mut self, entity: &Entity, role: &str) -> Outcome {
+    fn instance_profile(&mut self, entity: &EntityDetail, role: &str) -> Outcome {
         let (path, name) = self.path_and_name(&entity.arn, "instance-profile")?;
         let kind = ResourceKind::InstanceProfile;
         let key = Key::Resource(self.id.as_u64(), kind, name.to_ascii_lowercase());
@@ -239,7 +245,7 @@ impl Translator<'_> {
             path,
             id: self.unique_id(IdKind::InstanceProfile, entity),
             created: millis(&entity.create_date),
-            tags: entity.tags(),
+            tags: tags(entity),
             body: Some(ResourceBody::InstanceProfile(InstanceProfile { role: role.to_owned() })),
             ..Resource::default()
         };

@@ -3,11 +3,13 @@
 use tidegate_base::AccountId;
 use tidegate_import_plan::DryRun;
 use tidegate_model::{DirectoryState, GroupState};
-use tidegate_policy_analysis::export::{ExportedAccount, OrganizationExport};
+use tidegate_policy_analysis::{
+    export::{ExportedAccount, OrganizationExport},
+    snapshot::AccountDetails,
+};
 use tidegate_replica::GroupId;
 
 use crate::{
-    details::Details,
     directory::{ImportError, Operator},
     plan::translate,
 };
@@ -41,7 +43,7 @@ impl Model {
     ///
     /// Fails if the details are invalid, or the partition is unknown.
     pub fn of_account(details: &str, id: AccountId, partition: &str) -> Result<Self, ImportError> {
-        Details::parse(details).map_err(|reason| ImportError::new(id.as_str(), &reason))?;
+        AccountDetails::parse(details).map_err(|reason| ImportError::new(id.as_str(), &reason))?;
         let account = ExportedAccount {
             name: String::new(),
             email: String::new(),

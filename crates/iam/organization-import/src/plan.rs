@@ -3,21 +3,23 @@
 use tidegate_base::AccountId;
 use tidegate_import_plan::{Outcome, Plan, PlannedAccount, Report};
 use tidegate_model::record::AccountPlacement;
-use tidegate_policy_analysis::export::{ExportedAccount, OMISSIONS, OrganizationExport};
+use tidegate_policy_analysis::{
+    export::{ExportedAccount, OMISSIONS, OrganizationExport},
+    snapshot::AccountDetails,
+};
 
 use crate::{
     account::Accounts,
-    details::Details,
     directory::{Directory, ImportError, Operator},
     trust,
 };
 
-fn read_details(account: &ExportedAccount) -> Result<Details, String> {
+fn read_details(account: &ExportedAccount) -> Result<AccountDetails, String> {
     if !account.is_active {
         return Err("it is suspended or closed".to_owned());
     }
     let text = account.details.as_ref().map_err(|reason| format!("it was not read: {reason}"))?;
-    Details::parse(text).map_err(|error| format!("its file is invalid: {error}"))
+    AccountDetails::parse(text).map_err(|error| format!("its file is invalid: {error}"))
 }
 
 type Placements = Vec<(AccountId, AccountPlacement)>;
@@ -36,7 +38,7 @@ pub(crate) fn translate<'a>(
         let details = read_details(account).unwrap_or_else(|reason| {
             let message = format!("it has only its root user, because {reason}");
             all.report.add(&format!("account {id}"), Outcome::Replaced(message));
-            Details::default()
+            AccountDetails::default()
         });
         all.add(id, &placement, &details)
             .map_err(|reason| ImportError::new(id.as_str(), &reason))?;

@@ -129,7 +129,6 @@ fn whatever_cannot_be_imported_denies_everything_and_is_reported() {
     check("GroupList", json!(["admins", "gone"]), &ada);
     check("UserPolicyList", json!([inline("a", &broken)]), &ada);
     check("UserPolicyList", json!([inline("a b", &all), inline("NotImported", &all)]), &ada);
-    check("UserPolicyList", json!([inline("a", &all), inline("A", &all)]), &ada);
     let own = ["policy/broken", "policy/gone", "policy/elsewhere/all"].map(arn);
     let aws = ["ReadOnlyAccess", "Gone"].map(|name| format!("arn:aws:iam::aws:policy/{name}"));
     for policy in own.iter().chain(&aws) {

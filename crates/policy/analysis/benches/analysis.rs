@@ -9,7 +9,8 @@ use tidegate_policy::{
 };
 use tidegate_policy_analysis::{
     lint,
-    reachability::{Account, CompareScope, Target, compare, isolate_policy, what_can, who_can},
+    reachability::{CompareScope, Target, compare, isolate_policy, what_can, who_can},
+    snapshot::Account,
 };
 
 fn main() {
@@ -54,7 +55,7 @@ fn who_can_1000_users(bencher: divan::Bencher<'_, '_>) {
 fn what_can_power_user(bencher: divan::Bencher<'_, '_>) {
     let account = account();
     let member = account.members.last().unwrap();
-    bencher.bench(|| what_can(&account, member).grants.len());
+    bencher.bench(|| what_can(&account, member).unwrap().grants.len());
 }
 
 #[divan::bench]

@@ -28,7 +28,7 @@ mod widening;
 mod world;
 
 pub use call::{ALLOW_ALL, Call, Tags};
-pub use input::{AccountInput, Facts, Goal, Input, Options, UserFacts};
+pub use input::{Goal, Options};
 pub use report::{
     Condition, ConditionKind, ContextValue, Entrance, Finding, Limit, NotExamined, Outcome, Path,
     Report, StartKind, StatementId, Step,

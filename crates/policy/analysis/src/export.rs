@@ -8,10 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use tidegate_base::AccountId;
 use tidegate_policy::{CompiledPolicy, Organization, PolicyKind};
 
-use crate::{
-    escalation::{AccountInput, Input},
-    reachability::{Account, AccountDetails, OrganizationAccounts, PolicyLevels},
-};
+use crate::snapshot::{Account, AccountDetails, PolicyLevels, Snapshot};
 
 mod parse;
 
@@ -108,17 +105,13 @@ impl ExportError {
 }
 
 impl OrganizationExport {
-    /// Compiles the accounts for which `is_needed` returns `true`. An account that has a policy
-    /// which cannot be compiled counts as unread, so that the others can still be analyzed.
+    /// Returns the active accounts for which `is_needed` returns `true`.
     ///
     /// # Errors
     ///
     /// Fails if an account's file does not contain complete authorization details.
-    pub fn compile(
-        &self,
-        is_needed: impl Fn(AccountId) -> bool,
-    ) -> Result<OrganizationAccounts, ExportError> {
-        let mut all = OrganizationAccounts::default();
+    pub fn snapshot(&self, is_needed: impl Fn(AccountId) -> bool) -> Result<Snapshot, ExportError> {
+        let mut all = Snapshot::default();
         for (&id, exported) in self.accounts.iter().filter(|(id, a)| a.is_active && is_needed(**id))
         {
             let file = format!("accounts/{id}.json");
@@ -126,15 +119,17 @@ impl OrganizationExport {
                 Ok(text) => {
                     let details =
                         AccountDetails::parse(text).map_err(|e| ExportError::new(&file, e))?;
-                    Account::in_partition(&details, id, &self.partition)
-                        .map_err(|error| format!("{file}: {error}"))
+                    details
+                        .check_owner(id, &self.partition)
+                        .map_err(|error| ExportError::new(&file, error.to_string()))?;
+                    Account::resolve(&details, id, &self.partition)
                 }
-                Err(reason) => Err(reason.clone()),
+                Err(reason) => {
+                    all.unread.insert(id, reason.clone());
+                    Account::empty(id, &self.partition)
+                }
             };
-            let account = account.unwrap_or_else(|reason| {
-                all.unread.insert(id, reason);
-                Account::empty(id, &self.partition)
-            });
+            let account = Account { is_management: id == self.management_account, ..account };
             let ancestors = self.ancestors(&exported.parent);
             let account = account.in_organization(
                 Some(self.position(&ancestors)),
@@ -144,33 +139,6 @@ impl OrganizationExport {
             all.accounts.insert(id, account);
         }
         Ok(all)
-    }
-
-    /// Returns the active accounts for a search for escalation paths.
-    ///
-    /// # Errors
-    ///
-    /// Fails if an account's file does not contain complete authorization details.
-    pub fn escalation_input(&self) -> Result<Input, ExportError> {
-        let mut input = Input::default();
-        for (&id, exported) in self.accounts.iter().filter(|(_, account)| account.is_active) {
-            let ancestors = self.ancestors(&exported.parent);
-            match &exported.details {
-                Ok(text) => input.accounts.push(AccountInput {
-                    id,
-                    partition: self.partition.clone(),
-                    details: AccountDetails::parse(text)
-                        .map_err(|error| ExportError::new(&format!("accounts/{id}.json"), error))?,
-                    organization: Some(self.position(&ancestors)),
-                    service_control: self.levels(id, &ancestors, PolicyKind::ServiceControl),
-                    resource_control: self.levels(id, &ancestors, PolicyKind::ResourceControl),
-                    is_management: id == self.management_account,
-                    facts: None,
-                }),
-                Err(reason) => _ = input.unread.insert(id, reason.clone()),
-            }
-        }
-        Ok(input)
     }
 
     fn position(&self, ancestors: &[&str]) -> Arc<Organization> {

@@ -10,6 +10,7 @@
 //! | find access granted outside an account | [`reachability::external_access`] |
 //! | compare two versions of a policy | [`reachability::compare`] |
 //! | find privilege escalation paths | [`escalation::search()`] |
+//! | describe the accounts to analyze | [`snapshot::Snapshot`] |
 //! | read a copy of an AWS organization | [`export::OrganizationExport`] |
 //! | run IAM Access Analyzer's custom policy checks | [`checks`] |
 //! | run a policy test file | [`cases::run`] |
@@ -33,6 +34,7 @@ mod names;
 pub mod reachability;
 pub mod service_control;
 mod shared_providers;
+pub mod snapshot;
 
 pub use lint::{
     AppliedFix, Finding, Fix, FixedPolicy, LintCode, LintLevel, apply_fixes, apply_fixes_with,

@@ -31,7 +31,6 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-mod account;
 pub(crate) mod caller;
 pub(crate) mod cells;
 pub(crate) mod compare;
@@ -51,11 +50,6 @@ mod what_can;
 mod who_can;
 mod witness;
 
-pub use account::{
-    Account, AccountDetails, AccountError, AttachedPolicy, BoundaryDetail, Document, GroupDetail,
-    InlinePolicy, InstanceProfileDetail, ManagedPolicyDetail, Member, OrganizationAccounts,
-    PolicyLevels, RoleDetail, Tag, UserDetail, VersionDetail, check_last_page,
-};
 pub use caller::{Caller, CallerKind};
 pub use compare::{
     AccessChange, AccessKind, CompareScope, Comparison, Coverage, Difference, DifferenceGroup,
@@ -68,6 +62,7 @@ pub use formula::{Formula, Literal, Predicate};
 pub use known::{KnownResource, Unknowns};
 pub use prove::Outcome;
 pub use registered::{Registered, StatementAccess};
+pub use simplify::may_allow_action;
 pub use symbolic::{StatementMatch, SymbolicDecision, SymbolicRequest, Verdict, evaluate_symbolic};
 pub use what_can::{Grant, LevelAccess, ServiceAccess, WhatCan, what_can};
 pub use who_can::{

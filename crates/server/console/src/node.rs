@@ -4,15 +4,14 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tidegate_account_analysis::{TooLarge, search_input, trust_policy};
+use tidegate_account_analysis::snapshot_account;
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     AccountState, Collection, EntityKind, OrganizationState, RequiredPermission, TargetResource,
-    organization,
-    record::{AccountPlacement, Role},
+    organization, record::AccountPlacement,
 };
 use tidegate_policy::{Explanation, Principal, catalog::ServiceDefinitions};
-use tidegate_policy_analysis::escalation::AccountInput;
+use tidegate_policy_analysis::snapshot::Account;
 use tidegate_service::{
     AuthorizationRequest, AuthorizationResponse, Caller, ServiceError, View, check_permissions,
     inactivity::{AccountActivity, Coverage, LastUse},
@@ -148,12 +147,12 @@ pub struct Viewer {
 }
 
 impl Viewer {
-    /// Returns the caveat for an analysis of only the account's own policies, if others apply too.
+    /// Returns the caveat for an analysis that cannot show the SCPs and RCPs that apply.
     pub(crate) fn guardrail_caveat(&self) -> Option<String> {
         let member = self.membership.as_ref()?;
         (!member.service_control.is_empty() || !member.resource_control.is_empty()).then(|| {
-            "The organization’s service control policies and resource control policies were not \
-             examined, and may deny some of this access. The simulator applies them."
+            "The organization’s policies may limit the listed access further. The simulator \
+             applies them to a specific request."
                 .to_owned()
         })
     }
@@ -310,19 +309,10 @@ impl Snapshot {
         Self { account, view, coverage, now }
     }
 
-    /// Returns the account's place in its organization. Pages must not show its policies or path.
-    pub(crate) fn membership(&self) -> Option<Arc<tidegate_model::Membership>> {
-        self.view.membership(self.account.id())
-    }
-
-    /// Returns a role's trust policy with the current names of its principals.
-    pub(crate) fn trust_policy(&self, role: &Role) -> String {
-        trust_policy(&self.view, &self.account, role)
-    }
-
-    /// Describes the account for an escalation search.
-    pub(crate) fn search_input(&self) -> Result<AccountInput, TooLarge> {
-        search_input(&self.view, &self.account, self.now)
+    /// Describes the account for analysis. Pages must not show its SCPs, its RCPs or its path.
+    pub(crate) fn for_analysis(&self) -> Result<Account, ConsoleError> {
+        snapshot_account(&self.view, &self.account, self.now)
+            .map_err(|error| ConsoleError::invalid(format!("Analysis is unavailable: {error}.")))
     }
 
     /// Returns `true` if the user, role or access key with this ID and creation time has no

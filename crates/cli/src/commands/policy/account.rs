@@ -11,16 +11,13 @@ use tidegate_base::AccountId;
 use tidegate_files::InputDir;
 use tidegate_policy::{CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySource};
 use tidegate_policy_analysis::{
-    reachability::{
-        Account, AccountDetails, BoundaryDetail, Document, GroupDetail, InlinePolicy,
-        ManagedPolicyDetail, PolicyLevels, RoleDetail, UserDetail, VersionDetail,
-    },
     service_control::{FULL_ACCESS, FULL_ACCESS_NAME, check_levels},
+    snapshot::{Account, AccountDetails, BoundaryDetail, Document, EntityDetail, InlinePolicy, PolicyLevels, VersionDetail},
 };
 
 use super::{
     files::{self, is_policy_file},
-    organization::LoadedExport,
+    organization::{LoadedExport, note_omitted_lists},
     scenario::parse_pair,
 };
 use crate::{
@@ -108,7 +105,9 @@ impl AccountContextArgs {
 
     /// Compiles an account, and places it in the organization that these arguments describe.
     pub(super) fn compile(&self, details: &AccountDetails) -> Result<Account, BoxError> {
-        self.with_organization(Account::new(details, self.account_id)?)
+        let account = Account::new(details, self.account_id)?;
+        note_omitted_lists(&account);
+        self.with_organization(account)
     }
 
     /// Loads the organization export at `path`, which replaces all of these arguments.
@@ -230,12 +229,18 @@ struct EntityDir {
 impl EntityDir {
     fn read(input: &InputDir, path: &Path) -> Result<Self, BoxError> {
         let read = |path: &Path| input.read_text(path).map_err(read_error(path));
-        let mut entity = Self::default();
+        let (mut entity, mut seen) = (Self::default(), BTreeMap::new());
         for (name, path) in sorted_entries(input, path)? {
+            let mut check_unique = |key: &str| match seen.insert(key.to_owned(), name.clone()) {
+                Some(other) => Err(format!("`{}` duplicates `{other}`; keep one", path.display())),
+                None => Ok(()),
+            };
             if matches!(name.as_str(), "members" | "members.txt") {
+                check_unique("members")?;
                 entity.members = read(&path)?.split_whitespace().map(str::to_owned).collect();
             } else if is_policy_file(&path) {
                 let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+                check_unique(&format!("{}.json", name.to_ascii_lowercase()))?;
                 let document = Document(files::to_policy(&path, &read(&path)?)?);
                 match name.as_str() {
                     "boundary" => entity.boundary = Some(document),
@@ -281,8 +286,13 @@ fn read_account_dir(path: &Path, id: Option<AccountId>) -> Result<AccountDetails
             document: document?,
             is_default_version: true,
             version_id: "v1".into(),
+            ..VersionDetail::default()
         };
-        let policy = ManagedPolicyDetail { arn: arn.clone(), policy_version_list: vec![version] };
+        let policy = EntityDetail {
+            arn: arn.clone(),
+            policy_version_list: vec![version],
+            ..EntityDetail::default()
+        };
         details.policies.push(policy);
         Some(BoundaryDetail { permissions_boundary_arn: arn })
     };
@@ -294,29 +304,29 @@ fn read_account_dir(path: &Path, id: Option<AccountId>) -> Result<AccountDetails
             user_dirs.entry(member.clone()).or_default();
         }
         groups.push((name.clone(), entity.members));
-        details.group_detail_list.push(GroupDetail {
-            group_name: name,
-            group_policy_list: entity.policies,
-            ..GroupDetail::default()
+        details.group_detail_list.push(EntityDetail {
+            listed_name: name,
+            inline_policies: entity.policies,
+            ..EntityDetail::default()
         });
     }
     for (name, entity) in user_dirs {
         let user_groups = groups.iter().filter(|(_, members)| members.contains(&name));
-        details.user_detail_list.push(UserDetail {
+        details.user_detail_list.push(EntityDetail {
             arn: format!("arn:aws:iam::{id}:user/{name}"),
-            user_policy_list: entity.policies,
+            inline_policies: entity.policies,
             group_list: user_groups.map(|(group, _)| group.clone()).collect(),
             permissions_boundary: boundary(&format!("user-{name}"), entity.boundary),
-            ..UserDetail::default()
+            ..EntityDetail::default()
         });
     }
     for (name, entity) in EntityDir::read_all(input, &path.join("roles"))? {
-        details.role_detail_list.push(RoleDetail {
+        details.role_detail_list.push(EntityDetail {
             arn: format!("arn:aws:iam::{id}:role/{name}"),
             assume_role_policy_document: entity.trust,
-            role_policy_list: entity.policies,
+            inline_policies: entity.policies,
             permissions_boundary: boundary(&format!("role-{name}"), entity.boundary),
-            ..RoleDetail::default()
+            ..EntityDetail::default()
         });
     }
     Ok(details)

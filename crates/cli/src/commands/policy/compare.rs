@@ -17,9 +17,9 @@ use tidegate_policy::{
 use tidegate_policy_analysis::{
     cases::PrincipalSpec,
     reachability::{
-        AccessChange, Account, CompareScope, Comparison, Difference, Outcome, SearchLimit, Witness,
-        compare_accounts, compare_as_each_kind,
+AccessChange, CompareScope, Comparison, Difference, Outcome, SearchLimit, Witness, compare_accounts, compare_as_each_kind,
     },
+    snapshot::Account,
 };
 
 use super::{
@@ -281,7 +281,10 @@ fn to_json(comparison: &Comparison) -> Json {
             "reason": comparison.unknown_reason(change).map(SearchLimit::description),
         })
     };
+    let unknown = comparison.unknown_principals.iter();
+    let unknown = unknown.map(|(arn, why)| json!({"principal": &**arn, "reason": why.to_string()}));
     json!({
+        "unknown_principals": unknown.collect::<Vec<_>>(),
         "not_widened": result_json(AccessChange::Widened),
         "not_narrowed": result_json(AccessChange::Narrowed),
         "differences": comparison.differences.iter().map(difference_json).collect::<Vec<_>>(),
@@ -347,6 +350,9 @@ fn to_text(comparison: &Comparison) -> Result<String, BoxError> {
     for difference in &comparison.differences {
         let callers: Vec<String> = difference.callers.iter().map(ToString::to_string).collect();
         write_difference(&mut out, difference, &truncated_list(&callers), difference.assumption)?;
+    }
+    for (arn, reason) in &comparison.unknown_principals {
+        writeln!(out, "unknown for {}: {}", escape(arn), escape(&reason.to_string()))?;
     }
     if !comparison.differences.is_empty() && !comparison.limits.is_empty() {
         let limits: Vec<&str> = comparison.limits.iter().map(|limit| limit.description()).collect();

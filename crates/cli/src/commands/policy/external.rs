@@ -8,10 +8,13 @@ use std::{
 
 use serde_json::{Value, json};
 use tidegate_base::{AccountId, text::escape};
-use tidegate_policy::{PolicyKind, PolicySource, PrincipalKind, catalog::ServiceDefinitions};
-use tidegate_policy_analysis::reachability::{
-    Account, Exposure, ExternalAccess, ExternalAccessReport, Outcome, Registered, SearchLimit,
-    TrustZone, external_access,
+use tidegate_policy::{PolicyKind, PolicySource, catalog::ServiceDefinitions};
+use tidegate_policy_analysis::{
+    reachability::{
+        Exposure, ExternalAccess, ExternalAccessReport, Outcome, Registered, SearchLimit,
+        TrustZone, external_access,
+    },
+    snapshot::{Account, StoredPolicy},
 };
 
 use super::{
@@ -105,11 +108,12 @@ pub(super) async fn run(
             registered.extend(registry.owned_by(account.id).await?);
         }
     }
-    let mut result = analyze(args, &accounts, &registered)?;
+    add_resource_policies(args, &mut accounts, &registered)?;
+    let mut result = analyze(args, &accounts, &registered);
     for (id, _) in gaps.0.iter().flatten() {
         result.unknown.insert((id.to_string(), Exposure::Public, SearchLimit::UnreadAccount));
     }
-    let roles = accounts.iter().map(|account| account.trust.len()).sum();
+    let roles = accounts.iter().map(|account| account.roles().count()).sum();
     let resources = args.resource_policy.len() + registered.len();
     let assumed = assumptions(args, &accounts);
     print_result(format, &gaps.add_to(assumed.add_to(to_json(&result))), || {
@@ -147,54 +151,75 @@ fn assumptions(args: &ExternalArgs, accounts: &[Account]) -> Assumptions {
         .and(if has_rcps { "the given RCPs apply" } else { "no RCPs apply" })
 }
 
+/// Adds the registered and the given resource policies to the accounts that own them.
+fn add_resource_policies(
+    args: &ExternalArgs,
+    accounts: &mut [Account],
+    registered: &[Registered],
+) -> Result<(), BoxError> {
+    let is_single = accounts.len() == 1;
+    let mut add = |resource: &str, policy: StoredPolicy| {
+        let id = AccountId::in_arn(resource).or(args.resource_account);
+        let owner = accounts.iter_mut().find(|account| is_single || Some(account.id) == id);
+        let owner = owner.ok_or_else(|| {
+            UsageError(format!("no exported account owns `{resource}`; see --resource-account"))
+        })?;
+        match owner.resource_policies.insert(resource.to_owned(), policy) {
+            Some(_) => Err(UsageError(format!("the input has two policies for `{resource}`"))),
+            None => Ok(()),
+        }
+    };
+    for (resource, file) in &args.resource_policy {
+        let source = PolicySource::Resource(resource.as_str().into());
+        add(resource, compile_policy(Path::new(file), PolicyKind::Resource, source)?.into())?;
+    }
+    for resource in registered {
+        note_restriction(resource);
+        if let Some(policy) = resource.policy.clone().filter(|_| !resource.is_restricted) {
+            add(&resource.arn, policy.into())?;
+        }
+    }
+    Ok(())
+}
+
 /// Finds access from outside of `accounts`, which are all in the zone of trust.
 fn analyze(
     args: &ExternalArgs,
     accounts: &[Account],
     registered: &[Registered],
-) -> Result<ExternalAccessReport, BoxError> {
+) -> ExternalAccessReport {
     let zone = TrustZone {
         accounts: accounts.iter().map(|account| account.id).chain(args.trust.clone()).collect(),
         organization: accounts.iter().find_map(|a| Some(a.organization.as_ref()?.id().to_owned())),
         networks: args.network.iter().cloned().collect(),
     };
     let mut result = ExternalAccessReport::default();
-    let mut add = |resource: &str, policy: &_| {
-        let id = AccountId::in_arn(resource).or(args.resource_account);
-        let owner = accounts.iter().find(|a| id.map_or(accounts.len() == 1, |id| id == a.id));
-        let owner = owner.ok_or_else(|| {
-            UsageError(format!("no analyzed account owns `{resource}`; see --resource-account"))
-        })?;
-        let found = external_access(owner, &zone, resource, policy, policy_must_allow(resource));
-        result.findings.extend(found.findings);
-        result.limits.extend(found.limits);
-        result.unknown.extend(found.unknown);
-        Ok::<(), UsageError>(())
-    };
-    for (role, policy) in accounts.iter().flat_map(|account| &account.trust) {
-        add(role, policy)?;
-    }
-    for (resource, file) in &args.resource_policy {
-        let source = PolicySource::Resource(resource.as_str().into());
-        add(resource, &compile_policy(Path::new(file), PolicyKind::Resource, source)?)?;
-    }
-    for resource in registered {
-        note_restriction(resource);
-        if let Some(policy) = resource.policy.as_ref().filter(|_| !resource.is_restricted) {
-            add(&resource.arn, policy)?;
+    for account in accounts {
+        let mut add_unknown = |subject: &str, reason| {
+            result.unknown.insert((subject.to_owned(), Exposure::Public, reason));
+        };
+        if account.omitted.contains(&"RoleDetailList") {
+            add_unknown(account.id.as_str(), SearchLimit::NoRoles);
         }
-    }
-    for Account { members, trust, .. } in accounts {
-        let roles = members.iter().filter(|m| m.principal.kind == PrincipalKind::AssumedRole);
-        for role in roles.map(|role| role.arn.to_string()).filter(|arn| !trust.contains_key(arn)) {
-            result.unknown.insert((role, Exposure::Public, SearchLimit::NoTrustPolicy));
+        for role in account.roles().filter(|arn| !account.resource_policies.contains_key(&***arn)) {
+            add_unknown(role, SearchLimit::NoTrustPolicy);
+        }
+        for (arn, policy) in &account.resource_policies {
+            let Ok(policy) = policy.compiled() else {
+                result.unknown.insert((arn.clone(), Exposure::Public, SearchLimit::UnknownPolicy));
+                continue;
+            };
+            let found = external_access(account, &zone, arn, policy, policy_must_allow(arn));
+            result.findings.extend(found.findings);
+            result.limits.extend(found.limits);
+            result.unknown.extend(found.unknown);
         }
     }
     let is_registered = |arn: &str| registered.iter().any(|resource| resource.arn == arn);
     result
         .findings
         .retain(|found| !(found.caller.is_unique_id() && is_registered(&found.resource)));
-    Ok(result)
+    result
 }
 
 async fn load_account(
@@ -230,6 +255,7 @@ fn to_json(result: &ExternalAccessReport) -> Value {
             "kind": access.caller.kind.name(),
             "principal": &*access.caller.name,
             "public": access.public,
+            "service_linked_roles_only": access.is_service_linked,
             "actions": access.actions,
             "statements": access.grants.iter()
                 .map(|part| statement_json(&part.statement))
@@ -279,10 +305,15 @@ fn to_text(result: &ExternalAccessReport, roles: usize, resources: usize) -> Str
         human::new_table(&["resource", "principal", "kind", "actions", "condition", "example"]);
     for access in &result.findings {
         let public = if access.public { "public: " } else { "" };
+        let kind = if access.is_service_linked {
+            "service-linked roles only"
+        } else {
+            access.caller.kind.name()
+        };
         table.add_row([
             access.resource.clone(),
             access.caller.name.to_string(),
-            format!("{public}{}", access.caller.kind.name()),
+            format!("{public}{kind}"),
             truncated_list(&access.actions),
             access.when.to_string(),
             access.witness.to_string(),

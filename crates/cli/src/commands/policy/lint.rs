@@ -14,7 +14,9 @@ use tidegate_policy::{
     LintCode, LintLevel, PolicyKind,
     catalog::{Catalog, ServiceDefinitions},
 };
-use tidegate_policy_analysis::{AppliedFix, Finding, apply_fixes_with, cases, lint_text_with};
+use tidegate_policy_analysis::{
+    AppliedFix, Finding, apply_fixes_with, cases, lint_text_with, snapshot::AccountDetails,
+};
 
 use super::{PolicyKindArg, files};
 use crate::commands::{
@@ -88,6 +90,8 @@ struct LintResult {
     error: Option<String>,
     /// Whether `error` is about the syntax of a policy, which makes it a finding.
     is_malformed: bool,
+    /// A principal whose policies could not all be linted, and the reason.
+    unknown: Option<String>,
 }
 
 impl LintResult {
@@ -124,13 +128,8 @@ pub(crate) fn run(
                 continue;
             }
         };
-        match account::policies(&text) {
-            Some(Ok(entry)) => results.extend(entry.into_iter().map(|entry| LintResult {
-                file: file.clone(),
-                findings: lint_text_with(&entry.text, entry.kind, catalog),
-                policy: entry.name,
-                ..LintResult::default()
-            })),
+        match account::parse(&text) {
+            Some(Ok(details)) => results.extend(lint_account(&file, &details, catalog)),
             Some(Err(cause)) => {
                 let message = format!("`{file}` is not a valid account export: {cause}");
                 results.push(LintResult::failed(file, message));
@@ -154,7 +153,19 @@ pub(crate) fn run(
     let fails = |result: &LintResult| {
         result.fails(args.fail_on.into()) || globals.dry_run && !result.amendments.is_empty()
     };
-    Ok(CheckStatus { has_finding: results.iter().any(fails), has_unknown: false }.exit_code())
+let has_unknown = results.iter().any(|result| result.unknown.is_some());
+Ok(CheckStatus { has_finding: results.iter().any(fails), has_unknown }.exit_code())
+}
+
+fn lint_account(file: &str, details: &AccountDetails, catalog: &Catalog<'_>) -> Vec<LintResult> {
+    let blank = || LintResult { file: file.to_owned(), ..LintResult::default() };
+    let linted = account::policies(details).into_iter().map(|entry| LintResult {
+        findings: lint_text_with(&entry.text, entry.kind, catalog),
+        policy: entry.name,
+        ..blank()
+    });
+    let unknown = account::unknown_principals(details).into_iter();
+    linted.chain(unknown.map(|reason| LintResult { unknown: Some(reason), ..blank() })).collect()
 }
 
 /// Lints one policy file, and fixes it if `--fix` is set.

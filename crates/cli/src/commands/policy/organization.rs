@@ -1,18 +1,18 @@
 //! An organization export as the input of the offline commands, and the notes that go with it.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{collections::BTreeMap, path::Path, process::ExitCode};
 
 use serde_json::{Value, json};
 use tidegate_base::{AccountId, text::escape};
 use tidegate_policy_analysis::{
     export::{OMISSIONS, OrganizationExport},
-    reachability::{Account, Member, OrganizationAccounts},
+    snapshot::{Account, Member, Snapshot, Unknown},
 };
 
 use crate::{
     commands::{
         BoxError,
-        report::{UnknownResult, UsageError, usage_error},
+output::{OutputFormat, notice, print_result}, report::{UnknownResult, UsageError, exit_code, usage_error},
     },
     export,
 };
@@ -20,7 +20,7 @@ use crate::{
 /// An export and its compiled accounts.
 pub(super) struct LoadedExport {
     pub(super) export: OrganizationExport,
-    pub(super) compiled: OrganizationAccounts,
+    pub(super) compiled: Snapshot,
 }
 
 impl LoadedExport {
@@ -30,7 +30,8 @@ impl LoadedExport {
         is_needed: impl Fn(AccountId) -> bool,
     ) -> Result<Self, BoxError> {
         let export = export::read(path)?;
-        let compiled = export.compile(is_needed).map_err(|error| export::invalid(path, &error))?;
+        let compiled = export.snapshot(is_needed).map_err(|error| export::invalid(path, &error))?;
+        compiled.accounts.values().for_each(note_omitted_lists);
         Ok(Self { export, compiled })
     }
 
@@ -55,6 +56,22 @@ impl LoadedExport {
     pub(super) fn gaps(&self) -> Gaps {
         Gaps(Some(self.compiled.unread.clone()))
     }
+}
+
+/// Reports the kinds of principals that an export does not list. A missing list of groups needs no
+/// note, because it makes their members unknown.
+pub(super) fn note_omitted_lists(Account { id, omitted, .. }: &Account) {
+    for list in omitted.iter().filter(|list| **list != "GroupDetailList") {
+        notice!("note: account {id} has no `{list}`; the result omits those principals");
+    }
+}
+
+/// Prints the result of a question that depends on an unknown policy.
+pub(super) fn report_unknown(reason: &Unknown, format: OutputFormat) -> Result<ExitCode, BoxError> {
+    let reason = reason.to_string();
+    let json = json!({ "result": "unknown", "reason": reason });
+    print_result(format, &json, || format!("unknown: {}\n", escape(&reason)))?;
+    Ok(ExitCode::from(exit_code::CHECK_UNKNOWN))
 }
 
 /// The gaps in a result. They include the unread accounts if the input is an export.

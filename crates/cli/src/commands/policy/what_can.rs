@@ -8,15 +8,18 @@ use tidegate_policy::{
     StatementEffect,
     catalog::{Catalog, ServiceDefinitions},
 };
-use tidegate_policy_analysis::reachability::{
-    Account, Formula, Grant, Outcome, ServiceAccess, StatementAccess, Verdict, WhatCan, what_can,
+use tidegate_policy_analysis::{
+    reachability::{
+        Formula, Grant, Outcome, ServiceAccess, StatementAccess, Verdict, WhatCan, what_can,
+    },
+    snapshot::Account,
 };
 
 use super::{
     account::AccountArgs,
     assumptions::Assumptions,
     decision::statement_json,
-    organization::Gaps,
+    organization::{Gaps, report_unknown},
     registry::Registry,
     who_can::{access_verdict_json, describe_access, verdict_json},
 };
@@ -64,7 +67,10 @@ pub(super) async fn run(
     let member = account.member(&args.principal).ok_or_else(|| {
         UsageError(format!("`{}` is not a user or role in account {}", args.principal, account.id))
     })?;
-    let found = what_can(&account, &member);
+    let found = match what_can(&account, &member) {
+        Ok(found) => found,
+        Err(reason) => return report_unknown(&reason, format),
+    };
     let catalog = Catalog::new(services);
     let expand = args.expand.then_some(&catalog);
     let mut json = to_json(&found, expand);

@@ -240,6 +240,7 @@ fn access_json(access: &PrincipalAccess) -> Value {
         "role": access.role,
         "own_account_decides": access.requires_caller_account_allow,
         "resource_policy_decides": access.requires_resource_policy_allow,
+        "unknown_reason": access.unknown.as_ref().map(ToString::to_string),
         "no_access": access.outcome.name(),
         "witness": access.witness.as_ref().map(witness_json),
         "statements": access.grants.iter()
@@ -260,6 +261,9 @@ pub(super) fn access_verdict_json(access: &PrincipalAccess) -> Value {
 
 /// Describes a verdict, and says so if it is only an upper bound.
 pub(super) fn describe_access(access: &PrincipalAccess) -> String {
+    if let Some(reason) = &access.unknown {
+        return format!("unknown: {reason}");
+    }
     let assumed = "if the resource's policy allows it";
     match (access.outcome, &access.verdict) {
         (_, when @ Verdict::When(_)) if access.requires_resource_policy_allow => {

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use serde_json::json;
 use tidegate_base::UnixMillis;
 use tidegate_model::is_escalation_action;
-use tidegate_policy_analysis::escalation::{AccountInput, STEP_ACTIONS};
+use tidegate_policy_analysis::{escalation::STEP_ACTIONS, snapshot::Account};
 
 use super::*;
 
@@ -28,9 +28,13 @@ fn arn(name: &str) -> String {
     format!("arn:aws:iam::{ACCOUNT}:role/{name}")
 }
 
-fn input() -> Input {
+fn input() -> Snapshot {
+    trusting(ACCOUNT)
+}
+
+fn trusting(account: &str) -> Snapshot {
     let trust =
-        json!({"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": ACCOUNT}});
+        json!({"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": account}});
     let roles = ROLES.map(|(name, action, resource, _)| {
         let own = json!({"Effect": "Allow", "Action": action, "Resource": resource});
         json!({
@@ -42,7 +46,7 @@ fn input() -> Input {
         })
     });
     let details = serde_json::from_str(&json!({"RoleDetailList": roles}).to_string()).unwrap();
-    AccountInput::new(ACCOUNT.parse().unwrap(), details).into()
+    Account::new(&details, None).unwrap().into()
 }
 
 #[test]
@@ -111,7 +115,7 @@ fn joining_a_group_of_limited_administrators_counts() {
             ],
         });
         let details = serde_json::from_str(&details.to_string()).unwrap();
-        let input = AccountInput::new(ACCOUNT.parse().unwrap(), details).into();
+        let input = Account::new(&details, None).unwrap().into();
         let options = Options::new(Goal::Administrator, UnixMillis(0));
         let mut found = Administrators::default();
         found.advance(&|arn| arn == group("admins"), &input, &options, &|| true);
@@ -121,11 +125,8 @@ fn joining_a_group_of_limited_administrators_counts() {
 
 #[test]
 fn a_search_that_is_stopped_while_loading_still_examines_outside_principals() {
-    let (mut input, options) = (input(), Options::new(Goal::Administrator, UnixMillis(0)));
-    for role in &mut input.accounts[0].details.role_detail_list {
-        let trust = &mut role.assume_role_policy_document.as_mut().unwrap().0;
-        *trust = trust.replace(ACCOUNT, "222222222222");
-    }
+    let (input, options) =
+        (trusting("222222222222"), Options::new(Goal::Administrator, UnixMillis(0)));
     let mut found = Administrators::default();
     found.advance(&|_| false, &input, &options, &|| false);
     found.advance(&|_| false, &input, &options, &|| true);

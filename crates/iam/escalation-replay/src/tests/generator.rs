@@ -59,7 +59,8 @@ pub(super) fn allow(action: impl Into<Value>) -> Value {
 pub(super) fn export(details: &[Value; 2], scp: &[Value]) -> OrganizationExport {
     let [management, member] = ACCOUNTS;
     let accounts = ACCOUNTS.map(|id| json!({"Id": id, "Name": id, "Email": format!("{id}@a.b")}));
-    let organization = json!({"Id": "o-abc", "Arn": "arn:aws:", "MasterAccountId": management});
+    let own = format!("arn:aws:organizations::{management}:organization/o-abc");
+    let organization = json!({"Id": "o-abc", "Arn": own, "MasterAccountId": management});
     let enabled = json!({"Type": "SERVICE_CONTROL_POLICY", "Status": "ENABLED"});
     let files = [
         ("organization.json", json!({"Organization": organization})),

@@ -43,7 +43,7 @@ fn organization(statements: &[Value], scp: &[Value]) -> OrganizationExport {
 
 fn find(statement: Value, options: &Options) -> (Sandbox, Path) {
     let export = organization(&[statement], &[]);
-    let report = search(&export.escalation_input().unwrap(), options, &|| true);
+    let report = search(&export.snapshot(|_| true).unwrap(), options, &|| true);
     let path = report.finding(ADA).unwrap().outcome.path().unwrap().clone();
     (Sandbox::from_export(&export, NOW).unwrap(), path)
 }
@@ -98,7 +98,7 @@ fn enforces_denies_and_scps_in_an_export_and_in_one_account() {
         let (export, id) =
             (organization(&[put.clone(), own], &[scp]), ACCOUNTS[1].parse().unwrap());
         let details = export.accounts[&id].details.as_ref().unwrap();
-        let account = &export.compile(|_| true).unwrap().accounts[&id];
+        let account = &export.snapshot(|_| true).unwrap().accounts[&id];
         for copy in
             [Sandbox::from_export(&export, NOW), Sandbox::from_details(details, account, NOW)]
         {
@@ -168,7 +168,7 @@ fn does_not_refute_a_role_chain_that_is_too_long_for_tidegate() {
     let member = json!({"RoleDetailList": (0..=25).map(role).collect::<Vec<_>>()});
     let export = export(&[json!({"UserDetailList": []}), member], &[allow("*")]);
     let options = Options::new(Goal::Principals([arn(25)].into()), NOW);
-    let report = search(&export.escalation_input().unwrap(), &options, &|| true);
+    let report = search(&export.snapshot(|_| true).unwrap(), &options, &|| true);
     let path = report.finding(&arn(0)).unwrap().outcome.path().unwrap();
     let replay = Sandbox::from_export(&export, NOW).unwrap().replay(&arn(0), path, &options);
     assert_eq!(letters(&replay).replace('R', ""), "-", "{replay:?}");
@@ -187,7 +187,7 @@ fn passes_the_arguments_of_the_last_request() {
     let export = export(&[json!({"UserDetailList": []}), member], &[allow("*")]);
     let options =
         Options::new(Goal::Access { action: "sts:AssumeRole".into(), resource: ROLE.into() }, NOW);
-    let report = search(&export.escalation_input().unwrap(), &options, &|| true);
+    let report = search(&export.snapshot(|_| true).unwrap(), &options, &|| true);
     let path = report.finding(ADA).unwrap().outcome.path().unwrap();
     let replay = Sandbox::from_export(&export, NOW).unwrap().replay(ADA, path, &options);
     assert!(replay.is_confirmed(), "{replay:?}");

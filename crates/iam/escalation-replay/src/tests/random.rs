@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use tidegate_account_analysis::search_input;
+use tidegate_account_analysis::snapshot_account;
 use tidegate_model::{
     Command,
     compliance::{ChangeUserStatus, StatusChange, StatusUpdate},
 };
-use tidegate_policy_analysis::escalation::{
-    Call, Input, Options, Outcome, Path, Report, STEP_ACTIONS, StartKind, search,
+use tidegate_policy_analysis::{
+    escalation::{Call, Options, Outcome, Path, Report, STEP_ACTIONS, StartKind, search},
+    snapshot::Snapshot,
 };
 
 use super::{NOW, generator, options, walk::walk};
@@ -106,16 +107,16 @@ impl Trial {
     fn new(seed: u64, work_limit: usize) -> Self {
         let export = generator::organization(seed);
         let mut sandbox = Sandbox::from_export(&export, NOW).unwrap();
-        let (mut input, mut rng) = (Input::default(), ChaCha8Rng::seed_from_u64(seed));
+        let (mut input, mut rng) = (Snapshot::default(), ChaCha8Rng::seed_from_u64(seed));
         sandbox.has_credentials = !seed.is_multiple_of(4);
         if sandbox.has_credentials {
             for &id in export.accounts.keys() {
                 add_live_facts(&mut sandbox, id.as_u64(), &mut rng);
                 let state = sandbox.view.account(id).unwrap();
-                input.accounts.push(search_input(&sandbox.view, state, NOW).unwrap());
+                input.accounts.insert(id, snapshot_account(&sandbox.view, state, NOW).unwrap());
             }
         } else {
-            input = export.escalation_input().unwrap();
+            input = export.snapshot(|_| true).unwrap();
         }
         let options = Options { work_limit, ..options() };
         Self { seed, sandbox, report: search(&input, &options, &|| true) }

@@ -9,10 +9,10 @@ use tidegate_model::{
     record::{AwsPolicy, Edge, InlinePolicy, Policy, PolicyVersion},
 };
 use tidegate_policy::{PolicyDocument, PolicyKind, aws_managed};
-use tidegate_policy_analysis::reachability::Document;
+use tidegate_policy_analysis::snapshot::{Document, EntityDetail, VersionDetail};
 
 use super::{Outcome, Translator, split_arn};
-use crate::details::{Entity, Version, millis};
+use crate::details::{millis, tags};
 
 /// The name of the inline policy that replaces a group or a policy that has no record.
 const SUBSTITUTE_NAME: &str = "NotImported";
@@ -28,8 +28,12 @@ const TRUST_NOBODY: &str = concat!(
 /// The kind, lowercase name and ARN of a user, group or role.
 type Owner<'a> = (EntityKind, &'a str, &'a str);
 
-fn substitute_version() -> Version {
-    Version { document: Document(DENY_ALL.to_owned()), is_default: true, ..Version::default() }
+fn substitute_version() -> VersionDetail {
+    VersionDetail {
+        document: Document(DENY_ALL.to_owned()),
+        is_default_version: true,
+        ..VersionDetail::default()
+    }
 }
 
 impl Translator<'_> {
@@ -56,9 +60,9 @@ impl Translator<'_> {
     }
 
     /// Imports a customer managed policy with all of its versions, or an AWS managed policy.
-    pub(super) fn managed_policy(&mut self, entity: &Entity) -> Outcome {
-        let (versions, missing) = (&entity.policy_version_list, Version::default());
-        let default = versions.iter().find(|version| version.is_default).unwrap_or(&missing);
+    pub(super) fn managed_policy(&mut self, entity: &EntityDetail) -> Outcome {
+        let (versions, missing) = (&entity.policy_version_list, VersionDetail::default());
+        let default = entity.default_version().unwrap_or(&missing);
         let aws_prefix = format!("arn:{}:iam::aws:policy", self.partition);
         if let Some((path, name)) = split_arn(&entity.arn, &aws_prefix) {
             if default.document.0.is_empty() {
@@ -79,9 +83,9 @@ impl Translator<'_> {
             created: millis(&entity.create_date),
             description: entity.description.clone(),
             default_version: default.number(),
-            last_version: versions.iter().map(Version::number).max().unwrap_or(1),
+            last_version: versions.iter().map(VersionDetail::number).max().unwrap_or(1),
             updated: millis(&entity.update_date),
-            tags: entity.tags(),
+            tags: tags(entity),
         };
         self.create(Key::Policy(account, lower.clone()), &policy)?;
         for version in versions.iter().filter(|v| v.number() != default.number()).chain([default]) {
@@ -98,8 +102,8 @@ impl Translator<'_> {
     fn aws_policy(
         &mut self,
         (path, name): (&str, &str),
-        entity: &Entity,
-        version: &Version,
+        entity: &EntityDetail,
+        version: &VersionDetail,
     ) -> Outcome {
         let (arn, text) = (format!("arn:aws:iam::aws:policy{path}{name}"), &version.document.0);
         let id = format!("v{}", version.number());
@@ -142,20 +146,21 @@ impl Translator<'_> {
         }
         self.report_substitute(arn, "the policy", "it is not in the export");
         let policy_version_list = vec![substitute_version()];
-        let substitute = Entity { arn: arn.to_owned(), policy_version_list, ..Entity::default() };
+        let substitute =
+            EntityDetail { arn: arn.to_owned(), policy_version_list, ..EntityDetail::default() };
         // If this fails too, the model treats the reference as a policy that denies everything.
         self.each(&[substitute], Self::managed_policy);
     }
 
     /// Returns the ARN of the entity's permissions boundary, or an empty string if it has none.
-    pub(super) fn boundary(&mut self, entity: &Entity) -> String {
+    pub(super) fn boundary(&mut self, entity: &EntityDetail) -> String {
         let Some(boundary) = &entity.permissions_boundary else { return String::new() };
         self.require_policy(&boundary.permissions_boundary_arn);
         boundary.permissions_boundary_arn.clone()
     }
 
     /// Imports the inline policies and attachments of a user, group or role.
-    pub(super) fn identity_policies(&mut self, owner: Owner<'_>, entity: &Entity) -> Outcome {
+    pub(super) fn identity_policies(&mut self, owner: Owner<'_>, entity: &EntityDetail) -> Outcome {
         let (account, (kind, lower, arn)) = (self.id.as_u64(), owner);
         for inline in &entity.inline_policies {
             let (name, text) = (inline.policy_name.clone(), &inline.policy_document.0);

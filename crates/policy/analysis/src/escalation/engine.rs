@@ -11,10 +11,11 @@ use tidegate_base::AccountId;
 use tidegate_policy::{Budget, Context, PolicyKind, Principal, WorkLimit, wildcard_matches};
 
 use super::{
-    ALLOW_ALL, Input, Limit, Options,
+    ALLOW_ALL, Limit, Options,
     steps::{Hop, HopKind, PolicyClasses},
     world::{Account, Accounts, Entity, Grant, Identity, IdentityKey, Kind, Policy, Session},
 };
+use crate::snapshot::Snapshot;
 
 /// The number of items at which a cache is emptied.
 const CACHE_ITEMS_MAX: usize = 100_000;
@@ -31,7 +32,7 @@ const POLL_INTERVAL: usize = 256;
 
 /// The context of every evaluation. The other modules add its methods.
 pub(super) struct Engine<'a> {
-    pub(super) input: &'a Input,
+    pub(super) input: &'a Snapshot,
     pub(super) options: &'a Options,
     pub(super) accounts: Accounts,
     pub(super) meter: Meter<'a>,
@@ -54,7 +55,7 @@ pub(super) struct Engine<'a> {
 
 impl<'a> Engine<'a> {
     pub(super) fn new(
-        input: &'a Input,
+        input: &'a Snapshot,
         options: &'a Options,
         should_continue: &'a dyn Fn() -> bool,
     ) -> Self {

@@ -1,92 +1,10 @@
-//! The accounts to search, and what to search for.
+//! The goal and the options of a search.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use tidegate_base::{AccountId, UnixMillis};
-use tidegate_policy::{Context, Organization};
-
-use crate::reachability::{AccountDetails, PolicyLevels, Tag};
-
-/// The accounts to search. See also [`crate::export::OrganizationExport::escalation_input`].
-#[derive(Clone, Debug, Default)]
-pub struct Input {
-    pub accounts: Vec<AccountInput>,
-    /// The organization's accounts whose users and roles are unknown, with the reason.
-    pub unread: BTreeMap<AccountId, String>,
-}
-
-impl From<AccountInput> for Input {
-    fn from(account: AccountInput) -> Self {
-        Self { accounts: vec![account], unread: BTreeMap::new() }
-    }
-}
-
-/// One account's IAM configuration, and the organization policies in effect for it.
-#[derive(Clone, Debug)]
-pub struct AccountInput {
-    pub id: AccountId,
-    /// The partition of its ARNs, such as `aws`.
-    pub partition: String,
-    pub details: AccountDetails,
-    pub organization: Option<Arc<Organization>>,
-    pub service_control: PolicyLevels,
-    pub resource_control: PolicyLevels,
-    /// Whether the account is known to be its organization's management account.
-    pub is_management: bool,
-    /// `None` for an export. Steps that depend on these facts are then conditional.
-    pub facts: Option<Facts>,
-}
-
-impl AccountInput {
-    /// Describes an exported account that is in no organization.
-    pub fn new(id: AccountId, details: AccountDetails) -> Self {
-        Self {
-            id,
-            partition: details.partition().to_owned(),
-            details,
-            organization: None,
-            service_control: Vec::new(),
-            resource_control: Vec::new(),
-            is_management: false,
-            facts: None,
-        }
-    }
-}
-
-/// Facts about a live account that are not in its authorization details.
-#[derive(Clone, Debug, Default, Hash)]
-pub struct Facts {
-    /// Credentials by user ARN. A user that is not listed has none.
-    pub users: BTreeMap<String, UserFacts>,
-    /// The ARNs of the OIDC and SAML providers.
-    pub providers: BTreeSet<String>,
-    /// The tags of managed policies and providers, by ARN.
-    pub tags: BTreeMap<String, Vec<Tag>>,
-    /// The ARNs of disabled or quarantined users and roles. Becoming one of them is conditional.
-    pub disabled: BTreeSet<String>,
-    /// Whether the account is that of the cluster's operator.
-    pub is_operator: bool,
-    /// Whether the account is its organization's delegated administrator for IAM.
-    pub is_iam_delegate: bool,
-}
-
-/// A user's credentials.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
-pub struct UserFacts {
-    /// The number of access keys, including inactive ones.
-    pub access_keys: usize,
-    pub has_password: bool,
-    pub has_mfa: bool,
-    /// Whether signing in requires MFA. A user without a device then enrolls one.
-    pub requires_mfa: bool,
-    /// Whether it is a service user that needs an exception to get a password.
-    pub is_barred_from_sign_in: bool,
-}
+use tidegate_policy::Context;
 
 /// Where a path ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,11 +12,14 @@ use tidegate_policy::{
 };
 
 use super::{
-    Entrance, Finding, Goal, Input, Limit, NotExamined, Options, Outcome, Report, StartKind, Step,
+Entrance, Finding, Goal, Limit, NotExamined, Options, Outcome, Report, StartKind, Step,
     engine::Engine,
     world::{Entity, Identity, Kind, Origin, PolicyStatement},
 };
-use crate::reachability::{Caller, CallerKind};
+use crate::{
+    reachability::{Caller, CallerKind},
+    snapshot::Snapshot,
+};
 
 mod bound;
 mod conceal;
@@ -50,14 +53,14 @@ const SHARED_WORK_FACTOR: usize = 4;
 ///
 /// The result is deterministic until `should_continue` returns `false`. The remaining principals
 /// are then reported as unknown, with [`Limit::Stopped`].
-pub fn search(input: &Input, options: &Options, should_continue: &dyn Fn() -> bool) -> Report {
+pub fn search(input: &Snapshot, options: &Options, should_continue: &dyn Fn() -> bool) -> Report {
     search_with_progress(input, options, should_continue, &|_, _| ())
 }
 
 /// Like [`search`], but calls `on_progress` before each principal, with the number of those that
 /// are finished and their total.
 pub fn search_with_progress(
-    input: &Input,
+    input: &Snapshot,
     options: &Options,
     should_continue: &dyn Fn() -> bool,
     on_progress: &dyn Fn(usize, usize),

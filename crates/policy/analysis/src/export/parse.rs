@@ -6,12 +6,11 @@ use std::{
 };
 
 use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::Value;
 use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
 
 use super::{ExportError, ExportedAccount, ExportedPolicy, ExportedUnit, OrganizationExport};
-use crate::reachability::check_last_page;
+use crate::snapshot::parse_response;
 
 /// Each policy type, with its folder and its name in the Organizations API.
 const POLICY_TYPES: [(PolicyKind, &str, &str); 2] = [
@@ -63,8 +62,7 @@ impl Files {
     /// Returns one member of a saved response.
     fn response<T: DeserializeOwned>(&self, path: &str, member: &str) -> Result<T, ExportError> {
         let parse = |text| {
-            let response: Value = serde_json::from_str(text).map_err(|e| e.to_string())?;
-            check_last_page(&response)?;
+            let response = parse_response(text)?;
             let value = response.get(member).ok_or_else(|| format!("expected `{member}`"))?;
             T::deserialize(value).map_err(|e| e.to_string())
         };
@@ -111,9 +109,7 @@ impl OrganizationExport {
             |name| root.policy_types.iter().any(|t| t.r#type == name && t.status == "ENABLED");
         let enabled = POLICY_TYPES.into_iter().filter(|(_, _, name)| is_enabled(*name));
         let mut export = Self {
-            partition: ArnRef::parse(&organization.arn)
-                .map_or("aws", |arn| arn.partition)
-                .to_owned(),
+            partition: partition(&organization.arn)?,
             management_account: account_id("organization.json", &organization.master_account_id)?,
             has_all_features: organization.feature_set != "CONSOLIDATED_BILLING",
             id: organization.id,
@@ -275,6 +271,17 @@ impl OrganizationExport {
             _ => Ok(()),
         }
     }
+}
+
+fn partition(arn: &str) -> Result<String, ExportError> {
+    let parsed = ArnRef::parse(arn)
+        .filter(|arn| arn.service == "organizations" && !arn.partition.is_empty());
+    parsed.map(|arn| arn.partition.to_owned()).ok_or_else(|| {
+        ExportError::new(
+            "organization.json",
+            format!("`Arn` must be an organization's ARN, not `{arn}`"),
+        )
+    })
 }
 
 fn account_id(path: &str, text: &str) -> Result<AccountId, ExportError> {

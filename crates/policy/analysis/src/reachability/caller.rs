@@ -2,12 +2,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{
-    account::{ANY_SESSION, Member},
-    known::Unknowns,
-    prove::CallerClass,
+use super::{known::Unknowns, prove::CallerClass};
+use crate::{
+    cases::PrincipalSpec,
+    snapshot::{ANY_SESSION, Member},
 };
-use crate::cases::PrincipalSpec;
 use tidegate_base::{AccountId, Arn};
 use tidegate_policy::{
     CompiledPolicy, PolicyDocument, Principal, PrincipalBlock, PrincipalKind, PrincipalPair,

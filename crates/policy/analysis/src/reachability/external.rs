@@ -13,7 +13,6 @@ use std::{
 };
 
 use super::{
-    account::Account,
     caller::{self, Caller, CallerKind},
     compare::{
         ActionCell, ResourceCell, SearchLimit, TypedResource, action_cells, callers_in_condition,
@@ -30,6 +29,7 @@ use super::{
     who_can::foreign_set,
     witness::{Assignment, BaseRequest, Witness},
 };
+use crate::snapshot::Account;
 use tidegate_base::{AccountId, Arn};
 use tidegate_policy::{
     Action, CompiledPolicy, PolicySet, PolicyType, StatementRef, authorize,
@@ -59,6 +59,9 @@ pub struct ExternalAccess {
     pub caller: Caller,
     /// True if anyone has access, with no restriction on the request's source.
     pub public: bool,
+    /// True if the access is that of the caller's service-linked roles, which RCPs do not restrict.
+    /// Only services can use those roles, so it counts as access by a service.
+    pub is_service_linked: bool,
     /// When access is allowed, assuming that the caller's own account allows it.
     pub when: Verdict,
     /// The allowed catalog actions, or one example if none are in the catalog.
@@ -74,7 +77,7 @@ impl ExternalAccess {
     pub fn exposure(&self) -> Exposure {
         match self.caller.kind {
             _ if self.public => Exposure::Public,
-            CallerKind::Service => Exposure::Any,
+            kind if kind == CallerKind::Service || self.is_service_linked => Exposure::Any,
             _ => Exposure::Account,
         }
     }
@@ -324,6 +327,7 @@ impl AccessFinder<'_> {
             resource: self.base.resource.clone(),
             caller: self.caller.clone(),
             public: false,
+            is_service_linked: false,
             when,
             actions: Vec::new(),
             grants: decision.grants,

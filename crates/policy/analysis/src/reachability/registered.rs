@@ -9,13 +9,13 @@ use tidegate_policy::{
 };
 
 use super::{
-    account::{Account, Member},
     caller::CallerKind,
     glob::Glob,
     prove::Outcome,
     symbolic::Verdict,
     who_can::{PrincipalAccess, Target, who_can_while},
 };
+use crate::snapshot::{Account, Member};
 
 /// The actions that a bucket policy cannot deny to the owner's root user.
 const BUCKET_POLICY_ACTIONS: [&str; 3] =

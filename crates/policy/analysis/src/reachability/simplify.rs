@@ -6,12 +6,13 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use tidegate_policy::{
-    ActionBlock, CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, Request,
-    Statement, StatementEffect, Version,
+    Action, ActionBlock, CompiledPolicy, Context, PolicyDocument, PolicyKind, PolicySet,
+    PolicySource, Principal, Request, Statement, StatementEffect, Version,
     internals::{CompiledStatement, Condition, Key, Template, TemplatePart, Truth},
 };
 
-use super::{account::PolicyLevels, glob::Glob};
+use super::glob::Glob;
+use crate::snapshot::PolicyLevels;
 
 type Policy = Arc<CompiledPolicy>;
 /// A policy's address, and the value of each of its conditions where it is known.
@@ -181,5 +182,20 @@ pub(crate) fn variables(templates: &[Template]) -> impl Iterator<Item = &Key> {
     parts.flatten().filter_map(|part| match part {
         TemplatePart::Variable { key, .. } => key.as_ref(),
         _ => None,
+    })
+}
+
+/// Returns `false` if these levels of SCPs deny `action` for every resource and context.
+pub fn may_allow_action(levels: &[Vec<Policy>], action: &str) -> bool {
+    let Ok(action) = Action::parse(action) else { return true };
+    let (principal, context) = (Principal::anonymous(), Context::default());
+    let request = Request::new(&principal, &action, "*", &context);
+    levels.iter().all(|level| {
+        let with_effect = |effect| {
+            level.iter().flat_map(|policy| policy.statements()).filter(move |s| s.effect == effect)
+        };
+        with_effect(StatementEffect::Allow).any(|s| s.covers_action(&request))
+            && !with_effect(StatementEffect::Deny)
+                .any(|s| applies_everywhere(s) && s.covers_action(&request))
     })
 }

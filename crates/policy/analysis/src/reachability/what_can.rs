@@ -4,7 +4,6 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    account::{Account, Member},
     caller::{Caller, CallerKind},
     cells::Matcher,
     documents::DocumentCache,
@@ -14,6 +13,7 @@ use super::{
     symbolic::{SymbolicDecision, SymbolicRequest, evaluate_symbolic_with},
 };
 use tidegate_base::AccountId;
+use crate::snapshot::{Account, Member, Unknown};
 use tidegate_policy::{
     Action, ActionBlock, Context, PolicySet, Request, StatementEffect, StatementRef,
     catalog::{AccessLevel, Catalog, CatalogAction, Service},
@@ -95,8 +95,12 @@ pub struct WhatCan {
 ///
 /// Resource-based policies, including role trust policies, are not considered. Use
 /// [`super::who_can()`] to analyze access to a specific resource.
-pub fn what_can(account: &Account, member: &Member) -> WhatCan {
-    let set = account.policy_set(member, None);
+///
+/// # Errors
+///
+/// Fails if one of the member's policies is unknown.
+pub fn what_can(account: &Account, member: &Member) -> Result<WhatCan, Unknown> {
+    let set = account.policy_set(member, None)?;
     let documents = DocumentCache::new(&[&set]);
     let caller = Caller::from_member(member);
     let collect = |set: &PolicySet| {
@@ -122,7 +126,7 @@ pub fn what_can(account: &Account, member: &Member) -> WhatCan {
         grants.extend(foreign.into_iter().map(|grant| Grant { is_foreign: true, ..grant }));
     }
     let services = summarize(&Catalog::new(&account.services), &grants);
-    WhatCan { grants, services }
+    Ok(WhatCan { grants, services })
 }
 
 struct GrantCollector<'a> {

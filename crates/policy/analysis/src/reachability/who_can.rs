@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use super::{
-    account::{Account, Member},
     caller::{self, Caller, CallerKind},
     compare::{SearchLimit, literal_glob, resource_policy},
     documents::DocumentCache,
@@ -14,6 +13,7 @@ use super::{
     symbolic::{StatementMatch, SymbolicRequest, Verdict, evaluate_symbolic_with, resource_glob},
     witness::Witness,
 };
+use crate::snapshot::{Account, Member, Unknown};
 use serde_json::json;
 use tidegate_base::AccountId;
 use tidegate_policy::{
@@ -96,6 +96,8 @@ pub struct PrincipalAccess {
     /// Whether access also requires an allow in the resource's policy, which is unknown and assumed
     /// to allow.
     pub requires_resource_policy_allow: bool,
+    /// The missing or invalid policy that makes the outcome unknown.
+    pub unknown: Option<Unknown>,
 }
 
 impl PrincipalAccess {
@@ -109,7 +111,12 @@ impl PrincipalAccess {
             grants: Vec::new(),
             requires_caller_account_allow: false,
             requires_resource_policy_allow: false,
+            unknown: None,
         }
+    }
+
+    fn unknown(caller: Caller, reason: Unknown) -> Self {
+        Self { unknown: Some(reason), ..Self::new(caller, Verdict::Always) }
     }
 
     fn set_proof(&mut self, proof: &Proof) {
@@ -180,15 +187,12 @@ pub fn who_can_while(
         && owner == account.id
         && Glob::new(&action).intersects(&Glob::new("sts:*"));
     let is_target = |role: &str| uses_trust && resource.covers(&literal_glob(role));
-    let roles: Vec<_> = account.trust.iter().filter(|(role, _)| is_target(role)).collect();
+    let roles: Vec<_> = account.known_trust().filter(|(role, _)| is_target(role)).collect();
     let is_only_roles = target.is_only_roles();
-    let lacks_trust = |member: &Member| {
-        member.is_any_session()
-            && is_target(&member.arn)
-            && !account.trust.contains_key(&*member.arn)
-    };
+    let targeted = account.roles().filter(|role| is_target(role));
+    let unknown_trust: Vec<_> = targeted.filter_map(|role| unknown_access(account, role)).collect();
     let (mut documents, mut all) = (DocumentCache::default(), Vec::new());
-    if roles.is_empty() || !is_only_roles || account.members.iter().any(lacks_trust) {
+    if roles.is_empty() || !is_only_roles || !unknown_trust.is_empty() {
         let caller = account.members.first().map_or("", |member| &*member.arn);
         let patterns = (Glob::new(&action), resource_glob(&action, target.resource, caller));
         let assumed = assumed_policy(account, target, owner);
@@ -210,6 +214,8 @@ pub fn who_can_while(
                 row.grants.retain(|grant| grant.policy_type == PolicyType::Identity);
                 row.requires_resource_policy_allow = row.outcome != Outcome::Proved;
             }
+        } else {
+            all.extend(unknown_trust);
         }
     }
     for (role, trust) in roles {
@@ -238,6 +244,16 @@ pub fn who_can_while(
         all.retain(|row| row.caller.principal.account == Some(account.id));
     }
     all
+}
+
+/// Returns a result for anyone's access to `role`, if its trust policy is unknown.
+fn unknown_access(account: &Account, role: &str) -> Option<PrincipalAccess> {
+    let reason = account.trust(role).err()?;
+    let anyone = Caller::any_in_account(CallerKind::AnyAccount, "*", account.id);
+    Some(PrincipalAccess {
+        role: Some(role.to_owned()),
+        ..PrincipalAccess::unknown(anyone, reason)
+    })
 }
 
 /// Returns the most that the target's policy can grant, if it is unknown and must allow. For
@@ -308,7 +324,10 @@ impl AccessEvaluator<'_> {
         if !(self.should_continue)() {
             return PrincipalAccess::new(Caller::from_member(member), Verdict::Always);
         }
-        let mut set = home.policy_set(member, self.policy);
+        let mut set = match home.policy_set(member, self.policy) {
+            Ok(set) => set,
+            Err(reason) => return PrincipalAccess::unknown(Caller::from_member(member), reason),
+        };
         set.resource_control = self.account.resource_control_for(self.target.resource);
         if self.owner != self.account.id {
             set.resource_control.clear();

@@ -1,10 +1,12 @@
 //! Checks who-can, what-can and external access results against the evaluator.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
-use crate::reachability::{
-    Account, CallerKind, ExternalAccess, Member, Target, TrustZone, Verdict, external_access,
-    what_can, who_can,
+use crate::{
+    reachability::{
+        CallerKind, ExternalAccess, Target, TrustZone, Verdict, external_access, what_can, who_can,
+    },
+    snapshot::{Account, Member},
 };
 use proptest::{prelude::*, sample::select};
 use tidegate_policy::{PolicyKind, PolicySet, authorize};
@@ -25,20 +27,20 @@ fn role(session: &'static str) -> CallerIdentity {
 /// Builds an account with one principal besides the root user.
 fn account(set: &PolicySet, spec: &RequestSpec) -> Account {
     let principal = spec.build().principal;
+    let attach = |policy: &Arc<tidegate_policy::CompiledPolicy>| crate::snapshot::Attachment {
+        name: Arc::default(),
+        policy: Arc::clone(policy).into(),
+    };
     let member = Member {
-        arn: Arc::clone(&principal.entity_arn),
-        principal,
-        identity: set.identity.clone(),
-        boundary: set.boundary.clone(),
+        policies: set.identity.iter().map(attach).collect(),
+        boundary: set.boundary.as_ref().map(attach),
+        ..Member::new(&principal.entity_arn, principal.clone())
     };
     Account {
-        id: ACCOUNT.parse().unwrap(),
         members: vec![member],
-        trust: BTreeMap::new(),
-        organization: None,
         service_control: set.service_control.clone(),
         resource_control: set.resource_control.clone(),
-        services: tidegate_policy::catalog::ServiceDefinitions::default(),
+        ..Account::empty(ACCOUNT.parse().unwrap(), "aws")
     }
 }
 
@@ -107,7 +109,7 @@ fn check_what_can(texts: PolicyJsonSet, specs: &[RequestSpec]) -> Result<(), Tes
     let mut member = with_caller(USER, &specs[0]);
     member.caller.session = None;
     let account = account(&set, &member);
-    let found = what_can(&account, &account.members[0]);
+    let found = what_can(&account, &account.members[0]).unwrap();
     // `what_can` covers only resources in the member's own account.
     let is_own =
         |spec: &&RequestSpec| oracle::named_account(spec.resource).is_none_or(|a| a == ACCOUNT);

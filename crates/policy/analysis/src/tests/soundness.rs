@@ -13,9 +13,10 @@ use super::case::compile;
 use crate::{
     checks::{CheckResult, PolicyType, no_new_access},
     reachability::{
-        AccessChange, Account, AccountDetails, CompareScope, Exposure, Outcome, Target, TrustZone,
-        Witness, compare, external_access, isolate_policy, who_can,
+        AccessChange, CompareScope, Exposure, Outcome, Target, TrustZone, Witness, compare,
+        external_access, isolate_policy, who_can,
     },
+    snapshot::{Account, AccountDetails},
 };
 
 mod vocabulary;

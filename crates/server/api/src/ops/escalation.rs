@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use tidegate_account_analysis::search_input;
+use tidegate_account_analysis::snapshot_account;
 use tidegate_base::AccountId;
 use tidegate_escalation_replay::{Outcome, Replay, Sandbox};
 use tidegate_model::registered_resource::ResourceArn;
@@ -54,7 +54,7 @@ pub(crate) async fn find_paths(
     let started = cx.monotonic();
     let limit = SEARCH_TIME_MAX.min(cx.remaining_for_work() / 2);
     let is_within = |limit: Duration| !cx.is_cancelled() && cx.monotonic() < started + limit;
-    let input = search_input(&view, &account, options.now)
+    let input = snapshot_account(&view, &account, options.now)
         .map_err(|error| ServiceError::new(Reason::LimitExceeded, error.to_string()))?;
     let report = search(&input.into(), &options, &|| is_within(limit));
     if let Some(missing) = options.principals.iter().find(|arn| report.finding(arn).is_none()) {

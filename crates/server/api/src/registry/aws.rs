@@ -241,7 +241,7 @@ operations! {
         GetServiceLastAccessedDetailsWithEntities => last_accessed::get_with_entities, Read;
         ListPoliciesGrantingServiceAccess => last_accessed::list_granting, Read, Expensive(Reports);
         GenerateOrganizationsAccessReport => last_accessed::generate_organization, Write;
-        GetOrganizationsAccessReport => last_accessed::get_organization, Read;
+        GetOrganizationsAccessReport => last_accessed::get_organization, Read, Expensive(Reports);
 
         GetAccountProperties => settings::get_properties, Read;
         PutAccountProperties => settings::put_properties, Write;

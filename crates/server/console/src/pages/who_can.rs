@@ -209,7 +209,9 @@ async fn answer<'a>(
         }
     }
     let commands = commands(&question, &ownership);
+    let source = snapshot.clone();
     let analysis = Analysis {
+        model: Arc::new(ctx.compute(move || source.for_analysis()).await??),
         snapshot: snapshot.clone(),
         question: question.clone(),
         ownership,

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::Path, time::Duration};
 use tidegate_base::UnixMillis;
 use tidegate_client::CallError;
 use tidegate_escalation_replay::{Replay, Sandbox};
-use tidegate_policy_analysis::escalation::{AccountInput, Input, Options};
+use tidegate_policy_analysis::{escalation::Options, snapshot::Snapshot};
 use tidegate_proto::iam::v1::{
     FindEscalationPathsRequest, analysis_service_client::AnalysisServiceClient,
 };
@@ -22,7 +22,7 @@ const RPC: &str = "/tidegate.iam.v1.AnalysisService/FindEscalationPaths";
 const NODE_WORK_MAX: Duration = Duration::from_mins(2);
 
 /// The accounts to search, and their copy for `--verify`.
-type Loaded = (Input, Option<Sandbox>);
+type Loaded = (Snapshot, Option<Sandbox>);
 
 pub(super) fn search_files(args: &EscalationArgs, path: &Path) -> Result<Results, BoxError> {
     let now = clock::now();
@@ -30,8 +30,7 @@ pub(super) fn search_files(args: &EscalationArgs, path: &Path) -> Result<Results
     let load = if is_organization { load_organization } else { load_account };
     let (input, sandbox) = load(args, path, now)?;
     if let Some(id) = args.in_account
-        && !input.unread.contains_key(&id)
-        && input.accounts.iter().all(|account| account.id != id)
+        && !input.accounts.contains_key(&id)
     {
         return Err(usage_error(format!("{id} is not an active account in the export")));
     }
@@ -55,10 +54,11 @@ fn load_organization(
     path: &Path,
     now: UnixMillis,
 ) -> Result<Loaded, BoxError> {
-    // The search compiles the policies itself.
-    let export = args.context.read_organization(path, |_| false)?.export;
-    let input = export.escalation_input().map_err(|error| export::invalid(path, &error))?;
-    Ok((input, args.verify.then(|| Sandbox::from_export(&export, now)).transpose()?))
+    let loaded = args.context.read_organization(path, |_| true)?;
+    Ok((
+        loaded.compiled,
+        args.verify.then(|| Sandbox::from_export(&loaded.export, now)).transpose()?,
+    ))
 }
 
 fn load_account(args: &EscalationArgs, path: &Path, now: UnixMillis) -> Result<Loaded, BoxError> {
@@ -72,13 +72,7 @@ fn load_account(args: &EscalationArgs, path: &Path, now: UnixMillis) -> Result<L
             return Err(usage_error(message));
         }
     };
-    let input = AccountInput {
-        organization: account.organization,
-        service_control: account.service_control,
-        resource_control: account.resource_control,
-        ..AccountInput::new(account.id, details)
-    };
-    Ok((input.into(), sandbox))
+    Ok((account.into(), sandbox))
 }
 
 pub(super) async fn search_live(

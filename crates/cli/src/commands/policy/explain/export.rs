@@ -1,6 +1,6 @@
 //! Completes a request with the principal, the resource and the policies in an organization export.
 
-use std::path::Path;
+use std::{path::Path, sync::Arc};
 
 use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{Principal, PrincipalKind, ResourceFacts};
@@ -70,6 +70,7 @@ fn add_principal(case: &mut ResolvedCase, organization: &LoadedExport) -> Result
     let is_federated = given.kind == PrincipalKind::FederatedUser;
     let (account, member) =
         organization.member(if is_federated { &given.entity_arn } else { &given.arn })?;
+    let own = account.policy_set(&member, None)?;
     let own_tags = member.principal.tags.iter().filter(|(key, _)| given.tag(key).is_none());
     case.principal = Principal {
         tags: own_tags.chain(given.tags.iter()).cloned().collect(),
@@ -78,9 +79,9 @@ fn add_principal(case: &mut ResolvedCase, organization: &LoadedExport) -> Result
         ..if is_federated { given } else { member.principal }
     };
     let policies = &mut case.policies;
-    policies.identity.extend(member.identity);
-    policies.boundary = policies.boundary.take().or(member.boundary);
-    policies.service_control.clone_from(&account.service_control);
+    policies.identity.extend(own.identity);
+    policies.boundary = policies.boundary.take().or(own.boundary);
+    policies.service_control = own.service_control;
     Ok(())
 }
 
@@ -111,7 +112,7 @@ fn add_resource(
     }
     if is_assumed && case.policies.resource.is_none() && resource != "*" {
         organization.member(resource)?;
-        case.policies.resource = owner.trust.get(resource).cloned();
+        case.policies.resource = Some(Arc::clone(owner.trust(resource)?));
     }
     Ok(())
 }

@@ -46,7 +46,7 @@ pub(super) fn to_text(results: &[LintResult]) -> String {
         text += &result.diff;
     }
     let policies = files::pluralize(results.len(), "policy", "policies");
-    if results.iter().all(|result| result.findings.is_empty() && result.error.is_none()) {
+    if results.iter().all(|r| r.findings.is_empty() && r.error.is_none() && r.unknown.is_none()) {
         let count = if changed > 0 { "no remaining" } else { "no" };
         return text + &format!("{count} findings in {policies}\n");
     }
@@ -54,6 +54,9 @@ pub(super) fn to_text(results: &[LintResult]) -> String {
     for result in results {
         if let Some(error) = &result.error {
             table.add_row([result.file.as_str(), "error", "", error]);
+        }
+        if let Some(reason) = &result.unknown {
+            table.add_row([result.file.as_str(), "unknown", "", reason]);
         }
         for finding in &result.findings {
             table.add_row([
@@ -80,6 +83,7 @@ pub(super) fn to_json(results: &[LintResult]) -> Value {
             "file": result.file,
             "policy": Some(&result.policy).filter(|policy| !policy.is_empty()),
             "error": result.error,
+            "unknown": result.unknown,
             "findings": result.findings.iter().map(finding_json).collect::<Vec<_>>(),
             "changes": result.amendments.iter().map(change).collect::<Vec<_>>(),
             "diff": Some(&result.diff).filter(|diff| !diff.is_empty()),
@@ -129,7 +133,7 @@ fn verdict(result: &LintResult, fail_on: LintLevel) -> Verdict {
         actual,
         explanation: explanation.to_owned(),
     };
-    if let Some(error) = &result.error {
+    if let Some(error) = result.error.as_ref().or(result.unknown.as_ref()) {
         return Verdict::Failed {
             mismatches: vec![mismatch(result.file.clone(), error.clone(), "")],
         };

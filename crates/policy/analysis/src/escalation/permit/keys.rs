@@ -143,7 +143,7 @@ impl Solver<'_> {
             }
             // An export of an organization lists all of its accounts.
             Key::PrincipalOrgId | Key::PrincipalOrgPaths => {
-                let is_partial = input.accounts.len() + input.unread.len() == 1;
+                let is_partial = input.accounts.len() == 1;
                 is_outsider
                     && &*actor.entity.arn != "*"
                     && (is_partial || input.unread.contains_key(&actor.entity.account))

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tidegate_base::UnixMillis;
 
 use super::*;
-use crate::{escalation::AccountInput, reachability::AccountDetails};
+use crate::snapshot::{Account, AccountDetails};
 
 fn arn(resource: &str) -> String {
     format!("arn:aws:iam::111111111111:{resource}")
@@ -52,7 +52,7 @@ fn search_delegation(size: usize, exempt: &str) -> (Report, usize) {
         }],
     });
     let details = AccountDetails::parse(&details.to_string()).unwrap();
-    let input = AccountInput::new("111111111111".parse().unwrap(), details).into();
+    let input = Account::new(&details, None).unwrap().into();
     let polls = Cell::new(0);
     let report = search(&input, &Options::new(Goal::Administrator, UnixMillis(0)), &|| {
         polls.set(polls.get() + 1);
@@ -93,7 +93,7 @@ fn expanding_long_patterns_can_be_stopped_between_phases() {
         "UserPolicyList": [{"PolicyName": "own", "PolicyDocument": document}],
     }]});
     let details = AccountDetails::parse(&details.to_string()).unwrap();
-    let input = AccountInput::new("111111111111".parse().unwrap(), details).into();
+    let input = Account::new(&details, None).unwrap().into();
     let (options, is_running) = (Options::new(Goal::Administrator, UnixMillis(0)), Cell::new(true));
     let should_continue = || is_running.get();
     let engine = Engine::new(&input, &options, &should_continue);

@@ -3,11 +3,14 @@
 use std::rc::Rc;
 
 use super::{Actor, Hop, Move, Scope, most_certain};
-use crate::escalation::{
-    Call, ConditionKind, Step, UserFacts,
-    engine::Engine,
-    permit::Attempt,
-    world::{Change, Entity, Identity, Kind, Origin},
+use crate::{
+    escalation::{
+        Call, ConditionKind, Step,
+        engine::Engine,
+        permit::Attempt,
+        world::{Change, Entity, Identity, Kind, Origin},
+    },
+    snapshot::UserFacts,
 };
 
 /// The access keys that a user can have (AWS, "IAM and AWS STS quotas").

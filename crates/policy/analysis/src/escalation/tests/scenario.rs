@@ -7,8 +7,7 @@ use tidegate_base::UnixMillis;
 use tidegate_policy::{CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySource};
 
 use crate::{
-    escalation::{AccountInput, Facts, Goal, Input, Options, Outcome, Report, search},
-    reachability::{AccountDetails, PolicyLevels, Tag},
+escalation::{Goal, Options, Outcome, Report, search}, snapshot::{AccountDetails, Facts, PolicyLevels, Tag},
 };
 
 /// 2026-01-01T00:00:00Z.
@@ -85,7 +84,8 @@ impl Scenario {
 
     pub(super) fn search(self) -> Outcome {
         let start = self.options.principals.first().unwrap().clone();
-        self.report().finding(&start).expect(&start).outcome.clone()
+        let finding = self.report().finding(&start).expect(&start).clone();
+ finding.beyond.unwrap_or(finding.outcome)
     }
 
     pub(super) fn report(self) -> Report {
@@ -100,17 +100,16 @@ impl Scenario {
                 "Policies": list("policy/"),
             });
             let details = AccountDetails::parse(&details.to_string()).unwrap();
-            AccountInput {
+            crate::snapshot::Account {
                 organization: Some(Arc::new(Organization::new("o-ours", "o-ours/r-root/"))),
                 service_control: account.service_control,
                 resource_control: account.resource_control,
                 is_management: self.is_management && id == split("root").0,
                 facts: (!self.is_export).then_some(account.facts),
-                ..AccountInput::new(id.parse().unwrap(), details)
+                ..crate::snapshot::Account::new(&details, id.parse().ok()).unwrap()
             }
         });
-        let input = Input { accounts: accounts.collect(), ..Input::default() };
-        search(&input, &self.options, &|| !self.is_stopped)
+search(&accounts.collect(), &self.options, &|| !self.is_stopped)
     }
 }
 

@@ -15,12 +15,12 @@ use tidegate_policy::{
 
 use super::{Entity, Kind, Policy, PolicyStatement, load::Loader};
 use crate::{
-    escalation::{Input, services::passing_actions},
+escalation::services::passing_actions,
     reachability::{
-        PolicyLevels,
         caller::{has_not_principal, principal_entries},
         simplify,
     },
+    snapshot::{PolicyLevels, Snapshot},
 };
 
 /// A compiled account.
@@ -34,7 +34,7 @@ pub(crate) struct Account {
     /// The policies of all levels.
     pub(crate) scps: Vec<Rc<Policy>>,
     pub(crate) rcps: Vec<Rc<Policy>>,
-    /// Whether the input has the account's [`crate::escalation::Facts`].
+    /// Whether the input has the account's [`crate::snapshot::Facts`].
     pub(crate) is_live: bool,
     pub(crate) is_management: bool,
     pub(crate) is_operator: bool,
@@ -107,9 +107,9 @@ pub(crate) struct Accounts {
 
 impl Accounts {
     /// Compiles the input. Once `should_continue` returns `false`, policies are left unreadable.
-    pub(crate) fn new(input: &Input, should_continue: &dyn Fn() -> bool) -> Self {
+    pub(crate) fn new(input: &Snapshot, should_continue: &dyn Fn() -> bool) -> Self {
         let (mut all, mut loader) = (Self::default(), Loader::new(should_continue));
-        for account in &input.accounts {
+        for account in input.accounts.values().filter(|a| !input.unread.contains_key(&a.id)) {
             let account = loader.account(account);
             account.entities.values().for_each(|role| all.index_trust(role));
             account.scps.iter().chain(&account.rcps).for_each(|p| all.index_patterns(p));

@@ -6,7 +6,7 @@ use tidegate_base::AccountId;
 use tidegate_policy::iam_arn;
 
 use super::Policy;
-use crate::escalation::{Tags, UserFacts};
+use crate::{escalation::Tags, snapshot::UserFacts};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {

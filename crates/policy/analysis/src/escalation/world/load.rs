@@ -1,22 +1,18 @@
-//! Compiles authorization details into entities. A missing or invalid policy becomes an unreadable
-//! one, so that it affects only the results that depend on it.
+//! Derives the entities that a search can change from a snapshot's account.
 
 use core::cell::OnceCell;
 use std::{collections::BTreeMap, rc::Rc, sync::Arc};
 
-use tidegate_policy::{PolicyKind, aws_managed, iam_arn, with_rcp_full_access};
+use tidegate_policy::{CompiledPolicy, PolicyKind, PrincipalKind, iam_arn, with_rcp_full_access};
 
 use super::{Account, Entity, Grant, Kind, Policy};
 use crate::{
-    escalation::{AccountInput, Limit},
-    reachability::{
-        AttachedPolicy, BoundaryDetail, InlinePolicy, ManagedPolicyDetail, PolicyLevels,
-        RoleDetail, Tag, UserDetail,
-    },
+    escalation::Limit,
+    snapshot::{self, Attachment, Member, PolicyLevels, StoredPolicy, Unknown},
 };
 
 pub(super) struct Loader<'a> {
-    by_text: BTreeMap<(PolicyKind, &'a str), Rc<Policy>>,
+    by_text: BTreeMap<(PolicyKind, Option<&'a str>), Rc<Policy>>,
     should_continue: &'a dyn Fn() -> bool,
 }
 
@@ -25,7 +21,7 @@ impl<'a> Loader<'a> {
         Self { by_text: BTreeMap::new(), should_continue }
     }
 
-    pub(super) fn account(&mut self, input: &'a AccountInput) -> Account {
+    pub(super) fn account(&mut self, input: &'a snapshot::Account) -> Account {
         let flatten = |levels: &PolicyLevels| {
             let policies = levels.iter().flatten();
             policies.map(|p| Rc::new(Policy::new(Arc::clone(p), p.document()))).collect()
@@ -46,136 +42,104 @@ impl<'a> Loader<'a> {
             by_name: BTreeMap::new(),
             open_actions: OnceCell::new(),
         };
-        for policy in &input.details.policies {
-            insert(self.managed_policy(&account, policy), &[], input, &mut account);
+        for (arn, versions) in &*input.managed_policies {
+            let mut entity = Entity::new(Kind::Policy, input.id, arn);
+            for (id, policy) in versions {
+                entity.versions.push((id.clone(), self.policy(policy, PolicyKind::Identity)));
+            }
+            insert(entity, input, &mut account);
         }
-        for group in &input.details.group_detail_list {
-            let derived = account.arn(Kind::Group, &group.group_name);
-            let arn = if group.arn.is_empty() { &derived } else { &group.arn };
-            let mut entity = Entity::new(Kind::Group, input.id, arn);
-            let (inline, attached) = (&group.group_policy_list, &group.attached_managed_policies);
-            self.add_policies(&account, &mut entity, inline, attached, None);
-            insert(entity, &[], input, &mut account);
+        for group in &input.groups {
+            let mut entity = Entity::new(Kind::Group, input.id, &group.arn);
+            entity.grants = self.grants(&entity.arn, &group.policies);
+            insert(entity, input, &mut account);
         }
-        for user in &input.details.user_detail_list {
-            insert(self.user(&account, user), &user.tags, input, &mut account);
-        }
-        for role in &input.details.role_detail_list {
-            insert(self.role(&account, role), &role.tags, input, &mut account);
+        for member in input.members.iter().filter(|m| m.principal.kind != PrincipalKind::Root) {
+            insert(self.member(input, &account, member), input, &mut account);
         }
         for provider in input.facts.iter().flat_map(|facts| &facts.providers) {
-            insert(Entity::new(Kind::Other, input.id, provider), &[], input, &mut account);
+            insert(Entity::new(Kind::Other, input.id, provider), input, &mut account);
         }
         account
     }
 
-    fn managed_policy(&mut self, account: &Account, policy: &'a ManagedPolicyDetail) -> Entity {
-        let mut entity = Entity::new(Kind::Policy, account.id, &policy.arn);
-        let versions = &policy.policy_version_list;
-        let Some(default) = versions.iter().find(|v| v.is_default_version) else { return entity };
-        let others = versions
-            .iter()
-            .filter(|v| !v.is_default_version && !iam_arn::is_aws_managed(&policy.arn));
-        for version in [default].into_iter().chain(others) {
-            let compiled = self.compile(&version.document.0, PolicyKind::Identity, &policy.arn);
-            entity.versions.push((version.version_id.clone(), compiled));
-        }
-        entity
-    }
-
-    fn user(&mut self, account: &Account, user: &'a UserDetail) -> Entity {
-        let mut entity = Entity::new(Kind::User, account.id, &user.arn);
-        if !user.user_id.is_empty() {
-            entity.unique_id.clone_from(&user.user_id);
-        }
-        let (inline, attached) = (&user.user_policy_list, &user.attached_managed_policies);
-        let boundary = user.permissions_boundary.as_ref();
-        self.add_policies(account, &mut entity, inline, attached, boundary);
+    fn member(
+        &mut self,
+        input: &'a snapshot::Account,
+        account: &Account,
+        member: &'a Member,
+    ) -> Entity {
+        let kind = if member.is_any_session() { Kind::Role } else { Kind::User };
+        let mut entity = Entity::new(kind, input.id, &member.arn);
+        entity.unique_id = member.principal.entity_id.to_string();
+        entity.tags =
+            member.principal.tags.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect();
+        entity.grants = self.grants(&entity.arn, &member.policies);
+        entity.boundary = self.grants(&entity.arn, member.boundary.as_slice()).pop();
+        entity.has_instance_profile = member.has_instance_profile;
+        entity.trust = (kind == Kind::Role).then(|| self.trust(input, &member.arn));
         // A search that is stopped here reports every principal as unknown.
-        for name in user.group_list.iter().take_while(|_| (self.should_continue)()) {
-            if let Some(group) = account.named(Kind::Group, name) {
+        let should_continue = self.should_continue;
+        for group in member.groups.iter().take_while(|_| should_continue()) {
+            if let Some(group) = account.entities.get(&*group.arn) {
                 entity.groups.push(Rc::clone(&group.arn));
                 entity.grants.extend(group.grants.iter().cloned());
             } else {
-                let holder = account.arn(Kind::Group, name);
-                let policy = missing(&holder);
-                entity.grants.push(Grant { holder: holder.into(), name: Rc::default(), policy });
+                entity.grants.extend(self.grants(&group.arn.as_str().into(), &group.policies));
             }
         }
         entity
     }
 
-    fn role(&mut self, account: &Account, role: &'a RoleDetail) -> Entity {
-        let mut entity = Entity::new(Kind::Role, account.id, &role.arn);
-        if !role.role_id.is_empty() {
-            entity.unique_id.clone_from(&role.role_id);
-        }
-        let (inline, attached) = (&role.role_policy_list, &role.attached_managed_policies);
-        let boundary = role.permissions_boundary.as_ref();
-        self.add_policies(account, &mut entity, inline, attached, boundary);
-        entity.has_instance_profile = !role.instance_profile_list.is_empty();
-        let trust = match &role.assume_role_policy_document {
-            Some(document) => self.compile(&document.0, PolicyKind::Trust, &role.arn),
-            None => missing(&format!("the trust policy of {}", role.arn)),
+    fn trust(&mut self, input: &'a snapshot::Account, role: &str) -> Rc<Policy> {
+        let trust = match input.resource_policies.get(role) {
+            Some(policy) => self.policy(policy, PolicyKind::Trust),
+            None => summarize(input.trust(role)),
         };
         // The upper bound assumes that an unknown trust policy admits anyone. No path uses it.
-        entity.trust = Some(match trust.problem.clone() {
+        match trust.problem.clone() {
             None => trust,
             problem => Rc::new(Policy { problem, is_new: false, ..Policy::trusting("*") }),
+        }
+    }
+
+    fn grants(&mut self, holder: &Rc<str>, attachments: &'a [Attachment]) -> Vec<Grant> {
+        let grants = attachments.iter().map(|Attachment { name, policy }| Grant {
+            holder: Rc::clone(holder),
+            name: Rc::from(&**name),
+            policy: self.policy(policy, PolicyKind::Identity),
         });
-        entity
+        grants.collect()
     }
 
-    fn add_policies(
-        &mut self,
-        account: &Account,
-        entity: &mut Entity,
-        inline: &'a [InlinePolicy],
-        attached: &[AttachedPolicy],
-        boundary: Option<&BoundaryDetail>,
-    ) {
-        for InlinePolicy { policy_name, policy_document } in inline {
-            let policy = self.compile(&policy_document.0, PolicyKind::Identity, &entity.arn);
-            entity.grants.push(Grant::new(entity, policy_name, policy));
-        }
-        for AttachedPolicy { policy_arn } in attached {
-            entity.grants.push(Grant::new(entity, policy_arn, self.attached(account, policy_arn)));
-        }
-        if let Some(BoundaryDetail { permissions_boundary_arn: arn }) = boundary {
-            entity.boundary = Some(Grant::new(entity, arn, self.attached(account, arn)));
-        }
-    }
-
-    fn attached(&mut self, account: &Account, arn: &str) -> Rc<Policy> {
-        if let Some((_, policy)) = account.entities.get(arn).and_then(|p| p.versions.first()) {
+    fn policy(&mut self, stored: &'a StoredPolicy, kind: PolicyKind) -> Rc<Policy> {
+        let key = (kind, stored.text());
+        if let Some(policy) = self.by_text.get(&key) {
             return Rc::clone(policy);
         }
-        match aws_managed::find(&arn.replacen(&account.partition, "aws", 1)) {
-            Some(built_in) => self.compile(&built_in.document, PolicyKind::Identity, arn),
-            None => missing(arn),
+        if !(self.should_continue)() {
+            return Rc::new(Policy::unreadable(Limit::Stopped.to_string()));
         }
-    }
-
-    fn compile(&mut self, text: &'a str, kind: PolicyKind, owner: &str) -> Rc<Policy> {
-        let policy = self.by_text.entry((kind, text)).or_insert_with(|| {
-            let stopped = || Policy::unreadable(Limit::Stopped.to_string());
-            Rc::new(if (self.should_continue)() { Policy::parse(text, kind) } else { stopped() })
-        });
-        match &policy.problem {
-            Some(error) => Policy::unreadable(format!("invalid policy in {owner}: {error}")).into(),
-            None => Rc::clone(policy),
+        let policy = summarize(stored.compiled());
+        // The reason why a policy is unknown names that policy, so it cannot be shared.
+        if policy.problem.is_none() {
+            self.by_text.insert(key, Rc::clone(&policy));
         }
+        policy
     }
 }
 
-fn missing(name: &str) -> Rc<Policy> {
-    Rc::new(Policy::unreadable(format!("{name} is not in the account details")))
+fn summarize(policy: Result<&Arc<CompiledPolicy>, Unknown>) -> Rc<Policy> {
+    Rc::new(match policy {
+        Ok(compiled) => Policy::new(Arc::clone(compiled), compiled.document()),
+        Err(unknown) => Policy::unreadable(unknown.to_string()),
+    })
 }
 
-fn insert(mut entity: Entity, tags: &[Tag], input: &AccountInput, account: &mut Account) {
+fn insert(mut entity: Entity, input: &snapshot::Account, account: &mut Account) {
     let (facts, arn) = (input.facts.as_ref(), Rc::clone(&entity.arn));
-    let tags = tags.iter().chain(facts.and_then(|f| f.tags.get(&*arn)).into_iter().flatten());
-    entity.tags = tags.map(|tag| (tag.key.clone(), tag.value.clone())).collect();
+    let tags = facts.and_then(|facts| facts.tags.get(&*arn)).into_iter().flatten();
+    entity.tags.extend(tags.map(|tag| (tag.key.clone(), tag.value.clone())));
     entity.credentials = facts.map(|facts| facts.users.get(&*arn).copied().unwrap_or_default());
     entity.is_disabled = facts.is_some_and(|facts| facts.disabled.contains(&*arn));
     entity.is_original = true;

@@ -1,11 +1,14 @@
 //! Compares two versions of an account: identity policies and trust policies.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{AccessChange, CompareScope, Comparison, Effort, SearchLimit, isolate_policy};
-use crate::reachability::{
-    account::{Account, Member},
-    documents::policies,
+use crate::{
+    reachability::documents::policies,
+    snapshot::{Account, Member, Unknown},
 };
 use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, Principal, PrincipalKind,
@@ -36,12 +39,12 @@ fn compare_with_effort(
     // Users and roles are also resources, which any policy can select by their tags.
     let resource_keys: Vec<String> =
         members.iter().flat_map(|member| member.changed_tags("ResourceTag")).collect();
-    let roles: BTreeSet<&String> = old.trust.keys().chain(new.trust.keys()).collect();
+    let roles: BTreeSet<&String> =
+        old.known_trust().chain(new.known_trust()).map(|(arn, _)| arn).collect();
     let roles: Vec<Trust<'_>> = roles.into_iter().map(|role| Trust::new(accounts, role)).collect();
     let mut documents = roles.iter().flat_map(|role| &role.documents);
     let trusts_id = documents.any(|d| d.aws_principals().any(|name| name.starts_with('A')));
-    let lacks_trust =
-        new.members.iter().any(|m| m.is_any_session() && !new.trust.contains_key(&*m.arn));
+    let lacks_trust = new.roles().any(|role| new.trust(role).is_err());
     let mut total = Comparison::default();
     for member in members.iter().filter(|member| is_selected(member.arn)) {
         let may_be_trusted =
@@ -67,8 +70,44 @@ fn compare_with_effort(
             }
         }
     }
+    let unknown_principals = unknown_principals(accounts, only);
+    if !unknown_principals.is_empty() {
+        total.merge(Comparison {
+            unknown_principals,
+            ..Comparison::unknown(SearchLimit::UnknownPolicy)
+        });
+    }
     total.differences.sort_by_key(|difference| difference.change);
     total
+}
+
+/// Returns the members that cannot be compared. A policy that is unknown in both versions counts,
+/// because it may have changed. An unknown trust policy can name anyone, so `only` never hides it.
+pub(super) fn unknown_principals(
+    accounts: [&Account; 2],
+    only: Option<&str>,
+) -> BTreeMap<Arc<str>, Unknown> {
+    let mut all = BTreeMap::new();
+    for account in accounts {
+        for role in account.roles() {
+            all.extend(unknown_trust(accounts, role).map(|reason| (Arc::clone(role), reason)));
+        }
+        match only.map(|arn| account.member(arn)) {
+            None => all.extend(account.unknown_members().map(|(arn, why)| (Arc::clone(arn), why))),
+            Some(Some(member)) => {
+                all.extend(account.policy_set(&member, None).err().map(|why| (member.arn, why)))
+            }
+            Some(None) => {}
+        }
+    }
+    all
+}
+
+/// Returns the reason why a role's trust policies cannot be compared. A policy that neither version
+/// gives, as a policy directory permits, is not part of the comparison.
+fn unknown_trust(accounts: [&Account; 2], role: &str) -> Option<Unknown> {
+    accounts.iter().find(|account| account.resource_policies.contains_key(role))?;
+    accounts.iter().find_map(|a| a.trust(role).err().filter(|_| a.member(role).is_some()))
 }
 
 /// A role's trust policy in the old and in the new account.
@@ -82,7 +121,8 @@ pub(super) struct Trust<'a> {
 
 impl<'a> Trust<'a> {
     pub(super) fn new(accounts: [&'a Account; 2], arn: &'a str) -> Self {
-        let policies = accounts.map(|account| account.trust.get(arn));
+        let is_known = unknown_trust(accounts, arn).is_none();
+        let policies = accounts.map(|account| account.trust(arn).ok().filter(|_| is_known));
         let documents = policies.iter().flatten().filter_map(|policy| policy.document()).collect();
         let ([before, after], [_, owner]) = (policies.map(|p| p.map(|p| p.text())), accounts);
         Self { arn, owner, policies, documents, is_changed: before != after }
@@ -152,12 +192,16 @@ impl<'a> Versions<'a> {
     }
 
     /// Returns the member's policies in both versions, with the trust policy of `role` if given.
+    /// Both sets are empty for one of the [`unknown_principals`], so that no difference is guessed.
     fn sets(&self, role: Option<&str>) -> [PolicySet; 2] {
         let ([old, new], [before, after]) = (self.accounts, &self.members);
-        [(old, before), (new, after)].map(|(account, member)| {
-            let trust = role.and_then(|role| account.trust.get(role));
-            member.as_ref().map(|member| account.policy_set(member, trust)).unwrap_or_default()
-        })
+        let [before, after] = [(old, before), (new, after)].map(|(account, member)| {
+            let trust = role.and_then(|role| account.trust(role).ok());
+            member
+                .as_ref()
+                .map_or_else(|| Ok(PolicySet::default()), |m| account.policy_set(m, trust))
+        });
+        before.and_then(|before| Ok([before, after?])).unwrap_or_default()
     }
 
     /// Compares what the member can do, other than through the account's trust policies.
@@ -245,7 +289,7 @@ impl<'a> Versions<'a> {
             }
         }
         let sets = self.sets(None);
-        let trust = self.accounts.iter().flat_map(|account| account.trust.values());
+        let trust = self.accounts.iter().flat_map(|account| account.known_trust().map(|(_, p)| p));
         let mut texts = (sets.iter().flat_map(policies).chain(trust))
             .map(|policy| policy.text().to_ascii_lowercase());
         // A JSON escape could spell any key.

@@ -14,7 +14,7 @@ use tidegate_policy::{
 };
 
 use super::{CHANGES, CompareScope, Comparison, Effort, isolate_policy};
-use crate::reachability::{account::Member, who_can::allow_all_policy};
+use crate::{reachability::who_can::allow_all_policy, snapshot::Member};
 
 const OTHER_ALLOW: &str = "with another policy that allows it";
 const IDENTITY_ALLOW: &str =

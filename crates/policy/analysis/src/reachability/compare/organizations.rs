@@ -18,14 +18,16 @@ use self::{
     report::{Collector, Subject},
 };
 use super::{
-    CHANGES, CompareScope, Comparison, Coverage, SearchLimit, accounts::Trust, compare,
-    compare_accounts, compare_all_actions, resource_policy,
+    CHANGES, CompareScope, Comparison, Coverage, SearchLimit,
+    accounts::{Trust, unknown_principals},
+    compare, compare_accounts, compare_all_actions, resource_policy,
 };
-use crate::reachability::{
-    OrganizationAccounts,
-    account::{Account, Member, PolicyLevels},
-    simplify::{has_deny, keys},
-    who_can::foreign_set,
+use crate::{
+    reachability::{
+        simplify::{has_deny, keys},
+        who_can::foreign_set,
+    },
+    snapshot::{Account, Member, PolicyLevels, Snapshot},
 };
 
 mod cache;
@@ -40,7 +42,7 @@ pub use report::{AccessKind, DifferenceGroup, OrganizationComparison};
 /// still examined. Where the full result names a class of callers, such as a trusted account, the
 /// principal is evaluated in its place.
 pub fn compare_organizations(
-    [old, new]: [&OrganizationAccounts; 2],
+    [old, new]: [&Snapshot; 2],
     only: Option<&str>,
     services: &ServiceDefinitions,
 ) -> OrganizationComparison {
@@ -73,6 +75,9 @@ pub fn compare_organizations(
     for account in &accounts {
         // The full result lists the callers of a changed role when it compares that role.
         let may_be_caller = !lists_classes && account.has_new_trust;
+        for arn in unknown_principals(account.versions, only).keys() {
+            comparer.found.report.add_unknown(arn, SearchLimit::UnknownPolicy.description());
+        }
         for (arn, versions) in account.members(only) {
             if may_be_caller || is_read(account.latest().id) && account.is_modified(&arn, &versions)
             {
@@ -87,7 +92,7 @@ pub fn compare_organizations(
     comparer.found.finish()
 }
 
-fn organization_id(all: &OrganizationAccounts, account: AccountId) -> Option<&str> {
+fn organization_id(all: &Snapshot, account: AccountId) -> Option<&str> {
     Some(all.accounts.get(&account)?.organization.as_ref()?.id())
 }
 
@@ -146,10 +151,13 @@ impl<'a> AccountChange<'a> {
     /// Returns `true` if a member was created, deleted or changed in IAM.
     fn is_modified(&self, arn: &str, versions: &[Option<Member>; 2]) -> bool {
         let [before, after] = zip(self.versions, versions.each_ref()).map(|(account, member)| {
-            let Member { principal, identity, boundary, .. } = member.as_ref()?;
-            let trust = account.trust.get(arn).map(|policy| policy.text());
+            let member @ Member { principal, .. } = member.as_ref()?;
+            let own = account.policy_set(member, None).map(|set| {
+                [set.identity.as_slice(), set.boundary.as_slice()].map(|list| texts(list).concat())
+            });
+            let trust = account.trust(arn).ok().map(|policy| policy.text());
             let principal = Principal { organization: None, ..principal.clone() };
-            Some((principal, texts(identity), texts(boundary.as_slice()), trust))
+            Some((principal, own, trust))
         });
         before != after
     }
@@ -232,7 +240,7 @@ impl Comparer<'_> {
         let subject = Subject::Principal(latest, None);
         if !self.found.report.moved.is_empty() {
             let set = home.latest().policy_set(latest, None);
-            if set.all().any(|policy| uses_resource_path(policy) || uses_other_path(policy)) {
+            if set.is_ok_and(|set| set.all().any(|p| uses_resource_path(p) || uses_other_path(p))) {
                 self.found.report.add_unknown(&latest.arn, SearchLimit::Position.description());
             }
         }
@@ -314,18 +322,21 @@ impl Comparer<'_> {
         let role = if let AccessKind::Role(arn) = kind { Some(arn.as_str()) } else { None };
         let owners = owner.map_or([None; 2], |owner| owner.versions.map(Some));
         let sets = zip(zip(home.versions, member), owners).map(|((home, member), owner)| {
-            let trust = owner.zip(role).and_then(|(owner, role)| owner.trust.get(role));
+            let trust = owner.zip(role).and_then(|(owner, role)| owner.trust(role).ok());
             let rcps = owner.map(|owner| owner.resource_control_for(role.unwrap_or("*")));
             let resource_control = rcps.unwrap_or_default();
-            let mut set = PolicySet { resource_control, ..home.policy_set(member, trust) };
+            let mut set = PolicySet { resource_control, ..home.policy_set(member, trust).ok()? };
             if *kind == AccessKind::ResourcePolicy {
                 set.resource.clone_from(&self.grant);
                 // Within an account, the grant replaces the member's own allows.
                 let is_foreign = owner.is_some_and(|owner| owner.id != home.id);
                 set.identity.retain(|policy| is_foreign || has_deny(policy));
             }
-            set
+            Some(set)
         });
+        let [Some(before), Some(after)] = sets else {
+            return Rc::new(Comparison::unknown(SearchLimit::UnknownPolicy));
+        };
         let scope = CompareScope {
             owner: owner.map(|owner| owner.latest().id),
             policy_must_allow: role.is_some(),
@@ -334,7 +345,7 @@ impl Comparer<'_> {
             services: self.services.clone(),
             ..CompareScope::for_member(latest)
         };
-        self.cache.compare(member, sets, owner.map(|owner| owner.versions), &scope)
+        self.cache.compare(member, [before, after], owner.map(|owner| owner.versions), &scope)
     }
 
     /// Finds the effects on callers whose own policies are not in the export.
@@ -345,7 +356,7 @@ impl Comparer<'_> {
         let (mut results, has_moves) = (BTreeMap::new(), !self.found.report.moved.is_empty());
         for account in self.accounts {
             let id = account.latest().id;
-            let mut policies = account.rcps().chain(account.latest().trust.values());
+            let mut policies = account.rcps().chain(account.latest().known_trust().map(|(_, p)| p));
             if has_moves
                 && policies.any(|p| uses_other_path(p) || account.is_moved && uses_resource_path(p))
             {

@@ -6,7 +6,10 @@ use std::{
 };
 
 use super::CHANGES;
-use crate::reachability::{prove::Outcome, symbolic::Verdict, witness::Witness};
+use crate::{
+    reachability::{prove::Outcome, symbolic::Verdict, witness::Witness},
+    snapshot::Unknown,
+};
 
 /// The direction of a change in access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -90,6 +93,10 @@ pub enum SearchLimit {
     Position,
     /// An organization export lacks an account's users and roles.
     UnreadAccount,
+    /// A policy or group is missing from the input, or a policy is invalid.
+    UnknownPolicy,
+    /// An export has no list of roles.
+    NoRoles,
 }
 
 impl SearchLimit {
@@ -108,6 +115,8 @@ impl SearchLimit {
             Self::Attributes => "a principal's tags or ID changed, and a policy may refer to them",
             Self::Position => "a policy tests an organization path or attribute that changed",
             Self::UnreadAccount => "the account was not read",
+            Self::UnknownPolicy => "a policy or group is missing or invalid",
+            Self::NoRoles => "the export has no `RoleDetailList`",
             Self::UniqueId => "a policy names an ID, which the principal's ARN does not determine",
         }
     }
@@ -120,6 +129,8 @@ pub struct Comparison {
     pub differences: Vec<Difference>,
     /// Reasons why `differences` may lack further examples of a change that it contains.
     pub limits: BTreeSet<SearchLimit>,
+    /// The users and roles that could not be compared, by ARN.
+    pub unknown_principals: BTreeMap<Arc<str>, Unknown>,
     /// The changes that are not proved to be absent, other than by a difference, and why.
     pub(super) unproved: BTreeMap<AccessChange, SearchLimit>,
 }
@@ -135,6 +146,7 @@ impl Comparison {
         self.differences.extend(other.differences);
         self.limits.extend(other.limits.into_iter().chain(other.unproved.values().copied()));
         self.unproved.extend(other.unproved);
+        self.unknown_principals.extend(other.unknown_principals);
     }
 
     /// Like [`Self::merge`], for requests that overlap with those compared so far. Omits the
@@ -164,6 +176,22 @@ impl Comparison {
             }
             None => self.differences.push(new),
         }
+    }
+
+    /// Lists only the actions for which `keep` returns `true`. Actions are examples, so a change
+    /// for which none remains becomes unknown.
+    pub fn retain_actions(&mut self, keep: impl Fn(&str) -> bool) {
+        self.differences.retain_mut(|difference| {
+            self.unproved.entry(difference.change).or_insert(SearchLimit::Unconfirmed);
+            difference.actions.retain(|action| keep(action));
+            !difference.actions.is_empty()
+        });
+    }
+
+    /// Records that a comparison with further policies has proved `change` to be absent.
+    pub fn rule_out(&mut self, change: AccessChange) {
+        self.differences.retain(|difference| difference.change != change);
+        self.unproved.remove(&change);
     }
 
     /// Records the assumption on which all differences depend.

@@ -2,14 +2,16 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use crate::reachability::{
-    account::{ANY_SESSION, Member},
-    caller::{self, Caller, CallerKind},
-    dimension::example,
-    documents::{DocumentCache, policies},
-    glob::Glob,
-    known::Unknowns,
-    who_can::allow_all_policy,
+use crate::{
+    reachability::{
+        caller::{self, Caller, CallerKind},
+        dimension::example,
+        documents::{DocumentCache, policies},
+        glob::Glob,
+        known::Unknowns,
+        who_can::allow_all_policy,
+    },
+    snapshot::{ANY_SESSION, Member},
 };
 use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{

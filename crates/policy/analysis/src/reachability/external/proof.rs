@@ -9,15 +9,18 @@ use tidegate_policy::{
 };
 
 use super::{Exposure, ExternalAccess, ExternalAccessReport, TrustZone, restricting_conditions};
-use crate::reachability::{
-    account::Account,
-    compare::{SearchLimit, literal_glob},
-    documents::DocumentCache,
-    glob::{Glob, Step},
-    prove::{Budget, CallerClass, Proof, Query, all_classes},
-    symbolic::evaluate_witness,
-    who_can::foreign_set,
-    witness::Witness,
+use crate::{
+    reachability::{
+        compare::{SearchLimit, literal_glob},
+        documents::DocumentCache,
+        glob::{Glob, Step},
+        prove::{Budget, CallerClass, Proof, Query, all_classes},
+        simplify::has_deny,
+        symbolic::evaluate_witness,
+        who_can::foreign_set,
+        witness::Witness,
+    },
+    snapshot::Account,
 };
 
 /// A resource to analyze.
@@ -46,6 +49,10 @@ pub(super) fn complete(
         return;
     };
     classes.retain(|class| class.caller.principal.account.is_none_or(|a| !trusted.contains(&a)));
+    let has_rcps = set.resource_control.iter().flatten().any(|policy| has_deny(policy));
+    let is_exempt = |class: &CallerClass| has_rcps && class.caller.principal.service_linked;
+    classes.sort_by_key(is_exempt);
+    let public_classes = classes.iter().filter(|class| class.is_public() && !is_exempt(class));
     let itself = literal_glob(resource.arn);
     let within = |separator| {
         Glob::from_steps(itself.steps().iter().copied().chain([Step::Char(separator), Step::Star]))
@@ -65,24 +72,23 @@ pub(super) fn complete(
     for finding in &mut report.findings {
         let action = [literal_glob(finding.witness.action.lower())];
         let path = [literal_glob(&finding.witness.resource)];
-        let members = classes.iter().filter(|c| c.is_public() && finding.caller.represents(c));
+        let members = public_classes.clone().filter(|c| finding.caller.represents(c));
         let query = Query { actions: &action, resources: &path, ..public };
         finding.public = query.prove(members, &budget).witness().is_some();
     }
-    let public_classes = classes.iter().filter(|class| class.is_public());
     for (class, query, is_public) in (public_classes.map(|class| (class, public, true)))
         .chain(classes.iter().map(|class| (class, query, false)))
     {
         let exposure = match class.caller.principal.kind {
             _ if is_public => Exposure::Public,
-            PrincipalKind::Service => Exposure::Any,
+            kind if kind == PrincipalKind::Service || is_exempt(class) => Exposure::Any,
             _ => Exposure::Account,
         };
         let is_listed = |f: &ExternalAccess| f.exposure() <= exposure && f.caller.covers(class);
         if report.findings.iter().any(is_listed) {
             continue;
         }
-        let excluded = if exposure == Exposure::Any {
+        let excluded = if exposure == Exposure::Any && !is_exempt(class) {
             internal_to_services.as_slice()
         } else {
             query.excluded
@@ -93,6 +99,7 @@ pub(super) fn complete(
             Proof::Unknown(limit) => report.add_unknown(resource.arn, exposure, limit),
             Proof::Refuted(witness) => {
                 let access = finding(&set, resource.arn, class, *witness);
+                let access = ExternalAccess { is_service_linked: is_exempt(class), ..access };
                 report.findings.push(ExternalAccess { public: is_public, ..access });
             }
         }
@@ -112,6 +119,7 @@ fn finding(
         resource: resource.to_owned(),
         caller,
         public: false,
+        is_service_linked: false,
         when: decision.verdict(),
         actions: vec![witness.action.to_string()],
         grants: decision.grants,

@@ -1,7 +1,7 @@
 //! Tests for external access to buckets and roles.
 
 use super::*;
-use crate::reachability::AccountDetails;
+use crate::snapshot::AccountDetails;
 use tidegate_policy::{PolicyDocument, PolicyKind, PolicySource};
 
 const BUCKET: &str = "arn:aws:s3:::b";
@@ -149,4 +149,35 @@ fn handles_denies_and_trust_policies() {
         )
     );
     assert_eq!(summarize(role, &trust(r#"{"AWS": "123456789013"}"#, "")), [""; 0]);
+}
+
+#[test]
+fn an_rcp_leaves_only_service_linked_roles() {
+    let compile = |statement: &str, kind| {
+        let text = format!(r#"{{"Version": "2012-10-17", "Statement": [{statement}]}}"#);
+        let document = PolicyDocument::parse(&text, kind).unwrap();
+        Arc::new(CompiledPolicy::compile(PolicySource::Resource("p".into()), &document))
+    };
+    for (denied, expected) in [("s3:*", Outcome::Proved), ("sqs:*", Outcome::Refuted)] {
+        let deny = serde_json::json!({
+            "Effect": "Deny", "Principal": "*", "Action": denied, "Resource": "*",
+        });
+        let rcps = vec![vec![compile(&deny.to_string(), PolicyKind::ResourceControl)]];
+        let account = Account::empty("123456789012".parse().unwrap(), "aws").in_organization(
+            None,
+            Vec::new(),
+            rcps,
+        );
+        for principal in ["*", "999999999999"] {
+            let allow = serde_json::json!({
+                "Effect": "Allow", "Principal": {"AWS": principal}, "Action": "s3:GetObject",
+                "Resource": "*",
+            });
+            let policy = compile(&allow.to_string(), PolicyKind::Resource);
+            let found =
+                external_access(&account, &TrustZone::default(), "arn:aws:s3:::b", &policy, false);
+            assert_eq!(found.outcome(Exposure::Account), expected, "{denied} {principal}");
+            assert_eq!(found.outcome(Exposure::Any), Outcome::Refuted);
+        }
+    }
 }

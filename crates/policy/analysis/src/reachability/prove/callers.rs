@@ -7,11 +7,11 @@ use tidegate_policy::{PolicyDocument, Principal, PrincipalKind, PrincipalPair, i
 
 use crate::{
     reachability::{
-        account::ANY_SESSION,
         caller::{self, Caller, CallerKind},
         known::Unknowns,
     },
     shared_providers,
+    snapshot::ANY_SESSION,
 };
 
 /// Maximum number of classes.

@@ -1,7 +1,7 @@
 //! Tests of effective permissions for a user with a permissions boundary.
 
 use super::*;
-use crate::reachability::AccountDetails;
+use crate::snapshot::AccountDetails;
 
 fn account(policy: &str, boundary: &str) -> Account {
     let text = format!(
@@ -22,7 +22,7 @@ const ALL: &str = r#"{"Effect": "Allow", "Action": "*", "Resource": "*"}"#;
 fn describe_grants(policy: &str, boundary: &str) -> Vec<String> {
     let account = account(policy, boundary);
     let member = account.member("arn:aws:iam::123456789012:user/ada").unwrap();
-    let found = what_can(&account, &member);
+    let found = what_can(&account, &member).unwrap();
     found.grants.iter().map(|g| format!("{} on {}: {}", g.action, g.resource, g.when)).collect()
 }
 
@@ -58,7 +58,7 @@ fn summarizes_services() {
           "Resource": "arn:aws:sqs:eu-west-1:123456789012:q"}"#;
     let account = account(policy, ALL);
     let member = account.member("arn:aws:iam::123456789012:user/ada").unwrap();
-    let found = what_can(&account, &member);
+    let found = what_can(&account, &member).unwrap();
     let names: Vec<&str> = found.services.iter().map(|service| &*service.service).collect();
     assert_eq!(names, ["sqs", "sts"]);
     let sqs = found.services[0].levels[&AccessLevel::Write];
@@ -70,6 +70,6 @@ fn summarizes_services() {
     let actions = grant.actions(Catalog::built_in());
     assert!(actions.iter().all(|action| !action.name.starts_with("Assume")));
     let root = account.member("arn:aws:iam::123456789012:root").unwrap();
-    let root = what_can(&account, &root);
+    let root = what_can(&account, &root).unwrap();
     assert_eq!((root.grants.len(), &root.grants[0].when), (1, &Formula::True));
 }

@@ -7,12 +7,13 @@ use tidegate_policy::{
     Action, CompiledPolicy, Context, PolicySet, Principal, Request, internals::Key,
 };
 
-use super::{
-    AccessEvaluator, PrincipalAccess, Target, add_foreign_access, facts::known_resource, who_can,
-};
-use crate::reachability::{
-    OrganizationAccounts, account::Account, caller::CallerKind, documents::DocumentCache,
-    glob::Glob, simplify::Simplifier, symbolic::resource_glob,
+use super::{AccessEvaluator, PrincipalAccess, Target, add_foreign_access, facts::known_resource, who_can};
+use crate::{
+    reachability::{
+        caller::CallerKind, documents::DocumentCache, glob::Glob, simplify::Simplifier,
+        symbolic::resource_glob,
+    },
+    snapshot::{Account, Snapshot},
 };
 
 /// Like [`who_can`], but evaluates callers from the organization's other accounts with their own
@@ -21,7 +22,7 @@ use crate::reachability::{
 /// If the target has no known owner, each account is analyzed as its owner in turn. The users and
 /// roles of unread accounts are not listed.
 pub fn who_can_in_organization(
-    organization: &OrganizationAccounts,
+    organization: &Snapshot,
     target: &Target<'_>,
 ) -> Vec<PrincipalAccess> {
     let mut finder = Finder { organization, simplifier: Simplifier::default() };
@@ -49,7 +50,7 @@ pub fn who_can_in_organization(
 }
 
 struct Finder<'a> {
-    organization: &'a OrganizationAccounts,
+    organization: &'a Snapshot,
     simplifier: Simplifier,
 }
 
@@ -61,17 +62,16 @@ impl Finder<'_> {
         let target = &Target { owner: Some(owner.id), is_owner_assumed, ..*target };
         let owner = &self.resolve(owner, owner);
         let mut rows = who_can(owner, target);
-        let roles = owner.members.iter().filter(|member| member.is_any_session());
-        if is_any_role && roles.count() == owner.trust.len() {
+        if is_any_role && owner.roles().all(|role| owner.trust(role).is_ok()) {
             // A pattern for the roles of all accounts need not match one in each of them.
             rows.retain(|row| row.role.is_some());
         }
         let mut policies: BTreeMap<Option<String>, &Arc<CompiledPolicy>> = BTreeMap::new();
         for role in rows.iter().map(|row| &row.role) {
-            let policy = role.as_ref().map_or(target.policy, |role| owner.trust.get(role));
+            let policy = role.as_ref().map_or(target.policy, |role| owner.trust(role).ok());
             policies.extend(policy.map(|policy| (role.clone(), policy)));
         }
-        let OrganizationAccounts { accounts, unread } = self.organization;
+        let Snapshot { accounts, unread } = self.organization;
         let is_other = |id: &AccountId| *id != owner.id && !unread.contains_key(id);
         // The rows that assume an allow in a known account are replaced by its actual principals.
         rows.retain(|PrincipalAccess { caller, .. }| {

@@ -1,7 +1,7 @@
 //! Tests of `who_can` on a small account.
 
 use super::*;
-use crate::reachability::AccountDetails;
+use crate::snapshot::AccountDetails;
 
 fn policy(text: &str, kind: PolicyKind, source: PolicySource) -> Arc<CompiledPolicy> {
     Arc::new(CompiledPolicy::compile(source, &PolicyDocument::parse(text, kind).unwrap()))
@@ -126,7 +126,7 @@ fn root_user_cannot_assume_role() {
         "Action": "sts:AssumeRole"}}"#;
     let (mut account, role) = (account(), "arn:aws:iam::123456789012:role/deploy");
     let trust = policy(text, PolicyKind::Trust, PolicySource::Trust("deploy".into()));
-    account.trust.insert(role.to_owned(), trust);
+    account.resource_policies.insert(role.to_owned(), trust.into());
     let rows = who_can(&account, &Target::new("sts:AssumeRole", role));
     assert!(rows.iter().all(|row| row.outcome == Outcome::Proved), "{rows:?}");
 }

@@ -5,9 +5,12 @@ use std::{
     sync::Arc,
 };
 
-use tidegate_account_analysis::{Administrators, search_input};
+use tidegate_account_analysis::{Administrators, snapshot_account};
 use tidegate_model::AccountState;
-use tidegate_policy_analysis::escalation::{AccountInput, Goal, Options};
+use tidegate_policy_analysis::{
+    escalation::{Goal, Options},
+    snapshot::Account,
+};
 use tidegate_service::View;
 
 use crate::{context::Context, error::ApiError, limits::CachedSearch, operation::Queue};
@@ -28,7 +31,7 @@ pub(crate) async fn find_administrators(
     let (cache, now, salt) = (Arc::clone(&cx.limits().searches), cx.now(), cx.random_id());
     let has_time = cx.timer(cx.remaining() / 2);
     let job = cx.limits().queues.run(Queue::Analysis, cx.tenancy(id), |cancellation| async move {
-        let Ok(input) = search_input(&view, &account, now) else { return Arc::default() };
+        let Ok(input) = snapshot_account(&view, &account, now) else { return Arc::default() };
         let cached = cache.get(id, now);
         let salt = cached.as_ref().map_or(salt, |cached| cached.salt);
         let fingerprint = fingerprint(salt, &input);
@@ -53,12 +56,9 @@ pub(crate) async fn find_administrators(
 }
 
 /// Hashes everything that a search reads. The secret `salt` keeps a tenant from finding collisions.
-fn fingerprint(salt: [u8; 16], input: &AccountInput) -> u64 {
+fn fingerprint(salt: [u8; 16], input: &Account) -> u64 {
     let mut hasher = DefaultHasher::new();
-    let paths = input.organization.as_ref().map(|organization| organization.paths());
-    (salt, &input.details, &input.facts, input.is_management, paths).hash(&mut hasher);
-    for level in input.service_control.iter().chain(&input.resource_control) {
-        level.iter().map(|policy| policy.text()).collect::<Vec<_>>().hash(&mut hasher);
-    }
+    salt.hash(&mut hasher);
+    input.fingerprint(&mut hasher);
     hasher.finish()
 }

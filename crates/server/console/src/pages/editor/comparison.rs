@@ -10,15 +10,18 @@ use tidegate_policy::{
     catalog::{self, ServiceDefinitions},
     wildcard_matches,
 };
-use tidegate_policy_analysis::reachability::{
-    CompareScope, Comparison, Difference, SearchLimit, Unknowns, compare_while,
-    compare_with_resource_policy,
+use tidegate_policy_analysis::{
+    reachability::{
+        AccessChange, CompareScope, Comparison, Difference, Outcome, SearchLimit, Unknowns,
+        compare_while, compare_with_resource_policy, may_allow_action,
+    },
+    snapshot::PolicyLevels,
 };
 
 use crate::{context::PageContext, node::ConsoleError};
 
 /// A comparison returns its partial results after this long.
-const COMPARISON_TIME_MAX: Duration = Duration::from_secs(10);
+pub(super) const COMPARISON_TIME_MAX: Duration = Duration::from_secs(10);
 /// Maximum number of action patterns per principal. Partitioning them cannot be interrupted.
 const PATTERNS_MAX: usize = 1_000;
 
@@ -30,7 +33,42 @@ pub(super) async fn run_with_timeout(
     ctx.compute_within(COMPARISON_TIME_MAX, work).await
 }
 
-pub(super) fn compare_for_principal(
+/// Like [`compare_for_principal`], but omits the differences that `scps` rule out. They are only a
+/// filter, so their text cannot appear in a condition or an example.
+///
+/// Unless `is_representative`, the result also stands for principals that the conditions of `scps`
+/// may treat differently, and those conditions are not evaluated.
+pub(super) fn compare_within(
+    scps: &PolicyLevels,
+    (principal, is_representative): (&ResolvedCaller, bool),
+    after: &PolicySet,
+    definitions: ServiceDefinitions,
+    should_continue: &dyn Fn() -> bool,
+) -> Comparison {
+    let mut found =
+        compare_for_principal(principal, after.clone(), definitions.clone(), should_continue);
+    if scps.is_empty() || principal.principal.service_linked || found.differences.is_empty() {
+        return found;
+    }
+    let guarded = if is_representative {
+        let guard = |set: &PolicySet| PolicySet { service_control: scps.clone(), ..set.clone() };
+        let before = ResolvedCaller::new(principal.principal.clone(), guard(&principal.policies));
+        compare_for_principal(&before, guard(after), definitions, should_continue)
+    } else {
+        Comparison::unknown(SearchLimit::Callers)
+    };
+    found.retain_actions(|action| {
+        !should_continue() || action.contains(['*', '?']) || may_allow_action(scps, action)
+    });
+    for change in [AccessChange::Widened, AccessChange::Narrowed] {
+        if guarded.outcome(change) == Outcome::Proved {
+            found.rule_out(change);
+        }
+    }
+    found
+}
+
+fn compare_for_principal(
     principal: &ResolvedCaller,
     after: PolicySet,
     definitions: ServiceDefinitions,
@@ -47,7 +85,8 @@ pub(super) fn compare_for_principal(
             }
         }
     }
-    let all: Vec<Statement> = sets.iter().flat_map(policies).flat_map(|p| statements(p)).collect();
+    let all: Vec<Statement> =
+        sets.iter().flat_map(PolicySet::all).flat_map(|p| statements(p)).collect();
     let all: BTreeSet<&str> =
         all.iter().flat_map(|s| s.actions.listed()).map(|pattern| &**pattern).collect();
     if all.len() > PATTERNS_MAX {
@@ -128,8 +167,7 @@ fn policies(set: &PolicySet) -> impl Iterator<Item = &Arc<CompiledPolicy>> {
 }
 
 fn statements(policy: &CompiledPolicy) -> Vec<Statement> {
-    let document = PolicyDocument::parse(policy.text(), PolicyKind::Identity);
-    document.map(|document| document.statements().to_vec()).unwrap_or_default()
+    policy.document().map(|document| document.statements().to_vec()).unwrap_or_default()
 }
 
 /// Returns a pattern's service prefix in lowercase, or `None` if it can match several services.
@@ -195,7 +233,6 @@ fn allow_policy(actions: &[&str]) -> Option<Arc<CompiledPolicy>> {
 #[cfg(test)]
 mod tests {
     use tidegate_policy::{Principal, aws_managed};
-    use tidegate_policy_analysis::reachability::{AccessChange, Outcome};
 
     use super::*;
 

@@ -7,10 +7,16 @@ use std::{
 };
 
 use tidegate_model::{AccountState, EntityKind, ResolvedCaller};
-use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource};
-use tidegate_policy_analysis::reachability::{
-    AccessChange, CompareScope, Comparison, Difference, SearchLimit, Verdict, compare_policies,
-    isolate_policy,
+use tidegate_policy::{
+    CompiledPolicy, Effect, PolicyDocument, PolicyKind, PolicySet, PolicySource, PrincipalKind,
+    authorize, iam_arn,
+};
+use tidegate_policy_analysis::{
+    reachability::{
+        AccessChange, CompareScope, Comparison, Difference, SearchLimit, Verdict, compare_policies,
+        isolate_policy, may_allow_action,
+    },
+    snapshot::PolicyLevels,
 };
 
 use super::{comparison, target::Target, usage::Usage};
@@ -18,7 +24,7 @@ use crate::{
     conditions,
     context::PageContext,
     humanize::{count, join_names, short_name},
-    node::ConsoleError,
+    node::{ConsoleError, Snapshot},
 };
 
 /// No new comparison starts after this many milliseconds.
@@ -51,6 +57,17 @@ pub(super) struct ImpactRow {
 struct PrincipalClass {
     sample: Arc<ResolvedCaller>,
     arns: Vec<Arc<str>>,
+}
+
+/// The principals that a draft applies to.
+struct Affected {
+    /// The classes, largest first. Their policy sets have no guardrails.
+    classes: Vec<PrincipalClass>,
+    total: usize,
+    /// The account's SCPs. Its RCPs rule nothing out, since they govern only its own resources.
+    scps: PolicyLevels,
+    /// The names of the principals whose policies are unknown.
+    unknown: Vec<String>,
 }
 
 impl Impact {
@@ -128,7 +145,10 @@ impl Impact {
                 .iter()
                 .map(|caller| describe_caller(caller, account.as_str()))
                 .collect();
-            let change = access_change(&join_names(&callers), &difference);
+            let mut change = access_change(&join_names(&callers), &difference);
+            if is_denied_by_rcps(ctx, &difference) {
+                change.summary += ", but a resource control policy may deny it";
+            }
             match difference.change {
                 AccessChange::Widened => self.gains.push(change),
                 AccessChange::Narrowed if target.arn.is_some() => self.losses.push(change),
@@ -144,23 +164,38 @@ impl Impact {
         draft: &Arc<CompiledPolicy>,
     ) -> Result<(), ConsoleError> {
         ctx.require("iam:GetAccountAuthorizationDetails", "*")?;
-        let account = ctx.node.snapshot("GetAccountAuthorizationDetails", None).await?.account;
+        let snapshot = ctx.node.snapshot("GetAccountAuthorizationDetails", None).await?;
         let policy = Arc::clone(draft);
-        let classes = ctx.compute(move || classes(&account, &policy)).await?;
-        let total: usize = classes.iter().map(|class| class.arns.len()).sum();
+        let classified = ctx.compute_within(comparison::COMPARISON_TIME_MAX, move |more| {
+            classify(&snapshot, &policy, more)
+        });
+        let Affected { classes, total, scps: levels, unknown } = classified.await??;
+        let is_uniform = !levels.iter().flatten().any(|policy| is_principal_specific(policy));
+        if !unknown.is_empty() {
+            self.notes.insert(format!(
+                "The effect on {} is unknown: a policy is missing or invalid.",
+                join_names(&unknown)
+            ));
+        }
         let (start, mut compared, mut usage) = (ctx.node.system_time().0, 0, Usage::default());
         for PrincipalClass { sample, arns } in classes {
             let after = with_draft(&sample.policies, draft);
             let (principal, policies) = (Arc::clone(&sample), after.clone());
-            let services = ctx.viewer.services.clone();
+            let (services, scps) = (ctx.viewer.services.clone(), levels.clone());
+            let is_representative = is_uniform || arns.len() == 1;
             let comparison = comparison::run_with_timeout(ctx, move |should_continue| {
-                comparison::compare_for_principal(&principal, policies, services, should_continue)
+                let principal = (&*principal, is_representative);
+                comparison::compare_within(&scps, principal, &policies, services, should_continue)
             })
             .await?;
             let names = join_names(&arns.iter().map(|arn| short_name(arn)).collect::<Vec<_>>());
             for mut difference in self.differences(comparison) {
                 comparison::shorten_example(&mut difference, [&sample.policies, &after]);
                 let mut change = access_change(&names, &difference);
+                let example = difference.witness.action.as_str();
+                if !sample.principal.service_linked && !may_allow_action(&levels, example) {
+                    change.example.clear();
+                }
                 if difference.change == AccessChange::Widened {
                     self.gains.push(change);
                 } else {
@@ -180,8 +215,11 @@ impl Impact {
         self.is_complete &= compared == total;
         self.notes.insert(match total {
             0 => "This policy does not apply to any user or role.".to_owned(),
-            _ if compared == total => {
-                format!("Analyzed {}, including their other policies.", count(total, "principal"))
+            _ if compared + unknown.len() == total => {
+                format!(
+                    "Analyzed {}, including their other policies.",
+                    count(compared, "principal")
+                )
             }
             _ => format!(
                 "Analyzed only {compared} of {} within the time limit.",
@@ -216,6 +254,19 @@ fn compile(
     let document = PolicyDocument::parse(text, kind)
         .map_err(|error| ConsoleError::invalid(format!("The policy is not valid: {error}")))?;
     Ok(Arc::new(CompiledPolicy::compile(source.clone(), &document)))
+}
+
+/// Returns `true` if the account's RCPs deny the example of a gain on one of its roles.
+fn is_denied_by_rcps(ctx: &PageContext<'_>, difference: &Difference) -> bool {
+    let Some(member) = &ctx.viewer.membership else { return false };
+    let mut witness = difference.witness.clone();
+    if witness.principal.account == Some(ctx.viewer.account) {
+        witness.principal.organization = Some(Arc::clone(&member.organization));
+    }
+    let set =
+        PolicySet { resource_control: member.resource_control.clone(), ..PolicySet::default() };
+    difference.change == AccessChange::Widened
+        && authorize(&set, &witness.request()).effect == Effect::ExplicitDeny
 }
 
 /// Returns a display name for a caller of a role. The analysis uses two placeholder ARNs to
@@ -298,34 +349,48 @@ fn affected_principals(
 
 /// Groups principals that have the same policies, unless one of those policies depends on the
 /// principal.
-fn classes(account: &AccountState, draft: &Arc<CompiledPolicy>) -> Vec<PrincipalClass> {
-    let is_principal_specific = |policy: &CompiledPolicy| {
-        let text = policy.text().to_ascii_lowercase();
-        PRINCIPAL_SPECIFIC_MARKERS.iter().any(|marker| text.contains(marker))
-    };
-    let (mut classes, mut cache, is_draft_specific) =
-        (BTreeMap::new(), BTreeMap::new(), is_principal_specific(draft));
-    for (kind, name) in affected_principals(account, draft.source()) {
-        let found = match kind {
-            EntityKind::Role => account
-                .role(&name)
-                .and_then(|role| account.resolve_role_session(&role.value.id, "decision")),
-            _ => account.resolve_user(&name),
+fn classify(
+    snapshot: &Snapshot,
+    draft: &Arc<CompiledPolicy>,
+    should_continue: &dyn Fn() -> bool,
+) -> Result<Affected, ConsoleError> {
+    let account = snapshot.for_analysis()?;
+    let affected = affected_principals(&snapshot.account, draft.source());
+    let (mut classes, mut cache, mut unknown) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    let is_draft_specific = is_principal_specific(draft);
+    for member in account.members.iter().take_while(|_| should_continue()) {
+        let is_role = member.principal.kind == PrincipalKind::AssumedRole;
+        let kind = if is_role { EntityKind::Role } else { EntityKind::User };
+        let (name, arn) =
+            (iam_arn::name(&member.arn).to_ascii_lowercase(), Arc::clone(&member.arn));
+        if !affected.contains(&(kind, name.clone())) {
+            continue;
+        }
+        let Ok(mut set) = account.policy_set(member, None) else {
+            unknown.push(short_name(&arn).to_owned());
+            continue;
         };
-        let Some(sample) = found else { continue };
-        let (set, arn) = (&sample.policies, Arc::clone(&sample.principal.principal_arn));
+        (set.service_control, set.resource_control) = (Vec::new(), Vec::new());
         let mut policies = set.identity.iter().chain(&set.boundary);
         let sources: Vec<_> = policies.clone().map(|policy| policy.source().clone()).collect();
         let needs_own_class = is_draft_specific
+            || member.principal.service_linked
             || policies.any(|p| {
                 *cache.entry(p.source().clone()).or_insert_with(|| is_principal_specific(p))
             });
         let key = (kind, sources, set.boundary.is_some(), needs_own_class.then_some(name));
+        let sample =
+            Arc::new(ResolvedCaller::new(member.with_session_name("decision").principal, set));
         classes.entry(key).or_insert(PrincipalClass { sample, arns: Vec::new() }).arns.push(arn);
     }
     let mut classes: Vec<PrincipalClass> = classes.into_values().collect();
     classes.sort_by_key(|class| core::cmp::Reverse(class.arns.len()));
-    classes
+    Ok(Affected { classes, total: affected.len(), scps: account.service_control, unknown })
+}
+
+fn is_principal_specific(policy: &CompiledPolicy) -> bool {
+    let text = policy.text().to_ascii_lowercase();
+    PRINCIPAL_SPECIFIC_MARKERS.iter().any(|marker| text.contains(marker))
 }
 
 /// Replaces every occurrence of the edited policy with the draft, or adds the draft if it is new.

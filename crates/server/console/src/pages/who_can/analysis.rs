@@ -6,16 +6,16 @@ use std::{
 };
 
 use tidegate_base::{AccountId, ArnRef};
-use tidegate_model::{Membership, ResolvedCaller, record::Role};
-use tidegate_policy::{
-    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal, iam_arn,
+use tidegate_model::record::Role;
+use tidegate_policy::{PolicySource, Principal, PrincipalKind, iam_arn};
+use tidegate_policy_analysis::{
+    reachability::{
+        Caller, CallerKind, Formula, Outcome, PrincipalAccess, Registered, Target, Verdict,
+        who_can_while,
+    },
+    snapshot::{Account, Member},
 };
 use tidegate_policy_analysis::escalation::admits_anyone;
-use tidegate_policy_analysis::reachability::{
-    Account, Caller, CallerKind, Formula, Member, Outcome, PrincipalAccess, Registered, Target,
-    Verdict, who_can_while,
-};
-use tidegate_service::guardrails;
 
 use super::{
     chains::DirectAccess,
@@ -38,6 +38,8 @@ pub(super) enum Ownership {
 
 pub(super) struct Analysis {
     pub(super) snapshot: Snapshot,
+    /// The whole account, with its SCPs and RCPs.
+    pub(super) model: Arc<Account>,
     pub(super) question: Question,
     pub(super) ownership: Ownership,
     /// Lowercase text that the names of principals must contain.
@@ -48,20 +50,13 @@ pub(super) struct Analysis {
 
 impl Analysis {
     pub(super) fn run(&self, should_continue: &dyn Fn() -> bool) -> Findings {
-        let (state, checks) = (&self.snapshot.account, &self.question.checks);
-        let (listed, unlisted): (Vec<_>, Vec<_>) =
-            state.roles().map(|role| &role.value).partition(|role| self.matches(&role.name));
-        // The analysis reads the session name `*` as any session.
-        let session = |role: &&Role| state.resolve_role_session(&role.id, "*");
-        let users = state.users().filter(|user| self.matches(&user.value.name));
-        let users =
-            users.filter_map(|user| state.resolve_user(&user.value.name.to_ascii_lowercase()));
-        let mut account =
-            self.account(users.chain(listed.iter().filter_map(session)), should_continue);
+        let checks = &self.question.checks;
+        let is_listed = |member: &Member| self.matches(short_name(&member.arn));
+        let account = self.account(is_listed);
         let mut findings = Findings { is_timed_out: !should_continue(), ..Findings::default() };
         let mut direct: Vec<_> = checks.iter().map(|_| DirectAccess::default()).collect();
         for (check, direct) in checks.iter().zip(&mut direct) {
-            let (found, is_timed_out) = self.evaluate(&mut account, check, should_continue);
+            let (found, is_timed_out) = self.evaluate(&account, check, should_continue);
             findings.is_timed_out |= is_timed_out;
             for access in found.into_iter().filter(|access| self.passes_filter(access.caller())) {
                 let is_own = self.is_own(access.caller());
@@ -73,10 +68,11 @@ impl Analysis {
             }
         }
         // A chain can end at a role that the name filter hides.
-        if !unlisted.is_empty() {
-            account = self.account(unlisted.iter().filter_map(session), should_continue);
+        let account =
+            self.account(|m| m.principal.kind == PrincipalKind::AssumedRole && !is_listed(m));
+        if account.roles().next().is_some() {
             for (check, direct) in checks.iter().zip(&mut direct) {
-                let (found, _) = self.evaluate(&mut account, check, should_continue);
+                let (found, _) = self.evaluate(&account, check, should_continue);
                 for access in found.iter().filter(|access| !self.passes_filter(access.caller())) {
                     direct.add(access, self.is_own(access.caller()));
                 }
@@ -107,13 +103,14 @@ impl Analysis {
         let check = Check { action: "sts:AssumeRole".to_owned(), resource: role.to_owned() };
         let analysis = Self {
             snapshot: self.snapshot.clone(),
+            model: Arc::clone(&self.model),
             question: Question { resource: role.into(), phrase: String::new(), checks: Vec::new() },
             ownership: Ownership::Iam,
             name_filter: String::new(),
             after: String::new(),
         };
-        let mut account = analysis.account(core::iter::empty(), should_continue);
-        let (mut found, _) = analysis.evaluate(&mut account, &check, should_continue);
+        let account = analysis.account(|_| false);
+        let (mut found, _) = analysis.evaluate(&account, &check, should_continue);
         found.retain(|access| {
             let caller = access.caller();
             caller.kind != CallerKind::Service && !self.is_own(caller) && self.passes_filter(caller)
@@ -124,12 +121,13 @@ impl Analysis {
     /// Returns those who may pass `check` directly, and whether the time limit left any out.
     fn evaluate(
         &self,
-        account: &mut Account,
+        account: &Account,
         check: &Check,
         should_continue: &dyn Fn() -> bool,
     ) -> (Vec<Access>, bool) {
-        set_guardrails(account, self.snapshot.membership().as_deref());
         let mut rows = self.who_can(account, check, should_continue);
+        // For a pattern, the page already warns that trust policies are not evaluated.
+        rows.retain(|row| row.unknown.is_none() || row.role.is_none() || self.role().is_some());
         let (is_stopped, count) = (!should_continue(), rows.len());
         rows.retain(|row| {
             let is_blank = row.outcome == Outcome::Unknown && row.grants.is_empty();
@@ -169,7 +167,7 @@ impl Analysis {
             .collect();
         let mut account = account.clone();
         account.members.retain(|m| iam_arn::is_root(&m.arn) || detailed.contains(&*m.arn));
-        set_guardrails(&mut account, None);
+        (account.service_control, account.resource_control) = (Vec::new(), Vec::new());
         let rows = self.who_can(&account, check, should_continue);
         let unguarded: BTreeMap<_, _> = rows.iter().map(|row| (&*row.caller.name, row)).collect();
         for Access { result, is_limited, .. } in found {
@@ -230,33 +228,11 @@ impl Analysis {
         }
     }
 
-    /// Prepares an account whose members are the root user and `callers`.
-    fn account(
-        &self,
-        callers: impl Iterator<Item = Arc<ResolvedCaller>>,
-        should_continue: &dyn Fn() -> bool,
-    ) -> Account {
-        let state = &self.snapshot.account;
-        let organization = self.snapshot.membership().map(|m| Arc::clone(&m.organization));
-        let member = |caller: &ResolvedCaller| Member {
-            arn: Arc::clone(&caller.principal.principal_arn),
-            principal: Principal { organization: organization.clone(), ..caller.principal.clone() },
-            identity: caller.policies.identity.clone(),
-            boundary: caller.policies.boundary.clone(),
-        };
-        let root = Principal::root(state.id()).in_partition(state.partition());
-        let mut members = vec![member(&ResolvedCaller::new(root, PolicySet::default()))];
-        members.extend(callers.take_while(|_| should_continue()).map(|caller| member(&caller)));
-        let trust = self.trust_policy().map(|policy| (self.question.resource.clone(), policy));
-        Account {
-            id: state.id(),
-            members,
-            trust: trust.into_iter().collect(),
-            organization,
-            service_control: Vec::new(),
-            resource_control: Vec::new(),
-            services: state.service_definitions().clone(),
-        }
+    /// Returns the account with only its root user, the selected members, and the trust policy of
+    /// the role in question.
+    fn account(&self, is_selected: impl Fn(&Member) -> bool) -> Account {
+        let role = self.role().map(|_| self.question.resource.as_str());
+        self.model.select(is_selected, role)
     }
 
     /// Returns the role in question, if it is one of the account's.
@@ -264,20 +240,6 @@ impl Analysis {
         let name = self.question.role().filter(|_| matches!(self.ownership, Ownership::Iam))?;
         Some(&self.snapshot.account.role(name)?.value)
     }
-
-    fn trust_policy(&self) -> Option<Arc<CompiledPolicy>> {
-        let role = self.role()?;
-        let document = PolicyDocument::parse(&self.snapshot.trust_policy(role), PolicyKind::Trust);
-        let source = PolicySource::Trust(role.name.as_str().into());
-        Some(Arc::new(CompiledPolicy::compile(source, &document.ok()?)))
-    }
-}
-
-/// Gives `account` the SCPs and RCPs of `membership`.
-fn set_guardrails(account: &mut Account, membership: Option<&Membership>) {
-    let guardrails = guardrails(membership, membership);
-    account.service_control = guardrails.service_control.to_vec();
-    account.resource_control = guardrails.resource_control.to_vec();
 }
 
 /// Returns `true` if the formula has a test from an SCP or RCP, other than one that requires TLS.

@@ -5,10 +5,11 @@ use std::{
     sync::Arc,
 };
 
-use tidegate_policy::Principal;
+use tidegate_policy::{Principal, PrincipalKind};
 use tidegate_policy_analysis::{
-    escalation::{Entrance, Finding, Goal, Input, Options, Outcome, Path, StartKind, search},
+escalation::{Entrance, Finding, Goal, Options, Outcome, Path, StartKind, search},
     reachability::{Caller, CallerKind, Verdict},
+    snapshot::Snapshot,
 };
 
 use super::{
@@ -73,7 +74,7 @@ impl Analysis {
         if checks_by_goals.is_empty() {
             return;
         }
-        let Some(input) = should_continue().then(|| self.chain_input()).flatten() else {
+        let Some(input) = should_continue().then(|| self.chain_input()) else {
             findings.are_chains_unknown = true;
             return;
         };
@@ -164,16 +165,20 @@ impl Analysis {
         findings.are_chains_unknown |= !exposed.is_empty() && !should_continue();
     }
 
-    /// Returns the input of the searches, or `None` if the account is too large.
-    fn chain_input(&self) -> Option<Input> {
-        let mut input = self.snapshot.search_input().ok()?;
+    /// Returns the input of the searches.
+    fn chain_input(&self) -> Snapshot {
+        let mut input = (*self.model).clone();
         // The page marks these principals instead, if the user may see their status.
-        input.facts.as_mut()?.disabled.clear();
+        if let Some(facts) = &mut input.facts {
+            facts.disabled.clear();
+        }
         if !self.name_filter.is_empty() {
             // A user can only start a chain.
-            input.details.user_detail_list.retain(|user| self.matches(short_name(&user.arn)));
+            input.members.retain(|m| {
+                m.principal.kind != PrincipalKind::User || self.matches(short_name(&m.arn))
+            });
         }
-        Some(input.into())
+        input.into()
     }
 
     /// Returns the principal that a finding starts from.

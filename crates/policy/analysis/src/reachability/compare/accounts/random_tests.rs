@@ -137,9 +137,10 @@ fn account(entities: &[Entity; 3]) -> Account {
     for ((name, id), entity) in MEMBERS.into_iter().zip(entities).filter(|(_, e)| e.exists) {
         let inline = json!({"PolicyName": "p", "PolicyDocument": document(&entity.policy)});
         let inline = if entity.policy.is_empty() { json!([]) } else { json!([inline]) };
+        let kind = if name.starts_with("user/") { "User" } else { "Role" };
         let mut detail = json!({
-            "Arn": format!("{IAM}:{name}"), "UserId": id, "RoleId": id,
-            "UserPolicyList": inline, "RolePolicyList": inline,
+            "Arn": format!("{IAM}:{name}"), format!("{kind}Id"): id,
+            format!("{kind}PolicyList"): inline,
             "AssumeRolePolicyDocument": document(&entity.trust),
             "Tags": [{"Key": "team", "Value": entity.team}],
         });
@@ -165,10 +166,10 @@ fn allows(
     request: Request<'_>,
 ) -> bool {
     let is_role = request.action.service() == "sts";
-    let policy = if is_role { account.trust.get(request.resource) } else { other };
+    let policy = if is_role { account.trust(request.resource).ok() } else { other };
     let member = account.member(caller);
     let mut set = match &member {
-        Some(member) => account.policy_set(member, policy),
+        Some(member) => account.policy_set(member, policy).unwrap(),
         None if CALLERS.contains(&caller) => return false,
         None => {
             let identity = allow_all_policy().into_iter().collect();

@@ -53,7 +53,8 @@ fn compares_members_and_trust_policies() {
 fn removing_a_role_narrows_only_sts_actions() {
     let with = account("s3:GetObject", "arn:aws:iam::123456789012:root");
     let mut without = account("s3:GetObject", "arn:aws:iam::123456789012:root");
-    without.trust.clear();
+    without.resource_policies.clear();
+    without.members.retain(|member| !member.is_any_session());
     let found = compare_accounts(&with, &without, None);
     assert!(!found.has_change(AccessChange::Widened), "{:?}", found.differences);
     let actions: BTreeSet<&str> =

@@ -19,12 +19,14 @@ use super::super::{
     CompareScope, Comparison, SearchLimit, changes::changed_statements, compare_all_actions,
     compiled,
 };
-use crate::reachability::{
-    account::{Account, Member},
-    documents::DocumentCache,
-    glob::Glob,
-    known::{PartialRequest, Unknowns},
-    simplify::{Simplifier, keys},
+use crate::{
+    reachability::{
+        documents::DocumentCache,
+        glob::Glob,
+        known::{PartialRequest, Unknowns},
+        simplify::{Simplifier, keys},
+    },
+    snapshot::{Account, Member},
 };
 
 /// Everything that the result of a comparison depends on, other than the names in its examples.

@@ -10,7 +10,10 @@ use tidegate_base::AccountId;
 use tidegate_policy::{Principal, PrincipalKind, iam_arn};
 
 use super::super::{AccessChange, CHANGES, Comparison, Difference, SearchLimit, extend_unique};
-use crate::reachability::{Member, Outcome, Witness};
+use crate::{
+    reachability::{Outcome, Witness},
+    snapshot::Member,
+};
 
 /// The requests that a difference is about.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,7 +8,10 @@ use tidegate_policy::{
 };
 
 use super::*;
-use crate::reachability::{AccessChange, AccountDetails, Outcome};
+use crate::{
+    reachability::{AccessChange, Outcome},
+    snapshot::AccountDetails,
+};
 
 const ACTIONS: [&str; 3] = ["s3:GetObject", "s3:PutObject", "sqs:SendMessage"];
 
@@ -18,7 +21,7 @@ fn document(effect: &str, action: &str, resource: &str, condition: &Value) -> Va
 }
 
 /// Builds two accounts in `unit`, each with users that differ in one attribute or policy.
-fn organization(unit: &str, level: &[&Value]) -> OrganizationAccounts {
+fn organization(unit: &str, level: &[&Value]) -> Snapshot {
     let compile = |text: &&Value| {
         let parsed = PolicyDocument::parse(&text.to_string(), PolicyKind::ServiceControl).unwrap();
         Arc::new(CompiledPolicy::compile(PolicySource::ServiceControl("p".into()), &parsed))
@@ -40,18 +43,18 @@ fn organization(unit: &str, level: &[&Value]) -> OrganizationAccounts {
         );
         (account.id, account)
     });
-    OrganizationAccounts { accounts: accounts.into(), unread: BTreeMap::new() }
+    Snapshot { accounts: accounts.into(), unread: BTreeMap::new() }
 }
 
 /// Returns the principal, action and resource of each sample request that is allowed.
-fn allowed(organization: &OrganizationAccounts) -> BTreeSet<(Arc<str>, &str, &str)> {
+fn allowed(organization: &Snapshot) -> BTreeSet<(Arc<str>, &str, &str)> {
     let (mut all, context) = (BTreeSet::new(), Context::default());
     for account in organization.accounts.values() {
         for (member, name) in account.members.iter().flat_map(|m| ACTIONS.map(|a| (m, a))) {
             let action = Action::parse(name).unwrap();
             for resource in ["arn:aws:s3:::b/ada", "arn:aws:s3:::b/bob"] {
                 let request = Request::new(&member.principal, &action, resource, &context);
-                if authorize(&account.policy_set(member, None), &request).is_allowed() {
+                if authorize(&account.policy_set(member, None).unwrap(), &request).is_allowed() {
                     all.insert((Arc::clone(&member.arn), name, resource));
                 }
             }

@@ -13,10 +13,12 @@ use super::super::{
     callers::SERVICE_LINKED_PATH,
     patterns::{Valuation, key_name},
 };
-use crate::reachability::{
-    account::ANY_SESSION,
-    cells::{CharClass, Matcher},
-    known::{PartialRequest, Unknowns},
+use crate::{
+    reachability::{
+        cells::{CharClass, Matcher},
+        known::{PartialRequest, Unknowns},
+    },
+    snapshot::ANY_SESSION,
 };
 
 /// Returns `true` if `key` has the same value in every request by a member of `class`. `request` is

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use tidegate_aws_protocol::{Code, Fields, Value};
-use tidegate_base::UnixMillis;
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     AccountState, OrganizationState, ResourceKind,
     node_local::{LAST_USED_MILLIS_MAX, LastUsed, LastUses, last_access_key},
@@ -14,7 +14,11 @@ use tidegate_model::{
     sign_in::DAY_MILLIS,
 };
 use tidegate_policy::{catalog, grants_service};
-use tidegate_service::inactivity::{Coverage, LastUse};
+use tidegate_policy_analysis::{reachability::may_allow_action, snapshot::PolicyLevels};
+use tidegate_service::{
+    Reason, ServiceError,
+    inactivity::{Coverage, LastUse},
+};
 
 use crate::{
     consistency::ReadView,
@@ -329,7 +333,36 @@ fn service_usage<'a>(uses: LastUses<'a>, accounts: &[u64]) -> BTreeMap<&'a str, 
     service_usage
 }
 
-/// Reports on all services, unlike AWS, which omits those that SCPs do not allow.
+/// Returns the SCPs from the root down to the end of `path`, which has `accounts` under it.
+fn scps_at(view: &ReadView, accounts: &[u64], path: &str) -> PolicyLevels {
+    let depth = path.trim_end_matches('/').matches('/').count();
+    let levels = accounts.iter().find_map(|id| {
+        let membership = view.directory.membership(AccountId::from_u64(*id).ok()?)?;
+        // The management account is exempt, so it has no levels.
+        Some(membership.service_control.get(..depth)?.to_vec())
+    });
+    levels.unwrap_or_default()
+}
+
+/// Returns the services that have an action which `scps` may allow.
+fn allowed_services(
+    cx: &Context,
+    scps: &PolicyLevels,
+) -> Result<Vec<&'static catalog::Service<'static>>, ApiError> {
+    let mut allowed = Vec::new();
+    for service in catalog::services() {
+        if cx.is_cancelled() {
+            return Err(ServiceError::new(Reason::Overloaded, "the report timed out").into());
+        }
+        let mut actions = service.actions().iter();
+        if scps.is_empty() || actions.any(|action| may_allow_action(scps, &action.to_string())) {
+            allowed.push(service);
+        }
+    }
+    Ok(allowed)
+}
+
+/// Reports on the services that the entity's SCPs allow.
 pub(crate) async fn get_organization(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let job = input.required_text("JobId");
     let (view, account) = cx.read(ResourceRef::Account).await?;
@@ -345,7 +378,7 @@ pub(crate) async fn get_organization(cx: &Context, input: &Fields) -> Result<Fie
     let used = service_usage(view.last_uses(cx.now().0), &accounts);
     let add = |coverage: Coverage, id: &u64| coverage.for_account(&view, *id, cx.now().0);
     let unknown = check_coverage(cx, &accounts.iter().fold(cx.coverage(&view), add), 0);
-    let all_services: Vec<_> = catalog::services().iter().collect();
+    let all_services = allowed_services(cx, &scps_at(&view, &accounts, &report.subject))?;
     let saturate = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     let unused = all_services.iter().filter(|s| !used.contains_key(s.prefix)).count();
     let mut rows: Vec<(&catalog::Service, Option<&ServiceUsage<'_>>)> =

@@ -1,6 +1,9 @@
 //! Tests for loading account details.
 
 use super::*;
+use crate::reachability::{
+    AccessChange, Outcome, Target, compare_accounts, compare_organizations, who_can,
+};
 
 const DUMP: &str = concat!(
     r#"{
@@ -49,8 +52,9 @@ fn compiles_members_and_policies() {
         .members
         .iter()
         .map(|member| {
-            let names = member.identity.iter().map(|policy| policy.source().to_string());
-            let boundary = member.boundary.as_ref().map(|policy| policy.text().to_owned());
+            let set = account.policy_set(member, None).unwrap();
+            let names = set.identity.iter().map(|policy| policy.source().to_string());
+            let boundary = set.boundary.as_ref().map(|policy| policy.text().to_owned());
             (member.arn.to_string(), names.collect(), boundary)
         })
         .collect();
@@ -78,7 +82,7 @@ fn compiles_members_and_policies() {
         ]
     );
     assert_eq!(account.members[1].principal.tag("Team"), Some("red"));
-    assert!(account.trust.contains_key("arn:aws:iam::123456789012:role/ops/deploy"));
+    assert!(account.resource_policies.contains_key("arn:aws:iam::123456789012:role/ops/deploy"));
     let session = account.member("arn:aws:sts::123456789012:assumed-role/deploy/s1").unwrap();
     assert_eq!(&*session.principal.user_id, "AROADEPLOY:s1");
     assert_eq!(&*session.principal.principal_arn, "arn:aws:iam::123456789012:role/ops/deploy");
@@ -86,27 +90,45 @@ fn compiles_members_and_policies() {
 }
 
 #[test]
-fn errors_name_the_missing_entity() {
-    for (from, to, expected) in [
-        (
-            r#""GroupName": "ops""#,
-            r#""GroupName": "dev""#,
-            "the group `Ops` of `arn:aws:iam::123456789012:user/team/ada`",
-        ),
-        (
-            "policy/ReadOnlyAccess",
-            "policy/NoSuchThing",
-            "`arn:aws:iam::aws:policy/NoSuchThing` is attached to",
-        ),
-        (
-            "123456789012:role/ops",
-            "210987654321:role/ops",
-            "`arn:aws:iam::210987654321:role/ops/deploy` is not a user or role",
-        ),
-        (r#""Action": "s3:*""#, r#""Action": 1"#, "invalid policy `user/ada/photos`"),
+fn a_gap_makes_only_its_principal_unknown() {
+    let complete = read(DUMP).unwrap();
+    for (from, to, name) in [
+        ("group/ops", "group/dev", "ada"),
+        ("policy/ReadOnlyAccess", "policy/Deprecated", "ada"),
+        (r#""Action": "s3:*""#, r#""Action": 1"#, "ada"),
+        (r#""Action": "sts:AssumeRole""#, r#""Action": 1"#, "deploy"),
     ] {
-        let error = read(&DUMP.replace(from, to)).unwrap_err().to_string();
+        let account = read(&DUMP.replace(from, to)).unwrap();
+        let rows = who_can(&account, &Target::new("sts:Get*", "*"));
+        assert!(rows.iter().any(|row| row.unknown.is_some()), "{to}");
+        for [old, new] in [[&complete, &account], [&account, &complete], [&account, &account]] {
+            let found = compare_accounts(old, new, None);
+            let names = found.unknown_principals.keys().filter_map(|arn| arn.rsplit('/').next());
+            assert_eq!(names.collect::<Vec<_>>(), [name]);
+            let versions = [old, new].map(|account| Snapshot::from(account.clone()));
+            let all = compare_organizations(versions.each_ref(), None, &new.services);
+            for change in [AccessChange::Widened, AccessChange::Narrowed] {
+                assert_eq!([found.outcome(change), all.outcome(change)], [Outcome::Unknown; 2]);
+            }
+        }
+    }
+}
+
+#[test]
+fn rejects_ambiguous_details() {
+    let twin = r#""UserDetailList": [{"Arn": "arn:aws:iam::123456789012:user/ADA"}, "#;
+    for (from, to, expected) in [
+        (r#""UserDetailList": ["#, twin, "the user `ada` is listed twice"),
+        (r#""Tags": ["#, r#""Tags": [{"Key": "Team"}, "#, "the tag `team`"),
+        ("false", "true", "the default version of the policy `own`"),
+        (r#""Policies":"#, r#""NextToken": "a", "NextToken": null, "Policies":"#, "duplicate"),
+        (r#""Action": "s3:*""#, r#""Action": "*", "Action": "s3:*""#, "duplicate"),
+    ] {
+        let error = AccountDetails::parse(&DUMP.replace(from, to)).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
+    assert!(AccountDetails::parse(&format!("\u{feff}{DUMP}")).is_ok());
+    let foreign = DUMP.replace("123456789012:role/ops", "210987654321:role/ops");
+    assert!(matches!(read(&foreign), Err(AccountError::ForeignPrincipal(_))));
     assert!(matches!(read("{}"), Err(AccountError::UnknownAccount)));
 }

@@ -1,0 +1,219 @@
+//! An account's principals, resource policies and guardrails.
+
+use std::{
+    collections::BTreeMap,
+    hash::{Hash, Hasher},
+    sync::Arc,
+};
+
+use tidegate_base::{AccountId, Arn};
+use tidegate_policy::{
+    CompiledPolicy, Organization, PolicySet, Principal, ResourceFacts, catalog::ServiceDefinitions,
+    iam_arn, with_rcp_full_access,
+};
+
+use super::{
+    facts::Facts,
+    member::{ANY_SESSION, Attachment, Group, Member},
+    policy::{StoredPolicy, Unknown},
+};
+
+/// Organization policies by level, as in [`PolicySet`].
+pub type PolicyLevels = Vec<Vec<Arc<CompiledPolicy>>>;
+
+/// The versions of a managed policy with their IDs, starting with the default.
+pub(super) type Versions = Vec<(String, StoredPolicy)>;
+
+/// An account prepared for analysis.
+#[derive(Clone, Debug)]
+pub struct Account {
+    pub id: AccountId,
+    /// The partition of its ARNs, such as `aws`.
+    pub partition: String,
+    /// The root user, then the users and roles in input order.
+    pub members: Vec<Member>,
+    pub groups: Vec<Arc<Group>>,
+    /// The managed policies in the input, by ARN.
+    pub managed_policies: Arc<BTreeMap<String, Versions>>,
+    /// The policies of the account's resources by ARN, including the trust policies of its roles.
+    pub resource_policies: BTreeMap<String, StoredPolicy>,
+    /// The lists that the account's export lacks, such as `RoleDetailList`.
+    pub omitted: Vec<&'static str>,
+    /// `None` for an export. Escalation steps that depend on these facts are then conditional.
+    pub facts: Option<Facts>,
+    /// Whether it is the management account of its organization.
+    pub is_management: bool,
+    /// The account's organization and path.
+    pub organization: Option<Arc<Organization>>,
+    /// Service control policies that apply to the account's principals.
+    pub service_control: PolicyLevels,
+    /// Resource control policies that apply to the account's resources.
+    pub resource_control: PolicyLevels,
+    /// The account's own services.
+    pub services: ServiceDefinitions,
+}
+
+impl Account {
+    /// Creates an account that has only its root user.
+    pub fn empty(id: AccountId, partition: &str) -> Self {
+        let principal = Principal::root(id).in_partition(partition);
+        let arn = Arc::clone(&principal.arn);
+        Self {
+            id,
+            partition: partition.to_owned(),
+            members: vec![Member::new(&arn, principal)],
+            groups: Vec::new(),
+            managed_policies: Arc::default(),
+            resource_policies: BTreeMap::new(),
+            omitted: Vec::new(),
+            facts: None,
+            is_management: false,
+            organization: None,
+            service_control: Vec::new(),
+            resource_control: Vec::new(),
+            services: ServiceDefinitions::default(),
+        }
+    }
+
+    /// Sets the account's organization and the organization policies that apply to it.
+    #[must_use]
+    pub fn in_organization(
+        mut self,
+        organization: Option<Arc<Organization>>,
+        service_control: PolicyLevels,
+        resource_control: PolicyLevels,
+    ) -> Self {
+        for member in &mut self.members {
+            member.principal.organization.clone_from(&organization);
+        }
+        let resource_control = with_rcp_full_access(resource_control);
+        Self { organization, service_control, resource_control, ..self }
+    }
+
+    /// Returns the part of the account that a question about some of its members needs: the root
+    /// user, those members, the guardrails, and the policy of `resource`.
+    #[must_use]
+    pub fn select(&self, is_selected: impl Fn(&Member) -> bool, resource: Option<&str>) -> Self {
+        let members = self.members.iter().filter(|m| iam_arn::is_root(&m.arn) || is_selected(m));
+        let policy = resource
+            .and_then(|arn| Some((arn.to_owned(), self.resource_policies.get(arn)?.clone())));
+        Self {
+            members: members.cloned().collect(),
+            resource_policies: policy.into_iter().collect(),
+            is_management: self.is_management,
+            organization: self.organization.clone(),
+            service_control: self.service_control.clone(),
+            resource_control: self.resource_control.clone(),
+            services: self.services.clone(),
+            ..Self::empty(self.id, &self.partition)
+        }
+    }
+
+    /// Finds a member by ARN. A role also matches the ARN of any of its sessions, and then takes
+    /// that session's name.
+    pub fn member(&self, arn: &str) -> Option<Member> {
+        if let Some(member) = self.members.iter().find(|member| *member.arn == *arn) {
+            return Some(member.clone());
+        }
+        let (role, session) = arn.rsplit_once('/')?;
+        let any = format!("{role}/{ANY_SESSION}");
+        let member = self.members.iter().find(|member| *member.principal.arn == *any)?;
+        Some(member.with_session_name(session))
+    }
+
+    /// Returns the RCPs that apply to one of the account's resources. They do not affect assuming
+    /// a service-linked role (AWS, "Resource control policies (RCPs)").
+    pub fn resource_control_for(&self, resource: &str) -> PolicyLevels {
+        let is_exempt = Arn::parse(resource).is_ok_and(|arn| {
+            arn.service() == "iam" && arn.resource().starts_with("role/aws-service-role/")
+        });
+        if is_exempt { Vec::new() } else { self.resource_control.clone() }
+    }
+
+    /// Returns the attributes that all of the account's resources have.
+    pub(crate) fn resource_facts(&self) -> ResourceFacts {
+        ResourceFacts { organization: self.organization.clone(), ..ResourceFacts::default() }
+    }
+
+    /// Returns the policies and guardrails that apply when `member` accesses a resource in this
+    /// account that has the policy `resource`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if one of the member's policies or groups is missing or invalid.
+    pub fn policy_set(
+        &self,
+        member: &Member,
+        resource: Option<&Arc<CompiledPolicy>>,
+    ) -> Result<PolicySet, Unknown> {
+        let compiled = |attachment: &Attachment| attachment.policy.compiled().cloned();
+        let inherited = member.groups.iter().flat_map(|group| &group.policies);
+        let identity = member.policies.iter().chain(inherited).map(compiled);
+        Ok(PolicySet {
+            identity: identity.collect::<Result<_, _>>()?,
+            boundary: member.boundary.as_ref().map(compiled).transpose()?,
+            resource: resource.cloned(),
+            service_control: self.service_control.clone(),
+            resource_control: self.resource_control.clone(),
+            ..PolicySet::default()
+        })
+    }
+
+    /// Iterates over the members whose policies are unknown.
+    pub fn unknown_members(&self) -> impl Iterator<Item = (&Arc<str>, Unknown)> {
+        self.members.iter().filter_map(|m| Some((&m.arn, self.policy_set(m, None).err()?)))
+    }
+
+    /// Iterates over the ARNs of the roles.
+    pub fn roles(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.members.iter().filter(|member| member.is_any_session()).map(|member| &member.arn)
+    }
+
+    /// Returns the trust policy of the role with this ARN.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the policy is missing or invalid.
+    pub fn trust(&self, role: &str) -> Result<&Arc<CompiledPolicy>, Unknown> {
+        let missing = || Unknown::missing(&format!("the trust policy of {role}"));
+        self.resource_policies.get(role).ok_or_else(missing)?.compiled()
+    }
+
+    /// Iterates over the trust policies that are known, with the ARNs of their roles.
+    pub(crate) fn known_trust(&self) -> impl Iterator<Item = (&String, &Arc<CompiledPolicy>)> {
+        let roles = self.resource_policies.iter().filter(|(arn, _)| iam_arn::has_type(arn, "role"));
+        roles.filter_map(|(arn, policy)| Some((arn, policy.compiled().ok()?)))
+    }
+
+    /// Hashes everything that an escalation search reads, without compiling any policy.
+    pub fn fingerprint(&self, hasher: &mut impl Hasher) {
+        // The text of a managed policy is hashed only once, however often it is attached.
+        fn keys(list: &[Attachment]) -> Vec<(&str, Option<&str>)> {
+            let keys = list.iter().map(|Attachment { name, policy }| {
+                (&**name, policy.text().filter(|_| !name.starts_with("arn:")))
+            });
+            keys.collect()
+        }
+        let paths = self.organization.as_ref().map(|organization| organization.paths());
+        (&self.facts, self.is_management, paths, self.service_control.len()).hash(hasher);
+        for member in &self.members {
+            let Member { arn, principal, policies, groups, boundary, has_instance_profile } =
+                member;
+            let groups: Vec<_> = groups.iter().map(|group| &group.arn).collect();
+            (arn, &principal.entity_id, &principal.tags, has_instance_profile).hash(hasher);
+            (groups, keys(policies), keys(boundary.as_slice())).hash(hasher);
+        }
+        for group in &self.groups {
+            (&group.arn, keys(&group.policies)).hash(hasher);
+        }
+        for (arn, versions) in &*self.managed_policies {
+            (arn, versions.iter().map(|(id, p)| (id, p.text())).collect::<Vec<_>>()).hash(hasher);
+        }
+        for (arn, policy) in &self.resource_policies {
+            (arn, policy.text()).hash(hasher);
+        }
+        for level in self.service_control.iter().chain(&self.resource_control) {
+            level.iter().map(|policy| policy.text()).collect::<Vec<_>>().hash(hasher);
+        }
+    }
+}

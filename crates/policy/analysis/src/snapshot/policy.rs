@@ -1,0 +1,70 @@
+//! A policy whose document may be missing or invalid.
+
+use std::sync::{Arc, OnceLock};
+
+use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
+
+/// The reason why a policy is unknown. Such a policy may allow or deny anything.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Unknown(Arc<str>);
+
+impl Unknown {
+    pub(super) fn missing(name: &str) -> Self {
+        Self(format!("{name} is not in the account details").into())
+    }
+}
+
+/// A shared policy that is compiled on first use, and so within the time limit of an analysis.
+#[derive(Clone, Debug)]
+pub struct StoredPolicy(Arc<State>);
+
+type Compiled = Result<Arc<CompiledPolicy>, Unknown>;
+
+#[derive(Debug)]
+enum State {
+    Ready(Compiled),
+    Text { text: String, kind: PolicyKind, source: PolicySource, compiled: OnceLock<Compiled> },
+}
+
+impl StoredPolicy {
+    pub(super) fn new(text: &str, kind: PolicyKind, source: PolicySource) -> Self {
+        Self(Arc::new(State::Text { text: text.into(), kind, source, compiled: OnceLock::new() }))
+    }
+
+    pub(super) fn missing(name: &str) -> Self {
+        Self(Arc::new(State::Ready(Err(Unknown::missing(name)))))
+    }
+
+    /// Returns the compiled policy.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the document is missing or invalid.
+    pub fn compiled(&self) -> Result<&Arc<CompiledPolicy>, Unknown> {
+        let result = match &*self.0 {
+            State::Ready(result) => result,
+            State::Text { text, kind, source, compiled } => compiled.get_or_init(|| {
+                let document = PolicyDocument::parse(text, *kind).map_err(|error| {
+                    Unknown(format!("invalid policy `{source}`: {error}").into())
+                })?;
+                Ok(Arc::new(CompiledPolicy::compile(source.clone(), &document)))
+            }),
+        };
+        result.as_ref().map_err(Clone::clone)
+    }
+
+    /// Returns the document without compiling it, or `None` if it is missing.
+    pub(crate) fn text(&self) -> Option<&str> {
+        match &*self.0 {
+            State::Ready(result) => result.as_ref().ok().map(|policy| policy.text()),
+            State::Text { text, .. } => Some(text),
+        }
+    }
+}
+
+impl From<Arc<CompiledPolicy>> for StoredPolicy {
+    fn from(policy: Arc<CompiledPolicy>) -> Self {
+        Self(Arc::new(State::Ready(Ok(policy))))
+    }
+}
