@@ -137,9 +137,7 @@ impl Administrators {
                 let action = tidegate_policy::catalog::action(action).map(ToString::to_string);
                 Administrator { action: action.unwrap_or_default(), ..Basis::PassedRole.into() }
             }
-            (Outcome::Unknown { .. }, _) => {
-                Basis::Incomplete.into()
-            }
+            (Outcome::Unknown { .. }, _) => Basis::Incomplete.into(),
             (_, Phase::Granting) if outcome.path().is_some_and(only_assumes_roles) => {
                 Basis::GrantingRole.into()
             }

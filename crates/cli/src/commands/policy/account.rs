@@ -12,7 +12,10 @@ use tidegate_files::InputDir;
 use tidegate_policy::{CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySource};
 use tidegate_policy_analysis::{
     service_control::{FULL_ACCESS, FULL_ACCESS_NAME, check_levels},
-    snapshot::{Account, AccountDetails, BoundaryDetail, Document, EntityDetail, InlinePolicy, PolicyLevels, VersionDetail},
+    snapshot::{
+        Account, AccountDetails, BoundaryDetail, Document, EntityDetail, InlinePolicy,
+        PolicyLevels, VersionDetail,
+    },
 };
 
 use super::{

@@ -17,7 +17,8 @@ use tidegate_policy::{
 use tidegate_policy_analysis::{
     cases::PrincipalSpec,
     reachability::{
-AccessChange, CompareScope, Comparison, Difference, Outcome, SearchLimit, Witness, compare_accounts, compare_as_each_kind,
+        AccessChange, CompareScope, Comparison, Difference, Outcome, SearchLimit, Witness,
+        compare_accounts, compare_as_each_kind,
     },
     snapshot::Account,
 };

@@ -160,9 +160,9 @@ fn add_resource_policies(
     let is_single = accounts.len() == 1;
     let mut add = |resource: &str, policy: StoredPolicy| {
         let id = AccountId::in_arn(resource).or(args.resource_account);
-        let owner = accounts.iter_mut().find(|account| is_single || Some(account.id) == id);
+        let owner = accounts.iter_mut().find(|account| id.map_or(is_single, |id| id == account.id));
         let owner = owner.ok_or_else(|| {
-            UsageError(format!("no exported account owns `{resource}`; see --resource-account"))
+            UsageError(format!("no analyzed account owns `{resource}`; see --resource-account"))
         })?;
         match owner.resource_policies.insert(resource.to_owned(), policy) {
             Some(_) => Err(UsageError(format!("the input has two policies for `{resource}`"))),

@@ -153,8 +153,8 @@ pub(crate) fn run(
     let fails = |result: &LintResult| {
         result.fails(args.fail_on.into()) || globals.dry_run && !result.amendments.is_empty()
     };
-let has_unknown = results.iter().any(|result| result.unknown.is_some());
-Ok(CheckStatus { has_finding: results.iter().any(fails), has_unknown }.exit_code())
+    let has_unknown = results.iter().any(|result| result.unknown.is_some());
+    Ok(CheckStatus { has_finding: results.iter().any(fails), has_unknown }.exit_code())
 }
 
 fn lint_account(file: &str, details: &AccountDetails, catalog: &Catalog<'_>) -> Vec<LintResult> {

@@ -12,7 +12,8 @@ use tidegate_policy_analysis::{
 use crate::{
     commands::{
         BoxError,
-output::{OutputFormat, notice, print_result}, report::{UnknownResult, UsageError, exit_code, usage_error},
+        output::{OutputFormat, notice, print_result},
+        report::{UnknownResult, UsageError, exit_code, usage_error},
     },
     export,
 };

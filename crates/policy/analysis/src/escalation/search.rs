@@ -12,7 +12,7 @@ use tidegate_policy::{
 };
 
 use super::{
-Entrance, Finding, Goal, Limit, NotExamined, Options, Outcome, Report, StartKind, Step,
+    Entrance, Finding, Goal, Limit, NotExamined, Options, Outcome, Report, StartKind, Step,
     engine::Engine,
     world::{Entity, Identity, Kind, Origin, PolicyStatement},
 };

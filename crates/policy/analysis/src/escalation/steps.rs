@@ -25,8 +25,8 @@ mod improve;
 mod managed;
 mod pass_role;
 mod prepare;
-mod resources;
 mod rename;
+mod resources;
 mod run_code;
 mod tags;
 

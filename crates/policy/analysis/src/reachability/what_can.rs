@@ -12,8 +12,8 @@ use super::{
     known::PartialRequest,
     symbolic::{SymbolicDecision, SymbolicRequest, evaluate_symbolic_with},
 };
-use tidegate_base::AccountId;
 use crate::snapshot::{Account, Member, Unknown};
+use tidegate_base::AccountId;
 use tidegate_policy::{
     Action, ActionBlock, Context, PolicySet, Request, StatementEffect, StatementRef,
     catalog::{AccessLevel, Catalog, CatalogAction, Service},

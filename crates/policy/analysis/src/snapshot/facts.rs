@@ -15,6 +15,10 @@ pub struct Facts {
     pub tags: BTreeMap<String, Vec<Tag>>,
     /// The ARNs of disabled or quarantined users and roles. Becoming one of them is conditional.
     pub disabled: BTreeSet<String>,
+    /// Whether the account is that of the cluster's operator.
+    pub is_operator: bool,
+    /// Whether the account is its organization's delegated administrator for IAM.
+    pub is_iam_delegate: bool,
 }
 
 /// A user's credentials.

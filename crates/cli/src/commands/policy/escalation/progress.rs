@@ -6,7 +6,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tidegate_policy_analysis::escalation::{Input, Options, Report, search_with_progress};
+use tidegate_policy_analysis::{
+    escalation::{Options, Report, search_with_progress},
+    snapshot::Snapshot,
+};
 
 use crate::commands::output::notice;
 
@@ -16,7 +19,7 @@ const INTERVAL: Duration = Duration::from_secs(3);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Searches for at most `deadline`. The principals that are unfinished by then are unknown.
-pub(super) fn search(input: &Input, options: &Options, deadline: Option<Duration>) -> Report {
+pub(super) fn search(input: &Snapshot, options: &Options, deadline: Option<Duration>) -> Report {
     let interval = if stderr().is_terminal() { INTERVAL } else { LOG_INTERVAL };
     let (started, next_message, counts) = (Instant::now(), Cell::new(INTERVAL), Cell::new(None));
     let should_continue = || {

@@ -13,7 +13,10 @@ use tidegate_proto::iam::v1::{
 use super::{EscalationArgs, progress, results::Results};
 use crate::{
     clock,
-    commands::{BoxError, GlobalOptions, connect, report::usage_error},
+    commands::{
+        BoxError, GlobalOptions, connect, policy::account::require_organization,
+        report::usage_error,
+    },
     export,
 };
 
@@ -64,6 +67,7 @@ fn load_organization(
 fn load_account(args: &EscalationArgs, path: &Path, now: UnixMillis) -> Result<Loaded, BoxError> {
     let (details, text) = args.context.read_details(path)?;
     let account = args.context.compile(&details)?;
+    require_organization(&account)?;
     let sandbox = match text {
         _ if !args.verify => None,
         Some(text) => Some(Sandbox::from_details(&text, &account, now)?),

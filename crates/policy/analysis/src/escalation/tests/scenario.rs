@@ -7,7 +7,8 @@ use tidegate_base::UnixMillis;
 use tidegate_policy::{CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySource};
 
 use crate::{
-escalation::{Goal, Options, Outcome, Report, search}, snapshot::{AccountDetails, Facts, PolicyLevels, Tag},
+    escalation::{Goal, Options, Outcome, Report, search},
+    snapshot::{AccountDetails, Facts, PolicyLevels, Tag},
 };
 
 /// 2026-01-01T00:00:00Z.
@@ -85,7 +86,7 @@ impl Scenario {
     pub(super) fn search(self) -> Outcome {
         let start = self.options.principals.first().unwrap().clone();
         let finding = self.report().finding(&start).expect(&start).clone();
- finding.beyond.unwrap_or(finding.outcome)
+        finding.beyond.unwrap_or(finding.outcome)
     }
 
     pub(super) fn report(self) -> Report {
@@ -109,7 +110,7 @@ impl Scenario {
                 ..crate::snapshot::Account::new(&details, id.parse().ok()).unwrap()
             }
         });
-search(&accounts.collect(), &self.options, &|| !self.is_stopped)
+        search(&accounts.collect(), &self.options, &|| !self.is_stopped)
     }
 }
 

@@ -15,7 +15,7 @@ use tidegate_policy::{
 
 use super::{Entity, Kind, Policy, PolicyStatement, load::Loader};
 use crate::{
-escalation::services::passing_actions,
+    escalation::services::passing_actions,
     reachability::{
         caller::{has_not_principal, principal_entries},
         simplify,

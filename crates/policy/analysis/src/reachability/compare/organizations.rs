@@ -113,8 +113,8 @@ struct AccountChange<'a> {
 
 impl<'a> AccountChange<'a> {
     fn new(versions @ [old, new]: [&'a Account; 2], is_read: bool) -> Self {
-        let added = new.trust.keys().filter(|arn| !old.trust.contains_key(*arn));
-        let roles = old.trust.keys().chain(added).filter(|_| is_read);
+        let added = new.known_trust().filter(|(arn, _)| old.trust(arn).is_err());
+        let roles = old.known_trust().chain(added).map(|(arn, _)| arn).filter(|_| is_read);
         let roles: Vec<_> = roles.map(|arn| Trust::new(versions, arn)).collect();
         let tags: BTreeMap<_, _> =
             old.members.iter().map(|m| (&m.arn, &m.principal.tags)).collect();
@@ -201,7 +201,7 @@ fn depends_on_changed_attributes(
     let trust = || owner.roles.iter().flat_map(|role| role.policies).flatten();
     let tests_tags = || {
         let sets = zip(home.versions, [before, after]).map(|(a, m)| a.policy_set(m, None));
-        sets.iter().flat_map(PolicySet::all).any(uses_resource_tag)
+        sets.iter().flatten().flat_map(PolicySet::all).any(uses_resource_tag)
             || trust().any(uses_resource_tag)
             || owner.rcps().any(uses_resource_tag)
     };

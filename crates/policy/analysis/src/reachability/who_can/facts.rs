@@ -5,10 +5,8 @@ use tidegate_base::AccountId;
 use tidegate_policy::catalog;
 
 use super::Target;
-use crate::reachability::{
-    account::{Account, Member},
-    known::KnownResource,
-};
+use crate::reachability::known::KnownResource;
+use crate::snapshot::{Account, Member};
 
 /// The services that repeat `aws:ResourceAccount` under their own prefix.
 const OWNER_KEY_SERVICES: [&str; 2] = ["s3", "s3express"];

@@ -7,7 +7,9 @@ use tidegate_policy::{
     Action, CompiledPolicy, Context, PolicySet, Principal, Request, internals::Key,
 };
 
-use super::{AccessEvaluator, PrincipalAccess, Target, add_foreign_access, facts::known_resource, who_can};
+use super::{
+    AccessEvaluator, PrincipalAccess, Target, add_foreign_access, facts::known_resource, who_can,
+};
 use crate::{
     reachability::{
         caller::CallerKind, documents::DocumentCache, glob::Glob, simplify::Simplifier,

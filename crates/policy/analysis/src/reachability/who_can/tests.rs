@@ -169,8 +169,8 @@ fn check_condition(target: &Target<'_>, condition: &str, expected: &str) {
     let mut account = account();
     let organization = tidegate_policy::Organization::new("o-1", "o-1/r-1/ou-1/");
     account.organization = Some(Arc::new(organization));
-    account.members[1].identity =
-        vec![policy(&document.to_string(), PolicyKind::Identity, PolicySource::Session(0))];
+    account.members[1].policies[0].policy =
+        policy(&document.to_string(), PolicyKind::Identity, PolicySource::Session(0)).into();
     account.members[4].principal = account.members[4].principal.clone().with_tags([("Team", "a")]);
     let rows = who_can(&account, target);
     assert!(rows[1].verdict.to_string().starts_with(expected), "{condition}: {}", rows[1].verdict);

@@ -8,6 +8,7 @@ use std::{
 use tidegate_base::{AccountId, ArnRef};
 use tidegate_model::record::Role;
 use tidegate_policy::{PolicySource, Principal, PrincipalKind, iam_arn};
+use tidegate_policy_analysis::escalation::admits_anyone;
 use tidegate_policy_analysis::{
     reachability::{
         Caller, CallerKind, Formula, Outcome, PrincipalAccess, Registered, Target, Verdict,
@@ -15,7 +16,6 @@ use tidegate_policy_analysis::{
     },
     snapshot::{Account, Member},
 };
-use tidegate_policy_analysis::escalation::admits_anyone;
 
 use super::{
     chains::DirectAccess,

@@ -7,7 +7,7 @@ use std::{
 
 use tidegate_policy::{Principal, PrincipalKind};
 use tidegate_policy_analysis::{
-escalation::{Entrance, Finding, Goal, Options, Outcome, Path, StartKind, search},
+    escalation::{Entrance, Finding, Goal, Options, Outcome, Path, StartKind, search},
     reachability::{Caller, CallerKind, Verdict},
     snapshot::Snapshot,
 };

@@ -154,7 +154,7 @@ fn rcps_govern_only_the_resources_of_their_account() {
     ] {
         let new = account(&json!({"Effect": "Allow", "Action": SEND, "Resource": resource}));
         assert_eq!(widened(&old, &new, None), expected, "{resource}");
-        let grants = what_can(&new, &new.member(ADA).unwrap()).grants;
+        let grants = what_can(&new, &new.member(ADA).unwrap()).unwrap().grants;
         assert_eq!(grants.is_empty(), expected == Outcome::Proved, "{resource}");
         let rows =
             who_can(&new, &Target { is_policy_unknown: true, ..Target::new(SEND, resource) });

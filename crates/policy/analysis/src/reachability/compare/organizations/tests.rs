@@ -110,7 +110,7 @@ const BOB: &str = "arn:aws:iam::111111111111:user/bob";
 
 /// Builds two accounts. Bob may do everything to a resource that is not tagged as locked. `role`
 /// has the account of the only role, the principal that it trusts, and its tag.
-fn with_role(role: Option<[&str; 3]>) -> OrganizationAccounts {
+fn with_role(role: Option<[&str; 3]>) -> Snapshot {
     let unlocked = json!({"StringNotEquals": {"aws:ResourceTag/state": "locked"}});
     let own = json!({"PolicyName": "p", "PolicyDocument": document("Allow", "*", "*", &unlocked)});
     let accounts = ["111111111111", "222222222222"].map(|id| {
@@ -128,7 +128,7 @@ fn with_role(role: Option<[&str; 3]>) -> OrganizationAccounts {
         let account = Account::new(&details, id.parse().ok()).unwrap();
         (account.id, account)
     });
-    OrganizationAccounts { accounts: accounts.into(), ..OrganizationAccounts::default() }
+    Snapshot { accounts: accounts.into(), ..Snapshot::default() }
 }
 
 #[test]
