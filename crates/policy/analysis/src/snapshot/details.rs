@@ -127,8 +127,11 @@ pub struct EntityDetail {
     /// The name, for an entity without an ARN.
     #[serde(rename = "UserName", alias = "GroupName", alias = "RoleName")]
     pub listed_name: String,
+    #[serde(deserialize_with = "informational")]
     pub description: String,
+    #[serde(deserialize_with = "informational")]
     pub create_date: String,
+    #[serde(deserialize_with = "informational")]
     pub update_date: String,
     pub tags: Vec<Tag>,
     #[serde(rename = "UserPolicyList", alias = "GroupPolicyList", alias = "RolePolicyList")]
@@ -210,6 +213,7 @@ pub struct VersionDetail {
     pub version_id: String,
     pub document: Document,
     pub is_default_version: bool,
+    #[serde(deserialize_with = "informational")]
     pub create_date: String,
 }
 
@@ -218,6 +222,15 @@ impl VersionDetail {
     pub fn number(&self) -> u32 {
         self.version_id.strip_prefix('v').and_then(|number| number.parse().ok()).unwrap_or(1)
     }
+}
+
+/// Deserializes a member that no decision depends on. SDKs write `null` for a missing one, and some
+/// write a date as seconds since the Unix epoch.
+fn informational<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    Ok(match Yaml::deserialize(deserializer)? {
+        Yaml::String(text) => text,
+        other => other.as_f64().map(|seconds| format!("{seconds:.0}")).unwrap_or_default(),
+    })
 }
 
 /// A policy's JSON text. Deserializes from an object (as the AWS CLI prints it), a percent-encoded

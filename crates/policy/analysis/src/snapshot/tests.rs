@@ -132,3 +132,16 @@ fn rejects_ambiguous_details() {
     assert!(matches!(read(&foreign), Err(AccountError::ForeignPrincipal(_))));
     assert!(matches!(read("{}"), Err(AccountError::UnknownAccount)));
 }
+
+#[test]
+fn accepts_the_output_of_sdks() {
+    let text = r#"{"IsTruncated": false, "Marker": null, "Policies": null, "RoleDetailList": [{
+        "Arn": "arn:aws:iam::123456789012:role/web", "RoleId": "AROAWEB", "RoleName": "web",
+        "CreateDate": 1.7e9, "Description": null, "Tags": null, "PermissionsBoundary": null,
+        "RolePolicyList": null, "RoleLastUsed": {"LastUsedDate": null},
+        "InstanceProfileList": [{"InstanceProfileId": "AIPAWEB", "CreateDate": {"seconds": 1},
+            "Roles": [{"RoleId": "AROAWEB", "RoleName": "web"}]}]}]}"#;
+    let details = AccountDetails::parse(text).unwrap();
+    assert_eq!(details.role_detail_list[0].create_date, "1700000000");
+    assert!(Account::new(&details, None).unwrap().members[1].has_instance_profile);
+}
