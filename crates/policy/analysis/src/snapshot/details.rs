@@ -238,6 +238,16 @@ fn informational<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Document(pub String);
 
+impl Document {
+    /// Returns the text with one element per line, as the AWS CLI prints it. Text that is malformed
+    /// or has a duplicate key is unchanged.
+    pub fn indented(&self) -> String {
+        serde_json::from_str::<Yaml>(&self.0)
+            .and_then(|value| serde_json::to_string_pretty(&value))
+            .unwrap_or_else(|_| self.0.clone())
+    }
+}
+
 impl<'de> Deserialize<'de> for Document {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = match Yaml::deserialize(deserializer)? {

@@ -39,7 +39,7 @@ pub(super) fn parse(text: &str) -> Option<Result<AccountDetails, String>> {
 pub(super) fn policies(details: &AccountDetails) -> Vec<AccountPolicy> {
     let mut all = Vec::new();
     let mut add = |name, kind, document: &Document| {
-        all.push(AccountPolicy { name, kind, text: document.0.clone() });
+        all.push(AccountPolicy { name, kind, text: document.indented() });
     };
     for (kind, entity) in details.entities() {
         let name = |policy: &str| format!("{kind}/{}/{policy}", entity.name());
@@ -90,13 +90,13 @@ mod tests {
         assert_eq!(
             found,
             [
-                ("user/ada/plain", identity, "{\"Statement\": []}"),
-                ("user/ada/text", identity, "{\"Statement\": 1}"),
-                ("user/ada/encoded", identity, "{\"Statement\": \"é++\"}"),
+                ("user/ada/plain", identity, "{\n  \"Statement\": []\n}"),
+                ("user/ada/text", identity, "{\n  \"Statement\": 1\n}"),
+                ("user/ada/encoded", identity, "{\n  \"Statement\": \"é++\"\n}"),
                 ("user/ada/broken", identity, "%7B%2"),
                 ("group/ops/g", identity, "{}"),
-                ("role/deploy/trust", PolicyKind::Trust, "{\"Statement\": 2}"),
-                ("arn:aws:iam::123456789012:policy/p", identity, "{\"new\": 1}"),
+                ("role/deploy/trust", PolicyKind::Trust, "{\n  \"Statement\": 2\n}"),
+                ("arn:aws:iam::123456789012:policy/p", identity, "{\n  \"new\": 1\n}"),
             ]
         );
     }

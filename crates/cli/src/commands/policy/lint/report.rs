@@ -45,7 +45,8 @@ pub(super) fn to_text(results: &[LintResult]) -> String {
     for result in results {
         text += &result.diff;
     }
-    let policies = files::pluralize(results.len(), "policy", "policies");
+    let linted = results.iter().filter(|result| result.unknown.is_none()).count();
+    let policies = files::pluralize(linted, "policy", "policies");
     if results.iter().all(|r| r.findings.is_empty() && r.error.is_none() && r.unknown.is_none()) {
         let count = if changed > 0 { "no remaining" } else { "no" };
         return text + &format!("{count} findings in {policies}\n");
