@@ -3,10 +3,7 @@
 use tidegate_base::AccountId;
 use tidegate_import_plan::DryRun;
 use tidegate_model::{DirectoryState, GroupState};
-use tidegate_policy_analysis::{
-    export::{ExportedAccount, OrganizationExport},
-    snapshot::AccountDetails,
-};
+use tidegate_policy_analysis::export::{ExportedAccount, OrganizationExport};
 use tidegate_replica::GroupId;
 
 use crate::{
@@ -43,7 +40,6 @@ impl Model {
     ///
     /// Fails if the details are invalid, or the partition is unknown.
     pub fn of_account(details: &str, id: AccountId, partition: &str) -> Result<Self, ImportError> {
-        AccountDetails::parse(details).map_err(|reason| ImportError::new(id.as_str(), &reason))?;
         let account = ExportedAccount {
             name: String::new(),
             email: String::new(),

@@ -14,12 +14,12 @@ use crate::{
     trust,
 };
 
-fn read_details(account: &ExportedAccount) -> Result<AccountDetails, String> {
+/// Returns the text of an account's details, or the reason why there are none.
+fn details_text(account: &ExportedAccount) -> Result<&str, String> {
     if !account.is_active {
         return Err("it is suspended or closed".to_owned());
     }
-    let text = account.details.as_ref().map_err(|reason| format!("it was not read: {reason}"))?;
-    AccountDetails::parse(text).map_err(|error| format!("its file is invalid: {error}"))
+    account.details.as_deref().map_err(|reason| format!("it was not read: {reason}"))
 }
 
 type Placements = Vec<(AccountId, AccountPlacement)>;
@@ -35,11 +35,15 @@ pub(crate) fn translate<'a>(
         let Some(placement) = directory.reserve(id, account, &mut all.report)? else {
             continue;
         };
-        let details = read_details(account).unwrap_or_else(|reason| {
-            let message = format!("it has only its root user, because {reason}");
-            all.report.add(&format!("account {id}"), Outcome::Replaced(message));
-            AccountDetails::default()
-        });
+        let details = match details_text(account) {
+            Ok(text) => AccountDetails::parse(text)
+                .map_err(|reason| ImportError::new(id.as_str(), &reason))?,
+            Err(reason) => {
+                let message = format!("it has only its root user, because {reason}");
+                all.report.add(&format!("account {id}"), Outcome::Replaced(message));
+                AccountDetails::default()
+            }
+        };
         all.add(id, &placement, &details)
             .map_err(|reason| ImportError::new(id.as_str(), &reason))?;
         placements.push((id, placement));
@@ -52,7 +56,8 @@ pub(crate) fn translate<'a>(
 ///
 /// # Errors
 ///
-/// Fails if the model rejects an account, a unit, an SCP, an RCP or an attachment.
+/// Fails if an account's file is invalid, or the model rejects an account, a unit, an SCP, an RCP
+/// or an attachment.
 pub fn plan(export: &OrganizationExport, operator: Operator<'_>) -> Result<Plan, ImportError> {
     let (mut directory, mut all, placements) = translate(export, operator)?;
     let mut counts = vec![

@@ -229,12 +229,23 @@ fn an_scp_that_cannot_be_imported_fails_the_import() {
 }
 
 #[test]
+fn an_invalid_account_file_fails_the_import() {
+    let ada = json!({"Arn": arn("user/ada")});
+    for (details, expected) in [
+        (json!({"UserDetailList": [], "IsTruncated": true}), "truncated"),
+        (json!({"UserDetailList": [ada, ada]}), "listed twice"),
+    ] {
+        let error = Files::new(&details).plan().unwrap_err().to_string();
+        assert!(error.contains(MEMBER) && error.contains(expected), "{error}");
+    }
+}
+
+#[test]
 fn accounts_that_differ_are_reported() {
     let mut unread = Files::empty().with("unread.txt", &format!("{MEMBER} denied\u{1b}[2J"));
     unread.0.remove(&format!("accounts/{MEMBER}.json"));
     for (files, accounts, expected) in [
         (unread, 2, "it was not read: denied"),
-        (Files::new(&json!({"UserDetailList": [], "IsTruncated": true})), 2, "truncated"),
         (Files::empty().replace(MANAGEMENT, OPERATOR), 2, "merged into the operator account"),
         (Files::empty().replace(MEMBER, OPERATOR), 1, "cannot be a member"),
         (Files::empty().replace(&format!("{MEMBER}@"), "operator@"), 2, "were replaced"),
