@@ -164,3 +164,8 @@ def test_access_report_omits_services_that_scps_deny(organization):
     organization.deny(account.id, "sns:*", Condition={"Bool": {"aws:SecureTransport": "false"}})
     organization.connection.sync()
     assert accessible(f"{root}/{account.id}") == accessible(root) - 1
+
+    empty = organization.unit("empty")
+    organization.deny(empty, "sqs:*")
+    organization.connection.sync()
+    assert accessible(f"{root}/{empty}") == accessible(root) - 1

@@ -170,8 +170,32 @@ impl OrganizationState {
         account: AccountId,
         policy_type: ControlPolicyType,
     ) -> Vec<PolicyLevel<'_>> {
-        let member = self.member(account).filter(|_| account != self.management_account());
-        let Some(target) = member.map(Target::Account) else { return Vec::new() };
+        self.member(account)
+            .map(|member| self.levels(Target::Account(member), policy_type))
+            .unwrap_or_default()
+    }
+
+    /// Returns the SCPs that limit a root, unit or account, in the form of [`Membership`].
+    pub fn service_control(&self, target: Target<'_>) -> Vec<Vec<Arc<CompiledPolicy>>> {
+        self.compile_levels(&self.levels(target, ControlPolicyType::ServiceControl))
+    }
+
+    fn compile_levels(&self, levels: &[PolicyLevel<'_>]) -> Vec<Vec<Arc<CompiledPolicy>>> {
+        let compiled = levels.iter().map(|level| {
+            let policies = level.policies.iter().map(|p| self.policies.get(&p.id)?.compiled());
+            policies.collect::<Option<Vec<_>>>().unwrap_or_default()
+        });
+        compiled.collect()
+    }
+
+    fn levels<'a>(
+        &'a self,
+        target: Target<'a>,
+        policy_type: ControlPolicyType,
+    ) -> Vec<PolicyLevel<'a>> {
+        if matches!(target, Target::Account(m) if m.account == self.management_account().as_u64()) {
+            return Vec::new();
+        }
         let Some(ancestry) = self.ancestry(target) else {
             return vec![PolicyLevel { target, policies: Vec::new() }];
         };
@@ -188,12 +212,8 @@ impl OrganizationState {
         if let Some(cached) = self.memberships.0.read().get(&account) {
             return Arc::clone(cached);
         }
-        let compile = |level: &PolicyLevel<'_>| {
-            let policies = level.policies.iter().map(|p| self.policies.get(&p.id)?.compiled());
-            policies.collect::<Option<Vec<_>>>().unwrap_or_default()
-        };
         let [service_control, resource_control] = ControlPolicyType::ALL
-            .map(|of_type| self.policies_in_effect(account, of_type).iter().map(compile).collect());
+            .map(|of_type| self.compile_levels(&self.policies_in_effect(account, of_type)));
         let path = self.member(account).and_then(|m| self.path(&m.parent)).unwrap_or_default();
         let membership = Arc::new(Membership {
             organization: Arc::new(tidegate_policy::Organization::new(self.id(), &path)),

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use tidegate_aws_protocol::{Code, Fields, Value};
-use tidegate_base::{AccountId, UnixMillis};
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, OrganizationState, ResourceKind,
     node_local::{LAST_USED_MILLIS_MAX, LastUsed, LastUses, last_access_key},
@@ -333,17 +333,6 @@ fn service_usage<'a>(uses: LastUses<'a>, accounts: &[u64]) -> BTreeMap<&'a str, 
     service_usage
 }
 
-/// Returns the SCPs from the root down to the end of `path`, which has `accounts` under it.
-fn scps_at(view: &ReadView, accounts: &[u64], path: &str) -> PolicyLevels {
-    let depth = path.trim_end_matches('/').matches('/').count();
-    let levels = accounts.iter().find_map(|id| {
-        let membership = view.directory.membership(AccountId::from_u64(*id).ok()?)?;
-        // The management account is exempt, so it has no levels.
-        Some(membership.service_control.get(..depth)?.to_vec())
-    });
-    levels.unwrap_or_default()
-}
-
 /// Returns the services that have an action which `scps` may allow.
 fn allowed_services(
     cx: &Context,
@@ -378,7 +367,9 @@ pub(crate) async fn get_organization(cx: &Context, input: &Fields) -> Result<Fie
     let used = service_usage(view.last_uses(cx.now().0), &accounts);
     let add = |coverage: Coverage, id: &u64| coverage.for_account(&view, *id, cx.now().0);
     let unknown = check_coverage(cx, &accounts.iter().fold(cx.coverage(&view), add), 0);
-    let all_services = allowed_services(cx, &scps_at(&view, &accounts, &report.subject))?;
+    let id = report.subject.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
+    let scps = organization.target(id).map(|target| organization.service_control(target));
+    let all_services = allowed_services(cx, &scps.unwrap_or_default())?;
     let saturate = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     let unused = all_services.iter().filter(|s| !used.contains_key(s.prefix)).count();
     let mut rows: Vec<(&catalog::Service, Option<&ServiceUsage<'_>>)> =
