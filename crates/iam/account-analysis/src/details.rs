@@ -39,23 +39,36 @@ pub(crate) fn tags(tags: &[record::Tag]) -> Vec<Tag> {
     tags.iter().map(|tag| Tag { key: tag.key.clone(), value: tag.value.clone() }).collect()
 }
 
+/// Users and roles by lowercase name.
+pub type Selection = BTreeSet<(EntityKind, String)>;
+
 /// Returns all users, groups, roles and customer managed policies, and the AWS managed policies
-/// that are in use.
-pub(crate) fn details(view: &View, account: &AccountState) -> Result<AccountDetails, TooLarge> {
+/// that are in use. With `only`, returns just those principals, their groups and their policies.
+pub(crate) fn details(
+    view: &View,
+    account: &AccountState,
+    only: Option<&Selection>,
+) -> Result<AccountDetails, TooLarge> {
+    let is_selected = |kind: EntityKind, name: &str| {
+        only.is_none_or(|only| only.contains(&(kind, name.to_ascii_lowercase())))
+    };
     let mut copier = Copier { view, account, bytes: 0, in_use: BTreeSet::new() };
     let (mut details, mut profiles) = (AccountDetails::default(), instance_profiles(account));
-    for user in account.users() {
+    for user in account.users().filter(|user| is_selected(EntityKind::User, &user.value.name)) {
         details.user_detail_list.push(copier.user(&user.value)?);
     }
-    for group in account.groups() {
+    let joined: BTreeSet<_> = details.user_detail_list.iter().flat_map(|u| &u.group_list).collect();
+    for group in account.groups().filter(|g| only.is_none() || joined.contains(&g.value.name)) {
         details.group_detail_list.push(copier.group(&group.value)?);
     }
-    for role in account.roles() {
+    for role in account.roles().filter(|role| is_selected(EntityKind::Role, &role.value.name)) {
         let profiles = profiles.remove(&*role.value.name.to_ascii_lowercase());
         details.role_detail_list.push(copier.role(&role.value, profiles.unwrap_or_default())?);
     }
     for policy in account.policies() {
-        details.policies.push(copier.policy(policy)?);
+        if only.is_none() || copier.in_use.contains(account.policy_arn(&policy.meta).as_str()) {
+            details.policies.push(copier.policy(policy)?);
+        }
     }
     // An imported account can have its own text for these.
     details.policies.extend(copier.in_use.into_iter().filter_map(|arn| {

@@ -7,7 +7,7 @@ use tidegate_model::{AccountState, EntityKind, ResourceKind};
 use tidegate_policy_analysis::snapshot::{Account, Facts, UserFacts};
 use tidegate_service::{View, list_quarantines, quarantine_deny_policy};
 
-use crate::details::{TooLarge, details, tags};
+use crate::details::{Selection, TooLarge, details, tags};
 
 /// Describes `account` as of `now`. The work is proportional to the account's size.
 ///
@@ -22,9 +22,31 @@ pub fn snapshot_account(
     account: &AccountState,
     now: UnixMillis,
 ) -> Result<Account, TooLarge> {
-    let mut input = Account::resolve(&details(view, account)?, account.id(), account.partition());
+    let input = resolve(view, account, None)?;
+    Ok(Account { facts: Some(facts(view, account, now)), ..input })
+}
+
+/// Like [`snapshot_account`], but copies only what [`Account::policy_set`] needs for `principals`.
+///
+/// # Errors
+///
+/// Fails if the copy would take too much memory.
+pub fn snapshot_principals(
+    view: &View,
+    account: &AccountState,
+    principals: &Selection,
+) -> Result<Account, TooLarge> {
+    resolve(view, account, Some(principals))
+}
+
+fn resolve(
+    view: &View,
+    account: &AccountState,
+    only: Option<&Selection>,
+) -> Result<Account, TooLarge> {
+    let mut input =
+        Account::resolve(&details(view, account, only)?, account.id(), account.partition());
     input.services.clone_from(account.service_definitions());
-    input.facts = Some(facts(view, account, now));
     if let Some(membership) = view.membership(account.id()) {
         input.is_management = membership.management_account == account.id();
         input = input.in_organization(

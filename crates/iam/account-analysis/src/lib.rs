@@ -8,5 +8,5 @@ mod details;
 mod input;
 
 pub use administrators::Administrators;
-pub use details::TooLarge;
-pub use input::snapshot_account;
+pub use details::{Selection, TooLarge};
+pub use input::{snapshot_account, snapshot_principals};

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tidegate_account_analysis::snapshot_account;
+use tidegate_account_analysis::{Selection, snapshot_account, snapshot_principals};
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     AccountState, Collection, EntityKind, OrganizationState, RequiredPermission, TargetResource,
@@ -309,10 +309,14 @@ impl Snapshot {
         Self { account, view, coverage, now }
     }
 
-    /// Describes the account for analysis. Pages must not show its SCPs, its RCPs or its path.
-    pub(crate) fn for_analysis(&self) -> Result<Account, ConsoleError> {
-        snapshot_account(&self.view, &self.account, self.now)
-            .map_err(|error| ConsoleError::invalid(format!("Analysis is unavailable: {error}.")))
+    /// Describes the account, or `only` some of its principals, for analysis. Pages must not show
+    /// its SCPs, its RCPs or its path.
+    pub(crate) fn for_analysis(&self, only: Option<&Selection>) -> Result<Account, ConsoleError> {
+        let account = match only {
+            Some(principals) => snapshot_principals(&self.view, &self.account, principals),
+            None => snapshot_account(&self.view, &self.account, self.now),
+        };
+        account.map_err(|error| ConsoleError::invalid(format!("Analysis is unavailable: {error}.")))
     }
 
     /// Returns `true` if the user, role or access key with this ID and creation time has no

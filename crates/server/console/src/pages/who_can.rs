@@ -211,7 +211,7 @@ async fn answer<'a>(
     let commands = commands(&question, &ownership);
     let source = snapshot.clone();
     let analysis = Analysis {
-        model: Arc::new(ctx.compute(move || source.for_analysis()).await??),
+        model: Arc::new(ctx.compute(move || source.for_analysis(None)).await??),
         snapshot: snapshot.clone(),
         question: question.clone(),
         ownership,

@@ -354,18 +354,16 @@ fn classify(
     draft: &Arc<CompiledPolicy>,
     should_continue: &dyn Fn() -> bool,
 ) -> Result<Affected, ConsoleError> {
-    let account = snapshot.for_analysis()?;
     let affected = affected_principals(&snapshot.account, draft.source());
+    let account = snapshot.for_analysis(Some(&affected))?;
     let (mut classes, mut cache, mut unknown) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
     let is_draft_specific = is_principal_specific(draft);
-    for member in account.members.iter().take_while(|_| should_continue()) {
+    let members = account.members.iter().filter(|member| !iam_arn::is_root(&member.arn));
+    for member in members.take_while(|_| should_continue()) {
         let is_role = member.principal.kind == PrincipalKind::AssumedRole;
         let kind = if is_role { EntityKind::Role } else { EntityKind::User };
         let (name, arn) =
             (iam_arn::name(&member.arn).to_ascii_lowercase(), Arc::clone(&member.arn));
-        if !affected.contains(&(kind, name.clone())) {
-            continue;
-        }
         let Ok(mut set) = account.policy_set(member, None) else {
             unknown.push(short_name(&arn).to_owned());
             continue;
