@@ -76,7 +76,7 @@ def test_gap_makes_only_its_user_unknown(analyze, gap):
         ["lint"],
     ):
         done = analyze(*command, export)
-        assert done.returncode == UNKNOWN and "Deprecated" in done.stdout, done
+        assert done.returncode == UNKNOWN and "Deprecated" in done.stdout + done.stderr, done
     assert analyze("what-can", ADA["Arn"], "--account", export).returncode == PASSED
     done = analyze("compare", account(user("ada"), old), export)
     assert done.returncode == FINDING and f"unknown for {OLD}" in done.stdout, done

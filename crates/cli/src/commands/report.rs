@@ -1,7 +1,7 @@
 //! Error reporting: prints what failed, whether anything changed and what to do next, and selects
 //! the exit code.
 
-use std::{error::Error, io, process::ExitCode};
+use std::{error::Error, fmt::Display, io, process::ExitCode};
 
 use tidegate_base::{shell::Command, text::escape};
 use tidegate_client::{AgentAddress, CallError, ClientError};
@@ -56,6 +56,12 @@ impl CheckStatus {
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct UnknownResult(pub(crate) String);
+
+impl UnknownResult {
+    pub(crate) fn because(reason: impl Display) -> Self {
+        Self(format!("the result is unknown because {reason}"))
+    }
+}
 
 /// Invalid command-line arguments.
 #[derive(Debug, thiserror::Error)]

@@ -17,12 +17,11 @@ use tidegate_policy::{
         LineStyle, PolicyChange, PolicyGroupResult, RequestChange, SourceRange,
     },
 };
-use tidegate_policy_analysis::snapshot::Unknown;
 
 use super::{
     decision::{decision_json, effect_name, statement_json},
     files,
-    organization::{Gaps, report_unknown},
+    organization::Gaps,
     scenario::ScenarioArgs,
 };
 use crate::commands::{
@@ -58,10 +57,7 @@ pub(crate) fn run(
     format: OutputFormat,
 ) -> Result<ExitCode, BoxError> {
     let (situation, gaps) = if let Some(path) = &args.export {
-        match export::resolve(args, path) {
-            Ok(resolved) => resolved,
-            Err(error) => return report_unknown(&*error.downcast::<Unknown>()?, format),
-        }
+        export::resolve(args, path)?
     } else {
         let (actions, resources) = ([args.action.clone()], [args.resource.clone()]);
         let scenario = args.scenario.to_scenario(&actions, &resources)?;

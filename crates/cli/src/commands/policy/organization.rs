@@ -1,19 +1,19 @@
 //! An organization export as the input of the offline commands, and the notes that go with it.
 
-use std::{collections::BTreeMap, path::Path, process::ExitCode};
+use std::{collections::BTreeMap, path::Path};
 
 use serde_json::{Value, json};
 use tidegate_base::{AccountId, text::escape};
 use tidegate_policy_analysis::{
     export::{OMISSIONS, OrganizationExport},
-    snapshot::{Account, Member, Snapshot, Unknown},
+    snapshot::{Account, Member, Snapshot},
 };
 
 use crate::{
     commands::{
         BoxError,
-        output::{OutputFormat, notice, print_result},
-        report::{UnknownResult, UsageError, exit_code, usage_error},
+        output::notice,
+        report::{UnknownResult, UsageError, usage_error},
     },
     export,
 };
@@ -65,14 +65,6 @@ pub(super) fn note_omitted_lists(Account { id, omitted, .. }: &Account) {
     for list in omitted.iter().filter(|list| **list != "GroupDetailList") {
         notice!("note: account {id} has no `{list}`; the result omits those principals");
     }
-}
-
-/// Prints the result of a question that depends on an unknown policy.
-pub(super) fn report_unknown(reason: &Unknown, format: OutputFormat) -> Result<ExitCode, BoxError> {
-    let reason = reason.to_string();
-    let json = json!({ "result": "unknown", "reason": reason });
-    print_result(format, &json, || format!("unknown: {}\n", escape(&reason)))?;
-    Ok(ExitCode::from(exit_code::CHECK_UNKNOWN))
 }
 
 /// The gaps in a result. They include the unread accounts if the input is an export.

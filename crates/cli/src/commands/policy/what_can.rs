@@ -19,14 +19,14 @@ use super::{
     account::AccountArgs,
     assumptions::Assumptions,
     decision::statement_json,
-    organization::{Gaps, report_unknown},
+    organization::Gaps,
     registry::Registry,
     who_can::{access_verdict_json, describe_access, verdict_json},
 };
 use crate::commands::{
     BoxError, human,
     output::{OutputFormat, merge, print, print_structured},
-    report::{CheckStatus, UsageError},
+    report::{CheckStatus, UnknownResult, UsageError},
 };
 
 /// Arguments of `tidegate policy what-can`.
@@ -67,10 +67,7 @@ pub(super) async fn run(
     let member = account.member(&args.principal).ok_or_else(|| {
         UsageError(format!("`{}` is not a user or role in account {}", args.principal, account.id))
     })?;
-    let found = match what_can(&account, &member) {
-        Ok(found) => found,
-        Err(reason) => return report_unknown(&reason, format),
-    };
+    let found = what_can(&account, &member).map_err(UnknownResult::because)?;
     let catalog = Catalog::new(services);
     let expand = args.expand.then_some(&catalog);
     let mut json = to_json(&found, expand);

@@ -58,9 +58,9 @@ pub(super) fn resolve(args: &ExplainArgs, path: &Path) -> Result<(ResolvedCase, 
     }
     add_resource(&mut case, &organization, args)?;
     if case.requests().any(|request| depends_on_resource_policy(&case.policies, &request)) {
-        let text = "the result is unknown because it depends on the resource's policy, which is \
-                    not in the export; pass --resource-policy or --trust-policy";
-        return Err(UnknownResult(text.to_owned()).into());
+        let reason = "it depends on the resource's policy, which is not in the export; pass \
+                      --resource-policy or --trust-policy";
+        return Err(UnknownResult::because(reason).into());
     }
     Ok((case, organization.gaps()))
 }
@@ -70,7 +70,7 @@ fn add_principal(case: &mut ResolvedCase, organization: &LoadedExport) -> Result
     let is_federated = given.kind == PrincipalKind::FederatedUser;
     let (account, member) =
         organization.member(if is_federated { &given.entity_arn } else { &given.arn })?;
-    let own = account.policy_set(&member, None)?;
+    let own = account.policy_set(&member, None).map_err(UnknownResult::because)?;
     let own_tags = member.principal.tags.iter().filter(|(key, _)| given.tag(key).is_none());
     case.principal = Principal {
         tags: own_tags.chain(given.tags.iter()).cloned().collect(),
@@ -112,7 +112,8 @@ fn add_resource(
     }
     if is_assumed && case.policies.resource.is_none() && resource != "*" {
         organization.member(resource)?;
-        case.policies.resource = Some(Arc::clone(owner.trust(resource)?));
+        case.policies.resource =
+            Some(Arc::clone(owner.trust(resource).map_err(UnknownResult::because)?));
     }
     Ok(())
 }
