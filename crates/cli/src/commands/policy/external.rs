@@ -66,7 +66,7 @@ pub(crate) struct ExternalArgs {
     #[arg(long, value_name = "ID")]
     network: Vec<String>,
     /// Exit with 5 on this kind of access, and with 6 if it cannot be ruled out
-    #[arg(long, value_enum, default_value = "any", value_name = "ACCESS")]
+    #[arg(long, value_enum, default_value = "account", value_name = "ACCESS")]
     fail_on: FailOn,
 }
 
@@ -149,6 +149,9 @@ fn assumptions(args: &ExternalArgs, accounts: &[Account]) -> Assumptions {
         .and(format!("every caller in {} is trusted", trusted.join(", ")))
         .and(format!("only {} grant access", sources.join(" and ")))
         .and(if has_rcps { "the given RCPs apply" } else { "no RCPs apply" })
+        .and_all(
+            args.registry.then_some("the cluster's RCPs, which were not read, deny nothing more"),
+        )
 }
 
 /// Adds the registered and the given resource policies to the accounts that own them.

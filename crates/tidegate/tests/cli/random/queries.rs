@@ -166,6 +166,6 @@ fn external(run: &mut Run, world: &World, policy: &Policy, input: &str) {
     }
     run.check_deny_only_level(&args);
     let claims = claims.map(text);
-    let selected = if fail_on.is_empty() { 2..3 } else { selected };
+    let selected = if fail_on.is_empty() { 1..2 } else { selected };
     check_exit_code(output.code, &claims[selected], &claims);
 }
