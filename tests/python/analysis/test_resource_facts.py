@@ -14,7 +14,10 @@ def test_cdk_deploy_role_reads_only_the_buckets_of_other_accounts(analyze):
     own = analyze(*args, "--resource-account", OWN)
     assert own.returncode == PASSED and "role/deploy" not in own.stdout
     assert "role/deploy" in analyze(*args, "--resource-account", "222222222222").stdout
-    assert "when StringNotEquals s3:ResourceAccount" in analyze(*args).stdout
+    default = analyze(*args)
+    assert default.stdout == own.stdout and f"assumes: account {OWN} owns" in default.stderr
+    any_bucket = analyze("who-can", "s3:GetObject", "--account", export)
+    assert "when StringNotEquals s3:ResourceAccount" in any_bucket.stdout
 
 
 @pytest.mark.parametrize("action", ["sts:AssumeRole", "iam:DeleteRole"])

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, path::PathBuf, process::ExitCode};
 
 use serde_json::{Value, json};
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{
     PolicyKind, PolicySource,
     catalog::{Catalog, ServiceDefinitions},
@@ -71,6 +71,12 @@ fn is_key_action(action: &str) -> bool {
     })
 }
 
+/// Returns `true` for one resource whose ARN has no account, such as a bucket, or for its contents.
+fn has_one_unnamed_owner(resource: &str) -> bool {
+    let container = resource.split('/').next().filter(|arn| !arn.contains(['*', '?']));
+    container.and_then(ArnRef::parse).is_some_and(|arn| arn.account.is_empty())
+}
+
 /// Runs the analysis. Exits with 6 if any result is unknown.
 pub(super) async fn run(
     args: &WhoCanArgs,
@@ -117,7 +123,9 @@ pub(super) async fn run(
         }
         resource.who_can(&account, &args.action, &args.resource)
     } else {
-        let mut rows = who_can(&account, &target);
+        let owner =
+            target.owner.or_else(|| has_one_unnamed_owner(&args.resource).then_some(account.id));
+        let mut rows = who_can(&account, &Target { owner, ..target });
         note_missing_policy(&target, account.id, &rows);
         discard_assumed_examples(&mut rows);
         rows
