@@ -51,6 +51,7 @@ const CASES: &[fn(&mut Run)] = &[
     |run| escalation::check(run, Form::Organization),
     requests::on_files,
     requests::on_export,
+    requests::in_test_file,
 ];
 
 /// The rounds that it takes to cover every flag, and an incomplete export.

@@ -94,6 +94,14 @@ pub(super) fn worlds(run: &mut Run, form: Form, slot: Option<Slot>, effect: Effe
     run.check_deny_only_level(&args);
     check_code(&full, &fail_on);
     check_code(&filtered, "");
+    let outsider = versions[0].caller(OUTSIDE, run.pick(&["user/ada", "role/deploy"]));
+    let outside = run.analyze(&format!("{args} --principal {}", outsider.principal.arn));
+    check_claims(run, &outside, &changes, Some(&outsider));
+    if form == Form::Organization {
+        let (path, account) = (run.pick(&["old", "new"]), run.pick(&versions[0].accounts()));
+        let member = format!("{args} --principal arn:aws:iam::{HOME}:user/ada");
+        run.check_unread(path, account, &[member, args]);
+    }
 }
 
 fn world_changes([old, new]: &[World; 2]) -> Vec<Change> {

@@ -12,6 +12,7 @@ const ANALYSES: &[(&str, &[&str])] = &[
     ("external", &["proof", "finding", "witness"]),
     ("escalation", &["proof", "finding", "witness"]),
     ("explain", &["allowed", "denied"]),
+    ("test", &["allowed", "denied"]),
     ("simulate", &["allowed", "denied"]),
 ];
 
@@ -32,13 +33,12 @@ const OTHER_COMMANDS: &[&str] = &[
     "context-keys",
     "export-script",
     "generate",
-    "test",
     "help",
 ];
 
 /// The flags that change only how a result is shown.
 const PRESENTATION_FLAGS: &[&str] =
-    &["what-can --expand", "escalation --all", "escalation --format"];
+    &["what-can --expand", "escalation --all", "escalation --format", "test --all", "test --junit"];
 
 /// The flags that read from a cluster. `test_explain.py` checks `--registry` against a gateway, and
 /// `test_service_definitions.py` covers `--online`.

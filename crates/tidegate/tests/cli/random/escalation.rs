@@ -8,8 +8,8 @@ use tidegate_policy::{AccountId, Context, PrincipalKind};
 use super::{
     export,
     oracle::{Caller, OBJECT},
-    policy::{FULL, HOME, allow_all},
-    run::{FINDING, Output, Run, UNKNOWN, list, text},
+    policy::{FULL, HOME, SIBLING, allow_all},
+    run::{ALLOW_UNKNOWN, FINDING, Output, Run, UNKNOWN, list, text},
     world::{Form, World},
 };
 
@@ -82,7 +82,7 @@ pub(super) fn check(run: &mut Run, form: Form) {
     };
     let (old, new, start) = (0..ATTEMPTS_MAX).find_map(attempt).unwrap();
     export::write(run, &old, "old");
-    let mut flags = vec![export::write(run, &new, "new")];
+    let mut flags = vec![export::write(run, &new, "new"), run.optional(ALLOW_UNKNOWN)];
     flags.extend(goal.is_read.then(|| format!("--action s3:GetObject --resource {OBJECT}")));
     flags.extend(goal.is_in_home.then(|| format!("--in-account {HOME}")));
     let args = format!("escalation {} --account", flags.join(" "));
@@ -94,10 +94,15 @@ pub(super) fn check(run: &mut Run, form: Form) {
     assert!(list(&filtered.json["findings"]).iter().all(|row| row["principal"] == start.name()));
     let results = [&full, &filtered].map(|output| text(&finding(output, &start)["result"]));
     assert!(results[0] == results[1] || results.contains(&"unknown"), "filtered: {results:?}");
-    if run.uses_flag() {
-        let limit = run.pick(&[1, 10, 100]);
-        let limited = run.analyze(&format!("{args} new --work-limit {limit}"));
-        check_findings(run, &new, goal, &limited);
+    for (flag, values) in
+        [("--work-limit", ["1", "10", "100"]), ("--deadline", ["0s", "5ms", "1h"])]
+    {
+        if run.uses_flag() {
+            let value = run.pick(&values);
+            let limited = run.analyze(&format!("{args} new {flag} {value}"));
+            check_findings(run, &new, goal, &limited);
+            check_code(&limited, &start);
+        }
     }
     if run.uses_flag() {
         let before = run.analyze(&format!("{args} old --baseline base.json --update-baseline"));
@@ -108,9 +113,18 @@ pub(super) fn check(run: &mut Run, form: Form) {
         }
     }
     run.check_deny_only_level(&format!("{args} new"));
+    check_code(&full, &start);
+    check_code(&filtered, &start);
+    if form == Form::Organization {
+        run.check_unread("new", SIBLING, &[format!("{args} new")]);
+    }
+}
+
+/// Checks that the command does not pass, given that `start` has a path.
+fn check_code(output: &Output, start: &Caller) {
     // The search may count the principal as an existing administrator, which is not a finding.
-    if finding(&full, &start)["steps"] != json!([]) {
-        assert!(matches!(full.code, FINDING | UNKNOWN), "exit code {} for a path", full.code);
+    if finding(output, start)["steps"] != json!([]) {
+        assert!(matches!(output.code, FINDING | UNKNOWN), "exit code {} for a path", output.code);
     }
 }
 
@@ -130,7 +144,7 @@ fn check_findings(run: &mut Run, world: &World, goal: Goal, output: &Output) {
                 run.count("finding");
                 check_path(run, world, goal, &start, row);
             }
-            _ => {}
+            other => assert!(matches!(other, "conditional" | "possible" | "unknown"), "{row}"),
         }
     }
 }

@@ -7,7 +7,7 @@ use super::{
     export,
     oracle::{BUCKET, Caller, Target, contexts, witness_context},
     policy::{ENTITIES, HOME, OUTSIDE, Policy},
-    run::{Output, Run, UNKNOWN, check_exit_code, list, text},
+    run::{ALLOW_UNKNOWN, Output, Run, UNKNOWN, check_exit_code, list, text},
     world::{Form, World, arn},
 };
 
@@ -25,15 +25,20 @@ pub(super) fn check(run: &mut Run, form: Form) {
     if form == Form::Organization || run.uses_flag() {
         flags.push(format!("--resource-account {owner}"));
     }
+    flags.push(run.optional(ALLOW_UNKNOWN));
     who_can(run, &world, &target, &flags.join(" "));
     let target = run.pick(&other);
     who_can(run, &world, &target, &input);
     what_can(run, &world, &input);
     external(run, &world, &policy, &input);
+    if form == Form::Organization {
+        let commands = ["who-can s3:GetObject", "external"].map(|name| format!("{name} {input}"));
+        run.check_unread("input", owner, &commands);
+    }
 }
 
 fn rows(output: &Output) -> &[Value] {
-    list(output.json.get("access").unwrap_or(&output.json))
+    list(&output.json["access"])
 }
 
 /// Returns `true` if a row is about `caller`. Outsiders can be listed as a class.

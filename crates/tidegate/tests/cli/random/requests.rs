@@ -7,7 +7,7 @@ use super::{
     export,
     oracle::{Caller, Target, contexts},
     policy::{HOME, OPEN, Policy, allow_all},
-    run::{DENIED, Run, UNKNOWN, USAGE},
+    run::{ALLOW_UNKNOWN, DENIED, FINDING, Run, UNKNOWN, USAGE},
     world::{Form, World, arn},
 };
 
@@ -165,6 +165,30 @@ fn simulate_input(run: &mut Run, Scenario { caller, target, .. }: Scenario) {
     target.facts.policy_must_allow = false;
     let code = run.analyze("simulate --input request.json").code;
     check_decision(run, code, caller.is_allowed(&target, &Context::default()));
+}
+
+/// Checks that `test` passes exactly if a request that it expects to be allowed is allowed.
+pub(super) fn in_test_file(run: &mut Run) {
+    let world = World::random(run, Form::Directory);
+    let resource = format!("arn:aws:docs::{HOME}:document/a");
+    let target = Target { rcps: Vec::new(), ..world.target("docs:Read", &resource, HOME) };
+    let principal = Principal { organization: None, ..world.caller(HOME, "user/ada").principal };
+    let mut caller = Caller::unrestricted(principal);
+    for (is_allowed, flag) in [(true, "--service service.json"), (false, ALLOW_UNKNOWN)] {
+        let mut policies = (0..ATTEMPTS_MAX).map(|_| Policy::random(run, PolicyKind::Identity));
+        let policy = policies.find(|policy| {
+            caller.policies.identity = vec![policy.compiled()];
+            caller.is_allowed(&target, &Context::default()) == is_allowed
+        });
+        let case = json!({
+            "name": "a", "principal": caller.name(), "identity": [policy.unwrap().json()],
+            "action": "docs:Read", "resource": resource, "expect": "allowed",
+        });
+        run.write("cases.json", &json!({"cases": [case]}).to_string());
+        let code = run.analyze(&format!("test cases.json {flag}")).code;
+        assert_eq!(code, if is_allowed { 0 } else { FINDING });
+        run.count(if is_allowed { "allowed" } else { "denied" });
+    }
 }
 
 pub(super) fn on_export(run: &mut Run) {

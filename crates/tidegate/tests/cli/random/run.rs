@@ -11,6 +11,8 @@ pub(super) const FINDING: i32 = 5;
 pub(super) const UNKNOWN: i32 = 6;
 pub(super) const USAGE: i32 = 64;
 
+pub(super) const ALLOW_UNKNOWN: &str = "--allow-unknown-actions";
+
 const SERVICE: &str = r#"{"prefix": "docs", "description": "Documents",
   "resourceTypes": {"document": {"arn": "arn:aws:docs::${Account}:document/${Id}"}},
   "actions": {"Read": {"accessLevel": "Read", "resourceTypes": ["document"]}}}"#;
@@ -88,7 +90,9 @@ impl Run {
 
     /// Runs a command that may fail.
     pub(super) fn execute(&mut self, args: &str) -> Output {
-        let has_service = self.round.is_multiple_of(2) || args.contains("docs:");
+        let needs_service = args.contains("docs:") && !args.contains(ALLOW_UNKNOWN);
+        let has_service =
+            (self.round.is_multiple_of(2) || needs_service) && !args.contains("--service");
         let args =
             format!("{args} -o json{}", if has_service { " --service service.json" } else { "" });
         let output = command(&args).current_dir(self.dir.path()).output().unwrap();
@@ -113,6 +117,16 @@ impl Run {
             let Output { code, stderr, .. } = self.execute(&format!("{args} --scp deny-only.json"));
             let is_rejected = matches!(code, 1 | USAGE) && stderr.contains("FullAWSAccess");
             assert!(is_rejected, "an SCP level without an allow: exit code {code}: {stderr}");
+        }
+    }
+
+    /// Removes `account` from the organization export at `path`, and checks that no command passes.
+    pub(super) fn check_unread(&mut self, path: &str, account: &str, commands: &[String]) {
+        fs::remove_file(self.dir.path().join(format!("{path}/accounts/{account}.json"))).unwrap();
+        self.write(&format!("{path}/unread.txt"), &format!("{account} AccessDenied\n"));
+        for args in commands {
+            let Output { code, stderr, .. } = self.execute(args);
+            assert!(matches!(code, FINDING | UNKNOWN), "unread account: code {code}: {stderr}");
         }
     }
 
