@@ -486,4 +486,5 @@ def test_uses_the_owner_of_a_registered_bucket(shared_cluster):
     account.bucket(arn, read | {"Resource": f"{arn}/*", "Principal": {"AWS": OTHER}})
     browser = account.browser("mia", EVERYTHING)
     assert "deploy" not in rows(ask(browser, "who-owned"))
-    assert "deploy" in rows(ask(browser, "who-unregistered"))
+    page = ask(browser, "who-unregistered")
+    assert "deploy" in rows(page) and "assumes that it is this account" in page.text

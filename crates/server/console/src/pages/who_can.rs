@@ -193,7 +193,7 @@ async fn answer<'a>(
     let mut warnings = Vec::from_iter(unknown_policy.map(|reason| {
         format!("{reason} This list is based only on this account’s identity policies.")
     }));
-    let mut notes = Vec::new();
+    let mut notes = vec![assumptions(&question, &ownership)];
     if let Ownership::Registered(resource) = &ownership {
         if resource.owner != ctx.viewer.account {
             warnings.push(format!(
@@ -247,6 +247,17 @@ async fn answer<'a>(
     };
     let lead = lead(&findings, &question);
     Ok(WhoCanPage { ctx, heading, lead, examples: Vec::new(), answer: Some(answer) })
+}
+
+fn assumptions(question: &Question, ownership: &Ownership) -> String {
+    let mut text = "This list assumes that all tags stay as they are, and that no session policy \
+                    or VPC endpoint policy limits a request."
+        .to_owned();
+    if matches!(ownership, Ownership::Unknown) && owner_in(&question.resource).is_none() {
+        text += " The resource’s owner is unknown. The list assumes that it is this account, but \
+                 keeps the conditions on s3:ResourceAccount and on the owner’s organization.";
+    }
+    text
 }
 
 fn limitations(findings: &Findings) -> impl Iterator<Item = String> {
