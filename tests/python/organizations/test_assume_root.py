@@ -165,7 +165,7 @@ def test_access_report_omits_services_that_scps_deny(organization):
     organization.connection.sync()
     assert accessible(f"{root}/{account.id}") == accessible(root) - 1
 
-    empty = organization.unit("empty")
+    empty = organization.unit()
     organization.deny(empty, "sqs:*")
     organization.connection.sync()
     assert accessible(f"{root}/{empty}") == accessible(root) - 1

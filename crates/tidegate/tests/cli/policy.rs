@@ -218,8 +218,9 @@ fn lint_covers_all_account_policies() {
     );
     fs::write(dir.path().join("account.json"), account).unwrap();
     let (code, out, _) = run(dir.path(), "policy lint account.json");
-    assert!(code == 5 && out.contains("account.json user/ada/open:1:"), "{out}");
+    assert!(code == 5 && out.contains("account.json user/ada/open:"), "{out}");
     assert!(out.contains("account.json role/deploy/trust:"), "{out}");
+    assert!(!out.contains("trust:1:"), "{out}");
     let (_, out, _) = run(dir.path(), "policy lint account.json --fix -o json");
     let json: Value = serde_json::from_str(&out).unwrap();
     assert_eq!(json[1]["policy"], "role/deploy/trust");
