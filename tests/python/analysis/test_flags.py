@@ -18,6 +18,7 @@ from support.analysis import (
     allow,
     deny,
     policy,
+    role,
     trust,
     user,
 )
@@ -27,6 +28,7 @@ ADA, BOB = f"{IAM}:user/ada", "arn:aws:iam::333333333333:user/bob"
 OTHER, SEND = "999999999999", "sqs:SendMessage"
 OWN_QUEUE, OTHER_QUEUE = (f"arn:aws:sqs:eu-west-1:{owner}:q" for owner in (OWN, OTHER))
 IDLE, SENDER = account(user("ada")), account(user("ada", allow(SEND)))
+ONLY_USERS, NO_TRUST = {"UserDetailList": [user("ada")]}, account({"Arn": f"{IAM}:role/r"})
 SENDS, DENY_ONLY = policy(allow(SEND)), policy(deny("s3:DeleteBucket"))
 RCP = policy(deny("sqs:*", Principal="*"))
 OUTSIDER = {"StringNotEquals": {"aws:PrincipalOrgID": "o-a1b2c3d4e5"}}
@@ -65,6 +67,20 @@ def test_principal_gains_from_the_rcps_of_another_account(analyze, exports):
     with (exports[0] / "attachments.txt").open("a") as attachments:
         attachments.write("closed 222222222222\n")
     check(analyze("compare", *exports, "--principal", BOB), FINDING, "newly allowed: s3:")
+
+
+@pytest.mark.parametrize(
+    ("principal", "code"),
+    [(BOB, FINDING), (f"arn:aws:iam::{OTHER}:user/eve", PASSED), (f"{IAM}:user/typo", USAGE)],
+)
+def test_principal_can_be_outside_the_account(analyze, principal, code):
+    old, new = (account(role("r", trust({"AWS": trusted}))) for trusted in (OWN, "333333333333"))
+    check(analyze("compare", old, new, "--principal", principal), code, principal)
+
+
+def test_omitted_list_is_not_a_deletion(analyze):
+    old = account(user("ada"), role("r", trust({"AWS": OWN})))
+    check(analyze("compare", old, ONLY_USERS), UNKNOWN, "RoleDetailList")
 
 
 def test_principal_does_not_hide_an_unread_account(analyze, exports):
@@ -174,6 +190,8 @@ def test_perimeter_needs_the_organization(analyze):
         (("compare", SENDS, SENDS, "--kind", "scp"), "type is SCP"),
         (("compare", IDLE, IDLE), "no SCPs or RCPs apply"),
         (("compare", IDLE, IDLE, "--scp", SENDS), "the given SCPs apply"),
+        (("compare", ONLY_USERS, ONLY_USERS), "has no roles"),
+        (("compare", NO_TRUST, NO_TRUST), "trust policies that both versions omit"),
         (("compare", EXAMPLE, EXAMPLE, "--principal", BOB), BOB),
         (("who-can", "s3:GetObject", "--account", IDLE, "--scp", SENDS), f"{OWN} owns"),
         (("what-can", ADA, "--account", IDLE), "no resource policy"),

@@ -20,7 +20,7 @@ use tidegate_policy_analysis::{
 
 use super::{
     files::{self, is_policy_file},
-    organization::{LoadedExport, note_omitted_lists},
+    organization::LoadedExport,
     scenario::parse_pair,
 };
 use crate::{
@@ -108,9 +108,7 @@ impl AccountContextArgs {
 
     /// Compiles an account, and places it in the organization that these arguments describe.
     pub(super) fn compile(&self, details: &AccountDetails) -> Result<Account, BoxError> {
-        let account = Account::new(details, self.account_id)?;
-        note_omitted_lists(&account);
-        self.with_organization(account)
+        self.with_organization(Account::new(details, self.account_id)?)
     }
 
     /// Loads the organization export at `path`, which replaces all of these arguments.

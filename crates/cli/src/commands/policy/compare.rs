@@ -12,7 +12,8 @@ use std::{
 use serde_json::{Value as Json, json};
 use tidegate_base::{AccountId, ArnRef, text::escape};
 use tidegate_policy::{
-    CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Value, catalog::ServiceDefinitions,
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Principal, Value,
+    catalog::ServiceDefinitions,
 };
 use tidegate_policy_analysis::{
     cases::PrincipalSpec,
@@ -53,7 +54,7 @@ pub(crate) struct CompareArgs {
     kind: Option<PolicyKindArg>,
     /// Principal to compare for: an ARN, a service or `anonymous`
     ///
-    /// When comparing accounts, it must belong to one of them. Defaults to every principal.
+    /// For a role outside the input, name one of its sessions. Defaults to every principal.
     #[arg(long, value_name = "ARN")]
     principal: Option<String>,
     /// Account that owns the resources of a resource policy
@@ -113,26 +114,8 @@ fn compare_and_print(
 ) -> Result<Outcomes, BoxError> {
     let (comparison, assumed) =
         match (account::is_account(&args.old)?, account::is_account(&args.new)?) {
-            (true, true) => {
-                if args.kind.is_some() || args.resource_account.is_some() {
-                    return Err(usage_error(
-                        "--kind and --resource-account do not apply to accounts",
-                    ));
-                }
-                let (old, new) = (args.context.read(&args.old)?, args.context.read(&args.new)?);
-                account::require_organization(&new)?;
-                let new = Account { services: services.clone(), ..new };
-                let only = args.principal.as_deref();
-                if let Some(arn) =
-                    only.filter(|a| old.member(a).is_none() && new.member(a).is_none())
-                {
-                    return Err(usage_error(format!(
-                        "principal `{arn}` not found in either account"
-                    )));
-                }
-                (compare_accounts(&old, &new, only), Assumptions::for_account(&new))
-            }
-            (false, false) => compare_files(args, services)?,
+            (true, true) => compare_account_files(args, services)?,
+            (false, false) => compare_policy_files(args, services)?,
             _ => return Err(usage_error("cannot compare an account with a policy")),
         };
     let assumed = assumed.and_comparison(args.principal.as_deref());
@@ -142,7 +125,39 @@ fn compare_and_print(
     Ok((CHANGES.map(|change| comparison.outcome(change)), comparison.has_unknown()))
 }
 
-fn compare_files(
+fn compare_account_files(
+    args: &CompareArgs,
+    services: &ServiceDefinitions,
+) -> Result<(Comparison, Assumptions), BoxError> {
+    reject_policy_flags(args)?;
+    let (old, new) = (args.context.read(&args.old)?, args.context.read(&args.new)?);
+    account::require_organization(&new)?;
+    let new = Account { services: services.clone(), ..new };
+    let only = args.principal.as_deref();
+    if let Some(arn) = only.filter(|a| old.member(a).is_none() && new.member(a).is_none()) {
+        if AccountId::in_arn(arn).is_some_and(|id| id == old.id || id == new.id) {
+            return Err(usage_error(format!("principal `{arn}` not found in either account")));
+        }
+        parse_principal(arn)?;
+    }
+    let assumed = Assumptions::for_account(&new).and_versions([&old, &new]);
+    Ok((compare_accounts(&old, &new, only), assumed))
+}
+
+fn reject_policy_flags(args: &CompareArgs) -> Result<(), BoxError> {
+    if args.kind.is_some() || args.resource_account.is_some() {
+        return Err(usage_error("--kind and --resource-account apply only to policy files"));
+    }
+    Ok(())
+}
+
+/// Parses a `--principal` that the input does not describe.
+fn parse_principal(arn: &str) -> Result<Principal, UsageError> {
+    let principal = PrincipalSpec::new(arn).principal().map_err(|e| UsageError(e.to_string()))?;
+    Ok(principal.in_partition(ArnRef::parse(arn).map_or("aws", |arn| arn.partition)))
+}
+
+fn compare_policy_files(
     args: &CompareArgs,
     services: &ServiceDefinitions,
 ) -> Result<(Comparison, Assumptions), BoxError> {
@@ -169,10 +184,7 @@ fn compare_files(
     }
     let mut only = None;
     if let Some(arn) = &args.principal {
-        let principal =
-            PrincipalSpec::new(arn).principal().map_err(|e| UsageError(e.to_string()))?;
-        let principal =
-            principal.in_partition(ArnRef::parse(arn).map_or("aws", |arn| arn.partition));
+        let principal = parse_principal(arn)?;
         let policy_must_allow = kind.has_principals();
         only = Some(CompareScope { owner, policy_must_allow, ..CompareScope::for_arn(principal) });
     }

@@ -12,7 +12,6 @@ use tidegate_policy_analysis::{
 use crate::{
     commands::{
         BoxError,
-        output::notice,
         report::{UnknownResult, UsageError, usage_error},
     },
     export,
@@ -32,7 +31,6 @@ impl LoadedExport {
     ) -> Result<Self, BoxError> {
         let export = export::read(path)?;
         let compiled = export.snapshot(is_needed).map_err(|error| export::invalid(path, &error))?;
-        compiled.accounts.values().for_each(note_omitted_lists);
         Ok(Self { export, compiled })
     }
 
@@ -56,14 +54,6 @@ impl LoadedExport {
 
     pub(super) fn gaps(&self) -> Gaps {
         Gaps(Some(self.compiled.unread.clone()))
-    }
-}
-
-/// Reports the kinds of principals that an export does not list. A missing list of groups needs no
-/// note, because it makes their members unknown.
-pub(super) fn note_omitted_lists(Account { id, omitted, .. }: &Account) {
-    for list in omitted.iter().filter(|list| **list != "GroupDetailList") {
-        notice!("note: account {id} has no `{list}`; the result omits those principals");
     }
 }
 

@@ -10,7 +10,7 @@ use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
 pub struct Unknown(Arc<str>);
 
 impl Unknown {
-    pub(super) fn missing(name: &str) -> Self {
+    pub(crate) fn missing(name: &str) -> Self {
         Self(format!("{name} is not in the account details").into())
     }
 }

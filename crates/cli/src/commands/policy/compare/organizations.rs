@@ -22,14 +22,14 @@ use tidegate_policy_analysis::{
 };
 
 use super::{
-    CHANGES, CompareArgs, Outcomes, change_name, difference_json, truncated_list, write_difference,
+    CHANGES, CompareArgs, Outcomes, change_name, difference_json, parse_principal,
+    reject_policy_flags, truncated_list, write_difference,
 };
 use crate::{
     BoxError,
     commands::{
         output::{OutputFormat, print, print_structured},
         policy::{assumptions::Assumptions, files::pluralize, organization::Gaps},
-        report::usage_error,
     },
 };
 
@@ -42,18 +42,21 @@ pub(super) fn run(
     services: &ServiceDefinitions,
     format: OutputFormat,
 ) -> Result<Outcomes, BoxError> {
-    if args.kind.is_some() || args.resource_account.is_some() {
-        let message = "--kind and --resource-account do not apply to an organization export";
-        return Err(usage_error(message));
-    }
+    reject_policy_flags(args)?;
     let old = args.context.read_organization(&args.old, |_| true)?;
     let new = args.context.read_organization(&args.new, |_| true)?;
     let only = args.principal.as_deref();
+    let accounts = || old.compiled.accounts.values().chain(new.compiled.accounts.values());
     if let Some(arn) = only {
-        old.member(arn).or_else(|_| new.member(arn))?;
+        if accounts().any(|account| AccountId::in_arn(arn) == Some(account.id)) {
+            old.member(arn).or_else(|_| new.member(arn))?;
+        } else {
+            parse_principal(arn)?;
+        }
     }
     let result = compare_organizations([&old.compiled, &new.compiled], only, services);
-    let assumed = Assumptions::for_organization(&new.compiled).and_comparison(only);
+    let assumed =
+        Assumptions::for_organization(&new.compiled).and_versions(accounts()).and_comparison(only);
     let gaps = Gaps(Some(old.compiled.unread.into_iter().chain(new.compiled.unread).collect()));
     let findings = lint_changed(&old.export, &new.export, &Catalog::new(services));
     let unattached = new.export.policies.iter().filter(|policy| {

@@ -5,14 +5,16 @@ use std::{
     sync::Arc,
 };
 
-use super::{AccessChange, CompareScope, Comparison, Effort, SearchLimit, isolate_policy};
+use super::{AccessChange, CompareScope, Comparison, Effort, SearchLimit, compare, isolate_policy};
 use crate::{
-    reachability::documents::policies,
+    cases::PrincipalSpec,
+    reachability::{documents::policies, simplify::keys, who_can::foreign_set},
     snapshot::{Account, Member, Unknown},
 };
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, Principal, PrincipalKind,
-    internals::PrincipalMatch,
+    internals::{Key, PrincipalMatch},
 };
 
 const LIMITED_SESSION: &str = "in a session whose policy omits it";
@@ -20,7 +22,8 @@ const LIMITED_SESSION: &str = "in a session whose policy omits it";
 /// Compares what each member can do and who can assume each role.
 ///
 /// A member that is missing from one version can do nothing in it. `only` restricts the comparison
-/// to the ARN of one member or role session and, for a role, to the effects of its trust policy.
+/// to the ARN of one member or role session and, for a role, to the effects of its trust policy. It
+/// can also name a caller from outside, whose own account is assumed to allow everything.
 pub fn compare_accounts(old: &Account, new: &Account, only: Option<&str>) -> Comparison {
     compare_with_effort([old, new], only, Effort::listing(&|| true))
 }
@@ -32,8 +35,12 @@ fn compare_with_effort(
 ) -> Comparison {
     let [old, new] = accounts;
     let all = || new.members.iter().chain(&old.members);
+    let outsider = only.and_then(|name| outsider_scope(name, |id| id == old.id || id == new.id));
     let mut seen = BTreeSet::new();
-    let arns = all().map(|member| &*member.arn).chain(only).filter(|arn| seen.insert(*arn));
+    let arns = all()
+        .map(|member| &*member.arn)
+        .chain(only.filter(|_| outsider.is_none()))
+        .filter(|arn| seen.insert(*arn));
     let members: Vec<Versions<'_>> = arns.map(|arn| Versions::new(accounts, arn)).collect();
     let is_selected = |arn: &str| only.is_none_or(|only| only == arn);
     // Users and roles are also resources, which any policy can select by their tags.
@@ -57,6 +64,9 @@ fn compare_with_effort(
     let names = all().flat_map(|m| [&m.arn, &m.principal.arn, &m.principal.entity_id]);
     let names = Arc::new(names.filter(|name| !name.is_empty()).cloned().collect());
     for role in &roles {
+        if let Some(scope) = &outsider {
+            total.merge(role.compare_outsider(accounts, scope));
+        }
         let is_listed = role.is_changed && is_selected(role.arn);
         if is_listed {
             total.merge(role.compare(&names, effort));
@@ -81,6 +91,16 @@ fn compare_with_effort(
     total
 }
 
+/// Returns the scope of the caller `name`, unless it is malformed or in a compared account.
+pub(super) fn outsider_scope(
+    name: &str,
+    is_compared: impl Fn(AccountId) -> bool,
+) -> Option<CompareScope> {
+    let principal = PrincipalSpec::new(name).principal().ok()?;
+    let principal = principal.in_partition(ArnRef::parse(name).map_or("aws", |arn| arn.partition));
+    (!principal.account.is_some_and(is_compared)).then(|| CompareScope::for_arn(principal))
+}
+
 /// Returns the members that cannot be compared. A policy that is unknown in both versions counts,
 /// because it may have changed. An unknown trust policy can name anyone, so `only` never hides it.
 pub(super) fn unknown_principals(
@@ -89,6 +109,19 @@ pub(super) fn unknown_principals(
 ) -> BTreeMap<Arc<str>, Unknown> {
     let mut all = BTreeMap::new();
     for account in accounts {
+        // A member is not created or deleted just because one export lacks its list.
+        for member in &account.members {
+            let list = match member.principal.kind {
+                PrincipalKind::AssumedRole => "RoleDetailList",
+                PrincipalKind::User if only.is_none_or(|arn| *arn == *member.arn) => {
+                    "UserDetailList"
+                }
+                _ => continue,
+            };
+            if accounts.iter().any(|version| version.omitted.contains(&list)) {
+                all.insert(Arc::clone(&member.arn), Unknown::missing(list));
+            }
+        }
         for role in account.roles() {
             all.extend(unknown_trust(accounts, role).map(|reason| (Arc::clone(role), reason)));
         }
@@ -108,6 +141,13 @@ pub(super) fn unknown_principals(
 fn unknown_trust(accounts: [&Account; 2], role: &str) -> Option<Unknown> {
     accounts.iter().find(|account| account.resource_policies.contains_key(role))?;
     accounts.iter().find_map(|a| a.trust(role).err().filter(|_| a.member(role).is_some()))
+}
+
+pub(super) fn uses_resource_tag(policy: &Arc<CompiledPolicy>) -> bool {
+    keys(policy).any(|key| match key {
+        Key::Context(name) => name.contains(":resourcetag/"),
+        _ => matches!(key, Key::ResourceTag(..)),
+    })
 }
 
 /// A role's trust policy in the old and in the new account.
@@ -150,6 +190,23 @@ impl<'a> Trust<'a> {
         let mut total = effort.compare([&before, &after], &scope.clone().except(&Arc::new(ids)));
         total.merge_overlapping(effort.compare_waivers([&before, &after], &scope.except(members)));
         total
+    }
+
+    /// Compares whether the caller of an [`outsider_scope`] can assume the role.
+    pub(super) fn compare_outsider(
+        &self,
+        [old, new]: [&Account; 2],
+        scope: &CompareScope,
+    ) -> Comparison {
+        let [before, after] = self.policies;
+        let [before, after] = [(old, before), (new, after)]
+            .map(|(owner, trust)| foreign_set(trust, owner, owner.id, self.arn));
+        let mut found = compare(&before, &after, &self.restrict(scope.clone()));
+        let is_retagged = !Versions::new([old, new], self.arn).changed_tags("").is_empty();
+        if is_retagged && before.all().chain(after.all()).any(uses_resource_tag) {
+            found.merge(Comparison::unknown(SearchLimit::Attributes));
+        }
+        found
     }
 
     /// Returns `true` if a statement of either version can apply to `principal`.

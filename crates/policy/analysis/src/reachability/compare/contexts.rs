@@ -193,6 +193,9 @@ impl Effort<'_> {
             "Effect": "Deny", "Principal": "*", "NotAction": "s3:*",
             "Resource": format!("arn:*:*:*:{home}:*"),
         }));
+        // Those wildcards also match colons, so they would hide a foreign name that has the ID.
+        let mut policies = sets.into_iter().flat_map(PolicySet::all);
+        let deny_own = deny_own.filter(|_| !policies.any(|policy| has_id_in_name(policy, home)));
         let mut found = self.compare_edited(sets, scope, |set| {
             set.resource_control.clear();
             set.identity.extend(deny_own.clone());
@@ -230,6 +233,16 @@ impl Effort<'_> {
         self.compare_edited(sets, &scope, |set| set.resource.clone_from(&policy))
             .assuming(EXEMPTION)
     }
+}
+
+/// Returns `true` if a resource pattern has `id` after a colon, but not as its account.
+fn has_id_in_name(policy: &CompiledPolicy, id: AccountId) -> bool {
+    let Some(document) = policy.document() else { return true };
+    let field = format!(":{id}");
+    let mut patterns = document.statements().iter().flat_map(|s| s.resources.listed());
+    patterns.any(|arn| {
+        arn.contains(&field) && !arn.contains(":s3:") && AccountId::in_arn(arn) != Some(id)
+    })
 }
 
 /// Compiles a resource policy that stands in for one that was not given.

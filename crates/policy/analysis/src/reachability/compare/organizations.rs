@@ -19,7 +19,7 @@ use self::{
 };
 use super::{
     CHANGES, CompareScope, Comparison, Coverage, SearchLimit,
-    accounts::{Trust, unknown_principals},
+    accounts::{Trust, outsider_scope, unknown_principals, uses_resource_tag},
     compare, compare_accounts, compare_all_actions, resource_policy,
 };
 use crate::{
@@ -72,7 +72,12 @@ pub fn compare_organizations(
     let lists_classes = only.is_none();
     let mut comparer =
         Comparer { accounts: &accounts, services, grant, lists_classes, cache, found };
+    let is_compared = |id| [old, new].iter().any(|all| all.accounts.contains_key(&id));
+    let outsider = only.and_then(|name| outsider_scope(name, is_compared));
     for account in &accounts {
+        if let Some(scope) = &outsider {
+            comparer.compare_outsider(account, scope);
+        }
         // The full result lists the callers of a changed role when it compares that role.
         let may_be_caller = !lists_classes && account.has_new_trust;
         for arn in unknown_principals(account.versions, only).keys() {
@@ -182,13 +187,6 @@ fn uses_resource_path(policy: &Arc<CompiledPolicy>) -> bool {
 /// Returns `true` if a policy tests the path of a third account, such as `aws:SourceOrgPaths`.
 fn uses_other_path(policy: &Arc<CompiledPolicy>) -> bool {
     keys(policy).any(|key| matches!(key, Key::Context(name) if name.ends_with("orgpaths")))
-}
-
-fn uses_resource_tag(policy: &Arc<CompiledPolicy>) -> bool {
-    keys(policy).any(|key| match key {
-        Key::Context(name) => name.contains(":resourcetag/"),
-        _ => matches!(key, Key::ResourceTag(..)),
-    })
 }
 
 /// Returns `true` if a member's access to the users and roles of `owner` can depend on their tags,
@@ -346,6 +344,23 @@ impl Comparer<'_> {
             ..CompareScope::for_member(latest)
         };
         self.cache.compare(member, [before, after], owner.map(|owner| owner.versions), &scope)
+    }
+
+    /// Compares the access of one caller from outside to an account's roles and resources.
+    fn compare_outsider(&mut self, account: &AccountChange<'_>, scope: &CompareScope) {
+        let affects_all = account.has_new_rcps || account.has_new_tags;
+        for role in account.roles.iter().filter(|role| affects_all || role.is_changed) {
+            let result = Rc::new(role.compare_outsider(account.versions, scope));
+            let kind = AccessKind::Role(role.arn.into());
+            self.found.add(Subject::Entity(role.arn), &kind, &result, &CHANGES);
+        }
+        if account.has_new_rcps {
+            let id = account.latest().id;
+            let [old, new] = account.versions.map(|a| foreign_set(self.grant.as_ref(), a, id, "*"));
+            let result =
+                Rc::new(compare(&old, &new, &CompareScope { owner: Some(id), ..scope.clone() }));
+            self.found.add(Subject::Resources(id), &AccessKind::ResourcePolicy, &result, &CHANGES);
+        }
     }
 
     /// Finds the effects on callers whose own policies are not in the export.

@@ -4,7 +4,10 @@ use serde_json::{Value, json};
 use tidegate_policy::PolicySource;
 
 use super::*;
-use crate::reachability::{AccessChange, Outcome, Target, what_can, who_can};
+use crate::{
+    reachability::{AccessChange, Outcome, Target, compare_organizations, what_can, who_can},
+    snapshot::Snapshot,
+};
 
 fn account(policy: &str, trusted: &str) -> Account {
     let text = format!(
@@ -149,6 +152,7 @@ fn rcps_govern_only_the_resources_of_their_account() {
     for (resource, expected) in [
         ("*", Outcome::Refuted),
         ("arn:aws:sqs:eu-west-1:999999999999:q", Outcome::Refuted),
+        ("arn:aws:sqs:eu-west-1:999999999999:q:123456789012:a", Outcome::Refuted),
         ("arn:aws:sqs:eu-west-1:123456789012:q", Outcome::Proved),
         ("arn:aws:sqs:*:123456789012:*", Outcome::Proved),
     ] {
@@ -161,4 +165,35 @@ fn rcps_govern_only_the_resources_of_their_account() {
         let ada = rows.iter().find(|row| &*row.caller.name == ADA).unwrap();
         assert_eq!(ada.outcome, expected, "{resource}");
     }
+}
+
+#[test]
+fn one_principal_can_be_an_outsider() {
+    const EVE: &str = "arn:aws:iam::999999999999:user/eve";
+    const SESSION: &str = "arn:aws:sts::999999999999:assumed-role/ci/s1";
+    let old = account("s3:GetObject", ADA);
+    for (trusted, only, expected) in [
+        ("999999999999", EVE, Outcome::Refuted),
+        (EVE, EVE, Outcome::Refuted),
+        ("*", EVE, Outcome::Refuted),
+        ("arn:aws:iam::999999999999:role/path/ci", SESSION, Outcome::Refuted),
+        (EVE, SESSION, Outcome::Proved),
+        (EVE, "sns.amazonaws.com", Outcome::Proved),
+        ("111122223333", EVE, Outcome::Proved),
+    ] {
+        let new = account("s3:*", trusted);
+        assert_eq!(widened(&old, &new, Some(only)), expected, "{trusted} {only}");
+        let all = [old.clone(), new].map(Snapshot::from);
+        let found = compare_organizations(all.each_ref(), Some(only), &old.services);
+        assert_eq!(found.outcome(AccessChange::Widened), expected, "{trusted} {only}");
+    }
+}
+
+#[test]
+fn a_list_that_one_version_omits_is_unknown() {
+    let old = account("s3:GetObject", ADA);
+    let users = old.select(|member| !member.is_any_session(), None);
+    let new = Account { omitted: vec!["RoleDetailList"], ..users };
+    assert_eq!(widened(&old, &new, None), Outcome::Unknown);
+    assert_eq!(widened(&new, &new, None), Outcome::Proved);
 }
