@@ -71,7 +71,12 @@ def test_principal_gains_from_the_rcps_of_another_account(analyze, exports):
 
 @pytest.mark.parametrize(
     ("principal", "code"),
-    [(BOB, FINDING), (f"arn:aws:iam::{OTHER}:user/eve", PASSED), (f"{IAM}:user/typo", USAGE)],
+    [
+        (BOB, FINDING),
+        (f"arn:aws:iam::{OTHER}:user/eve", PASSED),
+        (f"{IAM}:user/typo", USAGE),
+        ("ada.king", USAGE),
+    ],
 )
 def test_principal_can_be_outside_the_account(analyze, principal, code):
     old, new = (account(role("r", trust({"AWS": trusted}))) for trusted in (OWN, "333333333333"))

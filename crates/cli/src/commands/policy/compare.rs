@@ -12,7 +12,7 @@ use std::{
 use serde_json::{Value as Json, json};
 use tidegate_base::{AccountId, ArnRef, text::escape};
 use tidegate_policy::{
-    CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Principal, Value,
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Principal, PrincipalKind, Value,
     catalog::ServiceDefinitions,
 };
 use tidegate_policy_analysis::{
@@ -138,7 +138,7 @@ fn compare_account_files(
         if AccountId::in_arn(arn).is_some_and(|id| id == old.id || id == new.id) {
             return Err(usage_error(format!("principal `{arn}` not found in either account")));
         }
-        parse_principal(arn)?;
+        check_outsider(arn)?;
     }
     let assumed = Assumptions::for_account(&new).and_versions([&old, &new]);
     Ok((compare_accounts(&old, &new, only), assumed))
@@ -147,6 +147,15 @@ fn compare_account_files(
 fn reject_policy_flags(args: &CompareArgs) -> Result<(), BoxError> {
     if args.kind.is_some() || args.resource_account.is_some() {
         return Err(usage_error("--kind and --resource-account apply only to policy files"));
+    }
+    Ok(())
+}
+
+/// Checks a `--principal` from outside the compared accounts. A user name such as `ada.king` would
+/// otherwise be taken for a service that has no access.
+fn check_outsider(name: &str) -> Result<(), UsageError> {
+    if parse_principal(name)?.kind == PrincipalKind::Service && !name.contains(".amazonaws.") {
+        return Err(UsageError(format!("`{name}` is neither an ARN nor an AWS service")));
     }
     Ok(())
 }

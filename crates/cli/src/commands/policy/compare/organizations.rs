@@ -22,7 +22,7 @@ use tidegate_policy_analysis::{
 };
 
 use super::{
-    CHANGES, CompareArgs, Outcomes, change_name, difference_json, parse_principal,
+    CHANGES, CompareArgs, Outcomes, change_name, check_outsider, difference_json,
     reject_policy_flags, truncated_list, write_difference,
 };
 use crate::{
@@ -51,7 +51,7 @@ pub(super) fn run(
         if accounts().any(|account| AccountId::in_arn(arn) == Some(account.id)) {
             old.member(arn).or_else(|_| new.member(arn))?;
         } else {
-            parse_principal(arn)?;
+            check_outsider(arn)?;
         }
     }
     let result = compare_organizations([&old.compiled, &new.compiled], only, services);
