@@ -220,7 +220,8 @@ impl<'a> Search<'a> {
             let known = index.ok().and_then(|index| findings.get(index));
             let has_path =
                 entered.contains(&*role.arn) || known.is_some_and(|f| f.outcome.path().is_some());
-            if known.is_some() && !has_path {
+            let unlisted = [Outcome::NoPath, Outcome::Unknown { reason: Limit::Stopped }];
+            if !has_path && known.is_some_and(|f| unlisted.contains(&f.outcome)) {
                 continue;
             }
             let mut found = entrances::of_role(engine, role).unwrap_or_default();
@@ -228,7 +229,8 @@ impl<'a> Search<'a> {
                 && !found.is_empty()
                 && let Some(start) = start(engine, role)
             {
-                let outcome = self.finding(StartKind::Role, &start).outcome;
+                let search = || self.finding(StartKind::Role, &start);
+                let outcome = known.cloned().unwrap_or_else(search).outcome;
                 found.retain(|_| outcome != Outcome::NoPath);
                 for entrance in &mut found {
                     entrance.is_unknown |= outcome.path().is_none();

@@ -23,7 +23,7 @@ mod credentials;
 mod equivalence;
 mod improve;
 mod managed;
-mod pass_role;
+pub(super) mod pass_role;
 mod prepare;
 mod rename;
 mod resources;

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::world::Reach;
+
 mod rule;
 
 pub(super) use rule::{Rule, Rules, merge};
@@ -22,6 +24,8 @@ pub struct Ways {
     /// The organization's policies, by account ID.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) guardrails: BTreeMap<String, Guardrails>,
+    /// The classes of calls that count although they are not steps, by account ID.
+    pub(super) other_calls: BTreeMap<String, Vec<Reach>>,
     /// The reason why some identities may be missing.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) incomplete: Option<String>,
@@ -35,6 +39,7 @@ pub(super) enum Standing {
     #[default]
     Indirect,
     Unknown,
+    Possible,
     Conditional,
     Certain,
 }
@@ -47,6 +52,9 @@ pub(super) struct Privileged {
     /// Whether it meets the goal without a step.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) already: bool,
+    /// Whether its paths end only at administrators with exceptions.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) limited: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) exceptions: BTreeSet<String>,
     #[serde(skip_serializing_if = "is_default")]
@@ -86,6 +94,11 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl Ways {
+    /// Returns `true` if the statements of a user or role are recorded.
+    pub fn contains(&self, arn: &str) -> bool {
+        self.identities.contains_key(arn)
+    }
+
     /// Returns `true` if the text of SCPs and RCPs was withheld.
     pub fn has_hidden_guardrails(&self) -> bool {
         self.guardrails.values().any(|guardrails| guardrails.hidden.is_some())
@@ -116,9 +129,4 @@ impl Privileged {
     pub(super) fn trusted(&self) -> impl Iterator<Item = &str> {
         self.trust.iter().filter(|rule| rule.is_allow()).flat_map(Rule::principals)
     }
-}
-
-/// Returns the action prefix that a service principal suggests, such as `eks`.
-pub(super) fn service_prefix(principal: &str) -> Option<&str> {
-    principal.split_once(".amazonaws.com")?.0.rsplit('.').next()
 }

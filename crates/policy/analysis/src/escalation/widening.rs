@@ -49,18 +49,27 @@ impl Widening {
 }
 
 /// Compares the ways to `goal` in two versions of some accounts. Unless `principals` is empty, only
-/// the identities that they may be able to use are compared.
-pub fn widenings(old: &Ways, new: &Ways, goal: &Goal, principals: &[String]) -> Vec<Widening> {
+/// the identities that they may be able to use are compared. Once `should_continue` returns
+/// `false`, the rest is unknown.
+pub fn widenings(
+    old: &Ways,
+    new: &Ways,
+    goal: &Goal,
+    principals: &[String],
+    should_continue: &dyn Fn() -> bool,
+) -> Vec<Widening> {
     // An attribute that only one version tests has any value in the proofs.
     let attributes = &old.tested_attributes() & &new.tested_attributes();
-    let mut comparer = Comparer { old, new, goal, attributes, opened: BTreeSet::new() };
+    let mut comparer =
+        Comparer { old, new, goal, attributes, opened: BTreeSet::new(), should_continue };
     let reachable = scope::reachable(new, principals);
     let arns = new.identities.keys().map(String::as_str);
     let arns = arns.filter(|arn| principals.is_empty() || reachable.contains(arn));
-    let trusts: Vec<_> = arns.map(|arn| (arn, comparer.trust(arn))).collect();
+    let trusts: Vec<_> =
+        arns.take_while(|_| should_continue()).map(|arn| (arn, comparer.trust(arn))).collect();
     comparer.opened = trusts.iter().filter(|(_, found)| found.is_some()).map(|t| t.0).collect();
     let mut all = Vec::new();
-    for (arn, trust) in trusts {
+    for (arn, trust) in trusts.into_iter().take_while(|_| should_continue()) {
         let Some(found) = worst(trust.into_iter().chain(comparer.identity(arn))) else { continue };
         let [before, after] = [old, new].map(|ways| describe(ways, arn));
         let (removed, added) = (Vec::from_iter(&before - &after), Vec::from_iter(&after - &before));
@@ -72,7 +81,8 @@ pub fn widenings(old: &Ways, new: &Ways, goal: &Goal, principals: &[String]) -> 
             all.push(Widening { subject: format!("account {id}"), ..found });
         }
     }
-    let incomplete = new.incomplete.iter().map(Widening::unknown);
+    let stopped = (!should_continue()).then_some("the comparison was stopped before it finished");
+    let incomplete = new.incomplete.as_deref().or(stopped).map(Widening::unknown);
     all.extend(incomplete.map(|found| Widening { subject: "other identities".into(), ..found }));
     all
 }
@@ -118,6 +128,7 @@ struct Comparer<'a> {
     attributes: BTreeSet<String>,
     /// The roles that are reported for their trust, which is not repeated for each caller.
     opened: BTreeSet<&'a str>,
+    should_continue: &'a dyn Fn() -> bool,
 }
 
 impl Comparer<'_> {
@@ -128,7 +139,8 @@ impl Comparer<'_> {
             Some(Policies { trust, rcps: Some(&guardrails(ways, arn).rcps), ..Policies::default() })
         });
         let sides = [old?, new.filter(|_| iam_arn::has_type(arn, "role"))?];
-        let found = compare(sides, None, Some(arn), &[Requests::new(SESSION_ACTIONS, [arn])])?;
+        let found =
+            self.compare(sides, None, Some(arn), &[Requests::new(SESSION_ACTIONS, [arn])])?;
         Some(if found.is_unknown { found } else { Widening::found("it admits more callers") })
     }
 
@@ -141,7 +153,7 @@ impl Comparer<'_> {
             }
             // The search reports this result itself.
             (None, Standing::Unknown) => return None,
-            (None, Standing::Indirect) => "a principal with a path can now use its permissions",
+            (None, Standing::Indirect) => "a principal that may have a path can now use it",
             (None, _) => "it can now get the access",
             (Some(old), _) => return self.known_identity(arn, old, new),
         };
@@ -154,14 +166,17 @@ impl Comparer<'_> {
         let changes = [
             (has_path && new.access > old.access, "its path needs less than before"),
             (
-                new.already && new.exceptions.is_empty() && !old.exceptions.is_empty(),
+                has_path && old.limited && !new.limited
+                    || new.already && new.exceptions.is_empty() && !old.exceptions.is_empty(),
                 "its access no longer has exceptions",
             ),
             (new.instance_profile && !old.instance_profile, "it is now in an instance profile"),
             (self.attributes.iter().any(differs), "an attribute that a policy tests has changed"),
         ];
         let changes = changes.into_iter().filter(|c| c.0).map(|c| Widening::found(c.1));
-        let unreadable = new.unreadable.difference(&old.unreadable).map(Widening::unknown);
+        // A missing policy can turn any change into a wider way.
+        let is_changed = old != new || guardrails(self.old, arn) != guardrails(self.new, arn);
+        let unreadable = new.unreadable.iter().filter(|_| is_changed).map(Widening::unknown);
         worst(self.permissions(arn, old, new).into_iter().chain(changes).chain(unreadable))
     }
 
@@ -179,6 +194,10 @@ impl Comparer<'_> {
         let mut found = Vec::new();
         if !is_full && before != after {
             let mut requests = scope::steps(self.new, arn, new);
+            let lists = [before, after].into_iter().flat_map(|side| {
+                side.scps.into_iter().flatten().chain(side.permissions).chain(side.boundary)
+            });
+            requests.push(scope::other_calls(self.new, arn, new, &lists.flatten().collect()));
             if *self.goal == Goal::Administrator {
                 let has_exceptions = !old.exceptions.is_empty();
                 requests.push(Requests::new(
@@ -186,14 +205,14 @@ impl Comparer<'_> {
                     ["*"],
                 ));
             }
-            found.extend(compare([before, after], Some(arn), None, &requests));
+            found.extend(self.compare([before, after], Some(arn), None, &requests));
         }
         if let Goal::Access { action, resource } = self.goal {
             let guarded = [(self.old, before), (self.new, after)]
                 .map(|(ways, side)| Policies { rcps: Some(&guardrails(ways, arn).rcps), ..side });
             // The resource can belong to an account that the RCPs do not govern.
             for sides in [[before, after], guarded] {
-                found.extend(compare(
+                found.extend(self.compare(
                     sides,
                     Some(arn),
                     None,
@@ -213,9 +232,55 @@ impl Comparer<'_> {
             let sides = [(before, trust), (after, &target.trust)]
                 .map(|(side, trust)| Policies { trust: Some(trust), ..side });
             let actions = SESSION_ACTIONS.iter().filter(|action| !action.contains("With"));
-            compare(sides, Some(arn), Some(role), &[Requests::new(actions, [role])])
+            self.compare(sides, Some(arn), Some(role), &[Requests::new(actions, [role])])
         });
         worst(found.into_iter().chain(assumed))
+    }
+
+    /// Searches `requests` for one that only the second side allows. Without a `caller`, anyone can
+    /// make it. `role` is the owner of the trust policies.
+    fn compare(
+        &self,
+        [old, new]: [Policies<'_>; 2],
+        caller: Option<&str>,
+        role: Option<&str>,
+        requests: &[Requests],
+    ) -> Option<Widening> {
+        if old == new {
+            return None;
+        }
+        let Some((old, new)) = old.compile().zip(new.compile()) else {
+            return Some(Widening::unknown("a recorded statement is invalid"));
+        };
+        let (documents, owner) =
+            (DocumentCache::new(&[&old, &new]), role.and_then(AccountId::in_arn));
+        let classes = match caller {
+            Some(arn) => user_of(arn).map(|caller| vec![caller.into()]),
+            None => all_classes(&documents.all(), owner.as_slice(), &[]),
+        };
+        let Some(classes) = classes else {
+            return Some(Widening::unknown(SearchLimit::Budget.description()));
+        };
+        let globs = |all: &BTreeSet<String>| all.iter().map(|p| Glob::new(p)).collect::<Vec<_>>();
+        let requests = requests.iter().filter(|r| !r.actions.is_empty() && !r.resources.is_empty());
+        worst(requests.filter_map(|Requests { actions, resources }| {
+            let query = Query {
+                denied_by: Some(&old),
+                actions: &globs(actions),
+                resources: &globs(resources),
+                owner,
+                policy_must_allow: role.is_some(),
+                ..Query::new(&documents, &new)
+            };
+            match query.prove(&classes, &Budget::new(self.should_continue)) {
+                Proof::Proved => None,
+                Proof::Unknown(limit) => Some(Widening::unknown(limit.description())),
+                Proof::Refuted(witness) => Some(Widening::found(format!(
+                    "it is allowed more, such as {} on {}",
+                    witness.action, witness.resource
+                ))),
+            }
+        }))
     }
 }
 
@@ -266,50 +331,6 @@ impl Policies<'_> {
             ..PolicySet::default()
         })
     }
-}
-
-/// Searches `requests` for one that only the second side allows. Without a `caller`, anyone can
-/// make it. `role` is the owner of the trust policies.
-fn compare(
-    [old, new]: [Policies<'_>; 2],
-    caller: Option<&str>,
-    role: Option<&str>,
-    requests: &[Requests],
-) -> Option<Widening> {
-    if old == new {
-        return None;
-    }
-    let Some((old, new)) = old.compile().zip(new.compile()) else {
-        return Some(Widening::unknown("a recorded statement is invalid"));
-    };
-    let (documents, owner) = (DocumentCache::new(&[&old, &new]), role.and_then(AccountId::in_arn));
-    let classes = match caller {
-        Some(arn) => user_of(arn).map(|caller| vec![caller.into()]),
-        None => all_classes(&documents.all(), owner.as_slice(), &[]),
-    };
-    let Some(classes) = classes else {
-        return Some(Widening::unknown(SearchLimit::Budget.description()));
-    };
-    let globs = |all: &BTreeSet<String>| all.iter().map(|p| Glob::new(p)).collect::<Vec<_>>();
-    let requests = requests.iter().filter(|r| !r.actions.is_empty() && !r.resources.is_empty());
-    worst(requests.filter_map(|Requests { actions, resources }| {
-        let query = Query {
-            denied_by: Some(&old),
-            actions: &globs(actions),
-            resources: &globs(resources),
-            owner,
-            policy_must_allow: role.is_some(),
-            ..Query::new(&documents, &new)
-        };
-        match query.prove(&classes, &Budget::new(&|| true)) {
-            Proof::Proved => None,
-            Proof::Unknown(limit) => Some(Widening::unknown(limit.description())),
-            Proof::Refuted(witness) => Some(Widening::found(format!(
-                "it is allowed more, such as {} on {}",
-                witness.action, witness.resource
-            ))),
-        }
-    }))
 }
 
 /// Returns the caller that has the permissions of a user, role, group or policy.

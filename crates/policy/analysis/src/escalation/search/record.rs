@@ -14,18 +14,21 @@ use crate::{
         Finding, Goal, Limit, Outcome, STEP_ACTIONS,
         engine::Engine,
         service_steps,
+        services::passing_actions,
         steps::Scope,
-        ways::{
-            Guardrails, Privileged, Rule, Rules, Standing, UNLISTED_ACTION, Ways, merge,
-            service_prefix,
-        },
-        world::{Account, Entity, Identity, Kind, Policy, PolicyStatement},
+        ways::{Guardrails, Privileged, Rule, Rules, Standing, UNLISTED_ACTION, Ways, merge},
+        world::{Account, Entity, Identity, Kind, Policy, PolicyStatement, UNMODELED},
     },
-    reachability::{caller::principal_entries, glob::Glob},
+    reachability::glob::Glob,
 };
 
 /// The approximate size at which no more identities are recorded.
 const WAYS_BYTES_MAX: usize = 16 << 20;
+/// The least work for one actor. A record must be complete even if its search was cut off.
+const ACTOR_WORK_MIN: usize = 100_000;
+
+/// Credentials by ARN, each with the identities that they can obtain in one hop.
+type Graph = BTreeMap<Rc<str>, (Rc<Identity>, BTreeSet<Rc<str>>)>;
 
 struct Recorder<'a> {
     engine: &'a Engine<'a>,
@@ -38,31 +41,49 @@ struct Recorder<'a> {
 pub(super) fn ways(engine: &Engine<'_>, findings: &[Finding]) -> Ways {
     let mut recorder = Recorder { engine, found: BTreeMap::new(), limit: None };
     let entity = |arn: &str| engine.account(AccountId::in_arn(arn)?)?.entities.get(arn);
-    let mut actors = Vec::new();
-    for Finding { principal, outcome, .. } in findings {
+    let (mut actors, mut independent) = (Vec::new(), BTreeSet::new());
+    for Finding { principal, outcome, beyond, .. } in findings {
         let (own, path) = (entity(principal).filter(|e| e.kind != Kind::Other), outcome.path());
         let Some(own) = own else {
             // A role can have a path only with the session that an outsider gives it.
             let steps = path.iter().flat_map(|path| path.steps.iter().chain([&*path.end]));
             let roles = steps.filter_map(|step| entity(&step.actor));
             roles.filter(|e| e.kind == Kind::Role).take(1).for_each(|role| recorder.add(role));
+            if matches!(outcome, Outcome::Unknown { .. }) {
+                for role in engine.accounts.trusting(principal) {
+                    let session = super::start(engine, role).filter(|s| s.actions.has_iam_or_sts());
+                    actors.extend(session.inspect(|_| recorder.add(role)));
+                }
+            }
             continue;
         };
         let access = match outcome {
             Outcome::NoPath => continue,
             Outcome::Certain(_) => Standing::Certain,
-            _ if path.is_some() => Standing::Conditional,
-            _ => Standing::Unknown,
+            Outcome::Conditional(_) => Standing::Conditional,
+            Outcome::Possible(_) => Standing::Possible,
+            Outcome::Unknown { .. } => Standing::Unknown,
         };
         let already = path.is_some_and(|path| path.steps.is_empty());
         let exceptions =
             path.filter(|_| already).map(|path| path.exceptions.clone()).unwrap_or_default();
-        let can_gain = path.is_some() && !already || !exceptions.is_empty();
-        let privileged = Privileged { access, already, exceptions, ..Privileged::default() };
+        let best = beyond.as_ref().filter(|beyond| beyond.path().is_some()).unwrap_or(outcome);
+        let limited = best.path().is_some_and(|path| !path.exceptions.is_empty());
+        // It needs no other identity if it can give itself everything.
+        let is_independent =
+            !limited && matches!(best, Outcome::Certain(path) if path.end.actor == *principal);
+        independent.extend(is_independent.then(|| Rc::clone(&own.arn)));
+        let can_gain = !already || beyond.is_some() && !is_independent;
+        let privileged =
+            Privileged { access, already, limited, exceptions, ..Privileged::default() };
         recorder.found.insert(principal.clone(), (Rc::clone(own), privileged));
         actors.extend(super::start(engine, own).filter(|_| can_gain));
     }
-    recorder.add_indirect(actors);
+    let mut graph = recorder.add_indirect(actors.clone());
+    graph.retain(|arn, _| !independent.contains(arn));
+    for actor in actors.iter().take_while(|_| engine.meter.poll()) {
+        recorder.metered(|recorder| recorder.add_editable(&graph, &actor.entity.arn));
+    }
     recorder.finish()
 }
 
@@ -72,31 +93,79 @@ impl Recorder<'_> {
         entry.or_insert_with(|| (Rc::clone(entity), Privileged::default()));
     }
 
-    /// Adds the entities that have no path, but can be part of one for the `pending` actors.
-    fn add_indirect(&mut self, mut pending: Vec<Rc<Identity>>) {
+    /// Runs the work for one actor, and notes if it is cut off.
+    fn metered(&mut self, work: impl FnOnce(&mut Self)) {
         let engine = self.engine;
+        let allowed = engine.options.work_limit.max(ACTOR_WORK_MIN);
+        let (is_spent, _) = engine.meter.phase(allowed, || {
+            work(self);
+            engine.meter.is_spent()
+        });
+        self.limit = self.limit.take().or(is_spent.then_some(Limit::Work));
+    }
+
+    /// Adds the entities that have no path, but can be part of one for the `pending` actors.
+    fn add_indirect(&mut self, mut pending: Vec<Rc<Identity>>) -> Graph {
+        let (engine, mut graph) = (self.engine, Graph::new());
         let (mut seen, mut classes) = (BTreeSet::new(), BTreeSet::new());
         let searched = self.found.iter().filter(|(_, (_, one))| one.access != Standing::Indirect);
         let searched: BTreeSet<String> = searched.map(|(arn, _)| arn.clone()).collect();
         while let Some(actor) = pending.pop().filter(|_| engine.meter.poll()) {
-            let ((), limit) = engine.meter.phase(engine.options.work_limit, || {
-                self.add_grants(&actor);
+            let node = graph.entry(Rc::clone(&actor.entity.arn));
+            let (_, next) = node.or_insert_with(|| (Rc::clone(&actor), BTreeSet::new()));
+            self.metered(|recorder| {
+                recorder.add_grants(&actor);
                 for &kind in engine.hop_kinds(&actor, &mut classes) {
                     for to in engine.hops(&actor, kind, Scope::Input).iter().map(|hop| &hop.to) {
                         let (arn, has_tags) = (&to.entity.arn, !to.session.tags.is_empty());
+                        next.insert(Rc::clone(arn));
                         if searched.contains(&**arn) || !seen.insert((Rc::clone(arn), has_tags)) {
                             continue;
                         }
                         if to.actions.has_permission_changes()
                             || has_tags && to.actions.has_iam_or_sts()
                         {
-                            self.add(&to.entity);
+                            recorder.add(&to.entity);
                         }
                         pending.push(Rc::clone(to));
                     }
                 }
             });
-            self.limit = self.limit.take().or(limit.filter(|limit| *limit == Limit::Work));
+        }
+        graph
+    }
+
+    /// Adds the identities that `start` can both obtain and edit, and those through which it
+    /// obtains an indirect one.
+    fn add_editable(&mut self, graph: &Graph, start: &Rc<str>) {
+        let engine = self.engine;
+        let (mut held, mut seen, mut pending) = (Vec::new(), BTreeSet::from([start]), vec![start]);
+        while let Some(arn) = pending.pop() {
+            let node = graph.get(arn).filter(|(_, next)| engine.meter.spend(1 + next.len() / 64));
+            let Some((holder, next)) = node else { continue };
+            pending.extend(next.iter().filter(|arn| seen.insert(*arn)));
+            held.push((holder, next));
+        }
+        for (editor, _) in held.iter().filter(|(one, _)| one.actions.has_permission_changes()) {
+            for (target, _) in held.iter().take_while(|_| engine.meter.spend(1)) {
+                let target = &target.entity;
+                if !self.found.contains_key(&*target.arn)
+                    && gains_by_editing(engine, editor, target)
+                {
+                    self.add(target);
+                }
+            }
+        }
+        loop {
+            let access = |arn: &str| self.found.get(arn).map(|(_, one)| one.access);
+            let mut live =
+                held.iter().take_while(|(_, next)| engine.meter.spend(1 + next.len() / 64));
+            let link = live.find(|(one, next)| {
+                access(&one.entity.arn).is_none()
+                    && next.iter().any(|arn| access(arn) == Some(Standing::Indirect))
+            });
+            let Some((link, _)) = link else { break };
+            self.add(&link.entity);
         }
     }
 
@@ -115,7 +184,8 @@ impl Recorder<'_> {
         };
         let patterns = |action| engine.allowed_patterns(actor, action).into_iter();
         let live = |_: &_| !engine.meter.is_spent();
-        for pattern in patterns("iam:AddUserToGroup").take_while(live) {
+        let renamed = patterns("iam:UpdateGroup").filter(|_| actor.may("iam:AddUserToGroup"));
+        for pattern in patterns("iam:AddUserToGroup").chain(renamed).take_while(live) {
             let groups = matching(Kind::Group, &pattern).into_iter();
             groups.filter(|group| group.policies().any(is_useful)).for_each(|g| self.add(g));
         }
@@ -149,14 +219,11 @@ impl Recorder<'_> {
             Goal::Access { action, .. } => action,
             _ => UNLISTED_ACTION,
         };
-        let named = STEP_ACTIONS.iter().copied().chain(of_services).chain([goal]);
+        let others = UNMODELED.iter().flat_map(|class| &class.members).map(String::as_str);
+        let named = STEP_ACTIONS.iter().copied().chain(of_services).chain(others).chain([goal]);
         let mut all: BTreeSet<_> = named.map(str::to_ascii_lowercase).collect();
         for trust in self.found.values().filter_map(|(entity, _)| entity.trust.as_ref()) {
-            for (_, name) in principal_entries(&trust.document) {
-                if service_steps().iter().all(|step| *step.service != **name) {
-                    all.extend(service_prefix(name).map(|prefix| format!("{prefix}:*")));
-                }
-            }
+            all.extend(trust.services().flat_map(passing_actions));
         }
         all.iter().map(|pattern| Glob::new(pattern)).collect()
     }
@@ -164,6 +231,8 @@ impl Recorder<'_> {
     fn finish(mut self) -> Ways {
         let (engine, actions, mut ways) = (self.engine, self.relevant_actions(), Ways::default());
         let accounts = engine.accounts.by_id.values();
+        ways.other_calls =
+            accounts.clone().map(|a| (a.id.to_string(), engine.reaches(a))).collect();
         ways.guardrails = accounts.map(|a| (a.id.to_string(), guardrails(engine, a))).collect();
         ways.guardrails.retain(|_, guardrails| *guardrails != Guardrails::default());
         let (mut cache, mut bytes) = (BTreeMap::new(), 0);
@@ -201,6 +270,24 @@ impl Recorder<'_> {
         let limit = engine.meter.is_stopped().then_some(Limit::Stopped).or(self.limit);
         Ways { incomplete: limit.map(|limit| limit.to_string()), ..ways }
     }
+}
+
+/// Returns `true` if `editor` may change the permissions of `target`, but not create it.
+fn gains_by_editing(engine: &Engine<'_>, editor: &Identity, target: &Entity) -> bool {
+    let kind = if target.kind == Kind::Role { "Role" } else { "User" };
+    let may = |verb: &str, object: &str| {
+        let patterns = engine.allowed_patterns(editor, &format!("iam:{verb}{kind}{object}"));
+        patterns.iter().any(|pattern| engine.meter.matches(pattern, &target.arn))
+    };
+    // Removing a policy helps only if that lifts a limit.
+    let has_deny = || target.policies().flat_map(|p| p.statements()).any(|s| !s.is_allow());
+    let boundary = "PermissionsBoundary";
+    editor.entity.account == target.account
+        && (may("Put", "Policy")
+            || may("Attach", "Policy")
+            || (may("Delete", "Policy") || may("Detach", "Policy")) && has_deny()
+            || target.boundary.is_some() && (may("Put", boundary) || may("Delete", boundary)))
+        && !may("Create", "")
 }
 
 fn rules(document: &PolicyDocument) -> Vec<Rule> {

@@ -44,6 +44,13 @@ impl Engine<'_> {
         })
     }
 
+    /// Returns the classes of calls that may lead further than the steps do in `home`.
+    pub(super) fn reaches(&self, home: &Account) -> Vec<Reach> {
+        let all = UNMODELED.iter().map(|class| class.reach);
+        all.filter(|&r| r == Reach::Names || has_reach(home, r) || self.proviso(home, r).is_some())
+            .collect()
+    }
+
     /// Returns the clause under which `reach` includes `home`, or `None` if it does not.
     fn proviso(&self, home: &Account, reach: Reach) -> Option<&'static str> {
         // Organization policies never apply to the management account.

@@ -138,7 +138,7 @@ impl Engine<'_> {
 }
 
 /// Splits an action or a pattern into its prefix and name.
-fn split(pattern: &str) -> (&str, &str) {
+pub(crate) fn split(pattern: &str) -> (&str, &str) {
     pattern.split_once(':').unwrap_or(("*", "*"))
 }
 
@@ -150,7 +150,7 @@ fn write_patterns(statement: PolicyStatement<'_>) -> impl Iterator<Item = (&str,
 }
 
 /// Returns the write actions that match a pattern, starting with those likeliest to take a role.
-fn write_actions(prefix: &str, name: &str) -> Vec<String> {
+pub(crate) fn write_actions(prefix: &str, name: &str) -> Vec<String> {
     let pattern = format!("{prefix}:{name}");
     if READ_ONLY.contains(&pattern) {
         return Vec::new();
@@ -171,7 +171,7 @@ fn write_actions(prefix: &str, name: &str) -> Vec<String> {
 }
 
 /// Returns `true` if other steps describe all that the action can do with a role.
-fn is_modeled(action: &str, service: &str) -> bool {
+pub(crate) fn is_modeled(action: &str, service: &str) -> bool {
     matches!(split(action).0, "iam" | "sts" | "tidegate")
         || (action, service) == ("ec2:RunInstances", EC2)
 }

@@ -75,7 +75,7 @@ fn check(account: &str, edits: &str, principals: &[String]) -> String {
     let failed = edits.lines().filter_map(|line| {
         let (edits, expected) = line.split_once(" => ").unwrap();
         let new = survey(&edits.split(" & ").fold(account.to_owned(), edit));
-        let found = widenings(&old, &new.ways.unwrap(), &new.goal, principals);
+        let found = widenings(&old, &new.ways.unwrap(), &new.goal, principals, &|| true);
         let is_right = match expected {
             "none" => found.is_empty(),
             "unknown" => found.iter().any(|one| one.is_unknown),
@@ -144,22 +144,65 @@ fn hidden_guardrails_are_compared_without_their_text() {
 
 #[test]
 fn an_exception_cannot_be_removed_or_narrowed() {
-    let ways = |denied: &str, exceptions: &[&str]| -> Ways {
-        let permissions = serde_json::json!([
-            {"Effect": "Allow", "Action": ["*"], "Resource": ["*"]},
-            {"Effect": "Deny", "Action": [denied], "Resource": ["*"]},
-        ]);
-        let ways = serde_json::json!({"identities": {"arn:aws:iam::111111111111:user/a": {
-            "access": "certain", "already": true,
-            "exceptions": exceptions, "permissions": permissions,
-        }}});
-        serde_json::from_value(ways).unwrap()
-    };
-    let wider = [ways("kms:*", &["kms:*"]), ways("kms:D*", &["kms:D*"]), ways("kms:D*", &[])];
-    let count = |old, new| widenings(old, new, &crate::escalation::Goal::Administrator, &[]).len();
-    for pair in wider.windows(2) {
-        assert_eq!([count(&pair[0], &pair[1]), count(&pair[1], &pair[0])], [1, 0]);
-    }
+    let edits = "~ kms:* -> kms:D* => a\n~ ; deny kms:* -> ; => a\n+ user/a: deny s3:* => none\n\
+                 + user/b: deny s3:* => none\n+ role/new: trust root => none";
+    check("user/a: allow *; deny kms:*\nuser/b: allow *\ngroup/admins: allow *", edits, &[]);
+}
+
+const DEPLOYER: &str = "\
+role/admin: allow *; trust user/a; trust ec2.amazonaws.com
+user/a: allow iam:PassRole on role/admin; allow iam:PutRolePolicy on role/app-1,role/app-2
+role/app-1: trust role/hop
+role/hop: trust c:root";
+
+#[test]
+fn calls_that_are_not_steps_are_compared() {
+    let edits = "+ user/a: allow sts:AssumeRoot => a\n+ user/a: allow sso:* => a\n\
+                 + user/a: allow iam:UpdateGroup => a\n+ user/a: allow ec2:ImportImage => a\n\
+                 + user/a: allow sso:List*,ec2:Search*,s3:PutObject => none\n\
+                 + user/a: allow sso:* & + scp: allow * => none";
+    check(DEPLOYER, edits, &[]);
+}
+
+#[test]
+fn an_editable_role_counts_only_if_it_can_be_obtained() {
+    let edits = "+ role/app-1: trust user/a => app-1\n+ role/hop: trust user/a => hop\n\
+                 + role/other: trust user/a => none\n+ role/app-2: trust c:root => none\n\
+                 ~ app-2 -> app-* => none\n~ app-2 -> a* => a\n\
+                 ~ app-2 -> web & + role/web: trust user/a => web";
+    check(DEPLOYER, edits, &[]);
+    let attacher = format!("{DEPLOYER}\nuser/a: allow iam:AttachRolePolicy on role/web");
+    let attacher = attacher + " if iam:PolicyARN ArnLike aws:policy/Admin*";
+    check(&attacher, "+ role/web: trust user/a => web", &[]);
+}
+
+#[test]
+fn statements_can_be_reordered_split_and_moved() {
+    let pass = "allow iam:PassRole on role/admin";
+    let edits = format!(
+        "~ {pass}; -> ; & + user/a: {pass} => none\n\
+         ~ {pass} -> in team & + group/team: {pass} => none\n\
+         ~ {pass} -> attach policy/own & + policy/own: {pass} => none\n\
+         ~ ,role/app-2 -> ; allow iam:putrolepolicy on role/app-2 => none\n\
+         ~ trust user/a; -> ; & + role/admin: trust user/a => none"
+    );
+    check(DEPLOYER, &edits, &[]);
+}
+
+#[test]
+fn an_unknown_principal_is_compared_too() {
+    let account = "role/a: allow sts:AssumeRoot on b:root; trust GITHUB if SUB StringLike repo:a/*";
+    let edits = "~ b:root -> * => a\n~ repo:a/* -> repo:* => a\n+ role/a: allow s3:* => none\n\
+                 + role/new: trust role/a; allow iam:CreateRole => new";
+    check(account, edits, &[]);
+    assert!(survey(account).entrances.iter().map(|one| one.is_unknown).eq([true]));
+}
+
+#[test]
+fn a_stopped_comparison_is_unknown() {
+    let Report { ways, goal, .. } = survey(DEPLOYER);
+    let found = widenings(&Ways::default(), &ways.unwrap(), &goal, &[], &|| false);
+    assert!(found.iter().map(|one| one.is_unknown).eq([true]));
 }
 
 #[test]

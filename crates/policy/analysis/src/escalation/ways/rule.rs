@@ -6,7 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use tidegate_policy::{
     ActionBlock, PrincipalBlock, ResourceBlock, Statement, StatementEffect, Version,
+    wildcard_matches,
 };
+
+use crate::escalation::services::is_federated;
 
 type Names = BTreeSet<String>;
 pub(crate) type Rules = BTreeSet<Rule>;
@@ -68,10 +71,23 @@ impl Rule {
         self.effect == "Allow"
     }
 
+    /// Returns `true` if the statement applies to a lowercase action.
+    pub(crate) fn covers(&self, action: &str) -> bool {
+        let mut patterns = self.action.iter().chain(&self.not_action);
+        patterns.any(|pattern| wildcard_matches(&pattern.to_ascii_lowercase(), action))
+            != self.action.is_empty()
+    }
+
     /// Iterates over the principals of a trust statement, with `*` for `NotPrincipal`.
     pub(crate) fn principals(&self) -> impl Iterator<Item = &str> {
         let named = self.principal.values().flatten().map(String::as_str);
         named.chain(self.principal.is_empty().then_some("*"))
+    }
+
+    /// Iterates over the services among the principals of a trust statement.
+    pub(crate) fn services(&self) -> impl Iterator<Item = &str> {
+        let named = self.principal.get("Service").into_iter().flatten().map(String::as_str);
+        named.chain(self.principals().filter(|name| is_federated(name)))
     }
 
     /// Returns patterns without variables that match at least the statement's resources.

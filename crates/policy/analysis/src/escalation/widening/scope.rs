@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 
 use tidegate_base::AccountId;
-use tidegate_policy::{catalog, iam_arn, wildcard_matches};
+use tidegate_policy::{iam_arn, wildcard_matches};
 
 use crate::escalation::{
     STEP_ACTIONS, ServiceStep, service_steps,
-    ways::{Privileged, Rule, Ways, service_prefix},
+    services::{is_read, passing_actions, resource_types},
+    steps::pass_role::{is_modeled, split, write_actions},
+    ways::{Privileged, Rule, Standing, Ways},
+    world::UNMODELED,
 };
 
 /// The actions that a trust policy decides.
@@ -20,7 +23,7 @@ pub(super) const SESSION_ACTIONS: [&str; 5] = [
 ];
 
 /// The endings of the actions that only give access to their resource, and so are harmless unless
-/// the resource is privileged. Every other step counts on any resource.
+/// the resource is privileged.
 const ENTERING: [&str; 9] = [
     "AccessKey",
     "AddUserToGroup",
@@ -31,6 +34,30 @@ const ENTERING: [&str; 9] = [
     "UntagRole",
     "UntagUser",
     "UpdateAssumeRolePolicy",
+];
+
+/// The actions that make a user or role available, so that its permissions matter.
+const OBTAINING: [(&str, &[&str]); 2] = [
+    (
+        "Role",
+        &[
+            "iam:CreateRole",
+            "iam:PassRole",
+            "iam:TagRole",
+            "iam:UntagRole",
+            "iam:UpdateAssumeRolePolicy",
+            "sts:AssumeRole",
+        ],
+    ),
+    (
+        "User",
+        &[
+            "iam:CreateAccessKey",
+            "iam:CreateLoginProfile",
+            "iam:UpdateLoginProfile",
+            "iam:UpdateUser",
+        ],
+    ),
 ];
 
 /// The requests that match one of the action patterns and one of the resource patterns.
@@ -54,13 +81,8 @@ impl Requests {
 /// Returns patterns for the resources on which `one` may be allowed `action`.
 fn allowed(one: &Privileged, action: &str) -> Vec<String> {
     let action = action.to_ascii_lowercase();
-    let lists = |all: &BTreeSet<String>| {
-        all.iter().any(|pattern| wildcard_matches(&pattern.to_ascii_lowercase(), &action))
-    };
-    let covers =
-        |r: &&Rule| if r.action.is_empty() { !lists(&r.not_action) } else { lists(&r.action) };
     let allows = one.permissions.iter().filter(|rule| rule.is_allow());
-    allows.filter(covers).flat_map(Rule::resource_bounds).collect()
+    allows.filter(|rule| rule.covers(&action)).flat_map(Rule::resource_bounds).collect()
 }
 
 fn neighbors<'a>(ways: &'a Ways, arn: &str) -> Vec<(&'a String, &'a Privileged)> {
@@ -71,7 +93,7 @@ fn neighbors<'a>(ways: &'a Ways, arn: &str) -> Vec<(&'a String, &'a Privileged)>
 /// Returns the steps of `one`, apart from assuming a privileged role.
 pub(super) fn steps(ways: &Ways, arn: &str, one: &Privileged) -> Vec<Requests> {
     let actions = STEP_ACTIONS.iter().copied().filter(|action| !SESSION_ACTIONS.contains(action));
-    let (entering, changing): (Vec<_>, Vec<_>) =
+    let (entering, mut changing): (Vec<_>, Vec<_>) =
         actions.partition(|action| ENTERING.iter().any(|end| action.ends_with(end)));
     // An entity is as good as privileged for a principal that can change its permissions.
     let editable = |kinds: &[&str]| -> Vec<String> {
@@ -90,13 +112,77 @@ pub(super) fn steps(ways: &Ways, arn: &str, one: &Privileged) -> Vec<Requests> {
         entering.into_iter().partition(|a| a.contains("Role"));
     let mut services: BTreeSet<_> = neighbors.iter().flat_map(|(_, role)| role.trusted()).collect();
     services.extend((!roles.is_empty()).then_some("*"));
-    vec![
+    let mut requests = vec![
         Requests::new(service_actions(one, &services), ["*"]),
         Requests::new(on_roles, targets(true).chain(&roles)),
         Requests::new(on_others, targets(false).chain(&others)),
-        Requests::new(SESSION_ACTIONS, roles),
-        Requests::new(changing, ["*"]),
-    ]
+        Requests::new(SESSION_ACTIONS, &roles),
+    ];
+    // The attacker's other credentials are known only for an identity that starts a path.
+    if one.access != Standing::Indirect {
+        let start = [arn.to_owned()];
+        let others = reachable(ways, &start).into_iter().filter_map(|a| ways.identities.get(a));
+        let held: Vec<_> = others.filter(|other| !other.already).chain([one]).collect();
+        for (kind, obtaining) in OBTAINING {
+            let ends = [format!("{kind}Policy"), format!("{kind}PermissionsBoundary")];
+            let edits = changing.extract_if(.., |a| ends.iter().any(|end| a.ends_with(end)));
+            let open = held.iter().flat_map(|one| obtaining.iter().flat_map(|a| allowed(one, a)));
+            requests.push(Requests::new(edits, targets(kind == "Role").cloned().chain(open)));
+        }
+    }
+    requests.push(Requests::new(changing, ["*"]));
+    requests
+}
+
+/// Returns the calls of `one` that would make its result unknown if it had no path. There can be
+/// thousands, so one action stands for all that the same `rules` cover.
+pub(super) fn other_calls(
+    ways: &Ways,
+    arn: &str,
+    one: &Privileged,
+    rules: &BTreeSet<&Rule>,
+) -> Requests {
+    let reaches = AccountId::digits_in_arn(arn).and_then(|id| ways.other_calls.get(id));
+    let classes = UNMODELED.iter().filter(|c| reaches.is_none_or(|all| all.contains(&c.reach)));
+    let has_resource = |action: &&String| {
+        let fits =
+            |p: &String| p == "*" || resource_types(action).any(|(kind, _)| kind.can_match(p));
+        allowed(one, action).iter().any(fits)
+    };
+    let unmodeled = classes.flat_map(|class| &class.members).filter(has_resource).cloned();
+    let (passable, mut roles) = (allowed(one, "iam:PassRole"), neighbors(ways, arn));
+    roles.retain(|(role, _)| passable.iter().any(|pattern| wildcard_matches(pattern, role)));
+    let trust = roles.iter().flat_map(|(_, role)| &role.trust).filter(|rule| rule.is_allow());
+    let services: BTreeSet<_> = trust.flat_map(Rule::services).collect();
+    let writes = services.into_iter().flat_map(|service| service_writes(one, service));
+    let (mut requests, mut seen) = (Requests::new(unmodeled.chain(writes), ["*"]), BTreeSet::new());
+    let class = |action: &str| rules.iter().map(|rule| rule.covers(action)).collect::<Vec<_>>();
+    requests.actions.retain(|action| seen.insert(class(action)));
+    requests
+}
+
+/// Returns the writes with which `one` may hand a role to `service`.
+fn service_writes(one: &Privileged, service: &str) -> Vec<String> {
+    let allows = one.permissions.iter().filter(|rule| rule.is_allow());
+    let patterns = allows.flat_map(|rule| {
+        rule.action.iter().map(String::as_str).chain(rule.action.is_empty().then_some("*"))
+    });
+    let patterns: BTreeSet<_> = patterns.map(str::to_ascii_lowercase).collect();
+    let mut all = Vec::new();
+    for within in passing_actions(service) {
+        for (prefix, name) in patterns.iter().map(|p| split(p)).filter(|(_, name)| !is_read(name)) {
+            let writes = match split(&within).0 {
+                "*" => write_actions(prefix, name),
+                only if wildcard_matches(prefix, only) => write_actions(only, name),
+                _ => continue,
+            };
+            all.extend(writes.into_iter().filter(|action| {
+                wildcard_matches(&within, &action.to_ascii_lowercase())
+                    && !is_modeled(action, service)
+            }));
+        }
+    }
+    all
 }
 
 /// Returns the actions with which `one` may run code as a role that trusts one of `services`.
@@ -109,15 +195,7 @@ fn service_actions(one: &Privileged, services: &BTreeSet<&str>) -> Vec<String> {
             && (may_pass || !step.pass_role)
             && step.actions.first().is_some_and(|action| may(action))
     };
-    let known = service_steps().iter().filter(is_possible).flat_map(|step| step.actions.clone());
-    let unlisted = services
-        .iter()
-        .filter(|name| may_pass && service_steps().iter().all(|step| step.service != **name));
-    let prefixes = unlisted.filter_map(|name| service_prefix(name));
-    let actions = prefixes.flat_map(|prefix| catalog::expand(&format!("{prefix}:*")));
-    let is_read =
-        |action: &String| [":Get", ":List", ":Describe"].iter().any(|v| action.contains(v));
-    known.chain(actions.map(ToString::to_string).filter(|action| !is_read(action))).collect()
+    service_steps().iter().filter(is_possible).flat_map(|step| step.actions.clone()).collect()
 }
 
 /// Returns a superset of the privileged identities that `starts` are or can use.

@@ -1,6 +1,6 @@
 //! The actions that manage identities but are not steps, from `data/identity-actions.yaml`.
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tidegate_policy::{
     catalog::{self, AccessLevel},
     wildcard_matches,
@@ -11,7 +11,7 @@ const SERVICES: [&str; 7] =
     ["iam", "sts", "organizations", "sso", "sso-directory", "identitystore", "tidegate"];
 
 /// The accounts in which an action may lead further than the steps do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Reach {
     Harmless,
