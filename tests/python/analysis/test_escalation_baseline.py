@@ -68,8 +68,9 @@ def check(tidegate, tmp_path):
         (role("vendor", trust(VENDOR), ALL), FINDING, "sts:ExternalId StringEquals one"),
         (role("vendor", vendor("one", "two"), ALL), FINDING, "one, two"),
         (user("deployer", DEPLOY | {"Resource": "*"}), FINDING, "UpdateFunctionCode on *"),
+        (user("deployer", DEPLOY, allow("sts:AssumeRoot")), FINDING, "sts:AssumeRoot"),
         (user("new", ALL), FINDING, "user/new"),
-        (role("docs", github("repo:*"), allow("s3:GetObject")), PASSED, "assumed: "),
+        (role("docs", github("repo:*"), allow("s3:GetObject")), PASSED, "assumes: no SCPs"),
         (role("docs", trust(VENDOR), allow("s3:GetObject")), PASSED, "nothing new"),
         (role("api", github("repo:acme/api:ref:main"), ALL), PASSED, "nothing new"),
         (user("deployer", allow("s3:GetObject"), DEPLOY), PASSED, "nothing new"),
@@ -84,6 +85,15 @@ def test_a_principal_selects_the_ways_that_it_can_use(check):
     check(ENTITIES, PASSED, *CHECK, "--update-baseline")
     check(changed(OPEN), FINDING, *CHECK, "--principal", GITHUB)
     check(changed(OPEN), PASSED, *CHECK, "--principal", f"{IAM}:user/deployer")
+
+
+def test_an_accepted_unknown_result_cannot_grow(check):
+    before = [user("ada", allow("sts:AssumeRoot", VENDOR["AWS"]))]
+    assert "--accept-unknown" in check(before, UNKNOWN, *CHECK, "--update-baseline")
+    check(before, PASSED, *CHECK, "--update-baseline", "--accept-unknown")
+    check(before, PASSED, *CHECK)
+    check(before, UNKNOWN, *CHECK, "--deadline", "0s")
+    check([user("ada", allow("sts:AssumeRoot"))], FINDING, *CHECK)
 
 
 def test_removing_an_exception_fails(check):

@@ -271,7 +271,7 @@ def test_escalation_graph_and_baseline(cluster, values):
     for line in graph.splitlines()[1:]:
         assert re.fullmatch(rf"  n\d+({node}|{edge})", line), line
     baseline = cluster.folder / "baseline.json"
-    run(cluster, *search, "--baseline", baseline, "--update-baseline")
+    run(cluster, *search, "--baseline", baseline, "--update-baseline", "--accept-unknown")
     assert_inert(baseline.read_text())
     assert "baseline: nothing new" in run(cluster, *search, "--baseline", baseline).stdout
 

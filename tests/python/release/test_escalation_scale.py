@@ -23,7 +23,8 @@ def search(tidegate, export, *args) -> tuple[dict, float]:
     print(f"{elapsed:.1f} s", *args, report["summary"])
     assert result.returncode == 5, "the injected paths are findings"
     assert not [row for row in report["findings"] if row["result"] == "unknown"]
-    return {row["principal"]: row for row in report["findings"] if not row["onward"]}, elapsed
+    first = [row for row in report["findings"] if not row["onward"] and not row["beyond"]]
+    return {row["principal"]: row for row in first}, elapsed
 
 
 def test_injected_paths_are_found_within_a_minute_and_confirmed(tidegate, tmp_path):

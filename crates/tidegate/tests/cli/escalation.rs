@@ -66,6 +66,7 @@ fn options_select_the_principal_the_goal_and_the_format() {
         ("carol --scp scp.json --verify", 5, "certain, confirmed on Tidegate"),
         ("carol --format mermaid", 5, r#"n1 -->|"sts#58;AssumeRole"| n2"#),
         ("dave --format mermaid", 5, "n0 -.->|"),
+        ("erin", 0, "assumes: no SCPs or RCPs apply"),
         ("erin", 0, "none among the documented steps"),
         ("erin --action s3:GetObject --resource arn:aws:s3:::a/*", 5, "1. iam:PutUserPolicy"),
         ("erin --action s3:PutObject", 0, "the export has no resource policies"),
@@ -131,16 +132,14 @@ fn a_baseline_does_not_depend_on_the_order_of_the_input() {
 }
 
 #[test]
-fn an_unknown_result_fails_unless_it_is_accepted_by_hand() {
+fn an_unknown_result_fails_unless_it_is_accepted() {
     let dir = TempDir::new().unwrap();
     let bob = format!("--work-limit 0 --principal {USER}/bob");
     check(&dir, EXAMPLE, &bob, 6, "unknown, because the search reached its work limit");
     check(&dir, EXAMPLE, &format!("{bob} --format mermaid"), 6, "work limit");
     check(&dir, EXAMPLE, &format!("--work-limit 0 {UPDATE}"), 6, "wrote");
     check(&dir, EXAMPLE, &format!("{bob} {CHECK}"), 6, "1 new result");
-    let unknown = [format!("{USER}/bob")];
-    let baseline = json!({"goal": "administrator access", "ways": {}, "unknown": unknown});
-    fs::write(dir.path().join("baseline.json"), baseline.to_string()).unwrap();
+    check(&dir, EXAMPLE, &format!("--work-limit 0 {UPDATE} --accept-unknown"), 0, "wrote");
     check(&dir, EXAMPLE, &format!("{bob} {CHECK}"), 0, "1 unknown");
 }
 

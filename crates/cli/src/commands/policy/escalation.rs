@@ -8,7 +8,7 @@ mod results;
 mod source;
 mod text;
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{path::PathBuf, process::ExitCode, time::Instant};
 
 use tidegate_base::AccountId;
 use tidegate_policy::catalog::{Catalog, ServiceDefinitions};
@@ -30,6 +30,7 @@ use crate::commands::{
         .multiple(true)
         .requires("account")
 ))]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct EscalationArgs {
     /// Account export, organization export or policy directory (also named --export)
     ///
@@ -58,6 +59,9 @@ pub(super) struct EscalationArgs {
     /// Write the current ways to the --baseline file
     #[arg(long, requires = "baseline", conflicts_with = "principal")]
     update_baseline: bool,
+    /// Also accept the unknown results, until their principals gain a step or a caller
+    #[arg(long, requires = "update_baseline")]
+    accept_unknown: bool,
     /// Print a graph instead of a list
     #[arg(long, value_enum)]
     format: Option<Format>,
@@ -123,6 +127,7 @@ pub(super) async fn run(
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     args.validate(services)?;
+    let started = Instant::now();
     let baseline = args.baseline.as_ref().map(|path| Baseline::read(path, args)).transpose()?;
     let mut results = match &args.account {
         Some(path) => source::search_files(args, path)?,
@@ -132,10 +137,11 @@ pub(super) async fn run(
     if let Some((mut baseline, path)) = baseline.zip(args.baseline.as_ref()) {
         let ways = results.ways.take().ok_or("the node does not support baselines; upgrade it")?;
         if args.update_baseline {
-            baseline.update(&results, &ways, path)?;
+            baseline.update(&results, &ways, args.accept_unknown, path)?;
             notice!("wrote `{}`", path.display());
         }
-        baseline.apply(&mut results, &ways, args);
+        let should_continue = || args.deadline.is_none_or(|limit| started.elapsed() < *limit);
+        baseline.apply(&mut results, &ways, args, &should_continue);
     }
     match (args.format, globals.output) {
         (Some(Format::Mermaid), _) => print(&mermaid::render(&results))?,

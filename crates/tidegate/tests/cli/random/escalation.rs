@@ -105,7 +105,8 @@ pub(super) fn check(run: &mut Run, form: Form) {
         }
     }
     if run.uses_flag() {
-        let before = run.analyze(&format!("{args} old --baseline base.json --update-baseline"));
+        let update = "--update-baseline --accept-unknown";
+        let before = run.analyze(&format!("{args} old --baseline base.json {update}"));
         check_findings(run, &old, goal, &before);
         if finding(&before, &start)["result"] == "no_path" {
             let code = run.analyze(&format!("{args} new --baseline base.json")).code;

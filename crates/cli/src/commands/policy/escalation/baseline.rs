@@ -1,18 +1,19 @@
 //! The file of accepted ways to the goal (ADR 48).
 
-use std::{collections::BTreeSet, path::Path};
+use std::{collections::BTreeSet, mem, path::Path};
 
 use serde::{Deserialize, Serialize};
 use tidegate_base::{AccountId, text::escape_multiline};
-use tidegate_policy_analysis::escalation::{Limit, NotExamined, StartKind, Ways, widenings};
+use tidegate_policy_analysis::escalation::{NotExamined, StartKind, Ways, widenings};
 
 use super::{
     EscalationArgs,
-    results::{Comparison, Results},
+    results::{Comparison, Results, Row},
 };
 use crate::{BoxError, commands::report::usage_error, files};
 
 const ACCEPTED: &str = "every way that the baseline holds was reviewed and is acceptable";
+const UNKNOWN: &str = "the principals in the baseline's `unknown` list were reviewed by hand";
 const HIDDEN: &str = "the SCPs and RCPs, which you may not read, are unchanged if their checksum \
                       is, and no tag that only they test has changed";
 
@@ -24,7 +25,7 @@ pub(super) struct Baseline {
     ways: Ways,
     #[serde(default)]
     not_examined: BTreeSet<NotExamined>,
-    /// The principals whose unknown result is accepted. They are only ever added by hand.
+    /// The principals whose unknown result is accepted.
     #[serde(default)]
     unknown: BTreeSet<String>,
 }
@@ -55,30 +56,44 @@ impl Baseline {
         &mut self,
         results: &Results,
         ways: &Ways,
+        accept_unknown: bool,
         path: &Path,
     ) -> Result<(), BoxError> {
         self.ways.clone_from(ways);
         let outsiders = outsiders(results);
         self.not_examined =
             results.crossings().filter(|step| !outsiders.contains(&step.from)).cloned().collect();
-        self.unknown.retain(|principal| {
-            results.rows.iter().any(|row| row.principal == *principal && row.limit().is_some())
-        });
+        let unknown = results.rows.iter().filter(|row| row.is_acceptable_unknown());
+        let unknown = unknown.map(|row| row.principal.clone());
+        self.unknown = unknown.filter(|arn| accept_unknown || self.unknown.contains(arn)).collect();
         let text = serde_json::to_string_pretty(self)? + "\n";
         Ok(files::write(path, &escape_multiline(&text))?)
     }
 
+    /// Returns `true` if the unknown result of `row` is accepted. A user or role must also be
+    /// recorded, or nothing would show that it gains more.
+    fn accepts_unknown(&self, row: &Row) -> bool {
+        let is_external = matches!(row.kind, StartKind::Federated | StartKind::Outside);
+        row.is_acceptable_unknown()
+            && self.unknown.contains(&row.principal)
+            && (is_external || self.ways.contains(&row.principal))
+    }
+
     /// Compares `ways` with the accepted ones, and marks the results that no change concerns.
-    pub(super) fn apply(&self, results: &mut Results, ways: &Ways, args: &EscalationArgs) {
+    pub(super) fn apply(
+        &self,
+        results: &mut Results,
+        ways: &Ways,
+        args: &EscalationArgs,
+        should_continue: &dyn Fn() -> bool,
+    ) {
         let outsiders = outsiders(results);
         select(results, &args.principal);
-        let changes = widenings(&self.ways, ways, &args.goal(), &args.principal);
+        let changes = widenings(&self.ways, ways, &args.goal(), &args.principal, should_continue);
         let changed: BTreeSet<&String> = changes.iter().map(|change| &change.subject).collect();
         for row in &mut results.rows {
-            row.accepted = match row.limit() {
-                Some(limit) => *limit != Limit::Stopped && self.unknown.contains(&row.principal),
-                None => row.outcome.path().is_some() && !changed.contains(&row.principal),
-            };
+            row.accepted = self.accepts_unknown(row)
+                || row.outcome.path().is_some() && !changed.contains(&row.principal);
         }
         results.entrances.retain(|entrance| changed.contains(&entrance.role));
         for crossing in &mut results.not_examined {
@@ -87,8 +102,10 @@ impl Baseline {
         }
         let unknown = results.shown().filter(|row| row.limit().is_some()).count();
         let new = changes.len() + unknown + results.crossings().count();
-        results.assumptions.push(ACCEPTED.to_owned());
-        results.assumptions.extend(ways.has_hidden_guardrails().then(|| HIDDEN.to_owned()));
+        results.assumptions = mem::take(&mut results.assumptions)
+            .and(ACCEPTED)
+            .and_all((!self.unknown.is_empty()).then_some(UNKNOWN))
+            .and_all(ways.has_hidden_guardrails().then_some(HIDDEN));
         results.baseline = Some(Comparison { new, changes, is_outdated: self.ways != *ways });
     }
 }

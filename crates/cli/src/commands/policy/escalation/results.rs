@@ -13,7 +13,7 @@ use tidegate_policy_analysis::escalation::{
 };
 
 use super::EscalationArgs;
-use crate::commands::policy::{files::pluralize, organization::Gaps};
+use crate::commands::policy::{assumptions::Assumptions, files::pluralize, organization::Gaps};
 
 const NO_PATH_NOTE: &str =
     "\"no path\" means none among the documented steps; see docs/guides/escalation.md";
@@ -37,7 +37,7 @@ pub(super) struct Results {
     pub(super) gaps: Gaps,
     pub(super) entrances: Vec<Entrance>,
     pub(super) ways: Option<Ways>,
-    pub(super) assumptions: Vec<String>,
+    pub(super) assumptions: Assumptions,
     pub(super) baseline: Option<Comparison>,
 }
 
@@ -103,6 +103,11 @@ impl Row {
         if let Outcome::Unknown { reason } = &self.outcome { Some(reason) } else { None }
     }
 
+    /// Returns `true` if the result is unknown for a reason that does not depend on timing.
+    pub(super) fn is_acceptable_unknown(&self) -> bool {
+        self.limit().is_some_and(|limit| *limit != Limit::Stopped)
+    }
+
     pub(super) fn has_failed_replay(&self) -> bool {
         self.replay.as_ref().is_some_and(Replay::has_failed)
     }
@@ -113,6 +118,7 @@ impl Results {
     pub(super) fn new(
         args: &EscalationArgs,
         report: Report,
+        assumptions: Assumptions,
         mut replay: impl FnMut(&str, &Path) -> Option<Replay>,
     ) -> Self {
         let mut rows = Vec::new();
@@ -140,11 +146,6 @@ impl Results {
         if args.account.is_none() && args.action.is_some() {
             notes.push("resource policies other than trust policies were not examined".to_owned());
         }
-        let mut assumptions = ASSUMPTIONS.map(str::to_owned).to_vec();
-        if args.account.is_some() {
-            assumptions
-                .push("the input is current, and any SCPs and RCPs in it are in effect".to_owned());
-        }
         let is_export = args.account.is_some() || !report.unread.is_empty();
         let unread = report.unread.into_iter().filter_map(|(id, r)| Some((id.parse().ok()?, r)));
         let crossing = |step| Crossing { step, accepted: false };
@@ -156,7 +157,7 @@ impl Results {
             gaps: Gaps(is_export.then(|| unread.collect())),
             entrances: report.entrances,
             ways: report.ways,
-            assumptions,
+            assumptions: assumptions.and_all(ASSUMPTIONS),
             baseline: None,
         }
     }
@@ -256,13 +257,14 @@ impl Results {
     /// Returns the lines that say what the results do not cover.
     pub(super) fn caveats(&self) -> Vec<String> {
         let notes = self.notes.iter().map(|note| format!("note: {note}"));
-        let notes = notes.chain(self.assumptions.iter().map(|text| format!("assumed: {text}")));
+        let assumed = self.assumptions.to_text();
+        let notes = notes.chain(assumed.lines().map(str::to_owned));
         self.gaps.to_text().lines().map(str::to_owned).chain(notes).collect()
     }
 
     pub(super) fn to_json(&self) -> Value {
         let ranked = |(statement, paths)| json!({"statement": statement, "paths": paths});
-        self.gaps.add_to(json!({
+        self.assumptions.add_to(self.gaps.add_to(json!({
             "goal": self.goal,
             "summary": self.summary(),
             "entrances": self.entrances,
@@ -271,7 +273,6 @@ impl Results {
             "ranking": self.ranking().into_iter().map(ranked).collect::<Value>(),
             "baseline": self.baseline,
             "scope": self.notes,
-            "assumptions": self.assumptions,
-        }))
+        })))
     }
 }

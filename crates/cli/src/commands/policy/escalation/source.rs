@@ -14,7 +14,8 @@ use super::{EscalationArgs, progress, results::Results};
 use crate::{
     clock,
     commands::{
-        BoxError, GlobalOptions, connect, policy::account::require_organization,
+        BoxError, GlobalOptions, connect,
+        policy::{account::require_organization, assumptions::Assumptions},
         report::usage_error,
     },
     export,
@@ -43,7 +44,11 @@ pub(super) fn search_files(args: &EscalationArgs, path: &Path) -> Result<Results
     options.include_ways = args.baseline.is_some();
     options.work_limit = args.work_limit.unwrap_or(options.work_limit);
     let report = progress::search(&input, &options, args.deadline.map(Duration::from));
-    let mut results = Results::new(args, report, |principal, path| {
+    let assumptions = match input.accounts.values().next() {
+        Some(account) if !is_organization => Assumptions::for_account(account),
+        _ => Assumptions::for_organization(&input),
+    };
+    let mut results = Results::new(args, report, assumptions, |principal, path| {
         Some(sandbox.as_ref()?.replay(principal, path, &options))
     });
     if is_organization && !results.gaps.has_unread_accounts() {
@@ -115,7 +120,7 @@ pub(super) async fn search_live(
         replays = serde_json::from_slice(&verification).map_err(invalid)?;
     }
     let report = serde_json::from_slice(&report).map_err(invalid)?;
-    Ok(Results::new(args, report, |principal, _| {
+    Ok(Results::new(args, report, Assumptions::default(), |principal, _| {
         replays.remove(principal).or_else(|| replays.remove(&format!("{principal} beyond")))
     }))
 }

@@ -221,6 +221,10 @@ fn totals(results: &Results) -> Vec<String> {
                 format!("baseline: {}, shown above", pluralize(new, "new result", "new results"))
             }
         });
+        if results.shown().any(Row::is_acceptable_unknown) {
+            let flags = "--update-baseline --accept-unknown";
+            lines.push(format!("baseline: review the unknown results, then pass {flags}"));
+        }
         if comparison.is_outdated && comparison.new == 0 {
             lines.push("baseline: an accepted way has changed or is gone; update the file".into());
         }
