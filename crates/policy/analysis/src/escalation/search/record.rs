@@ -69,9 +69,9 @@ pub(super) fn ways(engine: &Engine<'_>, findings: &[Finding]) -> Ways {
             path.filter(|_| already).map(|path| path.exceptions.clone()).unwrap_or_default();
         let best = beyond.as_ref().filter(|beyond| beyond.path().is_some()).unwrap_or(outcome);
         let limited = best.path().is_some_and(|path| !path.exceptions.is_empty());
-        // It needs no other identity if it can give itself everything.
-        let is_independent =
-            !limited && matches!(best, Outcome::Certain(path) if path.end.actor == *principal);
+        // It needs no other identity if it can give itself everything, or escape all exceptions.
+        let is_independent = !limited
+            && matches!(best, Outcome::Certain(path) if already || path.end.actor == *principal);
         independent.extend(is_independent.then(|| Rc::clone(&own.arn)));
         let can_gain = !already || beyond.is_some() && !is_independent;
         let privileged =

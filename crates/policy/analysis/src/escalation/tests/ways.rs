@@ -180,11 +180,11 @@ fn an_editable_role_counts_only_if_it_can_be_obtained() {
 fn statements_can_be_reordered_split_and_moved() {
     let pass = "allow iam:PassRole on role/admin";
     let edits = format!(
-        "~ {pass}; -> ; & + user/a: {pass} => none\n\
+        "~ {pass}; allow -> allow & + user/a: {pass} => none\n\
          ~ {pass} -> in team & + group/team: {pass} => none\n\
          ~ {pass} -> attach policy/own & + policy/own: {pass} => none\n\
          ~ ,role/app-2 -> ; allow iam:putrolepolicy on role/app-2 => none\n\
-         ~ trust user/a; -> ; & + role/admin: trust user/a => none"
+         ~ user/a; trust ec2 -> ec2 & + role/admin: trust user/a => none"
     );
     check(DEPLOYER, &edits, &[]);
 }
