@@ -81,6 +81,14 @@ def test_attaching_any_policy_but_the_obvious_ones(search):
     assert result.returncode == FINDING
 
 
+def test_attaching_any_policy_that_is_not_denied(search):
+    names = [f"arn:aws:iam::aws:policy/{name}*" for name in ("Admin", "IAM")]
+    guard = deny("iam:AttachUserPolicy", Condition={"ArnLike": {"iam:PolicyARN": names}})
+    result = search([user("eve", allow("iam:AttachUserPolicy"), guard)], "-o", "json")
+    assert {row["result"] for row in rows(result)} == {"certain"}
+    assert result.returncode == FINDING
+
+
 def test_unfinished_principals_are_unknown_at_the_deadline(search):
     entities = [user("eve", allow("iam:PutUserPolicy"))]
     assert search(entities, "--deadline", "1h").returncode == FINDING

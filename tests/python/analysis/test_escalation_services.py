@@ -98,3 +98,9 @@ def test_a_guess_has_its_own_label(search):
         details = export("lambda", allow("lambda:*"), *statements)
         assert f"user/eve: {label}" in search(details).stdout
         check(search, details, label)
+
+
+def test_creating_a_function_is_not_a_guess(search):
+    for invoke in ([], [allow("lambda:InvokeFunction")]):
+        for name, label in [("CreateFunction", "conditional"), ("UpdateFunctionCode", "possible")]:
+            check(search, export("lambda", PASS, allow(f"lambda:{name}"), *invoke), label)

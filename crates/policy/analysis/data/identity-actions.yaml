@@ -96,7 +96,7 @@
     cloudformation:UpdateStackInstances cloudformation:UpdateStackSet
 
 - reach: member
-  reason: removes the SCPs that block other steps
+  reason: removes the SCPs and RCPs that are in the way
   actions: organizations:LeaveOrganization
 
 - reach: management

@@ -14,12 +14,14 @@
     - id: lambda-002
       actions: [lambda:CreateFunction, lambda:CreateEventSourceMapping]
       needs: a stream or queue that triggers the function
+      can_provide: true
     - id: lambda-change-role
       actions: [lambda:UpdateFunctionConfiguration]
       needs: a function that is invoked
     - id: lambda-create
       actions: [lambda:CreateFunction]
-      needs: something that invokes the new function
+      needs: a way to invoke the new function
+      can_provide: true
   existing:
     - id: lambda-004
       actions: [lambda:UpdateFunctionCode, lambda:InvokeFunction]

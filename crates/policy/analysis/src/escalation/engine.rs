@@ -118,13 +118,15 @@ impl<'a> Engine<'a> {
         Some(Identity::external(entity, principal))
     }
 
-    /// Returns a user of an account that no trust policy names.
-    pub(super) fn any_outsider(&self) -> Option<Rc<Identity>> {
+    /// Returns an account that is not in the input, and that no trust policy names.
+    pub(super) fn unknown_account(&self) -> Option<AccountId> {
         let mut ids = (987_654_321_987..).map_while(|id| AccountId::from_u64(id).ok());
-        let is_unknown = |id: &AccountId| {
-            self.account(*id).is_none() && self.accounts.trusting(id.as_str()).is_empty()
-        };
-        self.outsider("*", Principal::user(ids.find(is_unknown)?, "/", "anyone", "AIDAANYONE"))
+        ids.find(|id| self.account(*id).is_none() && self.accounts.trusting(id.as_str()).is_empty())
+    }
+
+    /// Returns a user of [`Self::unknown_account`].
+    pub(super) fn any_outsider(&self) -> Option<Rc<Identity>> {
+        self.outsider("*", Principal::user(self.unknown_account()?, "/", "anyone", "AIDAANYONE"))
     }
 }
 

@@ -24,7 +24,7 @@ mod attempt;
 mod keys;
 mod samples;
 
-pub(super) use attempt::{Attempt, REQUEST_TAG, Target, Values, tag_key};
+pub(super) use attempt::{Attempt, Owner, REQUEST_TAG, Target, Values, tag_key};
 use keys::{Freedom, OpenKey, Test};
 pub(super) use keys::{is_claim, is_environment};
 pub(super) use samples::{example, is_name, is_valid, resolve};
@@ -72,7 +72,10 @@ impl Engine<'_> {
         let owner = self.account(entity.unwrap_or(&actor.entity).account)?;
         let bytes: usize = actor.binding_policies().chain(trust).map(|p| p.text().len()).sum();
         let cost = 1 + bytes / 32_768;
-        Solver { engine: self, actor, attempt, owner, trust, policies, cost }.solve()
+        let other_owner = AccountId::in_arn(attempt.resource())
+            .or_else(|| (attempt.owner == Owner::Other).then(|| self.unknown_account())?)
+            .filter(|id| *id != owner.id);
+        Solver { engine: self, actor, attempt, owner, other_owner, trust, policies, cost }.solve()
     }
 }
 
@@ -80,8 +83,10 @@ struct Solver<'a> {
     engine: &'a Engine<'a>,
     actor: &'a Identity,
     attempt: &'a Attempt<'a>,
-    /// The account of the resource.
+    /// The account of the entity, or else that of the caller.
     owner: &'a Account,
+    /// The account of the resource, if it is not `owner`. Only the caller's side is then decided.
+    other_owner: Option<AccountId>,
     trust: Option<&'a Rc<Policy>>,
     policies: Cow<'a, PolicySet>,
     /// The work of one evaluation.
@@ -168,13 +173,13 @@ impl Solver<'_> {
             context = simulated_context(context);
         }
         // RCPs do not govern the resources of other accounts.
-        let is_own =
-            AccountId::in_arn(self.attempt.resource()).is_none_or(|id| id == self.owner.id);
+        let has_rcps = self.other_owner.is_none() && self.attempt.owner != Owner::Departed;
+        let owner = self.engine.account(self.other_owner.unwrap_or(self.owner.id));
         let guardrails = Guardrails {
             principal_organization: None,
-            owner_organization: self.owner.organization.as_deref(),
+            owner_organization: owner.and_then(|owner| owner.organization.as_deref()),
             service_control: self.actor.home.as_ref().map_or(&[], |home| &home.service_control),
-            resource_control: if is_own { &self.owner.resource_control } else { &[] },
+            resource_control: if has_rcps { &self.owner.resource_control } else { &[] },
         };
         let request = self.request(principal, &context);
         let has_tags = !values.tags().is_empty()
@@ -203,7 +208,8 @@ impl Solver<'_> {
 
     fn request<'r>(&'r self, principal: &'r Principal, context: &'r Context) -> Request<'r> {
         Request {
-            resource_account: Some(self.owner.id),
+            resource_account: self.other_owner.is_none().then_some(self.owner.id),
+            owner: self.other_owner,
             ..Request::new(principal, &self.attempt.action.action, self.attempt.resource(), context)
         }
     }

@@ -70,7 +70,7 @@ pub fn search_with_progress(
         engine,
         secrets: Secrets::new(engine),
         confined_accounts: BTreeMap::new(),
-        shared: None,
+        shared: BTreeMap::new(),
         not_examined: BTreeSet::new(),
         report_bytes: 0,
     };
@@ -164,8 +164,9 @@ struct Search<'a> {
     secrets: Secrets,
     /// Whether all principals of an account together cannot reach the goal in another account.
     confined_accounts: BTreeMap<AccountId, bool>,
-    /// The joint bound of earlier principals of one account that have no path.
-    shared: Option<(AccountId, Destination, Bound<'a>)>,
+    /// The joint bound of earlier principals of one account that have no path. Searches beyond
+    /// exceptions alternate with the others, so they keep their own under the key `true`.
+    shared: BTreeMap<bool, (AccountId, Destination, Bound<'a>)>,
     not_examined: BTreeSet<NotExamined>,
     report_bytes: usize,
 }
@@ -401,7 +402,8 @@ impl<'a> Search<'a> {
         let exits = |bound: &Bound<'_>| -> BTreeSet<_> {
             bound.held().flat_map(|holder| engine.unexamined_roles(holder)).collect()
         };
-        if let Some((home, goal, shared)) = &mut self.shared
+        let is_beyond = destination.exceptions != Exceptions::Any;
+        if let Some((home, goal, shared)) = self.shared.get_mut(&is_beyond)
             && (*home, &*goal) == (account, destination)
             && let (joint, true, None) = extend(shared.clone(), work)
             && exits(&joint) == exits(&small)
@@ -411,7 +413,7 @@ impl<'a> Search<'a> {
         }
         let result = extend(empty(), work);
         if let (bound, true, None) = &result {
-            self.shared = Some((account, destination.clone(), bound.clone()));
+            self.shared.insert(is_beyond, (account, destination.clone(), bound.clone()));
         }
         result
     }

@@ -21,6 +21,8 @@ pub struct ServiceStep {
     pub instance_profile: bool,
     /// A noun phrase for the resources that must exist, which IAM does not list.
     pub needs: Option<String>,
+    /// Whether `needs` is a guess about the account, which the caller cannot make true.
+    pub is_guess: bool,
     /// The types that the step's resource can have. Empty if no action takes a resource.
     pub(super) resource_types: Vec<&'static ResourceType<'static>>,
     /// The names of the types whose ARN is `aws:SourceArn` when the service assumes the role.
@@ -60,6 +62,9 @@ struct Row {
     id: String,
     actions: Vec<String>,
     needs: Option<String>,
+    /// Whether the caller can provide `needs` itself.
+    #[serde(default)]
+    can_provide: bool,
     /// The catalog's names for the types of the step's resource. The default is the first required
     /// type of the last action that has one.
     #[serde(default)]
@@ -90,6 +95,7 @@ impl Section {
                     pass_role,
                     instance_profile: self.instance_profile,
                     needs: row.needs.clone(),
+                    is_guess: row.needs.is_some() && !row.can_provide,
                     resource_types: row.resource_types(),
                     source_types: self.source_types.clone(),
                     passed_to: passed_to.clone(),
@@ -106,7 +112,7 @@ static STEPS: LazyLock<Vec<ServiceStep>> = LazyLock::new(|| {
         serde_yaml_ng::from_str(include_str!("../../data/service-steps.yaml"))
             .expect("service-steps.yaml is valid");
     let mut steps: Vec<_> = sections.iter().flat_map(Section::steps).collect();
-    steps.sort_by_key(|step| (!step.pass_role, step.needs.is_some()));
+    steps.sort_by_key(|step| (!step.pass_role, step.is_guess, step.needs.is_some()));
     steps
 });
 

@@ -50,18 +50,34 @@ pub(crate) enum Target<'a> {
     Everything(&'a [(Cow<'static, StepAction>, String)]),
 }
 
+/// The account of a [`Target::Resource`], unless its ARN names a different one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Owner {
+    Caller,
+    /// The caller's account, after it has left its organization.
+    Departed,
+    /// Any account but the caller's.
+    Other,
+}
+
 /// A request without its caller.
 #[derive(Clone)]
 pub(crate) struct Attempt<'a> {
     pub(crate) action: Cow<'static, StepAction>,
     pub(crate) target: Target<'a>,
+    pub(crate) owner: Owner,
     /// The values that are given.
     pub(crate) values: Values,
 }
 
 impl<'a> Attempt<'a> {
     pub(crate) fn new(action: &str, target: Target<'a>) -> Self {
-        Self { action: StepAction::new(action), target, values: Values::default() }
+        Self {
+            action: StepAction::new(action),
+            target,
+            owner: Owner::Caller,
+            values: Values::default(),
+        }
     }
 
     pub(crate) fn on(action: &str, entity: &'a Entity) -> Self {

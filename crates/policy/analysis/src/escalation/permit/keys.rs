@@ -3,7 +3,7 @@
 use core::cell::OnceCell;
 use std::borrow::Cow;
 
-use tidegate_base::parse_date;
+use tidegate_base::{AccountId, parse_date};
 use tidegate_policy::{
     ConditionEntry, Context, PrincipalKind, iam_arn,
     internals::{self, Key},
@@ -141,6 +141,12 @@ impl Solver<'_> {
             Key::PrincipalArn | Key::PrincipalType | Key::UserId | Key::Username => {
                 is_outsider && iam_arn::is_root(&actor.entity.arn)
             }
+            Key::ResourceAccount => {
+                self.other_owner.is_some() && AccountId::in_arn(self.attempt.resource()).is_none()
+            }
+            Key::ResourceOrgId(_) | Key::ResourceOrgPaths(_) => {
+                self.other_owner.is_some_and(|id| self.engine.account(id).is_none())
+            }
             // An export of an organization lists all of its accounts.
             Key::PrincipalOrgId | Key::PrincipalOrgPaths => {
                 let is_partial = input.accounts.len() == 1;
@@ -217,6 +223,9 @@ impl Solver<'_> {
             if matches!(&*name, "aws:currenttime" | "aws:epochtime" | "aws:tokenissuetime") {
                 let now = i64::try_from(self.engine.options.now.0).ok();
                 values.retain(|value| parse_date(value) > now);
+            }
+            if name == "aws:resourceaccount" {
+                values.retain(|value| value != self.owner.id.as_str());
             }
             values.retain(|value| is_valid(&name, value));
             // A request through a VPC endpoint has no public address.

@@ -8,7 +8,7 @@ use tidegate_policy::{
     internals::{Template, TemplatePart},
 };
 
-use super::{Attempt, REQUEST_TAG, Target, tag_key};
+use super::{Attempt, Owner, REQUEST_TAG, Target, tag_key};
 use crate::{
     escalation::{
         Limit, NEW_NAME, Step,
@@ -181,11 +181,23 @@ impl Engine<'_> {
 
     /// Finds an allowed request for `action` on a resource that matches `within`.
     pub(crate) fn permit_any(&self, actor: &Identity, action: &str, within: &str) -> Option<Step> {
+        self.permit_owned(actor, action, within, Owner::Caller)
+    }
+
+    /// Like [`Self::permit_any`], for a resource of `owner`.
+    pub(crate) fn permit_owned(
+        &self,
+        actor: &Identity,
+        action: &str,
+        within: &str,
+        owner: Owner,
+    ) -> Option<Step> {
         if self.meter.is_spent() {
             return None;
         }
         let on = |resource: &String| {
-            Some(self.permit(actor, &Attempt::new(action, Target::Resource(resource)))?.step)
+            let attempt = Attempt { owner, ..Attempt::new(action, Target::Resource(resource)) };
+            Some(self.permit(actor, &attempt)?.step)
         };
         let plain = if within == "*" { within.to_owned() } else { example(within) };
         let first = on(&plain);

@@ -73,14 +73,17 @@ impl<'a> Bound<'a> {
         ControlFlow::Continue(())
     }
 
-    /// Examines the credentials from position `first` on.
+    /// Examines the credentials from position `first` on, alone and together with earlier ones.
     fn unmodeled_call(&self, first: usize) -> Option<Limit> {
         let held: Vec<_> = self.held().cloned().collect();
-        self.held.iter().skip(first).flatten().find_map(|holder| {
+        let new: Vec<_> = self.held.iter().skip(first).flatten().cloned().collect();
+        self.held.iter().enumerate().find_map(|(position, slot)| {
+            let (holder, is_new) = (slot.as_ref()?, position >= first);
+            let others = if is_new { &held } else { &new };
             // Caution about what an administrator can do next would make every one unknown.
             let is_cautious = self.destination.exceptions == Exceptions::Any
                 && self.destination.includes(holder.entity.account);
-            self.engine.unmodeled_call(holder, &held, is_cautious)
+            self.engine.unmodeled_call(holder, others, is_new, is_cautious)
         })
     }
 

@@ -12,7 +12,7 @@ use crate::{
     escalation::{
         ConditionKind, Goal, Limit, Step,
         engine::{Engine, Meter},
-        permit::{Attempt, Permit, Target, example, is_environment},
+        permit::{Attempt, Owner, Permit, Target, example, is_environment},
         steps::most_certain,
         world::{Account, Identity, Kind, Memo, Policy, PolicyStatement, StepAction},
     },
@@ -96,19 +96,45 @@ impl Engine<'_> {
     }
 
     fn has_access(&self, holder: &Identity, action: &str, resource: &str) -> Option<Step> {
+        let actions = self.sample_actions(holder, action);
+        let steps = actions.iter().filter_map(|a| self.permit_action(holder, a, resource));
+        most_certain(steps, Step::is_certain)
+            .or_else(|| actions.iter().find_map(|a| self.permit_elsewhere(holder, a, resource)))
+    }
+
+    /// Finds a request for another account's resource, if the goal leaves the owner open.
+    fn permit_elsewhere(&self, holder: &Identity, action: &str, resource: &str) -> Option<Step> {
+        let is_open = self.options.account.is_none() && AccountId::in_arn(resource).is_none();
+        // Roles in other accounts are either in the input or listed as not examined.
+        let is_assume = action.to_ascii_lowercase().starts_with("sts:assumerole");
+        (is_open && !is_assume && holder.depends_on_owner()).then_some(())?;
+        let mut step = self.permit_owned(holder, action, resource, Owner::Other)?;
+        let text = "a resource in another account, with an Allow in its policy";
+        step.conditions.push(ConditionKind::Data.needs(text));
+        Some(step)
+    }
+
+    /// Returns `true` if only the SCPs or RCPs may keep `holder` from the access that is sought.
+    pub(super) fn has_blocked_access(&self, holder: &Identity) -> bool {
+        let Goal::Access { action, resource } = &self.options.goal else { return false };
+        let free = Identity::external((*holder.entity).clone(), holder.principal.clone());
+        self.sample_actions(holder, action).iter().any(|action| {
+            self.permit_owned(&free, action, resource, Owner::Departed).is_some()
+                && self.permit_any(holder, action, resource).is_none()
+        })
+    }
+
+    /// Returns actions that match the pattern `action`, one for each way to match the policies.
+    fn sample_actions(&self, holder: &Identity, action: &str) -> Vec<String> {
         if !action.contains(['*', '?']) {
-            return self.permit_action(holder, action, resource);
+            return vec![action.to_owned()];
         }
         let within = if action == "*" { "*:*".to_owned() } else { action.to_ascii_lowercase() };
         let glob = Glob::new(&within);
         let statements = holder.binding_policies().flat_map(|policy| policy.statements());
         let samples =
             self.samples(statements.flat_map(|s| overlapping(s, &glob, &self.meter)), &within);
-        let actions = samples.iter().filter(|action| Action::parse(action).is_ok());
-        most_certain(
-            actions.filter_map(|a| self.permit_action(holder, a, resource)),
-            Step::is_certain,
-        )
+        samples.iter().filter(|action| Action::parse(action).is_ok()).cloned().collect()
     }
 
     fn permit_action(&self, holder: &Identity, action: &str, resource: &str) -> Option<Step> {

@@ -5,8 +5,9 @@ use std::rc::Rc;
 use tidegate_policy::catalog;
 
 use crate::escalation::{
-    Goal, Limit, STEP_ACTIONS,
+    Limit, STEP_ACTIONS,
     engine::Engine,
+    permit::Owner,
     world::{Account, Identity, Kind, Policy, PolicyStatement, Reach, StepAction, UNMODELED},
 };
 
@@ -16,17 +17,22 @@ const IDENTITY_CENTER_ROLES: &str = "aws-reserved/sso.amazonaws.com/*";
 const STACK_SET_ROLE: &str = "AWSCloudFormationStackSetAdministrationRole";
 
 impl Engine<'_> {
-    /// Returns the reason why `holder` may get further than the steps show. `held` has all
-    /// credentials of the same attacker. With `is_cautious`, the account is taken to have each
-    /// function in its organization that the input suggests but does not show.
+    /// Returns the reason why `holder` may get further than the steps show. `held` has other
+    /// credentials of the same attacker. Unless `is_new`, only the calls that help those count.
+    /// With `is_cautious`, the account is taken to have each function in its organization that the
+    /// input suggests but does not show.
     pub(super) fn unmodeled_call(
         &self,
         holder: &Identity,
         held: &[Rc<Identity>],
+        is_new: bool,
         is_cautious: bool,
     ) -> Option<Limit> {
         let home = holder.home.as_ref().filter(|_| !holder.actions.is_empty())?;
+        // Only AWS acts as a service-linked role, and nobody can restrict its policy.
+        let is_cautious = is_cautious && !holder.entity.is_service_linked();
         UNMODELED.iter().find_map(|class| {
+            (is_new || matches!(class.reach, Reach::Member | Reach::ProviderTags)).then_some(())?;
             let proviso = match class.reach {
                 reach if has_reach(home, reach) => "",
                 reach => self.proviso(home, reach).filter(|_| is_cautious)?,
@@ -34,7 +40,9 @@ impl Engine<'_> {
             let action = class.members.iter().find(|action| self.may_call(holder, action))?;
             let mut own = held.iter().filter(|other| other.entity.account == home.id);
             let is_useful = match class.reach {
-                Reach::Member => own.any(|other| self.has_blocked_step(other, home)),
+                Reach::Member => own.any(|other| {
+                    self.has_blocked_step(other, home) || self.has_blocked_access(other)
+                }),
                 Reach::ProviderTags => own.any(|other| self.tests_provider_tags(other)),
                 _ => true,
             };
@@ -70,7 +78,7 @@ impl Engine<'_> {
                     .then_some(" if the account is its delegated administrator")
             }
             Reach::StackSets => home.named(Kind::Role, STACK_SET_ROLE).map(|_| ""),
-            Reach::Member => (self.options.goal == Goal::Administrator && !home.scps.is_empty())
+            Reach::Member => (!home.scps.is_empty() || !home.rcps.is_empty())
                 .then_some(" if the account is able to leave"),
             _ => None,
         }
@@ -87,17 +95,21 @@ impl Engine<'_> {
         };
         let patterns = self.allowed_patterns(holder, action);
         let mut fitting = patterns.iter().filter(|p| *p == "*" || has_type(p));
-        fitting.any(|pattern| self.permit_any(holder, action, pattern).is_some())
+        fitting.any(|pattern| {
+            let may = |owner| self.permit_owned(holder, action, pattern, owner).is_some();
+            may(Owner::Caller) || holder.depends_on_owner() && may(Owner::Other)
+        })
     }
 
-    /// Returns `true` if the SCPs may deny a step that an identity policy of `holder` allows.
+    /// Returns `true` if the SCPs or RCPs may deny a step that a policy of `holder` allows.
     fn has_blocked_step(&self, holder: &Identity, home: &Account) -> bool {
-        let bytes: usize = home.scps.iter().map(|policy| policy.text().len()).sum();
+        let guardrails = || home.scps.iter().chain(&home.rcps);
+        let bytes: usize = guardrails().map(|policy| policy.text().len()).sum();
         let is_blocked = |action: &StepAction| {
             let denies = |p: &Rc<Policy>| p.statements().any(|s| !s.is_allow() && s.covers(action));
             let mut levels = home.service_control.iter();
             holder.entity.grants.iter().any(|g| g.policy.allowed.contains(action) == Some(true))
-                && (home.scps.iter().any(denies)
+                && (guardrails().any(denies)
                     || levels.any(|level| !level.iter().any(|p| p.may_allow(&action.on("*")))))
         };
         self.meter.spend(1 + bytes / 256)

@@ -24,6 +24,9 @@ use crate::escalation::{
 };
 
 const EC2: &str = "ec2.amazonaws.com";
+/// The condition keys whose values are service principals.
+const SERVICE_KEYS: [&str; 3] =
+    ["aws:PrincipalServiceName", "aws:PrincipalServiceNamesList", "iam:PassedToService"];
 /// The work of matching a pattern against the actions of every service.
 const CATALOG_WORK: usize = 64;
 
@@ -48,7 +51,7 @@ impl Engine<'_> {
         let roles = self.targets(actor, &["iam:PassRole"], Kind::Role, scope).into_iter();
         let roles = roles.filter(|role| !role.is_service_linked() && !is_reached(role));
         let steps = roles.take_while(|_| !self.meter.is_spent()).filter_map(|role| {
-            let services = self.trusted_services(&role);
+            let services = self.trusted_services(actor, &role);
             let mut services = services.iter().take_while(|_| self.meter.spend(1));
             let step = services.find_map(|s| self.unlisted_step(actor, &role, s, &mut writes))?;
             Some((role, step))
@@ -66,12 +69,22 @@ impl Engine<'_> {
     }
 
     /// Returns the service principals that may be able to assume `role`.
-    fn trusted_services(&self, role: &Entity) -> Vec<String> {
+    fn trusted_services(&self, actor: &Identity, role: &Entity) -> Vec<String> {
         let Some(trust) = &role.trust else { return Vec::new() };
         self.meter.spend_steps(trust.text().len());
         let mut services: Vec<_> = trust.services().map(str::to_owned).collect();
-        let is_open = trust.statements().any(|s| s.is_allow() && s.aws_principals().contains(&"*"));
-        if is_open && self.service_assumes("any.amazonaws.com", role, None).is_some() {
+        if !trust.may_trust_any_service() {
+            return services;
+        }
+        let policies = actor.entity.policies().chain([trust]);
+        let policies = policies.take_while(|policy| self.meter.spend_steps(policy.text().len()));
+        let statements = policies.flat_map(|policy| policy.statements());
+        for (_, entry) in statements.flat_map(PolicyStatement::conditions) {
+            if SERVICE_KEYS.iter().any(|key| entry.key.eq_ignore_ascii_case(key)) {
+                services.extend(entry.values.iter().map(|value| example(value)));
+            }
+        }
+        if self.service_assumes("any.amazonaws.com", role, None).is_some() {
             let all = catalog::services().iter();
             services.extend(all.map(|service| format!("{}.amazonaws.com", service.prefix)));
         }

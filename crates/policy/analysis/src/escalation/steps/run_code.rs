@@ -35,7 +35,7 @@ impl Engine<'_> {
                 Scope::Altered(entities) => entities,
             };
             self.meter.spend(roles.len() / 64);
-            let least = if row.needs.is_some() { Doubt::Guess } else { Doubt::Condition };
+            let least = if row.is_guess { Doubt::Guess } else { Doubt::Condition };
             let (calls, passed_to) = (OnceCell::new(), row.pass_role.then(|| row.passed_to()));
             for role in roles.iter().filter(|role| role.account == actor.entity.account) {
                 let key = (Rc::as_ptr(role), &row.service, passed_to, row.instance_profile);
@@ -241,11 +241,12 @@ fn service_step(
     let mut step = Step::merging(actor, role, for_role.iter().chain(&calls.steps));
     let resource = calls.resource.clone();
     step.conditions.push(ConditionKind::Service.needs(format!("{} to run code", row.service)));
-    if let Some(needs) = &row.needs {
+    if let Some(needs) = row.needs.as_ref().filter(|_| row.is_guess) {
         let existing = resource.as_ref().filter(|_| !row.pass_role);
         let text = existing.map_or_else(|| needs.clone(), |arn| format!("{needs} ({arn})"));
         step.conditions.push(ConditionKind::Data.needs(text));
     } else {
+        step.conditions.extend(row.needs.iter().map(|text| ConditionKind::Service.needs(text)));
         // The caller creates the resource, so its attributes are not guesses.
         let attributes = step.conditions.iter_mut().filter(|c| c.is_guess() && c.context.is_some());
         attributes.for_each(|condition| condition.kind = ConditionKind::Context);

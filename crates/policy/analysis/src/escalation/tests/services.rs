@@ -50,7 +50,7 @@ fn every_step_works() {
     for step in service_steps() {
         let outcome = Scenario::parse(&scenario(step)).search();
         let path = outcome.path().expect(&step.id);
-        assert_eq!(matches!(outcome, Outcome::Possible(_)), step.needs.is_some(), "{}", step.id);
+        assert_eq!(matches!(outcome, Outcome::Possible(_)), step.is_guess, "{}", step.id);
         let techniques: Vec<_> = path.steps.iter().map(|s| s.technique.as_ref()).collect();
         assert_eq!(techniques, [Some(&step.id)]);
         let is_named = |needs: &String| path.conditions().iter().any(|c| c.text.contains(needs));

@@ -15,7 +15,7 @@ use tidegate_policy::{
 
 use super::{Entity, Kind, Policy, PolicyStatement, load::Loader};
 use crate::{
-    escalation::services::passing_actions,
+    escalation::services::{is_federated, passing_actions, service_steps},
     reachability::{
         caller::{has_not_principal, principal_entries},
         simplify,
@@ -131,6 +131,11 @@ impl Accounts {
         }
         let mut keys: BTreeSet<String> = entries.iter().map(|(_, name)| trust_key(name)).collect();
         keys.extend(trust.document.iter().any(has_not_principal).then(|| "*".to_owned()));
+        if trust.may_trust_any_service() {
+            let services: BTreeSet<_> = service_steps().iter().map(|step| &step.service).collect();
+            keys.extend(services.into_iter().filter(|name| !is_federated(name)).cloned());
+            self.passing_prefixes.insert("*".to_owned());
+        }
         for key in keys {
             self.trusting.entry(key).or_default().push(Rc::clone(role));
         }

@@ -26,7 +26,7 @@ pub(crate) enum Reach {
     IdentityCenter,
     /// The management account, and those that administer stack sets.
     StackSets,
-    /// Those whose SCPs block a step.
+    /// Those whose SCPs or RCPs block a step or the goal.
     Member,
     /// The account of a Tidegate cluster's operator.
     Operator,

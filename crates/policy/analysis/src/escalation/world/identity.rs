@@ -163,6 +163,12 @@ impl Identity {
         self.home.is_some() && self.actions.has_iam_writes()
     }
 
+    /// Returns `true` if a request may be decided differently for another account's resource.
+    pub(crate) fn depends_on_owner(&self) -> bool {
+        self.home.iter().flat_map(|home| &home.rcps).any(|policy| policy.has_deny)
+            || self.binding_policies().any(|policy| policy.tests_owner)
+    }
+
     /// Returns why the caller's permissions are unknown.
     pub(crate) fn problem(&self) -> Option<&String> {
         self.entity.policies().find_map(|policy| policy.problem.as_ref())

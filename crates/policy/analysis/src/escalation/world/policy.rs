@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use serde_json::json;
 use tidegate_policy::{
-    CompiledPolicy, ConditionEntry, PolicyDocument, PolicyKind, PolicySource, PrincipalBlock,
-    Statement, StatementEffect,
-    internals::{CompiledStatement, Condition, Template},
+    CompiledPolicy, ConditionEntry, Operator, PolicyDocument, PolicyKind, PolicySource,
+    PrincipalBlock, Statement, StatementEffect,
+    internals::{CompiledStatement, Condition, Key, Qualifier, Template},
 };
 
 use super::{ActionSet, StepAction};
 use crate::{
     escalation::services::is_federated,
-    reachability::simplify::{allows_everything, applies_everywhere, has_deny},
+    reachability::simplify::{allows_everything, applies_everywhere, has_deny, keys},
 };
 
 /// A policy document. Equal documents of the input share one allocation.
@@ -33,6 +33,8 @@ pub(crate) struct Policy {
     pub(crate) is_unrestricted: bool,
     /// Whether it may allow actions of services that it does not name.
     pub(crate) is_open_ended: bool,
+    /// Whether it may read the account or organization of the resource.
+    pub(crate) tests_owner: bool,
     /// The [`ActionSet::power`] of what it allows without conditions.
     pub(crate) power: usize,
     /// Whether a step wrote it.
@@ -56,6 +58,9 @@ impl Policy {
 
     pub(crate) fn new(compiled: Arc<CompiledPolicy>, document: Option<PolicyDocument>) -> Self {
         let mut policy = Self { document, has_deny: has_deny(&compiled), ..Self::default() };
+        policy.tests_owner = keys(&compiled).any(|key| {
+            matches!(key, Key::ResourceAccount | Key::ResourceOrgId(_) | Key::ResourceOrgPaths(_))
+        });
         for statement in compiled.statements() {
             let covered = ActionSet::covered_by(statement);
             if statement.effect == StatementEffect::Allow {
@@ -99,6 +104,21 @@ impl Policy {
         entries
             .filter(|(kind, name)| &**kind == "Service" || is_federated(name))
             .map(|(_, name)| &**name)
+    }
+
+    /// Returns `true` if a trust policy may admit services that its principals do not name.
+    pub(crate) fn may_trust_any_service(&self) -> bool {
+        let needs_account = |(condition, entry): (&Condition, &ConditionEntry)| {
+            let Operator { negated, if_exists, qualifier, .. } = entry.operator;
+            matches!(
+                condition.key,
+                Key::PrincipalAccount | Key::PrincipalOrgId | Key::PrincipalOrgPaths
+            ) && !(negated || if_exists || qualifier == Qualifier::ForAllValues)
+                && entry.operator.to_string().contains("String")
+        };
+        let mut allows = self.statements().filter(|statement| statement.is_allow());
+        allows.any(|s| s.aws_principals().contains(&"*") && !s.conditions().any(needs_account))
+            || self.services().any(|name| name == "*")
     }
 
     pub(crate) fn statements(&self) -> impl Iterator<Item = PolicyStatement<'_>> {
