@@ -25,8 +25,9 @@ use crate::escalation::{
 const CHANGES_MAX: usize = 2;
 /// The work for finding a shorter path, once there is one.
 const SHORTENING_WORK: usize = 20_000;
-/// The work for finding a path without a guess, once there is one with a guess.
-const FIRMING_WORK: usize = 100_000;
+/// The work for finding a path without a guess, once there is one with a guess. Usually there is
+/// none, so every principal with a possible path can spend all of this.
+const FIRMING_WORK: usize = 10_000;
 /// The AWS managed policies per user, group or role that are tried together with other changes,
 /// except in [`Pass::Exhaustive`]. There are over a thousand, and the most powerful come first.
 const COMBINED_POLICIES_MAX: usize = 8;
@@ -131,7 +132,9 @@ impl<'a> Shortest<'a> {
         for (doubt, work) in [(Doubt::Guess, limit), (Doubt::Condition, limit.min(FIRMING_WORK))] {
             if path.doubt() > doubt {
                 let find = |pass| Self::find_within(engine, destination, start, pass, doubt);
-                let search = || find(Pass::Conditional).or_else(|| find(Pass::Exhaustive));
+                // Only a path that would be reported as unknown is worth an exhaustive search.
+                let exhaustive = || (doubt == Doubt::Guess).then(|| find(Pass::Exhaustive))?;
+                let search = || find(Pass::Conditional).or_else(exhaustive);
                 let Some(firmer) = engine.meter.phase(work, search).0 else { break };
                 path = firmer;
             }
