@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 use tidegate_base::{AccountId, text::escape};
 use tidegate_policy_analysis::{
-    reachability::{Account, OrganizationAccounts},
     service_control::check_levels,
+    snapshot::{Account, Snapshot},
 };
 
 use crate::commands::output::merge;
@@ -33,7 +33,7 @@ impl Assumptions {
 
     /// Returns the assumptions about an organization export. A level of SCPs without an `Allow` is
     /// valid there, for example in a unit for suspended accounts.
-    pub(super) fn for_organization(organization: &OrganizationAccounts) -> Self {
+    pub(super) fn for_organization(organization: &Snapshot) -> Self {
         let closed =
             organization.accounts.values().filter(|a| check_levels(&a.service_control).is_err());
         let closed = closed.map(|account| {

@@ -41,7 +41,7 @@ impl Engine<'_> {
             // Policy variables would derive ever more names from those of renamed users.
             let mut authors = actors.clone();
             authors.retain(|(_, a)| a.entity.kind != Kind::User || a.session.name.is_none());
-            for name in self.samples(&self.name_patterns(home, kind, &authors), "*").iter() {
+            for name in self.samples(self.name_patterns(home, kind, &authors), "*").iter() {
                 let name = name.rsplit('/').next().filter(|name| is_name(name));
                 let Some(owner) = name.and_then(|name| home.named(kind, name)) else { continue };
                 let is_allowed = |action: &&String| {

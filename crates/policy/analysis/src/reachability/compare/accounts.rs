@@ -128,7 +128,7 @@ pub(super) fn unknown_principals(
         match only.map(|arn| account.member(arn)) {
             None => all.extend(account.unknown_members().map(|(arn, why)| (Arc::clone(arn), why))),
             Some(Some(member)) => {
-                all.extend(account.policy_set(&member, None).err().map(|why| (member.arn, why)))
+                all.extend(account.policy_set(&member, None).err().map(|why| (member.arn, why)));
             }
             Some(None) => {}
         }

@@ -88,7 +88,12 @@ impl Analysis {
         let Caller { kind, name, .. } = access.caller();
         let is_public = *kind == CallerKind::Provider
             && !access.is_limited
-            && admits_anyone(&self.question.resource, Arc::clone(self.model.trust(&self.question.resource).ok()?), name, should_continue);
+            && admits_anyone(
+                &self.question.resource,
+                Arc::clone(self.model.trust(&self.question.resource).ok()?),
+                name,
+                should_continue,
+            );
         let mut public = is_public.then(|| access.clone())?;
         public.result.caller = anyone_at(name);
         Some(public)
