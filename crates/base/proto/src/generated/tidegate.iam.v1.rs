@@ -17,15 +17,19 @@ pub struct FindEscalationPathsRequest {
     /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "5")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
+    /// Whether the report includes `ways`, the content of a baseline. Ignored with `principals`.
+    #[prost(bool, tag = "6")]
+    pub include_ways: bool,
 }
 /// Response message for `FindEscalationPaths`. Concatenate each `bytes` field over all messages.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FindEscalationPathsResponse {
-    /// Part of a JSON object with the members `goal`, `findings`, `not_examined` and `unread`.
+    /// Part of a JSON object with the members `goal`, `findings`, `entrances`, `not_examined`,
+    /// `unread` and, if requested, `ways`.
     #[prost(bytes = "bytes", tag = "1")]
     pub report: ::prost::bytes::Bytes,
     /// Part of a JSON object that maps each principal with a path to the result of replaying it. Empty
-    /// unless `verify` is set.
+    /// unless `verify` is set. The key for a finding's `beyond` path is `PRINCIPAL beyond`.
     #[prost(bytes = "bytes", tag = "2")]
     pub verification: ::prost::bytes::Bytes,
     /// Consistency token and staleness bound of the result. Set in the first message.
