@@ -84,7 +84,9 @@ def test_only_new_and_wider_ways_fail(check, entity, code, shown):
 def test_a_principal_selects_the_ways_that_it_can_use(check):
     check(ENTITIES, PASSED, *CHECK, "--update-baseline")
     check(changed(OPEN), FINDING, *CHECK, "--principal", GITHUB)
-    check(changed(OPEN), PASSED, *CHECK, "--principal", f"{IAM}:user/deployer")
+    # The deployer can become an administrator, who can use every role.
+    check(changed(OPEN), FINDING, *CHECK, "--principal", f"{IAM}:user/deployer")
+    check([*changed(OPEN), user("guest")], PASSED, *CHECK, "--principal", f"{IAM}:user/guest")
 
 
 def test_an_accepted_unknown_result_cannot_grow(check):
