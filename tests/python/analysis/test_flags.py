@@ -182,6 +182,15 @@ def test_flag_that_does_not_apply_is_rejected(analyze, command, flag, value):
     check(analyze(*command, flag, value), USAGE, flag)
 
 
+@pytest.mark.parametrize("key", ["aws:PrincipalOrgID", "aws:ResourceOrgID"])
+def test_missing_organization_is_not_guessed(analyze, key):
+    new = account(user("ada", allow("iam:*", Condition={"Null": {key: "false"}})))
+    for command in ("compare", IDLE, new), ("escalation", "--account", new):
+        check(analyze(*command), UNKNOWN, "pass --org")
+        check(analyze(*command, "--org", "o-a1b2c3d4e5=o-a1b2c3d4e5/r-1/"), FINDING, ADA)
+    check(analyze("escalation", "--account", new, "--org", "none"), PASSED, "no path")
+
+
 def test_perimeter_needs_the_organization(analyze):
     command = ("who-can", SEND, OWN_QUEUE, "--account", SENDER, "--rcp", PERIMETER)
     check(analyze(*command), USAGE, "--org")

@@ -35,6 +35,7 @@ pub mod reachability;
 pub mod service_control;
 mod shared_providers;
 pub mod snapshot;
+mod used_keys;
 
 pub use lint::{
     AppliedFix, Finding, Fix, FixedPolicy, LintCode, LintLevel, apply_fixes, apply_fixes_with,

@@ -51,9 +51,9 @@ pub(crate) struct AccountContextArgs {
     /// Account ID [default: from the first ARN in the export]
     #[arg(long, value_name = "ACCOUNT")]
     pub(crate) account_id: Option<AccountId>,
-    /// Organization ID and the account's path in it
-    #[arg(long, value_name = "ID=PATH", value_parser = parse_pair)]
-    pub(crate) org: Option<(String, String)>,
+    /// Organization ID and the account's path in it, or `none`
+    #[arg(long, value_name = "ID=PATH", value_parser = parse_position)]
+    org: Option<Position>,
     /// Service control policies for one organization level
     ///
     /// Repeat for each level, from the root to the account. Each level needs an Allow. The name
@@ -65,6 +65,15 @@ pub(crate) struct AccountContextArgs {
     /// Repeat for each level, from the root to the account.
     #[arg(long, value_name = "FILE,FILE")]
     pub(crate) rcp: Vec<String>,
+}
+
+/// An account's place in an organization, or `None` if it is in none.
+#[derive(Clone, Debug)]
+struct Position(Option<Arc<Organization>>);
+
+fn parse_position(text: &str) -> Result<Position, String> {
+    let pair = (text != "none").then(|| parse_pair(text)).transpose()?;
+    Ok(Position(pair.map(|(id, path)| Arc::new(Organization::new(&id, &path)))))
 }
 
 impl AccountArgs {
@@ -138,8 +147,8 @@ impl AccountContextArgs {
     }
 
     fn with_organization(&self, account: Account) -> Result<Account, BoxError> {
-        let organization =
-            self.org.as_ref().map(|(id, path)| Arc::new(Organization::new(id, path)));
+        let organization = self.org.clone().and_then(|position| position.0);
+        let account = Account { is_organization_unknown: self.org.is_none(), ..account };
         let service_control =
             compile_levels(&self.scp, PolicyKind::ServiceControl, PolicySource::ServiceControl)?;
         check_levels(&service_control)?;
@@ -149,16 +158,13 @@ impl AccountContextArgs {
     }
 }
 
-/// Fails if the SCPs or RCPs test the caller's organization, and it was not given. They would treat
+/// Fails if the SCPs or RCPs test the organization, and it was not given. They would treat
 /// the account's own principals as outsiders.
 pub(super) fn require_organization(account: &Account) -> Result<(), BoxError> {
     let mut policies = account.service_control.iter().chain(&account.resource_control).flatten();
-    if account.organization.is_none()
-        && policies.any(|policy| policy.text().to_ascii_lowercase().contains("aws:principalorg"))
-    {
-        return Err(usage_error("an SCP or RCP tests the caller's organization; pass --org"));
-    }
-    Ok(())
+    policies
+        .try_for_each(|policy| account.check_organization(policy))
+        .map_err(|unknown| usage_error(unknown.to_string()))
 }
 
 /// Fails if `--resource-account` contradicts the account in the ARN `resource`.

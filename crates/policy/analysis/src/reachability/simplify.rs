@@ -8,11 +8,11 @@ use std::{collections::BTreeMap, sync::Arc};
 use tidegate_policy::{
     Action, ActionBlock, CompiledPolicy, Context, PolicyDocument, PolicyKind, PolicySet,
     PolicySource, Principal, Request, Statement, StatementEffect, Version,
-    internals::{CompiledStatement, Condition, Key, Template, TemplatePart, Truth},
+    internals::{CompiledStatement, Condition, Key, Template, Truth},
 };
 
 use super::glob::Glob;
-use crate::snapshot::PolicyLevels;
+use crate::{snapshot::PolicyLevels, used_keys::condition_keys};
 
 type Policy = Arc<CompiledPolicy>;
 /// A policy's address, and the value of each of its conditions where it is known.
@@ -160,29 +160,6 @@ pub(crate) fn applies_everywhere(statement: &CompiledStatement) -> bool {
 
 pub(crate) fn has_deny(policy: &CompiledPolicy) -> bool {
     policy.statements().iter().any(|statement| statement.effect == StatementEffect::Deny)
-}
-
-/// Iterates over the keys that a policy uses in conditions and as variables.
-pub(crate) fn keys(policy: &Policy) -> impl Iterator<Item = &Key> {
-    policy.statements().iter().flat_map(|statement| {
-        let resources = statement.resources.iter().flat_map(|element| variables(&element.patterns));
-        statement.conditions.iter().flat_map(condition_keys).chain(resources)
-    })
-}
-
-fn condition_keys(condition: &Condition) -> impl Iterator<Item = &Key> {
-    variables(condition.templates()).chain([&condition.key])
-}
-
-pub(crate) fn variables(templates: &[Template]) -> impl Iterator<Item = &Key> {
-    let parts = templates.iter().filter_map(|template| match template {
-        Template::Plain(_) => None,
-        Template::Parts(parts) => Some(parts.iter()),
-    });
-    parts.flatten().filter_map(|part| match part {
-        TemplatePart::Variable { key, .. } => key.as_ref(),
-        _ => None,
-    })
 }
 
 /// Returns `false` if these levels of SCPs deny `action` for every resource and context.

@@ -45,6 +45,9 @@ pub struct Account {
     pub is_management: bool,
     /// The account's organization and path.
     pub organization: Option<Arc<Organization>>,
+    /// Whether the input does not say if the account is in an organization. The policies that test
+    /// the organization are then unknown.
+    pub is_organization_unknown: bool,
     /// Service control policies that apply to the account's principals.
     pub service_control: PolicyLevels,
     /// Resource control policies that apply to the account's resources.
@@ -69,6 +72,7 @@ impl Account {
             facts: None,
             is_management: false,
             organization: None,
+            is_organization_unknown: false,
             service_control: Vec::new(),
             resource_control: Vec::new(),
             services: ServiceDefinitions::default(),
@@ -101,6 +105,7 @@ impl Account {
             members: members.cloned().collect(),
             resource_policies: policy.into_iter().collect(),
             is_management: self.is_management,
+            is_organization_unknown: self.is_organization_unknown,
             organization: self.organization.clone(),
             service_control: self.service_control.clone(),
             resource_control: self.resource_control.clone(),
@@ -140,13 +145,16 @@ impl Account {
     ///
     /// # Errors
     ///
-    /// Fails if one of the member's policies or groups is missing or invalid.
+    /// Fails if one of the member's policies or groups is unknown.
     pub fn policy_set(
         &self,
         member: &Member,
         resource: Option<&Arc<CompiledPolicy>>,
     ) -> Result<PolicySet, Unknown> {
-        let compiled = |attachment: &Attachment| attachment.policy.compiled().cloned();
+        let compiled = |attachment: &Attachment| {
+            let policy = attachment.policy.compiled()?;
+            self.check_organization(policy).map(|()| Arc::clone(policy))
+        };
         let inherited = member.groups.iter().flat_map(|group| &group.policies);
         let identity = member.policies.iter().chain(inherited).map(compiled);
         Ok(PolicySet {
@@ -157,6 +165,16 @@ impl Account {
             resource_control: self.resource_control.clone(),
             ..PolicySet::default()
         })
+    }
+
+    /// Checks that the account's organization is known, or that `policy` does not test it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if evaluating the policy for one of the account's principals would need a guess.
+    pub fn check_organization(&self, policy: &Arc<CompiledPolicy>) -> Result<(), Unknown> {
+        let tested = self.is_organization_unknown.then_some(policy);
+        tested.and_then(Unknown::without_organization).map_or(Ok(()), Err)
     }
 
     /// Iterates over the members whose policies are unknown.

@@ -13,11 +13,11 @@ use super::json::parse_response;
 #[derive(Debug, thiserror::Error)]
 pub enum AccountError {
     /// No account ID was given, and there are no principals to infer it from.
-    #[error("cannot determine the account ID: the account details have no users or roles")]
+    #[error("cannot determine the account ID: expected the ARN of a user or role that has one")]
     UnknownAccount,
     /// The ARN belongs to another account or is not a user or role.
-    #[error("`{0}` is not a user or role in this account")]
-    ForeignPrincipal(String),
+    #[error("`{0}` is not a user or role in account {1}; an export must have only one account")]
+    ForeignPrincipal(String, AccountId),
     /// Two entries have the same name. As in IAM, case and paths do not distinguish them.
     #[error("{0} is listed twice")]
     Duplicate(String),
@@ -104,8 +104,9 @@ impl AccountDetails {
         let foreign = principals.find(|(kind, entity)| {
             !entity.arn.starts_with(&format!("arn:{partition}:iam::{id}:{kind}/"))
         });
-        foreign
-            .map_or(Ok(()), |(_, entity)| Err(AccountError::ForeignPrincipal(entity.arn.clone())))
+        foreign.map_or(Ok(()), |(_, entity)| {
+            Err(AccountError::ForeignPrincipal(entity.arn.clone(), id))
+        })
     }
 
     /// Returns the account and the partition in the ARN of the first user or role.

@@ -2,7 +2,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
+use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, internals::Key};
+
+use crate::used_keys::keys;
 
 /// The reason why a policy is unknown. Such a policy may allow or deny anything.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -12,6 +14,18 @@ pub struct Unknown(Arc<str>);
 impl Unknown {
     pub(crate) fn missing(name: &str) -> Self {
         Self(format!("{name} is not in the account details").into())
+    }
+
+    /// Returns the reason why `policy` cannot be evaluated without its account's organization.
+    pub(crate) fn without_organization(policy: &Arc<CompiledPolicy>) -> Option<Self> {
+        use Key::{PrincipalOrgId, PrincipalOrgPaths, ResourceOrgId, ResourceOrgPaths};
+        keys(policy).find(|key| {
+            matches!(
+                key,
+                PrincipalOrgId | PrincipalOrgPaths | ResourceOrgId(_) | ResourceOrgPaths(_)
+            )
+        })?;
+        Some(Self(format!("`{}` tests the organization; pass --org", policy.source()).into()))
     }
 }
 

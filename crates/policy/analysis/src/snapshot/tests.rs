@@ -129,7 +129,7 @@ fn rejects_ambiguous_details() {
     }
     assert!(AccountDetails::parse(&format!("\u{feff}{DUMP}")).is_ok());
     let foreign = DUMP.replace("123456789012:role/ops", "210987654321:role/ops");
-    assert!(matches!(read(&foreign), Err(AccountError::ForeignPrincipal(_))));
+    assert!(matches!(read(&foreign), Err(AccountError::ForeignPrincipal(..))));
     assert!(matches!(read("{}"), Err(AccountError::UnknownAccount)));
 }
 

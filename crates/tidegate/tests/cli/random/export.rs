@@ -22,7 +22,8 @@ pub(super) fn write(run: &mut Run, world: &World, path: &str) -> String {
             id = run.optional(&id);
         }
     }
-    format!("{id} {}", organization_flags(run, world, "--org"))
+    let standalone = if world.has_organization { "" } else { "--org none" };
+    format!("{id} {standalone} {}", organization_flags(run, world, "--org"))
 }
 
 /// Returns the flags for the position and the guardrails of [`HOME`].

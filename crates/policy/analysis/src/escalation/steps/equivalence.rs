@@ -12,7 +12,7 @@ use crate::{
         permit::is_claim,
         world::{ActionSet, Identity, PolicyStatement, StepAction},
     },
-    reachability::simplify::variables,
+    used_keys::variables,
 };
 
 /// The longest key of a class. A caller with a longer one gets a class of its own.

@@ -14,7 +14,7 @@ use crate::{
         permit::{Attempt, is_name},
         world::{Account, Entity, Identity, Kind, PolicyStatement, Session},
     },
-    reachability::simplify::{keys, variables},
+    used_keys::{keys, variables},
 };
 
 impl Engine<'_> {

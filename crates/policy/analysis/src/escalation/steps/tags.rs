@@ -19,7 +19,8 @@ use crate::{
         permit::{Attempt, Permit, REQUEST_TAG, Values, is_valid, tag_key},
         world::{Change, Entity, Identity, Kind, PolicyStatement},
     },
-    reachability::{simplify::variables, values::boundary_values},
+    reachability::values::boundary_values,
+    used_keys::variables,
 };
 
 const SESSION_NAME: &str = "sts:RoleSessionName";

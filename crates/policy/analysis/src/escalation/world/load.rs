@@ -45,13 +45,15 @@ impl<'a> Loader<'a> {
         for (arn, versions) in &*input.managed_policies {
             let mut entity = Entity::new(Kind::Policy, input.id, arn);
             for (id, policy) in versions {
-                entity.versions.push((id.clone(), self.policy(policy, PolicyKind::Identity)));
+                entity
+                    .versions
+                    .push((id.clone(), self.policy(input, policy, PolicyKind::Identity)));
             }
             insert(entity, input, &mut account);
         }
         for group in &input.groups {
             let mut entity = Entity::new(Kind::Group, input.id, &group.arn);
-            entity.grants = self.grants(&entity.arn, &group.policies);
+            entity.grants = self.grants(input, &entity.arn, &group.policies);
             insert(entity, input, &mut account);
         }
         for member in input.members.iter().filter(|m| m.principal.kind != PrincipalKind::Root) {
@@ -74,8 +76,8 @@ impl<'a> Loader<'a> {
         entity.unique_id = member.principal.entity_id.to_string();
         entity.tags =
             member.principal.tags.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect();
-        entity.grants = self.grants(&entity.arn, &member.policies);
-        entity.boundary = self.grants(&entity.arn, member.boundary.as_slice()).pop();
+        entity.grants = self.grants(input, &entity.arn, &member.policies);
+        entity.boundary = self.grants(input, &entity.arn, member.boundary.as_slice()).pop();
         entity.has_instance_profile = member.has_instance_profile;
         entity.trust = (kind == Kind::Role).then(|| self.trust(input, &member.arn));
         // A search that is stopped here reports every principal as unknown.
@@ -85,7 +87,11 @@ impl<'a> Loader<'a> {
                 entity.groups.push(Rc::clone(&group.arn));
                 entity.grants.extend(group.grants.iter().cloned());
             } else {
-                entity.grants.extend(self.grants(&group.arn.as_str().into(), &group.policies));
+                entity.grants.extend(self.grants(
+                    input,
+                    &group.arn.as_str().into(),
+                    &group.policies,
+                ));
             }
         }
         entity
@@ -93,7 +99,7 @@ impl<'a> Loader<'a> {
 
     fn trust(&mut self, input: &'a snapshot::Account, role: &str) -> Rc<Policy> {
         let trust = match input.resource_policies.get(role) {
-            Some(policy) => self.policy(policy, PolicyKind::Trust),
+            Some(policy) => self.policy(input, policy, PolicyKind::Trust),
             None => summarize(input.trust(role)),
         };
         // The upper bound assumes that an unknown trust policy admits anyone. No path uses it.
@@ -103,16 +109,26 @@ impl<'a> Loader<'a> {
         }
     }
 
-    fn grants(&mut self, holder: &Rc<str>, attachments: &'a [Attachment]) -> Vec<Grant> {
+    fn grants(
+        &mut self,
+        input: &snapshot::Account,
+        holder: &Rc<str>,
+        attachments: &'a [Attachment],
+    ) -> Vec<Grant> {
         let grants = attachments.iter().map(|Attachment { name, policy }| Grant {
             holder: Rc::clone(holder),
             name: Rc::from(&**name),
-            policy: self.policy(policy, PolicyKind::Identity),
+            policy: self.policy(input, policy, PolicyKind::Identity),
         });
         grants.collect()
     }
 
-    fn policy(&mut self, stored: &'a StoredPolicy, kind: PolicyKind) -> Rc<Policy> {
+    fn policy(
+        &mut self,
+        input: &snapshot::Account,
+        stored: &'a StoredPolicy,
+        kind: PolicyKind,
+    ) -> Rc<Policy> {
         let key = (kind, stored.text());
         if let Some(policy) = self.by_text.get(&key) {
             return Rc::clone(policy);
@@ -120,7 +136,8 @@ impl<'a> Loader<'a> {
         if !(self.should_continue)() {
             return Rc::new(Policy::unreadable(Limit::Stopped.to_string()));
         }
-        let policy = summarize(stored.compiled());
+        let policy =
+            summarize(stored.compiled().and_then(|p| input.check_organization(p).map(|()| p)));
         // The reason why a policy is unknown names that policy, so it cannot be shared.
         if policy.problem.is_none() {
             self.by_text.insert(key, Rc::clone(&policy));

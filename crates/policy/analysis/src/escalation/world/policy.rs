@@ -12,7 +12,8 @@ use tidegate_policy::{
 use super::{ActionSet, StepAction};
 use crate::{
     escalation::services::is_federated,
-    reachability::simplify::{allows_everything, applies_everywhere, has_deny, keys},
+    reachability::simplify::{allows_everything, applies_everywhere, has_deny},
+    used_keys::keys,
 };
 
 /// A policy document. Equal documents of the input share one allocation.

@@ -8,8 +8,9 @@ use std::{
 use super::{AccessChange, CompareScope, Comparison, Effort, SearchLimit, compare, isolate_policy};
 use crate::{
     cases::PrincipalSpec,
-    reachability::{documents::policies, simplify::keys, who_can::foreign_set},
+    reachability::{documents::policies, who_can::foreign_set},
     snapshot::{Account, Member, Unknown},
+    used_keys::keys,
 };
 use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{

@@ -23,11 +23,9 @@ use super::{
     compare, compare_accounts, compare_all_actions, resource_policy,
 };
 use crate::{
-    reachability::{
-        simplify::{has_deny, keys},
-        who_can::foreign_set,
-    },
+    reachability::{simplify::has_deny, who_can::foreign_set},
     snapshot::{Account, Member, PolicyLevels, Snapshot},
+    used_keys::keys,
 };
 
 mod cache;

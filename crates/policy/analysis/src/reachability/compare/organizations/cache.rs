@@ -24,9 +24,10 @@ use crate::{
         documents::DocumentCache,
         glob::Glob,
         known::{PartialRequest, Unknowns},
-        simplify::{Simplifier, keys},
+        simplify::Simplifier,
     },
     snapshot::{Account, Member},
+    used_keys::keys,
 };
 
 /// Everything that the result of a comparison depends on, other than the names in its examples.
