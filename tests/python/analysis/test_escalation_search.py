@@ -94,3 +94,13 @@ def test_unfinished_principals_are_unknown_at_the_deadline(search):
     assert search(entities, "--deadline", "1h").returncode == FINDING
     result = search(entities, "--deadline", "0s")
     assert result.returncode == UNKNOWN and "reached the deadline" in result.stderr
+
+
+def test_existing_access_does_not_hide_a_path_around_its_conditions(search):
+    with_mfa = allow("*", Condition={"Bool": {"aws:MultiFactorAuthPresent": "true"}})
+    admin = role("admin", trust({"Service": "lambda.amazonaws.com"}), allow("*"))
+    result = search([user("eve", with_mfa), admin])
+    assert result.returncode == 0 and f"{EVE}: existing access" in result.stdout
+    assert "2 with the access already, 0 certain, 0 conditional" in result.stdout
+    result = search([user("eve", with_mfa, allow(["iam:PassRole", "lambda:*"])), admin])
+    assert result.returncode == FINDING

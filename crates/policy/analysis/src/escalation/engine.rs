@@ -11,7 +11,7 @@ use tidegate_base::AccountId;
 use tidegate_policy::{Budget, Context, PolicyKind, Principal, WorkLimit, wildcard_matches};
 
 use super::{
-    ALLOW_ALL, Limit, Options,
+    ALLOW_ALL, Condition, Limit, Options,
     steps::{Hop, HopKind, PolicyClasses},
     world::{Account, Accounts, Entity, Grant, Identity, IdentityKey, Kind, Policy, Session},
 };
@@ -43,6 +43,9 @@ pub(super) struct Engine<'a> {
     /// The entities that can lose their names, with the other ARNs that each can get. It is empty
     /// except while the upper bound examines renaming.
     pub(super) aliases: RefCell<BTreeMap<Rc<str>, BTreeSet<Rc<str>>>>,
+    /// The conditions that no caller can meet. It is empty except during a search for a way around
+    /// the conditions of existing access, which shares no identities or hops with other searches.
+    pub(super) withheld: RefCell<Vec<Condition>>,
     identities: Cache<IdentityKey, Rc<Identity>>,
     pub(super) hops: Cache<(IdentityKey, HopKind), Rc<[Hop]>>,
     pub(super) samples: Cache<(String, Vec<String>), Rc<[String]>>,
@@ -76,6 +79,7 @@ impl<'a> Engine<'a> {
             context: Arc::new(options.request_context()),
             allow_all: Rc::new(allow_all),
             aliases: RefCell::default(),
+            withheld: RefCell::default(),
             identities: Cache::new(|_| 1),
             hops: Cache::new(|hops| hops.len()),
             samples: Cache::new(|samples| samples.iter().map(|s| 1 + s.len() / ITEM_BYTES).sum()),
@@ -99,12 +103,17 @@ impl<'a> Engine<'a> {
         self.hops.count_bytes(bytes);
     }
 
+    /// Returns `true` if results for `entity` are valid in other searches.
+    pub(super) fn is_shared(&self, entity: &Entity) -> bool {
+        entity.is_original && self.withheld.borrow().is_empty()
+    }
+
     /// Returns credentials of a user or role.
     pub(super) fn identity(&self, entity: &Rc<Entity>, session: Session) -> Option<Rc<Identity>> {
         let (home, session) = (self.account(entity.account)?, Rc::new(session));
         let key = (Rc::clone(&entity.arn), Rc::clone(&session));
         let create = || Rc::new(Identity::new(home, Rc::clone(entity), session, self.options.now));
-        Some(if entity.is_original {
+        Some(if self.is_shared(entity) {
             self.identities.get(key, &self.meter, create)
         } else {
             create()

@@ -109,7 +109,10 @@ impl Solver<'_> {
             return None;
         }
         let needed = all.iter().take_while(|key| !key.freedom.is_chosen()).count();
-        let others = self.other_credentials(&tests);
+        let mut others = self.other_credentials(&tests);
+        for withheld in self.engine.withheld.borrow().iter().filter(|c| c.context.is_none()) {
+            others.retain(|(_, needs)| needs.kind != withheld.kind);
+        }
         for keys in [all.get(needed..), Some(&*all).filter(|_| needed > 0)].into_iter().flatten() {
             let own = Some((principal, None)).filter(|_| !keys.is_empty());
             let others = others.iter().map(|(principal, needs)| (principal, Some(needs)));

@@ -41,7 +41,8 @@ pub struct Finding {
     pub kind: StartKind,
     pub outcome: Outcome,
     /// The result for escaping some or all of the exceptions that the path of `outcome` ends with.
-    /// `None` if it has no exceptions, or if there is no such path.
+    /// `None` if it has no exceptions, or if there is no such path. It is also unknown if a path
+    /// may avoid the conditions of access that the principal has already.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub beyond: Option<Outcome>,
     /// The result for becoming an administrator of another account, if `outcome` ends in the

@@ -12,7 +12,7 @@ use tidegate_policy::{
 };
 
 use super::{
-    Entrance, Finding, Goal, Limit, NotExamined, Options, Outcome, Report, StartKind, Step,
+    Entrance, Finding, Goal, Limit, NotExamined, Options, Outcome, Path, Report, StartKind, Step,
     engine::Engine,
     world::{Entity, Identity, Kind, Origin, PolicyStatement},
 };
@@ -45,6 +45,8 @@ const SMALL_BOUND_WORK: usize = 1_000;
 const CERTAIN_ONWARD_WORK: usize = 100_000;
 /// The work for replacing a path that escapes some exceptions with one that escapes all.
 const FULL_ACCESS_WORK: usize = 100_000;
+/// The searches for a way around the conditions of one principal's existing access.
+const BYPASS_SEARCHES_MAX: usize = 16;
 /// The multiple of the work limit that a shared bound can use.
 const SHARED_WORK_FACTOR: usize = 4;
 
@@ -107,6 +109,11 @@ fn start(engine: &Engine<'_>, entity: &Rc<Entity>) -> Option<Rc<Identity>> {
         Kind::Role => engine.identity(entity, Origin::Unknown.into()),
         _ => None,
     }
+}
+
+/// Returns the path of `outcome` if it has no steps.
+fn existing_access(outcome: &Outcome) -> Option<&Path> {
+    outcome.path().filter(|path| path.steps.is_empty())
 }
 
 /// Returns `true` if a trust statement admits only an organization that was read completely.
@@ -266,7 +273,14 @@ impl<'a> Search<'a> {
                     .then(|| Rc::clone(arn)),
         };
         let (mut outcome, mut held) = self.outcome(start, &destination);
-        let beyond = self.beyond(start, &destination, &outcome, &mut held);
+        let mut bypass = self.bypass(start, &destination, &outcome);
+        if let Some(found) = bypass.take_if(|found| found.path().is_some()) {
+            outcome = found;
+        }
+        let beyond = match self.beyond(start, &destination, &outcome, &mut held) {
+            Some(found) if existing_access(&found).is_none() => Some(found),
+            other => bypass.or(other),
+        };
         let can_go_on = options.goal == Goal::Administrator
             && options.account.is_none()
             && start.home.is_some()
@@ -318,11 +332,50 @@ impl<'a> Search<'a> {
     ) -> Option<Outcome> {
         let earlier = outcome.path().map(|path| &path.exceptions).filter(|all| !all.is_empty())?;
         let with = |exceptions| Destination { exceptions, ..destination.clone() };
-        let (fewer, obtained) = self.outcome(start, &with(Exceptions::NotAll(earlier.clone())));
+        let wider = with(Exceptions::NotAll(earlier.clone()));
+        let (fewer, obtained) = self.outcome(start, &wider);
+        let fewer = self.bypass(start, &wider, &fewer).unwrap_or(fewer);
         held.extend(obtained);
         let is_partial = fewer.path().is_some_and(|path| !path.exceptions.is_empty());
         let full = is_partial.then(|| self.outcome(start, &with(Exceptions::None)).0);
+        // Existing access must not replace a path that has steps.
+        let full =
+            full.filter(|f| existing_access(f).is_none() || existing_access(&fewer).is_some());
         full.filter(|full| full.path().is_some()).or((fewer != Outcome::NoPath).then_some(fewer))
+    }
+
+    /// Searches without each condition of `outcome` in turn, if that is existing access. Returns a
+    /// path with steps, or else an unknown result.
+    fn bypass(
+        &mut self,
+        start: &Identity,
+        destination: &Destination,
+        outcome: &Outcome,
+    ) -> Option<Outcome> {
+        let conditions = &existing_access(outcome)?.end.conditions;
+        let mut pending: BTreeSet<_> =
+            conditions.iter().map(|needs| BTreeSet::from([needs.clone()])).collect();
+        let mut unknown = None;
+        for _ in 0..BYPASS_SEARCHES_MAX {
+            let Some(withheld) = pending.pop_first() else { return unknown };
+            let shared = core::mem::take(&mut self.shared);
+            self.engine.withheld.replace(withheld.iter().cloned().collect());
+            let fresh = start.with_entity(Rc::clone(&start.entity));
+            let (found, _) = self.outcome(&fresh, destination);
+            self.engine.withheld.take();
+            self.shared = shared;
+            if let Some(Path { end, .. }) = existing_access(&found) {
+                // The access has an alternative, such as a VPC instead of a source address.
+                let new = end.conditions.iter().filter(|needs| !conditions.contains(needs));
+                let new = new.filter(|needs| !withheld.contains(*needs));
+                pending.extend(new.map(|needs| &withheld | &BTreeSet::from([needs.clone()])));
+            } else if found.path().is_some() {
+                return Some(found);
+            } else if found != Outcome::NoPath {
+                unknown = Some(found);
+            }
+        }
+        unknown.or(Some(Outcome::Unknown { reason: Limit::Work }))
     }
 
     /// Returns the result for `start`. If it has no path, also returns what it can obtain.

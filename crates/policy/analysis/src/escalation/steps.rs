@@ -152,7 +152,7 @@ impl Engine<'_> {
 
         match scope {
             Scope::Altered([]) => Rc::default(),
-            Scope::Input if actor.entity.is_original && self.aliases.borrow().is_empty() => {
+            Scope::Input if self.is_shared(&actor.entity) && self.aliases.borrow().is_empty() => {
                 self.hops.get((actor.key(), kind), &self.meter, compute)
             }
             _ => compute(),

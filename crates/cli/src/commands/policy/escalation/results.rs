@@ -93,9 +93,9 @@ pub(super) struct Summary {
 }
 
 impl Row {
-    /// Returns `true` if the principal meets the goal without any step or condition.
+    /// Returns `true` if the principal meets the goal without any step, possibly under conditions.
     pub(super) fn has_goal_already(&self) -> bool {
-        matches!(&self.outcome, Outcome::Certain(path) if path.steps.is_empty())
+        self.outcome.path().is_some_and(|path| path.steps.is_empty())
     }
 
     /// Returns the reason for an unknown result.

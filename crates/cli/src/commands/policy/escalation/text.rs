@@ -17,7 +17,8 @@ const WIDTH: usize = 100;
 pub(super) fn render(results: &Results, all: bool) -> String {
     let limit = if all || results.baseline.is_some() { usize::MAX } else { LIST_MAX };
     let (already, mut paths): (Vec<_>, Vec<_>) = results.paths().partition(|(row, path)| {
-        row.has_goal_already() && path.exceptions.is_empty() && !row.has_failed_replay()
+        let is_plain = path.exceptions.is_empty() && path.conditions().is_empty();
+        row.has_goal_already() && is_plain && !row.has_failed_replay()
     });
     let heading = format!("already have {}:", results.goal);
     let mut sections = vec![entrances(results, true)];
@@ -31,7 +32,7 @@ pub(super) fn render(results: &Results, all: bool) -> String {
     let mut unknown: BTreeMap<String, Vec<&Row>> = BTreeMap::new();
     for (row, reason) in results.shown().filter_map(|row| Some((row, row.limit()?))) {
         let scope = if row.onward { " for other accounts" } else { "" };
-        let scope = if row.beyond { " beyond the exceptions" } else { scope };
+        let scope = if row.beyond { " beyond the exceptions or conditions" } else { scope };
         unknown.entry(format!("unknown{scope}, because {reason}:")).or_default().push(row);
     }
     sections.extend(unknown.into_iter().map(|(heading, rows)| section(heading, names(rows))));
@@ -132,9 +133,10 @@ fn list<'a>(principals: impl Iterator<Item = &'a str>) -> Vec<String> {
 /// Returns the rank and the name of an outcome that has a path.
 fn label(outcome: &Outcome) -> (u8, &'static str) {
     match outcome {
-        Outcome::Certain(_) => (0, "certain"),
-        Outcome::Conditional(_) => (1, "conditional"),
-        _ => (2, "possible"),
+        _ if outcome.path().is_some_and(|path| path.steps.is_empty()) => (0, "existing access"),
+        Outcome::Certain(_) => (1, "certain"),
+        Outcome::Conditional(_) => (2, "conditional"),
+        _ => (3, "possible"),
     }
 }
 
@@ -199,8 +201,8 @@ fn totals(results: &Results) -> Vec<String> {
     )];
     let count = |test: fn(&Row) -> bool| results.rows.iter().filter(|row| test(row)).count();
     for (scope, is_onward) in [("beyond the exceptions", false), ("on to another account", true)] {
-        let rows =
-            results.rows.iter().filter(|row| if is_onward { row.onward } else { row.beyond });
+        let rows = results.rows.iter().filter(|row| !row.has_goal_already());
+        let rows = rows.filter(|row| if is_onward { row.onward } else { row.beyond });
         let found = rows.clone().filter(|row| row.limit().is_none()).count();
         let unknown = rows.count() - found;
         if found + unknown > 0 {

@@ -115,8 +115,23 @@ impl Solver<'_> {
                 add(Cow::Borrowed(key), freedom, Some(*test));
             }
         }
+        keys.retain(|key| key.freedom.is_chosen() || !self.is_withheld(key));
         keys.sort_by_key(|key| key.freedom);
         keys
+    }
+
+    fn is_withheld(&self, key: &OpenKey<'_>) -> bool {
+        self.engine.withheld.borrow().iter().any(|condition| match &condition.context {
+            Some(context) => context.key.eq_ignore_ascii_case(&key.name),
+            None => {
+                condition.kind == ConditionKind::Guardrail
+                    && key.tests.iter().any(|test| test.is_guardrail)
+            }
+        })
+    }
+
+    fn is_unknown_id(&self, key: &str) -> bool {
+        key.eq_ignore_ascii_case("aws:userid") && self.actor.entity.has_unknown_id
     }
 
     fn takes_tags(&self) -> bool {
@@ -138,6 +153,7 @@ impl Solver<'_> {
             Key::Session(_) => actor.session.origin >= Origin::Service,
             // IAM Roles Anywhere takes the tags from the caller's certificate.
             Key::PrincipalTag(_) => is_outsider || actor.entity.arn.starts_with("rolesanywhere."),
+            Key::UserId if actor.entity.has_unknown_id => true,
             Key::PrincipalArn | Key::PrincipalType | Key::UserId | Key::Username => {
                 is_outsider && iam_arn::is_root(&actor.entity.arn)
             }
@@ -227,6 +243,10 @@ impl Solver<'_> {
             if name == "aws:resourceaccount" {
                 values.retain(|value| value != self.owner.id.as_str());
             }
+            if self.is_unknown_id(&name) {
+                let other_kind = if self.actor.entity.kind == Kind::Role { "AIDA" } else { "AROA" };
+                values.retain(|value| !value.starts_with(other_kind));
+            }
             values.retain(|value| is_valid(&name, value));
             // A request through a VPC endpoint has no public address.
             let absent = (name == "aws:sourceip").then_some(None);
@@ -241,6 +261,7 @@ impl Solver<'_> {
             Freedom::Argument if self.attempt.entity().is_some() => return,
             Freedom::Argument | Freedom::Client => None,
             Freedom::Needs(kind) => Some(kind),
+            Freedom::Attribute if self.is_unknown_id(name) => Some(ConditionKind::Data),
             Freedom::Attribute | Freedom::Forwarded => Some(ConditionKind::Context),
         };
         let has_unknown_source = key.tests.is_empty() && tag_key(name, REQUEST_TAG).is_some();

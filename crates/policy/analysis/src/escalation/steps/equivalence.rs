@@ -65,7 +65,8 @@ impl Engine<'_> {
             let boundary = entity.boundary.as_ref().map(|boundary| &boundary.policy);
             let addresses: Vec<_> = own.iter().copied().map(Rc::as_ptr).collect();
             let fixed = (entity.account, principal.service_linked, boundary.map(Rc::as_ptr));
-            let mut parts = vec![format!("{fixed:?}{has_all}{addresses:?}")];
+            let mut parts =
+                vec![format!("{fixed:?}{has_all}{addresses:?}{}", entity.has_unknown_id)];
             let guardrails = actor.home.iter().flat_map(|home| home.scps.iter().chain(&home.rcps));
             let mut bytes = 0;
             for policy in own.into_iter().chain(boundary).chain(guardrails) {

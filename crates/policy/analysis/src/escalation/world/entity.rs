@@ -62,6 +62,7 @@ impl Grant {
 
 /// An entity with everything that decisions read, so that it can be changed in isolation.
 #[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(crate) struct Entity {
     pub(crate) kind: Kind,
     pub(crate) account: AccountId,
@@ -80,6 +81,8 @@ pub(crate) struct Entity {
     pub(crate) credentials: Option<UserFacts>,
     pub(crate) has_instance_profile: bool,
     pub(crate) is_disabled: bool,
+    /// Whether the input lists the entity without its unique ID.
+    pub(crate) has_unknown_id: bool,
     /// Whether it is as in the input. Results for such entities are shared between searches.
     pub(crate) is_original: bool,
 }
@@ -100,6 +103,7 @@ impl Entity {
             credentials: Some(UserFacts::default()),
             has_instance_profile: false,
             is_disabled: false,
+            has_unknown_id: false,
             is_original: false,
         }
     }

@@ -74,6 +74,7 @@ impl<'a> Loader<'a> {
         let kind = if member.is_any_session() { Kind::Role } else { Kind::User };
         let mut entity = Entity::new(kind, input.id, &member.arn);
         entity.unique_id = member.principal.entity_id.to_string();
+        entity.has_unknown_id = member.has_unknown_id();
         entity.tags =
             member.principal.tags.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect();
         entity.grants = self.grants(input, &entity.arn, &member.policies);
