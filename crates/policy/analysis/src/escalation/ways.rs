@@ -38,6 +38,8 @@ pub(super) enum Standing {
     /// It has no path, but a principal that has one can use its permissions.
     #[default]
     Indirect,
+    /// It has no path in the input, but may reach a role in an account that was not read.
+    Unexamined,
     Unknown,
     Possible,
     Conditional,
@@ -49,6 +51,9 @@ pub(super) enum Standing {
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Privileged {
     pub(super) access: Standing,
+    /// One of the principals that can use an indirect identity.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) used_by: Option<String>,
     /// Whether it meets the goal without a step.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) already: bool,

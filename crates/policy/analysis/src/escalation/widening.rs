@@ -9,7 +9,7 @@ use tidegate_policy::{PolicyKind, PolicySet, iam_arn, with_rcp_full_access};
 
 use super::{
     ALLOW_ALL, Goal,
-    ways::{Guardrails, Privileged, Rules, Standing, UNLISTED_ACTION, Ways},
+    ways::{Guardrails, Privileged, Rule, Rules, Standing, UNLISTED_ACTION, Ways},
     world::Policy,
 };
 use crate::reachability::{
@@ -153,7 +153,13 @@ impl Comparer<'_> {
             }
             // The search reports this result itself.
             (None, Standing::Unknown) => return None,
-            (None, Standing::Indirect) => "a principal that may have a path can now use it",
+            (None, Standing::Indirect) => {
+                let user = new.used_by.as_deref().unwrap_or("a principal");
+                return Some(Widening::found(format!("{user} can now use it as part of a path")));
+            }
+            (None, Standing::Unexamined) => {
+                return Some(Widening::unknown("it may now reach an account that was not read"));
+            }
             (None, _) => "it can now get the access",
             (Some(old), _) => return self.known_identity(arn, old, new),
         };
@@ -206,6 +212,7 @@ impl Comparer<'_> {
                 ));
             }
             found.extend(self.compare([before, after], Some(arn), None, &requests));
+            found.extend(self.exceptions(arn, old, [before, after]));
         }
         if let Goal::Access { action, resource } = self.goal {
             let guarded = [(self.old, before), (self.new, after)]
@@ -235,6 +242,43 @@ impl Comparer<'_> {
             self.compare(sides, Some(arn), Some(role), &[Requests::new(actions, [role])])
         });
         worst(found.into_iter().chain(assumed))
+    }
+
+    /// Compares, on all actions, the policies that can make an administrator with exceptions or
+    /// conditions.
+    fn exceptions(
+        &self,
+        arn: &str,
+        old: &Privileged,
+        [before, after]: [Policies<'_>; 2],
+    ) -> Option<Widening> {
+        let is_open = |rules: &Rules| {
+            let open = rules.iter().filter(|rule| rule.is_allow() && rule.covers(UNLISTED_ACTION));
+            open.flat_map(Rule::resource_bounds).any(|pattern| pattern == "*")
+        };
+        if *self.goal != Goal::Administrator || !old.boundary.iter().all(is_open) {
+            return None;
+        }
+        // An SCP is not an exception.
+        let before = Policies { scps: after.scps, ..before };
+        let everything = [Requests::new(["*"], ["*"])];
+        let mut found = Vec::new();
+        if old.exceptions.is_empty() && (old.already || is_open(&old.permissions)) {
+            found.extend(self.compare([before, after], Some(arn), None, &everything));
+        }
+        // A path can add any allow, which leaves the denies and the boundary as its exceptions.
+        let is_used = old.access < Standing::Possible
+            && self.old.identities.values().any(|one| one.limited && !one.already);
+        if old.limited && !old.already || is_used {
+            let [earlier, later] = [before, after].map(|side| -> Rules {
+                let denies = side.permissions.into_iter().flatten().filter(|r| !r.is_allow());
+                denies.cloned().chain([Rule::allow_all()]).collect()
+            });
+            let sides = [(before, &earlier), (after, &later)]
+                .map(|(side, rules)| Policies { permissions: Some(rules), ..side });
+            found.extend(self.compare(sides, Some(arn), None, &everything));
+        }
+        worst(found.into_iter())
     }
 
     /// Searches `requests` for one that only the second side allows. Without a `caller`, anyone can

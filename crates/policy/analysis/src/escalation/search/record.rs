@@ -34,30 +34,39 @@ struct Recorder<'a> {
     engine: &'a Engine<'a>,
     /// The entities to record by name, each with its relation to the goal.
     found: BTreeMap<String, (Rc<Entity>, Privileged)>,
+    /// The principals that have the whole goal, or can give it to themselves.
+    independent: BTreeSet<Rc<str>>,
     limit: Option<Limit>,
 }
 
 /// Returns the ways into the principals of `findings`, which must cover all principals.
 pub(super) fn ways(engine: &Engine<'_>, findings: &[Finding]) -> Ways {
-    let mut recorder = Recorder { engine, found: BTreeMap::new(), limit: None };
+    let mut recorder =
+        Recorder { engine, found: BTreeMap::new(), independent: BTreeSet::new(), limit: None };
     let entity = |arn: &str| engine.account(AccountId::in_arn(arn)?)?.entities.get(arn);
-    let (mut actors, mut independent) = (Vec::new(), BTreeSet::new());
-    for Finding { principal, outcome, beyond, .. } in findings {
+    let mut actors = Vec::new();
+    // Among several accounts, a wildcard usually stands for those, which were examined.
+    let is_unread = |id: &String| id != "*" || engine.accounts.by_id.len() == 1;
+    for Finding { principal, outcome, beyond, unexamined_accounts, .. } in findings {
         let (own, path) = (entity(principal).filter(|e| e.kind != Kind::Other), outcome.path());
         let Some(own) = own else {
             // A role can have a path only with the session that an outsider gives it.
             let steps = path.iter().flat_map(|path| path.steps.iter().chain([&*path.end]));
             let roles = steps.filter_map(|step| entity(&step.actor));
-            roles.filter(|e| e.kind == Kind::Role).take(1).for_each(|role| recorder.add(role));
+            roles
+                .filter(|e| e.kind == Kind::Role)
+                .take(1)
+                .for_each(|role| recorder.add(role, principal));
             if matches!(outcome, Outcome::Unknown { .. }) {
                 for role in engine.accounts.trusting(principal) {
                     let session = super::start(engine, role).filter(|s| s.actions.has_iam_or_sts());
-                    actors.extend(session.inspect(|_| recorder.add(role)));
+                    actors.extend(session.inspect(|_| recorder.add(role, principal)));
                 }
             }
             continue;
         };
         let access = match outcome {
+            Outcome::NoPath if unexamined_accounts.iter().any(is_unread) => Standing::Unexamined,
             Outcome::NoPath => continue,
             Outcome::Certain(_) => Standing::Certain,
             Outcome::Conditional(_) => Standing::Conditional,
@@ -72,7 +81,7 @@ pub(super) fn ways(engine: &Engine<'_>, findings: &[Finding]) -> Ways {
         // It needs no other identity if it can give itself everything, or escape all exceptions.
         let is_independent = !limited
             && matches!(best, Outcome::Certain(path) if already || path.end.actor == *principal);
-        independent.extend(is_independent.then(|| Rc::clone(&own.arn)));
+        recorder.independent.extend(is_independent.then(|| Rc::clone(&own.arn)));
         let can_gain = !already || beyond.is_some() && !is_independent;
         let privileged =
             Privileged { access, already, limited, exceptions, ..Privileged::default() };
@@ -80,7 +89,7 @@ pub(super) fn ways(engine: &Engine<'_>, findings: &[Finding]) -> Ways {
         actors.extend(super::start(engine, own).filter(|_| can_gain));
     }
     let mut graph = recorder.add_indirect(actors.clone());
-    graph.retain(|arn, _| !independent.contains(arn));
+    graph.retain(|arn, _| !recorder.independent.contains(arn));
     for actor in actors.iter().take_while(|_| engine.meter.poll()) {
         recorder.metered(|recorder| recorder.add_editable(&graph, &actor.entity.arn));
     }
@@ -88,9 +97,9 @@ pub(super) fn ways(engine: &Engine<'_>, findings: &[Finding]) -> Ways {
 }
 
 impl Recorder<'_> {
-    fn add(&mut self, entity: &Rc<Entity>) {
+    fn add(&mut self, entity: &Rc<Entity>, user: &str) {
         let entry = self.found.entry(entity.arn.to_string());
-        entry.or_insert_with(|| (Rc::clone(entity), Privileged::default()));
+        entry.or_insert_with(|| (Rc::clone(entity), used_by(user)));
     }
 
     /// Runs the work for one actor, and notes if it is cut off.
@@ -125,7 +134,7 @@ impl Recorder<'_> {
                         if to.actions.has_permission_changes()
                             || has_tags && to.actions.has_iam_or_sts()
                         {
-                            recorder.add(&to.entity);
+                            recorder.add(&to.entity, &actor.entity.arn);
                         }
                         pending.push(Rc::clone(to));
                     }
@@ -146,13 +155,29 @@ impl Recorder<'_> {
             pending.extend(next.iter().filter(|arn| seen.insert(*arn)));
             held.push((holder, next));
         }
+        let own = self.found.get(&**start).map(|(_, one)| one);
+        let is_certain =
+            own.is_some_and(|one| one.access == Standing::Certain && !one.limited && !one.already);
+        let full = self.independent.iter().filter(|arn| seen.contains(arn));
+        let controlled: BTreeSet<_> = full.filter_map(|arn| AccountId::in_arn(arn)).collect();
+        let names_holder = |target: &Entity| {
+            let mut trust = target.trust.iter().flat_map(|trust| &trust.document).flat_map(rules);
+            trust.any(|rule| rule.principals().any(|name| seen.contains(&Rc::<str>::from(name))))
+        };
         for (editor, _) in held.iter().filter(|(one, _)| one.actions.has_permission_changes()) {
             for (target, _) in held.iter().take_while(|_| engine.meter.spend(1)) {
                 let target = &target.entity;
-                if !self.found.contains_key(&*target.arn)
-                    && gains_by_editing(engine, editor, target)
-                {
-                    self.add(target);
+                if self.found.contains_key(&*target.arn) {
+                    continue;
+                }
+                let edits = edits(engine, editor, target);
+                // A principal that controls the account gains nothing from one more identity that
+                // its patterns happen to match. A trust policy that names it is a way of its own.
+                let is_blanket = editor.entity.arn != *start && edits.iter().all(|p| p == "*");
+                let is_redundant = is_certain && AccountId::in_arn(start) == Some(target.account)
+                    || (is_certain || is_blanket) && controlled.contains(&target.account);
+                if !edits.is_empty() && (!is_redundant || names_holder(target)) {
+                    self.add(target, start);
                 }
             }
         }
@@ -165,7 +190,7 @@ impl Recorder<'_> {
                     && next.iter().any(|arn| access(arn) == Some(Standing::Indirect))
             });
             let Some((link, _)) = link else { break };
-            self.add(&link.entity);
+            self.add(&link.entity, start);
         }
     }
 
@@ -187,7 +212,9 @@ impl Recorder<'_> {
         let renamed = patterns("iam:UpdateGroup").filter(|_| actor.may("iam:AddUserToGroup"));
         for pattern in patterns("iam:AddUserToGroup").chain(renamed).take_while(live) {
             let groups = matching(Kind::Group, &pattern).into_iter();
-            groups.filter(|group| group.policies().any(is_useful)).for_each(|g| self.add(g));
+            groups
+                .filter(|group| group.policies().any(is_useful))
+                .for_each(|g| self.add(g, &actor.entity.arn));
         }
         let statements = actor.entity.policies().flat_map(|policy| policy.statements());
         let tests = statements.flat_map(PolicyStatement::conditions).filter(|(_, entry)| {
@@ -205,7 +232,7 @@ impl Recorder<'_> {
                         let entity =
                             Entity { versions: vec![version.clone()], ..(**policy).clone() };
                         let name = format!("{} {id}", policy.arn).trim_end().to_owned();
-                        self.found.insert(name, (Rc::new(entity), Privileged::default()));
+                        self.found.insert(name, (Rc::new(entity), used_by(&actor.entity.arn)));
                     }
                 }
             }
@@ -237,8 +264,13 @@ impl Recorder<'_> {
         ways.guardrails.retain(|_, guardrails| *guardrails != Guardrails::default());
         let (mut cache, mut bytes) = (BTreeMap::new(), 0);
         for (name, (entity, mut one)) in self.found {
-            let keeps_all = !one.exceptions.is_empty();
+            let granted = entity.grants.iter().map(|grant| &grant.policy);
+            let policies = granted.chain(entity.versions.iter().map(|(_, policy)| policy));
+            let is_partial = engine.options.goal == Goal::Administrator && !one.has_goal();
+            let is_open = |policy: &Rc<Policy>| is_partial && policy.is_open_ended;
+            let keeps_all = !one.exceptions.is_empty() || policies.clone().any(is_open);
             let mut relevant = |policy: &Rc<Policy>| -> Vec<Rule> {
+                let keeps_all = keeps_all || is_open(policy);
                 let compute = || {
                     let mut all: Vec<_> = policy.document.iter().flat_map(rules).collect();
                     all.retain_mut(|rule| keeps_all || restrict(engine, rule, &actions));
@@ -246,8 +278,6 @@ impl Recorder<'_> {
                 };
                 cache.entry((Rc::as_ptr(policy), keeps_all)).or_insert_with(compute).clone()
             };
-            let granted = entity.grants.iter().map(|grant| &grant.policy);
-            let policies = granted.chain(entity.versions.iter().map(|(_, policy)| policy));
             one.permissions = merge(policies.flat_map(&mut relevant));
             one.boundary = entity.boundary.as_ref().map(|grant| merge(relevant(&grant.policy)));
             let trust = entity.trust.iter().filter(|trust| trust.problem.is_none());
@@ -272,22 +302,36 @@ impl Recorder<'_> {
     }
 }
 
-/// Returns `true` if `editor` may change the permissions of `target`, but not create it.
-fn gains_by_editing(engine: &Engine<'_>, editor: &Identity, target: &Entity) -> bool {
+fn used_by(user: &str) -> Privileged {
+    Privileged { used_by: Some(user.to_owned()), ..Privileged::default() }
+}
+
+/// Returns the resource patterns with which `editor` may change the permissions of `target`, unless
+/// it may also create `target`.
+fn edits(engine: &Engine<'_>, editor: &Identity, target: &Entity) -> Vec<String> {
     let kind = if target.kind == Kind::Role { "Role" } else { "User" };
-    let may = |verb: &str, object: &str| {
-        let patterns = engine.allowed_patterns(editor, &format!("iam:{verb}{kind}{object}"));
-        patterns.iter().any(|pattern| engine.meter.matches(pattern, &target.arn))
+    let matching = |action: &str, arn: &str| -> Vec<String> {
+        let patterns = engine.allowed_patterns(editor, action).into_iter();
+        patterns.filter(|pattern| engine.meter.matches(pattern, arn)).map(Into::into).collect()
     };
+    let on = |verb: &str, object: &str| matching(&format!("iam:{verb}{kind}{object}"), &target.arn);
+    if editor.entity.account != target.account || !on("Create", "").is_empty() {
+        return Vec::new();
+    }
+    let mut all = vec![on("Put", "Policy"), on("Attach", "Policy")];
     // Removing a policy helps only if that lifts a limit.
-    let has_deny = || target.policies().flat_map(|p| p.statements()).any(|s| !s.is_allow());
-    let boundary = "PermissionsBoundary";
-    editor.entity.account == target.account
-        && (may("Put", "Policy")
-            || may("Attach", "Policy")
-            || (may("Delete", "Policy") || may("Detach", "Policy")) && has_deny()
-            || target.boundary.is_some() && (may("Put", boundary) || may("Delete", boundary)))
-        && !may("Create", "")
+    if target.policies().flat_map(|p| p.statements()).any(|s| !s.is_allow()) {
+        all.extend(["Delete", "Detach"].map(|verb| on(verb, "Policy")));
+    }
+    if target.boundary.is_some() {
+        all.extend(["Put", "Delete"].map(|verb| on(verb, "PermissionsBoundary")));
+    }
+    for grant in target.grants.iter().chain(&target.boundary) {
+        if AccountId::in_arn(&grant.name) == Some(target.account) {
+            all.push(matching("iam:CreatePolicyVersion", &grant.name));
+        }
+    }
+    all.concat()
 }
 
 fn rules(document: &PolicyDocument) -> Vec<Rule> {

@@ -149,6 +149,52 @@ fn an_exception_cannot_be_removed_or_narrowed() {
     check("user/a: allow *; deny kms:*\nuser/b: allow *\ngroup/admins: allow *", edits, &[]);
 }
 
+#[test]
+fn the_exceptions_at_the_end_of_a_path_are_compared() {
+    let edits = "~ kms:*, -> kms:D*, => x\n+ user/x: allow s3:GetObject => none";
+    for account in [
+        "allow iam:PutUserPolicy; boundary policy/x\npolicy/x: allow *; deny kms:*,iam:*Bound*",
+        "allow iam:AddUserToGroup\ngroup/x: allow *; deny kms:*,iam:*",
+        "allow iam:AttachUserPolicy if iam:PolicyARN ArnLike policy/x\n\
+         policy/x: allow *; deny kms:*,iam:*",
+    ] {
+        check(&format!("user/x: {account},iam:Create*,iam:Delete*,iam:Update*"), edits, &[]);
+    }
+}
+
+#[test]
+fn a_conditional_administrator_is_compared_on_all_actions() {
+    let account = "user/a: allow * if aws:SourceVpc StringEquals vpc-1; allow s3:Get*";
+    check(account, "~ s3:Get* -> s3:* => a\n~ s3:Get* -> s3:GetObject => none", &[]);
+}
+
+#[test]
+fn ways_into_unread_accounts_are_compared() {
+    let account = "role/hop: allow sts:AssumeRole on c:role/admin; trust root";
+    let edits = "+ role/hop: trust GITHUB => hop\n+ role/hop: allow s3:GetObject => none\n\
+                 + user/a: allow sts:AssumeRole on role/hop => unknown";
+    check(account, edits, &[]);
+}
+
+#[test]
+fn a_new_role_adds_nothing_for_a_principal_that_controls_the_account() {
+    let pass = "allow iam:PassRole,lambda:CreateFunction,lambda:InvokeFunction";
+    let edits = "+ role/new: allow s3:GetObject; trust lambda.amazonaws.com => none";
+    let keys = "user/a: allow iam:CreateAccessKey\nuser/admin: allow *\nuser/editor";
+    for start in [keys, "role/admin: allow *; trust user/a\nuser/a"] {
+        check(&format!("{start}: allow iam:PutRo*\nuser/a: {pass}"), edits, &[]);
+    }
+}
+
+#[test]
+fn a_role_can_be_edited_through_its_managed_policy() {
+    let account = "role/admin: allow *; trust user/a\npolicy/p: allow s3:GetObject\n\
+                   user/a: allow iam:CreatePolicyVersion on policy/p\nrole/app: trust user/a";
+    check(account, "+ role/app: attach policy/p => app", &[]);
+    let file = check(&format!("{account}; attach policy/p"), "", &[]);
+    assert!(file.contains(r#""used_by":"arn:aws:iam::111111111111:user/a""#), "{file}");
+}
+
 const DEPLOYER: &str = "\
 role/admin: allow *; trust user/a; trust ec2.amazonaws.com
 user/a: allow iam:PassRole on role/admin; allow iam:PutRolePolicy on role/app-1,role/app-2

@@ -67,6 +67,11 @@ impl Rule {
         rule
     }
 
+    pub(crate) fn allow_all() -> Self {
+        let all = || Names::from(["*".to_owned()]);
+        Self { effect: "Allow".to_owned(), action: all(), resource: all(), ..Self::default() }
+    }
+
     pub(crate) fn is_allow(&self) -> bool {
         self.effect == "Allow"
     }
