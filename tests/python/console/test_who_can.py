@@ -250,6 +250,9 @@ def test_anyone_on_the_internet_is_listed_first(account, mia):
     account.iam.put_role_policy(RoleName="open", PolicyName="own", PolicyDocument=document)
     for page in (ask(mia, "role/open"), ask(mia, queue, action="sqs:PurgeQueue")):
         assert next(iter(rows(page))) == "Anyone on the internet", page
+    # The role could read the public buckets of later tests.
+    account.iam.delete_role_policy(RoleName="open", PolicyName="own")
+    account.iam.delete_role(RoleName="open")
 
 
 def test_wildcards_in_a_path_do_not_hide_a_role(account, mia):

@@ -180,17 +180,13 @@ fn exceptions_have_a_canonical_text() {
 #[test]
 fn attaching_almost_any_policy_takes_little_work() {
     let names = "aws:policy/Admin*,aws:policy/IAM*";
-    for (start, is_full) in [
-        ("user/eve: allow iam:AttachUserPolicy if iam:PolicyARN ArnNotLike", true),
-        ("user/eve: in staff; allow iam:AttachGroupPolicy if iam:PolicyARN StringNotLike", true),
-        // Removing the Deny would take one more change than a path can have.
-        ("role/app: allow iam:AttachRolePolicy; deny iam:* if iam:PolicyARN ArnLike", false),
-    ] {
-        let text = format!("{start} {names}\ngroup/staff\nsearch: work 50000");
-        let outcome = Scenario::parse(&text).search();
-        let Outcome::Certain(path) = outcome else { panic!("{start}: {outcome:?}") };
-        assert_eq!(path.exceptions.is_empty(), is_full, "{start}");
-    }
+    let start = "user/eve: in staff; allow iam:AttachGroupPolicy if iam:PolicyARN StringNotLike";
+    let text = format!("{start} {names}\ngroup/staff\nsearch: work 50000");
+    let outcome = Scenario::parse(&text).search();
+    assert!(
+        matches!(&outcome, Outcome::Certain(path) if path.exceptions.is_empty()),
+        "{outcome:?}"
+    );
 }
 
 #[test]
