@@ -18,7 +18,7 @@ use crate::{
     escalation::services::{is_federated, passing_actions, service_steps},
     reachability::caller::{has_not_principal, principal_entries},
     snapshot::{PolicyLevels, Snapshot},
-    used_keys::keys,
+    used_keys,
 };
 
 /// A compiled account.
@@ -141,7 +141,7 @@ impl Accounts {
             Key::Session(name) => &**name == "aws:sourceidentity",
             key => matches!(key, Key::PrincipalTag(_) | Key::UserId),
         };
-        if trust.compiled.iter().flat_map(keys).any(is_chosen) {
+        if trust.compiled.iter().flat_map(used_keys::keys).any(is_chosen) {
             self.selective_roles.push(Rc::clone(role));
         }
         self.index_patterns(trust);
