@@ -53,7 +53,7 @@ CASES = {
     "external strict": (FINDING, "external", "--account", SERVICE, "--fail-on", "any"),
     "external as a query": (PASSED, "external", "--account", VENDOR, *NEVER),
     "external unknown": (UNKNOWN, "external", "--account", "tree", "--account-id", OWN, *NEVER),
-    "who-can somebody": (PASSED, "who-can", "s3:GetObject", "--account", READER),
+    "who-can with a result": (PASSED, "who-can", "s3:GetObject", "--account", READER),
     "who-can nobody": (PASSED, "who-can", "sts:TagSession", f"{IAM}:role/r", "--account", VENDOR),
     "who-can unknown": (UNKNOWN, "who-can", "kms:Decrypt", "--account", READER),
     "what-can nothing": (PASSED, "what-can", f"{IAM}:user/ada", "--account", IDLE),

@@ -8,13 +8,13 @@ use tidegate_policy::{
 };
 
 use crate::{
+    glob::Glob,
     names::NameValidator,
     reachability::{
         SearchLimit,
         compare::{allow_statements, relevant_classes},
         documents::DocumentCache,
         external::restricting_conditions,
-        glob::Glob,
         isolate_policy,
         prove::{Budget, CallerClass, Proof, Query, allows_witness},
     },

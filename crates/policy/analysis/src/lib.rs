@@ -29,6 +29,7 @@ pub mod cases;
 pub mod checks;
 pub mod escalation;
 pub mod export;
+mod glob;
 mod lint;
 mod names;
 pub mod reachability;

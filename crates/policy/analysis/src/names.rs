@@ -9,8 +9,8 @@ use tidegate_policy::{
 };
 
 use crate::{
+    glob::Glob,
     lint::suggest::{intended_action, nearest},
-    reachability::glob::Glob,
 };
 
 /// AWS actions that Tidegate enforces, but that are newer than the catalog.

@@ -38,7 +38,6 @@ mod dimension;
 pub(crate) mod documents;
 pub(crate) mod external;
 mod formula;
-pub(crate) mod glob;
 pub(crate) mod known;
 pub(crate) mod prove;
 mod registered;

@@ -12,11 +12,13 @@ use super::{
     ways::{Guardrails, Privileged, Rule, Rules, Standing, UNLISTED_ACTION, Ways},
     world::Policy,
 };
-use crate::reachability::{
-    Caller, CallerKind, SearchLimit,
-    documents::DocumentCache,
+use crate::{
     glob::Glob,
-    prove::{Budget, Proof, Query, all_classes},
+    reachability::{
+        Caller, CallerKind, SearchLimit,
+        documents::DocumentCache,
+        prove::{Budget, Proof, Query, all_classes},
+    },
 };
 
 mod scope;

@@ -10,7 +10,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use smallvec::SmallVec;
 
-use super::glob::{Glob, Step};
+use crate::glob::{Glob, Step};
 
 mod find;
 

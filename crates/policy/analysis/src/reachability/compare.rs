@@ -18,13 +18,13 @@ use super::{
     dimension::{CandidatePool, ConditionSource, template_dimensions},
     documents::{DocumentCache, policies},
     formula::Formula,
-    glob::{Glob, Step},
     known::PartialRequest,
     prove::{Budget, Outcome, Proof},
     satisfy::{Search, satisfy, step_limit},
     symbolic::{SymbolicDecision, Verdict, evaluate_symbolic_with},
     witness::{BaseRequest, Witness},
 };
+use crate::glob::{Glob, Step};
 use tidegate_base::ArnRef;
 use tidegate_policy::{
     Action, Context, PolicySet, Request, StatementRef, authorize,

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     cells::{CellFilter, Cells, Matcher, cells},
-    glob::{Glob, Step},
     known::{PartialRequest, Unknowns},
     values,
     witness::{Assignment, BaseRequest},
 };
+use crate::glob::{Glob, Step};
 use tidegate_policy::{
     ConditionEntry, Value,
     catalog::{self, Presence},

@@ -6,7 +6,7 @@ use tidegate_policy::{
     internals::{Condition, Key, Template, TemplatePart, Truth},
 };
 
-use super::glob::{Glob, Step};
+use crate::glob::{Glob, Step};
 
 /// A request whose caller is known but whose action, resource and context are not.
 #[derive(Clone, Copy, Debug)]

@@ -23,10 +23,10 @@ use tidegate_policy::{
 use super::{
     compare::{SearchLimit, compiled},
     documents::{DocumentCache, policies},
-    glob::Glob,
     known::KnownResource,
     witness::Witness,
 };
+use crate::glob::Glob;
 
 mod callers;
 mod circuit;

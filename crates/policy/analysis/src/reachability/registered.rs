@@ -10,12 +10,14 @@ use tidegate_policy::{
 
 use super::{
     caller::CallerKind,
-    glob::Glob,
     prove::Outcome,
     symbolic::Verdict,
     who_can::{PrincipalAccess, Target, who_can_while},
 };
-use crate::snapshot::{Account, Member};
+use crate::{
+    glob::Glob,
+    snapshot::{Account, Member},
+};
 
 /// The actions that a bucket policy cannot deny to the owner's root user.
 const BUCKET_POLICY_ACTIONS: [&str; 3] =

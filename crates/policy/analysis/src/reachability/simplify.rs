@@ -11,7 +11,7 @@ use tidegate_policy::{
     internals::{CompiledStatement, Condition, Key, Template, Truth},
 };
 
-use super::glob::Glob;
+use crate::glob::Glob;
 use crate::{snapshot::PolicyLevels, used_keys::condition_keys};
 
 type Policy = Arc<CompiledPolicy>;

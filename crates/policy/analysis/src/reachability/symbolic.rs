@@ -8,10 +8,10 @@ use super::{
     compare::literal_glob,
     documents::DocumentCache,
     formula::{Formula, Literal, Predicate},
-    glob::{Glob, Step},
     known::{KnownResource, PartialRequest, PatternMatch, Unknowns},
     witness::Witness,
 };
+use crate::glob::{Glob, Step};
 use tidegate_base::AccountId;
 use tidegate_policy::{
     Action, CompiledPolicy, PolicySet, PolicyType, Principal, Request, ResourceFacts, Statement,

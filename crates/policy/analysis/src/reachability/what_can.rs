@@ -8,11 +8,13 @@ use super::{
     cells::Matcher,
     documents::DocumentCache,
     formula::Formula,
-    glob::Glob,
     known::PartialRequest,
     symbolic::{SymbolicDecision, SymbolicRequest, evaluate_symbolic_with},
 };
-use crate::snapshot::{Account, Member, Unknown};
+use crate::{
+    glob::Glob,
+    snapshot::{Account, Member, Unknown},
+};
 use tidegate_base::AccountId;
 use tidegate_policy::{
     Action, ActionBlock, Context, PolicySet, Request, StatementEffect, StatementRef,

@@ -7,13 +7,15 @@ use super::{
     caller::{self, Caller, CallerKind},
     compare::{SearchLimit, literal_glob, resource_policy},
     documents::DocumentCache,
-    glob::Glob,
     known::KnownResource,
     prove::{Budget, CallerClass, Outcome, Proof, Query, all_classes, allows_witness},
     symbolic::{StatementMatch, SymbolicRequest, Verdict, evaluate_symbolic_with, resource_glob},
     witness::Witness,
 };
-use crate::snapshot::{Account, Member, Unknown};
+use crate::{
+    glob::Glob,
+    snapshot::{Account, Member, Unknown},
+};
 use serde_json::json;
 use tidegate_base::AccountId;
 use tidegate_policy::{

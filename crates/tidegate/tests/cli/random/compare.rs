@@ -5,7 +5,7 @@ use tidegate_policy::{Context, PolicyKind, PrincipalKind};
 
 use super::{
     export,
-    oracle::{Caller, Target, contexts, stranger, witness_context},
+    oracle::{Caller, Target, contexts, witness_caller, witness_context},
     policy::{HOME, OPEN, OUTSIDE, Policy},
     run::{Output, Run, USAGE, check_exit_code, list, text},
     world::{Form, Slot, World},
@@ -175,7 +175,7 @@ pub(super) fn files(run: &mut Run, kind: Option<PolicyKind>, effect: Effect) {
     check_claims(run, &full, &changes, None);
     for difference in certain_differences(&full) {
         let witness = &difference["witness"];
-        let Some(caller) = stranger(witness) else { continue };
+        let Some(caller) = witness_caller(witness) else { continue };
         let target = world.target(text(&witness["action"]), text(&witness["resource"]), HOME);
         let context = witness_context(witness);
         let decisions = versions.each_ref().map(|p| allows_alone(p, &caller, &target, &context));

@@ -202,7 +202,7 @@ impl World {
         let is_named =
             |member: &Caller| name.starts_with(member.principal.arn.trim_end_matches("s1"));
         let Some(mut member) = self.members().into_iter().find(is_named) else {
-            return stranger(witness).filter(|caller| !self.has_account(caller.account()));
+            return witness_caller(witness).filter(|caller| !self.has_account(caller.account()));
         };
         if self.form == Form::Directory {
             member.principal = with_witness_tags(member.principal, witness);
@@ -214,7 +214,7 @@ impl World {
 
 /// Returns the caller of an example request, without restrictions. The output omits the paths of
 /// roles and organizations, so a caller that has either cannot be rebuilt.
-pub(super) fn stranger(witness: &Value) -> Option<Caller> {
+pub(super) fn witness_caller(witness: &Value) -> Option<Caller> {
     let name = text(&witness["principal"]);
     let principal = match (AccountId::in_arn(name), name.split_once(":user/")) {
         _ if !witness["context"]["aws:PrincipalOrgID"].is_null() => return None,

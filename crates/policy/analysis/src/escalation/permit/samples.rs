@@ -16,10 +16,10 @@ use crate::{
         steps::most_certain,
         world::{Grant, Identity, PolicyStatement, StepAction},
     },
+    glob::Glob,
     reachability::{
         Unknowns,
         cells::{CellFilter, Matcher, cells},
-        glob::Glob,
         known::PartialRequest,
     },
 };

@@ -9,12 +9,12 @@ use tidegate_policy::{
 
 use crate::{
     escalation::{Entrance, engine::Engine, ways::Rule, world::Entity},
+    glob::Glob,
     reachability::{
         Outcome,
         compare::literal_glob,
         documents::DocumentCache,
         external::restricting_conditions,
-        glob::Glob,
         prove::{Budget, CallerClass, Query, all_classes},
     },
 };

@@ -17,7 +17,8 @@ use crate::{
         steps::most_certain,
         world::{Identity, StepAction},
     },
-    reachability::{glob::Glob, simplify::Simplifier},
+    glob::Glob,
+    reachability::simplify::Simplifier,
 };
 
 /// The size of one identity's exceptions beyond which its result is unknown.

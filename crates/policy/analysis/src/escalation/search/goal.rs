@@ -16,10 +16,10 @@ use crate::{
         steps::most_certain,
         world::{Account, Identity, Kind, Memo, Policy, PolicyStatement, StepAction},
     },
+    glob::Glob,
     reachability::{
         Caller, CallerKind, Outcome, Unknowns,
         documents::DocumentCache,
-        glob::Glob,
         prove::{Budget, Query},
         simplify::{Simplifier, allows_everything, has_deny},
     },

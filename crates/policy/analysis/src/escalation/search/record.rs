@@ -19,7 +19,7 @@ use crate::{
         ways::{Guardrails, Privileged, Rule, Rules, Standing, UNLISTED_ACTION, Ways, merge},
         world::{Account, Entity, Identity, Kind, Policy, PolicyStatement, UNMODELED},
     },
-    reachability::glob::Glob,
+    glob::Glob,
 };
 
 /// The approximate size at which no more identities are recorded.

@@ -16,7 +16,7 @@ use crate::{
         permit::{Attempt, Permit, REQUEST_TAG},
         world::{Entity, Identity, Origin, Session, StepAction},
     },
-    reachability::glob::Glob,
+    glob::Glob,
 };
 
 impl Engine<'_> {

@@ -11,13 +11,15 @@ use tidegate_policy::{
 use super::{
     AccessChange, CompareScope, Comparison, Coverage, Difference, SearchLimit, literal_glob,
 };
-use crate::reachability::{
-    documents::DocumentCache,
+use crate::{
     glob::Glob,
-    known::Unknowns,
-    prove::{Budget, CallerClass, Proof, Query, all_classes, allows_witness},
-    symbolic::evaluate_witness,
-    witness::Witness,
+    reachability::{
+        documents::DocumentCache,
+        known::Unknowns,
+        prove::{Budget, CallerClass, Proof, Query, all_classes, allows_witness},
+        symbolic::evaluate_witness,
+        witness::Witness,
+    },
 };
 
 /// Returns the classes of all principals that the policies can apply to, or `None` if there are too

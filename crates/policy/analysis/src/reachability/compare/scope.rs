@@ -3,11 +3,11 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
+    glob::Glob,
     reachability::{
         caller::{self, Caller, CallerKind},
         dimension::example,
         documents::{DocumentCache, policies},
-        glob::Glob,
         known::Unknowns,
         who_can::allow_all_policy,
     },

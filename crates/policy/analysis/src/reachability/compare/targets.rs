@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::reachability::{
-    cells::{CellFilter, Cells, Matcher, Signature, cells, is_action_char, signature},
-    dimension::{example, instances, template_dimensions},
+use crate::{
     glob::Glob,
-    known::PartialRequest,
-    witness::BaseRequest,
+    reachability::{
+        cells::{CellFilter, Cells, Matcher, Signature, cells, is_action_char, signature},
+        dimension::{example, instances, template_dimensions},
+        known::PartialRequest,
+        witness::BaseRequest,
+    },
 };
 use tidegate_policy::{
     Action,

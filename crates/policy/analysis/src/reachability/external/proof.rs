@@ -10,10 +10,10 @@ use tidegate_policy::{
 
 use super::{Exposure, ExternalAccess, ExternalAccessReport, TrustZone, restricting_conditions};
 use crate::{
+    glob::{Glob, Step},
     reachability::{
         compare::{SearchLimit, literal_glob},
         documents::DocumentCache,
-        glob::{Glob, Step},
         prove::{Budget, CallerClass, Proof, Query, all_classes},
         simplify::has_deny,
         symbolic::evaluate_witness,

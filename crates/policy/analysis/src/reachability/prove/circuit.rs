@@ -23,7 +23,7 @@ use super::{
     keys::{self, Arity, ConditionTest, KeyTest, TAG_KEY_KEYS},
     patterns::{Pattern, Subject, Valuation, key_name},
 };
-use crate::reachability::{compare::compiled, glob::Glob};
+use crate::{glob::Glob, reachability::compare::compiled};
 
 /// A node or its negation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,9 +9,9 @@ use tidegate_policy::{
 };
 
 use super::{Budget, Exhausted};
-use crate::reachability::{
-    cells::{self, CharClass, Matcher},
+use crate::{
     glob::{Glob, Step},
+    reachability::cells::{self, CharClass, Matcher},
 };
 
 /// The keys whose values are fixed, by lowercase name. `None` means that the key is absent.

@@ -11,9 +11,9 @@ use super::{
     AccessEvaluator, PrincipalAccess, Target, add_foreign_access, facts::known_resource, who_can,
 };
 use crate::{
+    glob::Glob,
     reachability::{
-        caller::CallerKind, documents::DocumentCache, glob::Glob, simplify::Simplifier,
-        symbolic::resource_glob,
+        caller::CallerKind, documents::DocumentCache, simplify::Simplifier, symbolic::resource_glob,
     },
     snapshot::{Account, Snapshot},
 };

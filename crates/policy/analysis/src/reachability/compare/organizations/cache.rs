@@ -20,9 +20,9 @@ use super::super::{
     compiled,
 };
 use crate::{
+    glob::Glob,
     reachability::{
         documents::DocumentCache,
-        glob::Glob,
         known::{PartialRequest, Unknowns},
         simplify::Simplifier,
     },

@@ -11,10 +11,12 @@ use super::{
     super::{Budget, Exhausted, patterns::Valuation},
     Arity, ConditionTest, Constraint, Domain, TAG_KEY_KEYS, family,
 };
-use crate::reachability::{
-    cells::{CellFilter, Matcher, cells},
+use crate::{
     glob::{Glob, Step},
-    values,
+    reachability::{
+        cells::{CellFilter, Matcher, cells},
+        values,
+    },
 };
 
 /// The result of searching for a value.
