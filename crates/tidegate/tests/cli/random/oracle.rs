@@ -53,7 +53,7 @@ impl Caller {
 
     /// Returns the name in results. A session has the ARN of its role.
     pub(super) fn name(&self) -> &str {
-        if self.is(PrincipalKind::Anonymous) { "anonymous" } else { &*self.principal.entity_arn }
+        if self.is(PrincipalKind::Anonymous) { "anonymous" } else { &self.principal.entity_arn }
     }
 
     pub(super) fn account(&self) -> &str {
