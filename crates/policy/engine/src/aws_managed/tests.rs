@@ -129,7 +129,8 @@ fn tidegate_actions_exclude_power_users_and_compromised_keys() {
         assert_eq!(effect(&["PowerUserAccess"], name), Effect::ImplicitDeny, "{name}");
         assert_eq!(effect(&["AdministratorAccess"], name), Effect::Allow, "{name}");
         let is_write = action.access_level == catalog::AccessLevel::Write;
-        let expected = if is_write { Effect::ExplicitDeny } else { Effect::Allow };
+        let is_denied = is_write || name == "CreateBackup";
+        let expected = if is_denied { Effect::ExplicitDeny } else { Effect::Allow };
         for leaked in ["", "V2", "V3"].map(|version| format!("{COMPROMISED_KEY_PREFIX}{version}")) {
             assert_eq!(
                 effect(&["AdministratorAccess", &leaked], name),
@@ -137,17 +138,5 @@ fn tidegate_actions_exclude_power_users_and_compromised_keys() {
                 "{leaked} {name}"
             );
         }
-    }
-}
-
-#[test]
-fn compromised_key_policies_deny_backups() {
-    let principal = Principal::user("123456789012".parse().unwrap(), "/", "eve", "AIDAEVE");
-    let (action, context) = (Action::parse("tidegate:CreateBackup").unwrap(), Context::default());
-    for version in ["", "V2", "V3"] {
-        let arn = format!("arn:aws:iam::aws:policy/{COMPROMISED_KEY_PREFIX}{version}");
-        let set = PolicySet { identity: vec![compiled(&arn).unwrap()], ..PolicySet::default() };
-        let decision = authorize(&set, &Request::new(&principal, &action, "*", &context));
-        assert_eq!(decision.effect, Effect::ExplicitDeny, "{arn}");
     }
 }
