@@ -599,7 +599,7 @@ def access_analyzer() -> dict:
     return {
         "accessanalyzer ValidatePolicy": lambda: identity,
         "accessanalyzer CheckAccessNotGranted": lambda: (
-            identity | {"access": [{"actions": ["a:B"]}]}
+            identity | {"access": [{"actions": ["iam:PassRole"]}]}
         ),
         "accessanalyzer CheckNoNewAccess": lambda: {
             "existingPolicyDocument": READ_POLICY_JSON,
