@@ -104,3 +104,12 @@ def test_existing_access_does_not_hide_a_path_around_its_conditions(search):
     assert "2 with the access already, 0 certain, 0 conditional" in result.stdout
     result = search([user("eve", with_mfa, allow(["iam:PassRole", "lambda:*"])), admin])
     assert result.returncode == FINDING
+
+
+def test_a_role_attaching_any_policy_that_is_not_denied(search):
+    names = [f"arn:aws:iam::aws:policy/{prefix}*" for prefix in ("Admin", "IAM")]
+    denied = deny("iam:*", Condition={"ArnLike": {"iam:PolicyARN": names}})
+    trusted = trust({"Service": "ec2.amazonaws.com"})
+    result = search([role("app", trusted, allow("iam:AttachRolePolicy"), denied)])
+    assert result.returncode == FINDING and "role/app: certain" in result.stdout
+    assert "administrator with exceptions" in result.stdout
