@@ -33,6 +33,7 @@ mod glob;
 mod lint;
 mod names;
 pub mod reachability;
+pub mod review;
 pub mod service_control;
 mod shared_providers;
 pub mod snapshot;

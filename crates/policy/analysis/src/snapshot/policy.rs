@@ -42,7 +42,8 @@ enum State {
 }
 
 impl StoredPolicy {
-    pub(super) fn new(text: &str, kind: PolicyKind, source: PolicySource) -> Self {
+    /// Stores the JSON text of a policy. If it is invalid, the policy is unknown.
+    pub fn new(text: &str, kind: PolicyKind, source: PolicySource) -> Self {
         Self(Arc::new(State::Text { text: text.into(), kind, source, compiled: OnceLock::new() }))
     }
 

@@ -1,0 +1,13 @@
+//! Reads a Terraform plan as a change to some accounts (ADR 49). It does no I/O.
+//!
+//! `plan` parses the output of `terraform show -json`, and fills in the values that are known only
+//! after apply. `accounts` applies the resulting [`Resources`] to an export.
+//!
+//! # Invariants
+//!
+//! - A value that is not known is a placeholder. It is never omitted or guessed.
+//! - A changed attribute that holds a policy is either in the snapshots or reported as a gap.
+
+mod resource;
+
+pub use resource::{Resource, Resources};

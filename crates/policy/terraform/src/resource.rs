@@ -1,0 +1,47 @@
+//! A plan's resources, with placeholders for their unknown values.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use tidegate_base::AccountId;
+use tidegate_policy_analysis::review::Placeholders;
+
+/// Everything in a plan that a review reads.
+#[derive(Clone, Debug, Default)]
+pub struct Resources {
+    /// The instances of all providers, including unchanged ones and data sources.
+    pub instances: Vec<Resource>,
+    pub placeholders: Placeholders,
+    /// The values that the plan marks as sensitive, and the policies that stand in for such values.
+    pub sensitive: BTreeSet<String>,
+    /// Statements that the filled-in values rely on, as lowercase clauses.
+    pub assumptions: Vec<String>,
+}
+
+/// One instance of a resource or data source.
+#[derive(Clone, Debug)]
+pub struct Resource {
+    /// The full address, such as `module.app["a"].aws_iam_role.worker[0]`.
+    pub address: String,
+    /// The type, such as `aws_iam_role`.
+    pub kind: String,
+    pub is_data: bool,
+    /// Whether the object is destroyed and created again.
+    pub is_replaced: bool,
+    /// The account of its provider, which is `UNKNOWN_ACCOUNT` if the input does not identify it.
+    pub account: AccountId,
+    pub partition: String,
+    /// Its region, or a placeholder.
+    pub region: String,
+    /// Its attributes, or `None` if it is new.
+    pub before: Option<Value>,
+    /// Its attributes, or `None` if it is destroyed. A forgotten object is unchanged.
+    ///
+    /// An unknown value is filled in as far as possible. What remains is a string with
+    /// placeholders, even in place of a list or block. A new resource has its `arn`, `id` and name.
+    /// Other unknown attributes that the configuration does not set are absent.
+    pub after: Option<Value>,
+    /// The attributes and blocks that the configuration sets. The provider computes the others, so
+    /// their values in `after` can be out of date. A plan does not show `dynamic` blocks.
+    pub configured: BTreeSet<String>,
+}
