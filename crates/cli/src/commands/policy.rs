@@ -1,7 +1,5 @@
-//! The offline `tidegate policy` commands: `check`, `lint`, `explain`, `simulate`, `context-keys`,
-//! `compare`, `who-can`, `what-can`, `external`, `escalation`, `generate` and `test`. They work on
-//! local files and need no cluster or credentials, except with `--registry` or `--online`, and for
-//! `escalation` on a live account.
+//! The offline `tidegate policy` commands. They work on local files and need no cluster or
+//! credentials, except with `--registry` or `--online`, and for `escalation` on a live account.
 
 mod account;
 mod assumptions;
@@ -16,6 +14,7 @@ mod generate;
 mod lint;
 mod organization;
 mod registry;
+mod review;
 mod scenario;
 mod services;
 mod simulate;
@@ -75,6 +74,11 @@ enum PolicyCommand {
     /// with 6 if a result is unknown. Having the access already is not a finding. See
     /// docs/guides/escalation.md.
     Escalation(WithServices<escalation::EscalationArgs>),
+    /// Review what a Terraform plan grants and takes away (offline)
+    ///
+    /// Exits with 5 if the plan creates a way to administrator or gives access to outsiders, and
+    /// with 6 if that cannot be ruled out. See docs/guides/pull-requests.md.
+    Review(review::ReviewArgs),
     /// Print a read-only script that exports an AWS organization (offline)
     ///
     /// The script needs only bash and the AWS CLI. See docs/guides/organization-export.md.
@@ -111,7 +115,7 @@ impl PolicyCommand {
             | Self::Escalation(WithServices { services, .. })
             | Self::Test(WithServices { services, .. })
             | Self::External(WithServices { services, .. }) => Some(services),
-            Self::Check(_) | Self::ExportScript | Self::ContextKeys(_) | Self::Generate(_) => None,
+            Self::Check(_) | Self::Review(_) | Self::ExportScript | Self::ContextKeys(_) | Self::Generate(_) => None,
         }
     }
 }
@@ -196,6 +200,7 @@ pub(crate) async fn run(
         PolicyCommand::WhatCan(c) => what_can::run(&c.args, services, registry, format).await,
         PolicyCommand::External(c) => external::run(&c.args, services, registry, format).await,
         PolicyCommand::Escalation(c) => escalation::run(&c.args, services, globals).await,
+        PolicyCommand::Review(args) => review::run(&args, format).await,
         PolicyCommand::ExportScript => print(crate::export::SCRIPT).map(|()| ExitCode::SUCCESS),
         PolicyCommand::Generate(args) => generate::run(args, globals),
         PolicyCommand::Test(c) => test::run(&c.args, services, format),

@@ -35,6 +35,7 @@ pub use report::{
 };
 pub use search::{admits_anyone, search, search_with_progress};
 pub use services::{ServiceStep, service_steps};
+pub(crate) use ways::Rule;
 pub use ways::Ways;
 pub use widening::{Widening, widenings};
 pub use world::STEP_ACTIONS;

@@ -10,6 +10,7 @@
 //! | find access granted outside an account | [`reachability::external_access`] |
 //! | compare two versions of a policy | [`reachability::compare`] |
 //! | find privilege escalation paths | [`escalation::search()`] |
+//! | review a proposed change | [`review::review`] |
 //! | describe the accounts to analyze | [`snapshot::Snapshot`] |
 //! | read a copy of an AWS organization | [`export::OrganizationExport`] |
 //! | run IAM Access Analyzer's custom policy checks | [`checks`] |

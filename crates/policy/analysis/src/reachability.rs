@@ -68,4 +68,5 @@ pub use who_can::{
     PrincipalAccess, Target, depends_on_resource_policy, who_can, who_can_in_organization,
     who_can_while,
 };
+pub(crate) use who_can::{allow_all_policy, foreign_set};
 pub use witness::Witness;

@@ -16,6 +16,7 @@ mod json;
 mod member;
 mod policy;
 mod resolve;
+mod slot;
 
 pub use account::{Account, PolicyLevels};
 pub use details::{
@@ -27,6 +28,7 @@ pub(crate) use json::parse_response;
 pub(crate) use member::{ANY_SESSION, Attachment};
 pub use member::{Group, Member};
 pub use policy::{StoredPolicy, Unknown};
+pub(crate) use slot::Slot;
 
 /// One account, or the active accounts of an organization.
 #[derive(Clone, Debug, Default)]
@@ -35,6 +37,14 @@ pub struct Snapshot {
     pub accounts: BTreeMap<AccountId, Account>,
     /// The accounts whose users and roles are unknown, with the reason.
     pub unread: BTreeMap<AccountId, String>,
+}
+
+impl Snapshot {
+    /// Returns a copy with some policies replaced.
+    pub(crate) fn map_policies(&self, replace: &mut slot::Replace<'_>) -> Self {
+        let accounts = self.accounts.values().map(|account| account.map_policies(replace));
+        Self { unread: self.unread.clone(), ..accounts.collect() }
+    }
 }
 
 impl From<Account> for Snapshot {

@@ -10,7 +10,7 @@ use super::world::Reach;
 
 mod rule;
 
-pub(super) use rule::{Rule, Rules, merge};
+pub(crate) use rule::{Rule, Rules, merge};
 
 /// An action that only a grant of every service allows.
 pub(super) const UNLISTED_ACTION: &str = "any:thing";
@@ -102,6 +102,12 @@ impl Ways {
     /// Returns `true` if the statements of a user or role are recorded.
     pub fn contains(&self, arn: &str) -> bool {
         self.identities.contains_key(arn)
+    }
+
+    /// Removes the identities that are recorded only because they may reach an unread account.
+    pub(crate) fn within_input(mut self) -> Self {
+        self.identities.retain(|_, one| one.access != Standing::Unexamined);
+        self
     }
 
     /// Returns `true` if the text of SCPs and RCPs was withheld.

@@ -39,6 +39,7 @@ use tidegate_policy::{
 mod proof;
 mod public;
 
+pub(crate) use proof::internal_conditions;
 pub(crate) use public::restricting_conditions;
 
 /// The zone of trust.

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidegate_base::AccountId;
 use tidegate_policy::PolicyKind;
 
-use super::Placeholders;
+use super::placeholders::Placeholders;
 use crate::snapshot::Snapshot;
 
 /// Some accounts before and after a change. Both snapshots have the same accounts.
@@ -15,6 +16,8 @@ use crate::snapshot::Snapshot;
 pub struct Change {
     pub before: Snapshot,
     pub after: Snapshot,
+    /// The accounts of which the input has all users and roles.
+    pub exported: BTreeSet<AccountId>,
     /// The sources of the differences between the snapshots.
     pub origins: Vec<Origin>,
     /// The changes that the snapshots do not express.

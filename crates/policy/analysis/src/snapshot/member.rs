@@ -24,7 +24,7 @@ pub(crate) struct Attachment {
 }
 
 /// A group. One that is missing from the input has a single policy, which is unknown.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Group {
     pub arn: String,
     pub(crate) policies: Vec<Attachment>,

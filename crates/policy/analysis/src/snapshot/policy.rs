@@ -51,6 +51,15 @@ impl StoredPolicy {
         Self(Arc::new(State::Ready(Err(Unknown::missing(name)))))
     }
 
+    /// Returns a policy with the same source and another document, unless this one is missing.
+    pub(crate) fn with_text(&self, text: &str, kind: PolicyKind) -> Option<Self> {
+        let source = match &*self.0 {
+            State::Ready(result) => result.as_ref().ok()?.source(),
+            State::Text { source, .. } => source,
+        };
+        Some(Self::new(text, kind, source.clone()))
+    }
+
     /// Returns the compiled policy.
     ///
     /// # Errors

@@ -113,6 +113,38 @@ impl Rule {
         variables.chain(tests().map(|(key, _)| key.as_str()))
     }
 
+    pub(crate) fn to_json(&self) -> serde_json::Value {
+        serde_json::json!(self)
+    }
+
+    /// Removes the actions or the resources of a statement that differs only in that element,
+    /// unless none would remain.
+    pub(crate) fn without(self, other: &Self) -> Self {
+        let (action, resource) = (&self.action - &other.action, &self.resource - &other.resource);
+        let aligned = Self { action: other.action.clone(), resource: other.resource.clone(), ..self.clone() };
+        match (action.is_empty(), resource.is_empty()) {
+            (false, true) if aligned == *other => Self { action, ..self },
+            (true, false) if aligned == *other => Self { resource, ..self },
+            _ => self,
+        }
+    }
+
+    /// Applies `f` to every value and condition key.
+    pub(crate) fn map(&self, f: &dyn Fn(&str) -> String) -> Self {
+        let names = |names: &Names| names.iter().map(|name| f(name)).collect();
+        let table = |all: &BTreeMap<String, Names>| all.iter().map(|(k, v)| (f(k), names(v))).collect();
+        Self {
+            effect: self.effect.clone(),
+            principal: table(&self.principal),
+            not_principal: table(&self.not_principal),
+            action: names(&self.action),
+            not_action: names(&self.not_action),
+            resource: names(&self.resource),
+            not_resource: names(&self.not_resource),
+            condition: self.condition.iter().map(|(op, keys)| (op.clone(), table(keys))).collect(),
+        }
+    }
+
     /// Describes each condition.
     pub(crate) fn conditions(&self) -> impl Iterator<Item = String> {
         self.condition.iter().flat_map(|(operator, keys)| {
