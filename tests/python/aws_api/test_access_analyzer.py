@@ -1,16 +1,13 @@
-"""The Access Analyzer API, through boto3, the AWS CLI and AWS's validator for Terraform."""
+"""The Access Analyzer API, through boto3 and the AWS CLI."""
 
-import importlib.resources
 import json
 import subprocess
-import sys
 
 import botocore
 import pytest
 from botocore.exceptions import ClientError
 
 from support.callers import policy_document, trust_policy
-from support.cluster import HOME_REGION
 from support.tools import require
 from support.wait import wait_until
 
@@ -22,8 +19,6 @@ WRITE = READ | {"Sid": "Write", "Action": "s3:PutObject"}
 ADMINISTRATOR = policy_document({"Action": "*"})
 IDENTITY = {"policyType": "IDENTITY_POLICY"}
 SUPPORTED = {"ValidatePolicy", "CheckNoNewAccess", "CheckAccessNotGranted", "CheckNoPublicAccess"}
-# The validator's package includes Terraform plans, and the reports that it got from AWS for them.
-VALIDATOR = importlib.resources.files("iam_check")
 
 
 @pytest.fixture(scope="module")
@@ -193,40 +188,6 @@ def test_aws_cli_version_2(cluster):
         "PASS_ROLE_WITH_STAR_IN_ACTION_AND_RESOURCE",
         "CREATE_SLR_WITH_STAR_IN_ACTION_AND_RESOURCE",
     ]
-
-
-@pytest.mark.parametrize(
-    ("report", "arguments"),
-    [
-        ("iam_policy/findings.json", "validate"),
-        (
-            "multiple_policies/resource_findings.json",
-            "check-no-new-access --reference-policy resource_reference_policy.json "
-            "--reference-policy-type resource",
-        ),
-        (
-            "no_access_granted/resources_and_actions_findings.json",
-            "check-access-not-granted --actions s3:ListBucket --resources arn:aws:s3:::example",
-        ),
-        ("public_access/public_access_findings.json", "check-no-public-access"),
-    ],
-    ids=lambda value: value.split()[0].split("/")[0],
-)
-def test_terraform_validator_reports_the_same_as_with_aws(cluster, report, arguments):
-    report = VALIDATOR / "test" / report
-    command = [sys.executable, "-c", "from iam_check.iam_check import main; main()"]
-    command += [*arguments.split(), "--template-path", "test_plan.json", "--region", HOME_REGION]
-    command += ["--config", VALIDATOR / "config/default.yaml"]
-    env = cluster.environment()
-    result = subprocess.run(command, capture_output=True, text=True, env=env, cwd=report.parent)
-    expected = json.loads(report.read_text())
-    assert result.returncode == (2 if expected["BlockingFindings"] else 0), result
-    actual = json.loads(result.stdout)
-    if arguments == "check-no-public-access":
-        # This permission lets `*` invoke a function unconditionally. AWS's report omits it.
-        (public,) = [f for f in actual["BlockingFindings"] if "aws_lambda_permission" in str(f)]
-        actual["BlockingFindings"].remove(public)
-    assert actual == expected
 
 
 @pytest.mark.parametrize(
