@@ -36,6 +36,9 @@ const OTHER_COMMANDS: &[&str] = &[
     "help",
 ];
 
+/// The commands that read a Terraform plan. `tests/python/analysis/test_review*.py` cover them.
+const PLAN_COMMANDS: &[&str] = &["review"];
+
 /// The flags that change only how a result is shown.
 const PRESENTATION_FLAGS: &[&str] =
     &["what-can --expand", "escalation --all", "escalation --format", "test --all", "test --junit"];
@@ -68,6 +71,7 @@ impl Coverage {
         let mut missing = subcommands();
         assert!(missing.len() > ANALYSES.len(), "failed to parse the help: {missing:?}");
         missing.retain(|name| !OTHER_COMMANDS.contains(&name.as_str()));
+        missing.retain(|name| !PLAN_COMMANDS.contains(&name.as_str()));
         for &(name, results) in ANALYSES {
             missing.retain(|other| other != name);
             for flag in flags(name) {

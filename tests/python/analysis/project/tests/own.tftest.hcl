@@ -1,0 +1,5 @@
+run "apply" {
+  plan_options {
+    target = [terraform_data.marker]
+  }
+}
