@@ -8,6 +8,8 @@
 //! - A value that is not known is a placeholder. It is never omitted or guessed.
 //! - A changed attribute that holds a policy is either in the snapshots or reported as a gap.
 
+mod plan;
 mod resource;
 
+pub use plan::{Plan, PlanError, SecondPlan};
 pub use resource::{Resource, Resources};

@@ -1,0 +1,132 @@
+use serde_json::{Value, json};
+
+use super::value::{Json, UNKNOWN, parsed};
+use super::{Plan, PlanError, document};
+
+const QUEUE: &str = "arn:aws:sqs:eu-west-1:111122223333:jobs-<aws_sqs_queue.q.name>";
+const JSON: &str = "data.aws_iam_policy_document.d.json";
+
+/// Returns a new instance, which also serves as its block in the configuration.
+fn new(address: &str, after: &Value, unknown: &[&str], expressions: &Value) -> Value {
+    let (kind, name) = address.trim_start_matches("data.").split_once('.').unwrap();
+    let unknown: Value = unknown.iter().map(|name| (*name, true)).collect();
+    json!({
+        "address": address, "type": kind, "name": name, "provider_config_key": "aws",
+        "mode": if address.starts_with("data.") { "data" } else { "managed" },
+        "change": {"actions": ["create"], "after": after, "after_unknown": unknown},
+        "expressions": expressions,
+    })
+}
+
+/// Returns a plan in which an attribute of `aws_x_policy.x` is unknown and has these references.
+fn plan(attribute: &str, references: &[&str]) -> Plan {
+    let (none, statement) = (json!({}), json!({"statement": [{"actions": ["s3:*"]}]}));
+    let all = [
+        new("aws_sqs_queue.q", &json!({"name_prefix": "jobs-"}), &["arn", "name", "policy"], &none),
+        new("aws_iam_role.r", &json!({"name": "app", "path": "/a/"}), &["arn", "id"], &none),
+        new("data.aws_iam_policy_document.d", &statement, &["json"], &none),
+        new("aws_x_policy.x", &none, &[attribute], &json!({attribute: {"references": references}})),
+    ];
+    let provider = json!({"name": "aws", "expressions": {
+        "region": {"constant_value": "eu-west-1"},
+        "assume_role": [{"role_arn": {"constant_value": "arn:aws:iam::111122223333:role/ci"}}],
+    }});
+    let config = json!({"provider_config": {"aws": provider}, "root_module": {"resources": all}});
+    let json = json!({"format_version": "1.2", "resource_changes": all, "configuration": config});
+    Plan::parse(&json.to_string(), None).unwrap()
+}
+
+/// Checks that the attribute contains `expected`, or else is hidden.
+fn check(plan: &Plan, attribute: &str, expected: Option<&str>) {
+    let resources = plan.resources();
+    let instance = resources.instances.iter().find(|i| i.kind == "aws_x_policy").unwrap();
+    let text = resources.placeholders.display(instance.after.as_ref().unwrap()[attribute].text());
+    assert!(text.contains(expected.unwrap_or("<aws_x_policy.x.")), "{attribute}: {text}");
+}
+
+#[test]
+fn rejects_other_input() {
+    let with = |field| format!(r#"{{"format_version":"1.2","planned_values":{{}},{field}}}"#);
+    for (text, expected) in [
+        ("PK\x03\x04".into(), "binary plan"),
+        ("{\"@level\":1}\n{}".into(), "plan -json"),
+        (r#"{"format_version":"1.0","values":{}}"#.into(), "state"),
+        (with(r#""errored":true"#), "errored"),
+        (with(r#""format_version":"2.0""#), "format version"),
+        (with(r#""deferred_changes":[{}]"#), "deferred"),
+        (with(r#""resource_changes":[{"change":{"actions":["x"]}}]"#), "unknown action"),
+        (with(r#""x":"[\"\\u0074gzqn0123456789\"]""#), "reserved"),
+    ] {
+        assert!(Plan::parse(&text, None).unwrap_err().to_string().contains(expected), "{text}");
+    }
+    assert!(Plan::parse(&with(r#""errored":false"#), None).is_ok());
+}
+
+#[test]
+fn links_only_unambiguous_references() {
+    for (attribute, references, expected) in [
+        ("role", &["aws_iam_role.r.id", "aws_iam_role.r"][..], Some("app")),
+        ("role_arn", &["aws_iam_role.r.arn"], Some("arn:aws:iam::111122223333:role/a/app")),
+        ("role_arn", &["aws_iam_role.r.id"], None),
+        ("source_arn", &["aws_sqs_queue.q.arn"], Some(QUEUE)),
+        ("source_arn", &["aws_sqs_queue.q.arn", "aws_iam_role.r.arn"], None),
+        ("policy_arns", &["aws_iam_role.r.arn"], None),
+        ("policy", &[JSON], Some("s3:*")),
+        ("policy", &[JSON, "local.more"], None),
+        ("policy", &["aws_sqs_queue.q.arn"], None),
+        ("policy", &["aws_x_policy.x.policy"], None),
+    ] {
+        check(&plan(attribute, references), attribute, expected);
+    }
+}
+
+#[test]
+fn builds_documents() {
+    let condition = |value| json!({"test": "T", "variable": "k", "values": [value]});
+    let other = r#"{"Statement":[{"Sid":"A","Effect":"Deny"}]}"#;
+    for (arguments, expected) in [
+        (
+            json!({"statement": [{"condition": [condition("&{a}"), condition("b")]}]}),
+            json!([{"Effect": "Allow", "Condition": {"T": {"k": ["${a}", "b"]}}}]),
+        ),
+        (
+            json!({"statement": [{"sid": "A"}], "source_policy_documents": [other]}),
+            json!([{"Sid": "A", "Effect": "Allow"}]),
+        ),
+        (
+            json!({"statement": [{"sid": "A"}], "override_policy_documents": [other]}),
+            json!([{"Sid": "A", "Effect": "Deny"}]),
+        ),
+        (json!({"statement": [{"sid": UNKNOWN}], "source_json": other}), Value::Null),
+        (json!({"statement": [{"condition": UNKNOWN}]}), Value::Null),
+        (json!({"statement": [{}], "source_policy_documents": [UNKNOWN]}), Value::Null),
+    ] {
+        let built = parsed(&document::build(&arguments).unwrap_or_default());
+        assert_eq!(built["Statement"], expected, "{arguments}");
+    }
+}
+
+#[test]
+fn takes_only_values_on_which_both_runs_agree() {
+    for (policies, expected) in [
+        (["[ARN]", "[ARN]"], Some(QUEUE)),
+        (["[875xg9uv]", "[k2qarab8]"], None),
+        (["[POLICY]", "[POLICY]"], None),
+    ] {
+        let mut plan = plan("policy", &[JSON]);
+        let round = plan.second_plan("", None).unwrap();
+        let test = parsed(&round.test);
+        let lines = test["run"].fields().zip(policies).map(|((_, run), policy)| {
+            let queue = &run["override_resource"][1]["values"];
+            let policy = policy.replace("ARN", queue["arn"].text());
+            let after = json!({"policy": policy.replace("POLICY", queue["policy"].text())});
+            let change = new("aws_x_policy.x", &after, &[], &Value::Null);
+            json!({"test_plan": {"resource_changes": [change]}}).to_string()
+        });
+        plan.merge(&round, &lines.collect::<Vec<_>>().join("\n")).unwrap();
+        check(&plan, "policy", expected);
+        assert!(plan.second_plan("", Some(&round)).is_none());
+        let empty = "{\"test_plan\":{}}\n".repeat(2);
+        assert!(matches!(plan.merge(&round, &empty), Err(PlanError::Mismatch(_))));
+    }
+}
