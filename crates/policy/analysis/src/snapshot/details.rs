@@ -110,7 +110,7 @@ impl AccountDetails {
     }
 
     /// Returns the account and the partition in the ARN of the first user or role.
-    pub(crate) fn owner(&self) -> Option<(AccountId, &str)> {
+    pub fn owner(&self) -> Option<(AccountId, &str)> {
         let arn = &self.user_detail_list.first().or(self.role_detail_list.first())?.arn;
         Some((AccountId::in_arn(arn)?, ArnRef::parse(arn)?.partition))
     }
