@@ -52,7 +52,7 @@ mod witness;
 pub use caller::{Caller, CallerKind};
 pub use compare::{
     AccessChange, AccessKind, CompareScope, Comparison, Coverage, Difference, DifferenceGroup,
-    OrganizationComparison, SearchLimit, compare, compare_accounts, compare_as_each_kind,
+    Loss, OrganizationComparison, SearchLimit, compare, compare_accounts, compare_as_each_kind,
     compare_organizations, compare_policies, compare_while, compare_with_resource_policy,
     isolate_policy,
 };

@@ -182,7 +182,7 @@ fn compare_reports_misspelled_actions_and_unattached_policies() {
 fn compare_summarizes_actions_and_principals() {
     let text = |edit| run(edited(&[edit]).path(), "policy compare old new").1;
     let out = text(("scps/p-protect1.json", "s3:DeleteBucket", "*"));
-    assert!(out.contains(" services; `-o json` lists them"), "{out}");
+    assert!(out.contains("newly denied: at least ") && out.contains(" services\n"), "{out}");
     assert!(out.find("role/deploy in").unwrap() < out.find("root in").unwrap(), "{out}");
     let out = text(("scps/p-protect1.json", "s3:DeleteBucket", "s3:Delete*"));
     assert!(out.contains("lose access: 2 principals; 2 more depending on"), "{out}");

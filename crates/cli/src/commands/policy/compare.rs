@@ -40,6 +40,7 @@ use crate::{
     export::is_export,
 };
 
+mod losses;
 mod organizations;
 
 /// Arguments of `tidegate policy compare`.
@@ -119,6 +120,7 @@ fn compare_and_print(
             _ => return Err(usage_error("cannot compare an account with a policy")),
         };
     let assumed = assumed.and_comparison(args.principal.as_deref());
+    let assumed = assumed.and_all(comparison.assumptions.iter().copied());
     if !print_structured(format, &assumed.add_to(to_json(&comparison)))? {
         print(&(to_text(&comparison)? + &assumed.to_text()))?;
     }
@@ -310,6 +312,7 @@ fn to_json(comparison: &Comparison) -> Json {
         "not_widened": result_json(AccessChange::Widened),
         "not_narrowed": result_json(AccessChange::Narrowed),
         "differences": comparison.differences.iter().map(difference_json).collect::<Vec<_>>(),
+        "losses": losses::to_json(&comparison.losses()),
         "limits": comparison.limits.iter().map(|limit| limit.description()).collect::<Vec<_>>(),
     })
 }
@@ -327,17 +330,13 @@ pub(crate) fn truncated_list(list: &[String]) -> String {
     }
 }
 
-/// Describes a difference. `callers` and `assumption` must already be escaped.
-fn write_difference(
+/// Describes new access. `callers` and `assumption` must already be escaped.
+fn write_gain(
     out: &mut String,
     difference: &Difference,
     callers: &str,
     assumption: Option<&str>,
 ) -> std::fmt::Result {
-    let heading = match difference.change {
-        AccessChange::Widened => "newly allowed",
-        AccessChange::Narrowed => "newly denied",
-    };
     // For a wildcard, the comparison lists only the actions that apply to its example.
     let services: BTreeSet<&str> =
         difference.actions.iter().filter_map(|action| action.split(':').next()).collect();
@@ -355,7 +354,7 @@ fn write_difference(
         }
         _ => truncated_list(&difference.actions),
     };
-    writeln!(out, "{heading}: {actions}")?;
+    writeln!(out, "newly allowed: {actions}")?;
     writeln!(out, "  on       {}", truncated_list(&difference.resources))?;
     writeln!(out, "  by       {callers}")?;
     if let Some(assumption) = assumption {
@@ -369,10 +368,17 @@ fn write_difference(
 
 fn to_text(comparison: &Comparison) -> Result<String, BoxError> {
     let mut out = String::new();
-    for difference in &comparison.differences {
-        let callers: Vec<String> = difference.callers.iter().map(ToString::to_string).collect();
-        write_difference(&mut out, difference, &truncated_list(&callers), difference.assumption)?;
+    let list = |names: &[Arc<str>]| {
+        truncated_list(&names.iter().map(ToString::to_string).collect::<Vec<_>>())
+    };
+    for gain in comparison.differences.iter().filter(|d| d.change == AccessChange::Widened) {
+        write_gain(&mut out, gain, &list(&gain.callers), gain.assumption)?;
     }
+    losses::write(&mut out, &comparison.losses(), |loss| losses::Labels {
+        resources: truncated_list(&loss.resources),
+        principals: list(&loss.principals),
+        place: None,
+    })?;
     for (arn, reason) in &comparison.unknown_principals {
         writeln!(out, "unknown for {}: {}", escape(arn), escape(&reason.to_string()))?;
     }

@@ -18,10 +18,10 @@ use super::{
     dimension::{CandidatePool, ConditionSource, template_dimensions},
     documents::{DocumentCache, policies},
     formula::Formula,
-    known::PartialRequest,
+    known::{KnownResource, PartialRequest},
     prove::{Budget, Outcome, Proof},
     satisfy::{Search, satisfy, step_limit},
-    symbolic::{SymbolicDecision, Verdict, evaluate_symbolic_with},
+    symbolic::{SymbolicRequest, Verdict, evaluate_symbolic_with},
     witness::{BaseRequest, Witness},
 };
 use crate::glob::{Glob, Step};
@@ -35,6 +35,8 @@ use tidegate_policy::{
 mod accounts;
 mod changes;
 mod contexts;
+mod location;
+mod losses;
 mod organizations;
 mod proof;
 mod result;
@@ -44,6 +46,8 @@ mod targets;
 pub use accounts::compare_accounts;
 pub(crate) use contexts::resource_policy;
 pub use contexts::{compare_as_each_kind, compare_policies, compare_with_resource_policy};
+use location::{Locations, REGION_KEY};
+pub use losses::Loss;
 pub use organizations::{
     AccessKind, DifferenceGroup, OrganizationComparison, compare_organizations,
 };
@@ -106,14 +110,16 @@ fn compare_sets(
     scope: &CompareScope,
     Effort { should_continue, lists_differences, lists_all_actions }: Effort<'_>,
 ) -> Comparison {
-    let documents = DocumentCache::new(&[old, new]);
+    let mut documents = DocumentCache::new(&[old, new]);
     let statements = statements(old).chain(statements(new)).collect();
     let changed_statements = changes::changed_statements(&documents, old, new);
     let mut comparison = Comparison::default();
     if changed_statements.as_ref().is_some_and(Vec::is_empty) {
         return comparison;
     }
-    let prover = proof::Prover::new([old, new], scope, &documents);
+    let locations = Locations::new([old, new], scope, &mut documents);
+    comparison.assumptions = locations.assumptions();
+    let prover = proof::Prover::new([old, new], scope, &documents, &locations.contradictions);
     let proofs = CHANGES.map(|change| prover.prove(change, None, &Budget::new(should_continue)));
     if proofs.iter().all(|proof| proof.outcome() == Outcome::Proved) {
         return comparison;
@@ -126,6 +132,7 @@ fn compare_sets(
         new,
         scope,
         documents: &documents,
+        locations: &locations,
         statements,
         changed_statements,
         aborted_searches,
@@ -192,6 +199,7 @@ struct Comparer<'a> {
     new: &'a PolicySet,
     scope: &'a CompareScope,
     documents: &'a DocumentCache,
+    locations: &'a Locations,
     statements: Vec<StatementRef>,
     changed_statements: Option<Vec<StatementRef>>,
     aborted_searches: Cell<usize>,
@@ -209,9 +217,9 @@ impl Comparer<'_> {
         if self.scope.coverage.is_open() {
             comparison.limits.insert(SearchLimit::Callers);
         }
-        let compiled_statements = || self.statements.iter().filter_map(compiled);
+        let statements = self.statements.iter().chain(&self.locations.contradictions);
         let (mut actions, complete) =
-            action_cells(self.catalog, compiled_statements(), self.should_continue);
+            action_cells(self.catalog, statements.filter_map(compiled), self.should_continue);
         if !complete {
             comparison.limits.insert(SearchLimit::Cells);
         }
@@ -359,14 +367,18 @@ impl Comparer<'_> {
         comparison: &mut Comparison,
         groups: &mut DifferenceGroups,
     ) {
-        let (before, after) =
-            (self.evaluate(self.old, pair).formula(), self.evaluate(self.new, pair).formula());
-        if before == after {
-            return;
-        }
-        for (change, denied, allowed) in
-            [(AccessChange::Widened, &before, &after), (AccessChange::Narrowed, &after, &before)]
-        {
+        let formulas = |known| [self.old, self.new].map(|set| self.evaluate(set, pair, known));
+        let anywhere = &formulas(None);
+        let location = self.locations.known_resource(&pair.base);
+        let located = location.as_ref().map(|known| formulas(Some(known)));
+        for change in CHANGES {
+            let is_loss = change == AccessChange::Narrowed;
+            let location = location.as_ref().filter(|_| is_loss);
+            let [before, after] = located.as_ref().filter(|_| is_loss).unwrap_or(anywhere);
+            if before == after {
+                continue;
+            }
+            let (allowed, denied) = if is_loss { (before, after) } else { (after, before) };
             let goal = Formula::all([allowed.clone(), denied.clone().negated()]);
             let search = Search {
                 base: &pair.base,
@@ -375,7 +387,13 @@ impl Comparer<'_> {
                 filter: &|_, _| true,
                 max_steps: step_limit(self.aborted_searches.get()),
             };
-            let witness = match satisfy(&goal, search) {
+            let locate = |mut witness: Witness| {
+                for (key, value) in location.iter().flat_map(|known| known.context.iter()) {
+                    witness.context.insert(key, value.clone());
+                }
+                witness
+            };
+            let witness = match satisfy(&goal, search).map(|found| found.map(locate)) {
                 Ok(Some(witness)) if self.confirms(change, &witness) => witness,
                 Ok(None) => continue,
                 // Discard witnesses that the concrete evaluator does not confirm.
@@ -385,7 +403,13 @@ impl Comparer<'_> {
                     continue;
                 }
             };
-            let witness = self.align_region(pair, change, [&before, &after], witness);
+            let witness = self.align_region(pair, change, anywhere, witness);
+            // The pool's values for a resource's organization hold only for the caller's account.
+            let keeps_none = || {
+                pair.pool.complete
+                    && !after.to_string().to_ascii_lowercase().contains("aws:resourceorg")
+                    && matches!(satisfy(after, search), Ok(None))
+            };
             let resource = witness.resource.clone();
             let verdicts = (Verdict::from(before.clone()), Verdict::from(after.clone()));
             let key = (change, verdicts.0.to_string(), verdicts.1.to_string());
@@ -394,6 +418,7 @@ impl Comparer<'_> {
                 callers: vec![Arc::clone(&pair.caller.name)],
                 before: verdicts.0,
                 after: verdicts.1,
+                is_total: is_loss && (*after == Formula::False || keeps_none()),
                 actions: Vec::new(),
                 resources: Vec::new(),
                 witness,
@@ -417,10 +442,9 @@ impl Comparer<'_> {
         &self,
         pair: &RequestClass<'_>,
         change: AccessChange,
-        formulas: [&Formula; 2],
+        formulas: &[Formula; 2],
         witness: Witness,
     ) -> Witness {
-        const KEY: &str = "aws:RequestedRegion";
         const FALLBACKS: [&str; 4] = ["us-east-1", "ap-south-1", "sa-east-1", "af-south-1"];
         let Some(arn) = ArnRef::parse(&pair.base.resource) else { return witness };
         let own = arn.region;
@@ -429,11 +453,13 @@ impl Comparer<'_> {
         }
         let in_region = |region: &str| Witness {
             resource: ArnRef { region, ..arn }.to_string(),
-            context: witness.context.clone().with(KEY, region),
+            context: witness.context.clone().with(REGION_KEY, region),
             ..witness.clone()
         };
         let requested = witness.context.iter().find_map(|(key, value)| match value {
-            tidegate_policy::Value::One(region) if key.eq_ignore_ascii_case(KEY) => Some(&**region),
+            tidegate_policy::Value::One(region) if key.eq_ignore_ascii_case(REGION_KEY) => {
+                Some(&**region)
+            }
             _ => None,
         });
         if requested.is_none() && self.confirms(change, &in_region(own)) {
@@ -442,19 +468,24 @@ impl Comparer<'_> {
         let is_equivalent = |moved: &Witness| {
             let base = BaseRequest { resource: moved.resource.clone(), ..pair.base.clone() };
             let pair = RequestClass { base, ..*pair };
-            let formula = |set| self.evaluate(set, &pair).formula();
-            self.confirms(change, moved) && [&formula(self.old), &formula(self.new)] == formulas
+            let formula = |set| self.evaluate(set, &pair, None);
+            self.confirms(change, moved) && [self.old, self.new].map(formula) == *formulas
         };
         let regions = [own].into_iter().chain(FALLBACKS).chain(requested);
         let moved = regions.map(in_region).find(is_equivalent);
         moved.unwrap_or(witness)
     }
 
-    fn evaluate(&self, set: &PolicySet, pair: &RequestClass<'_>) -> SymbolicDecision {
+    fn evaluate(
+        &self,
+        set: &PolicySet,
+        pair: &RequestClass<'_>,
+        known_resource: Option<&KnownResource>,
+    ) -> Formula {
         let base = &pair.base;
-        let request = base.query(pair.caller.open);
+        let request = SymbolicRequest { known_resource, ..base.query(pair.caller.open) };
         let globs = (literal_glob(base.action.lower()), literal_glob(&base.resource));
-        evaluate_symbolic_with(self.documents, set, &request, (&globs.0, &globs.1))
+        evaluate_symbolic_with(self.documents, set, &request, (&globs.0, &globs.1)).formula()
     }
 
     /// Returns `true` if the concrete evaluator confirms the change for `witness`.

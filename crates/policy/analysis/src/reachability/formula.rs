@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use tidegate_policy::{
     ConditionEntry, Request, StatementRef,
-    internals::{Rules, Truth},
+    internals::{Comparison, Qualifier, Rules, Truth},
     wildcard_matches,
 };
 
@@ -159,12 +159,26 @@ impl Formula {
 
     /// Returns the conjuncts (if `is_and`) or the disjuncts. Any other formula is its own only
     /// part.
-    fn parts(&self, is_and: bool) -> &[Self] {
+    pub(super) fn parts(&self, is_and: bool) -> &[Self] {
         match self {
             Self::All(parts) if is_and => parts,
             Self::Any(parts) if !is_and => parts,
             other => core::slice::from_ref(other),
         }
+    }
+
+    /// Returns the condition of a literal that compares a key with exact values, and `true` if the
+    /// key must have one of them.
+    pub(super) fn equality(&self) -> Option<(&ConditionEntry, bool)> {
+        let (Self::Is(literal) | Self::Not(literal)) = self else { return None };
+        let Predicate::Condition { entry, variables: false } = literal.predicate() else {
+            return None;
+        };
+        let operator = entry.operator;
+        let is_plain = operator.comparison == Comparison::StringEquals
+            && operator.qualifier == Qualifier::None
+            && !operator.if_exists;
+        is_plain.then_some((entry, matches!(self, Self::Is(_)) != operator.negated))
     }
 
     /// Returns `true` if the two are a literal and its negation.

@@ -1,6 +1,7 @@
 //! Partial evaluation with what is known before a request is made: the caller, and facts about
 //! the resource.
 
+use tidegate_base::AccountId;
 use tidegate_policy::{
     Context, PrincipalKind, Request, ResourceFacts,
     internals::{Condition, Key, Template, TemplatePart, Truth},
@@ -25,6 +26,8 @@ pub struct KnownResource {
     pub(crate) facts: ResourceFacts,
     /// The keys that a service derives from the resource, such as `s3:ResourceAccount`.
     pub(crate) context: Context,
+    /// The value of `aws:ResourceAccount`, for requests without the cross-account rules.
+    pub(crate) owner: Option<AccountId>,
     /// Whether the resource is a user or role whose tags are all known.
     pub(crate) has_all_tags: bool,
 }

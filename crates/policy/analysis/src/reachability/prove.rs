@@ -122,6 +122,8 @@ pub(crate) struct Query<'a> {
     pub(crate) denied_by: Option<&'a PolicySet>,
     /// An allow statement that applies to it.
     pub(crate) statement: Option<&'a StatementRef>,
+    /// Allow statements that do not apply to it.
+    pub(crate) excluded_statements: &'a [StatementRef],
     /// Lowercase patterns, one of which matches the action. Empty for any action.
     pub(crate) actions: &'a [Glob],
     /// Patterns, one of which matches the resource. Empty for any resource.
@@ -145,6 +147,7 @@ impl<'a> Query<'a> {
             allowed_by,
             denied_by: None,
             statement: None,
+            excluded_statements: &[],
             actions: &[],
             resources: &[],
             excluded: &[],
@@ -197,6 +200,7 @@ impl<'a> Query<'a> {
         allows(self.allowed_by)
             && !self.denied_by.is_some_and(allows)
             && self.statement.is_none_or(|statement| allows_witness(statement, witness))
+            && !self.excluded_statements.iter().any(|found| allows_witness(found, witness))
             && !self.excluded.iter().any(is_true)
     }
 }

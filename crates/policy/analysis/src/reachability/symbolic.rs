@@ -160,10 +160,12 @@ pub(crate) fn evaluate_symbolic_with(
     (action, resource): (&Glob, &Glob),
 ) -> SymbolicDecision {
     let any_action = Action::placeholder();
-    let KnownResource { facts, context, .. } = query.known_resource.cloned().unwrap_or_default();
+    let KnownResource { facts, context, owner, .. } =
+        query.known_resource.cloned().unwrap_or_default();
     let facts = ResourceFacts { policy_must_allow: query.policy_must_allow, ..facts };
     let mut request = Request::new(query.principal, &any_action, "*", &context);
     request.resource_account = query.resource_account;
+    request.owner = owner;
     request.resource_facts = Some(&facts);
     let known =
         PartialRequest { request: &request, open: query.open, resource: query.known_resource };

@@ -16,14 +16,12 @@ use tidegate_policy_analysis::{
     Finding,
     export::{ExportedPolicy, OrganizationExport},
     lint_text_with,
-    reachability::{
-        AccessChange, AccessKind, DifferenceGroup, OrganizationComparison, compare_organizations,
-    },
+    reachability::{AccessChange, AccessKind, OrganizationComparison, compare_organizations},
 };
 
 use super::{
-    CHANGES, CompareArgs, Outcomes, change_name, check_outsider, difference_json,
-    reject_policy_flags, truncated_list, write_difference,
+    CHANGES, CompareArgs, Outcomes, change_name, check_outsider, difference_json, losses,
+    reject_policy_flags, truncated_list, write_gain,
 };
 use crate::{
     BoxError,
@@ -35,6 +33,8 @@ use crate::{
 
 /// Maximum lines of principals for one difference in text output.
 const PRINCIPAL_LINES_MAX: usize = 20;
+/// The same limit for a possible loss.
+const POSSIBLE_LINES_MAX: usize = 3;
 
 /// Prints the comparison, and returns the outcome for each of [`CHANGES`].
 pub(super) fn run(
@@ -57,6 +57,7 @@ pub(super) fn run(
     let result = compare_organizations([&old.compiled, &new.compiled], only, services);
     let assumed =
         Assumptions::for_organization(&new.compiled).and_versions(accounts()).and_comparison(only);
+    let assumed = assumed.and_all(result.assumptions.iter().copied());
     let gaps = Gaps(Some(old.compiled.unread.into_iter().chain(new.compiled.unread).collect()));
     let findings = lint_changed(&old.export, &new.export, &Catalog::new(services));
     let unattached = new.export.policies.iter().filter(|policy| {
@@ -127,7 +128,7 @@ fn to_json<'a>(
         let mut entry = difference_json(&group.difference);
         if let Value::Object(members) = &mut entry {
             members.insert("access".into(), access.into());
-            members.insert("assumption".into(), assumption(group).into());
+            members.insert("assumption".into(), group.assumption().into());
             members.insert("resource_accounts".into(), ids(&group.resource_accounts));
         }
         entry
@@ -140,6 +141,7 @@ fn to_json<'a>(
         "not_widened": {"result": result.outcome(AccessChange::Widened).name()},
         "not_narrowed": {"result": result.outcome(AccessChange::Narrowed).name()},
         "differences": differences.collect::<Value>(),
+        "losses": losses::to_json(&result.losses()),
         "unknown": unknown.collect::<Value>(),
         "findings": findings.collect::<Value>(),
         "unattached_policies": unattached.map(|policy| policy.name.as_str()).collect::<Value>(),
@@ -148,35 +150,35 @@ fn to_json<'a>(
     })
 }
 
-/// Returns the policy outside the export that a difference depends on.
-fn assumption(group: &DifferenceGroup) -> Option<&'static str> {
-    match group.kind {
-        AccessKind::ResourcePolicy | AccessKind::AnyCaller => {
-            Some("only with a resource policy that allows it")
-        }
-        _ => group.difference.assumption,
-    }
-}
-
 fn to_text(
     result: &OrganizationComparison,
     export: &OrganizationExport,
 ) -> Result<String, BoxError> {
     let mut out = String::new();
-    for group in &result.groups {
-        let mut by = principal_lines(&group.difference.callers, export).join("\n           ");
-        let mut applies = assumption(group).map(str::to_owned);
-        match group.kind {
-            AccessKind::AnyCaller => by.insert_str(0, "callers such as "),
-            AccessKind::OwnAccount => applies = Some("in the principal's own account".to_owned()),
-            _ => {}
-        }
-        if let (Some(applies), false) = (&mut applies, group.resource_accounts.is_empty()) {
-            write!(applies, ", in {}", account_list(&group.resource_accounts, export))?;
-        }
-        write_difference(&mut out, &group.difference, &by, applies.as_deref())?;
+    let by = |kind: &AccessKind, principals: &[Arc<str>], lines_max: usize| {
+        let prefix = if *kind == AccessKind::AnyCaller { "callers such as " } else { "" };
+        format!("{prefix}{}", principal_lines(principals, export, lines_max).join("\n           "))
+    };
+    let place = |kind: &AccessKind, owners: &BTreeSet<AccountId>| match kind {
+        AccessKind::OwnAccount => Some("in the principal's own account".to_owned()),
+        _ => (!owners.is_empty()).then(|| format!("in {}", account_list(owners, export))),
+    };
+    for group in result.groups.iter().filter(|g| g.difference.change == AccessChange::Widened) {
+        let parts =
+            [group.assumption().map(str::to_owned), place(&group.kind, &group.resource_accounts)];
+        let applies = parts.into_iter().flatten().reduce(|a, b| format!("{a}, {b}"));
+        let callers = by(&group.kind, &group.difference.callers, PRINCIPAL_LINES_MAX);
+        write_gain(&mut out, &group.difference, &callers, applies.as_deref())?;
         out.push('\n');
     }
+    losses::write(&mut out, &result.losses(), |loss| {
+        let lines_max = if loss.is_certain { PRINCIPAL_LINES_MAX } else { POSSIBLE_LINES_MAX };
+        losses::Labels {
+            resources: truncated_list(&loss.resources),
+            principals: by(&loss.kind, &loss.principals, lines_max),
+            place: place(&loss.kind, &loss.resource_accounts),
+        }
+    })?;
     if !result.limits.is_empty() {
         let limits: Vec<&str> = result.limits.iter().map(|limit| limit.description()).collect();
         writeln!(out, "there may be more examples: {}", limits.join(", "))?;
@@ -201,21 +203,33 @@ fn to_text(
 
 /// Counts the principals that have a change.
 fn summary(result: &OrganizationComparison, change: AccessChange) -> String {
-    let (mut certain, mut possible, mut has_any_caller) = (BTreeSet::new(), BTreeSet::new(), false);
+    let (mut certain, mut conditional, mut assumed) = (Vec::new(), Vec::new(), Vec::new());
+    let mut has_any_caller = false;
     for group in result.groups.iter().filter(|group| group.difference.change == change) {
-        match (&group.kind, assumption(group)) {
+        let found = &group.difference;
+        match (&group.kind, group.assumption()) {
             (AccessKind::AnyCaller, _) => has_any_caller = true,
-            (_, Some(_)) => possible.extend(&group.difference.callers),
-            (_, None) => certain.extend(&group.difference.callers),
+            (_, Some(_)) => assumed.extend(&found.callers),
+            _ if change == AccessChange::Narrowed && !found.is_total => {
+                conditional.extend(&found.callers)
+            }
+            _ => certain.extend(&found.callers),
         }
     }
-    let count = |number| (number > 0).then(|| pluralize(number, "principal", "principals"));
-    let mut parts = Vec::from_iter(count(certain.len()));
-    let possible = match possible.difference(&certain).count() {
-        more @ 1.. if !certain.is_empty() => Some(format!("{more} more")),
-        number => count(number),
-    };
-    parts.extend(possible.map(|count| format!("{count} depending on policies outside the export")));
+    let (mut parts, mut seen) = (Vec::<String>::new(), BTreeSet::<&Arc<str>>::new());
+    for (principals, suffix) in [
+        (certain, ""),
+        (conditional, " under a condition"),
+        (assumed, " depending on policies outside the export"),
+    ] {
+        match principals.into_iter().filter(|arn| seen.insert(*arn)).count() {
+            0 => {}
+            count if parts.is_empty() => {
+                parts.push(pluralize(count, "principal", "principals") + suffix)
+            }
+            count => parts.push(format!("{count} more{suffix}")),
+        }
+    }
     parts.extend(has_any_caller.then(|| "callers that resource policies allow".to_owned()));
     if result.unknown.keys().any(|(_, unknown)| *unknown == change) {
         let text = if parts.is_empty() { "none found, but some are" } else { "others are" };
@@ -225,7 +239,11 @@ fn summary(result: &OrganizationComparison, change: AccessChange) -> String {
 }
 
 /// Lists principals by name, since most roles exist in many accounts.
-fn principal_lines(principals: &[Arc<str>], export: &OrganizationExport) -> Vec<String> {
+fn principal_lines(
+    principals: &[Arc<str>],
+    export: &OrganizationExport,
+    lines_max: usize,
+) -> Vec<String> {
     let (mut by_name, mut outside) = (BTreeMap::<&str, BTreeSet<AccountId>>::new(), Vec::new());
     for arn in principals {
         let account = AccountId::in_arn(arn).filter(|id| export.accounts.contains_key(id));
@@ -237,10 +255,10 @@ fn principal_lines(principals: &[Arc<str>], export: &OrganizationExport) -> Vec<
     let mut lines = Vec::from_iter((!outside.is_empty()).then(|| truncated_list(&outside)));
     let mut by_name = Vec::from_iter(by_name);
     by_name.sort_by_key(|(name, _)| *name == "root");
-    for (name, accounts) in by_name.iter().take(PRINCIPAL_LINES_MAX) {
+    for (name, accounts) in by_name.iter().take(lines_max) {
         lines.push(format!("{} in {}", escape(name), account_list(accounts, export)));
     }
-    let omitted: usize = by_name.iter().skip(PRINCIPAL_LINES_MAX).map(|(_, ids)| ids.len()).sum();
+    let omitted: usize = by_name.iter().skip(lines_max).map(|(_, ids)| ids.len()).sum();
     lines.extend((omitted > 0).then(|| format!("and {omitted} more; `-o json` lists all")));
     lines
 }

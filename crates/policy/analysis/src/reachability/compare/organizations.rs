@@ -18,12 +18,12 @@ use self::{
     report::{Collector, Subject},
 };
 use super::{
-    CHANGES, CompareScope, Comparison, Coverage, SearchLimit,
+    AccessChange, CHANGES, CompareScope, Comparison, Coverage, SearchLimit,
     accounts::{Trust, outsider_scope, unknown_principals, uses_resource_tag},
     compare, compare_accounts, compare_all_actions, resource_policy,
 };
 use crate::{
-    reachability::{simplify::has_deny, who_can::foreign_set},
+    reachability::{Formula, Verdict, simplify::has_deny, who_can::foreign_set},
     snapshot::{Account, Member, PolicyLevels, Snapshot},
     used_keys::keys,
 };
@@ -205,6 +205,16 @@ fn depends_on_changed_attributes(
     let names_id = |policy: &Arc<CompiledPolicy>| ids.iter().any(|id| policy.text().contains(id));
     owner.has_new_tags && tests_tags()
         || old_id != new_id && (trust().any(names_id) || owner.rcps().any(names_id))
+}
+
+/// Returns `true` if `verdict` allows only principals in the organization `id`.
+fn requires_membership(verdict: &Verdict, id: &str) -> bool {
+    let Verdict::When(formula) = verdict else { return false };
+    formula.parts(true).iter().filter_map(Formula::equality).any(|(entry, is_required)| {
+        is_required
+            && Key::new(&entry.key) == Key::PrincipalOrgId
+            && entry.values.iter().all(|value| &**value == id)
+    })
 }
 
 struct Comparer<'a> {
@@ -412,6 +422,11 @@ impl Comparer<'_> {
                     other.id() != own.id() && !other.paths().iter().any(|p| p.starts_with(own.id()))
                 })
             });
+            for found in
+                result.differences.iter_mut().filter(|d| d.change == AccessChange::Narrowed)
+            {
+                found.is_total |= requires_membership(&found.after, own.id());
+            }
         }
         self.found.add(Subject::Entity(role.arn), &kind, &Rc::new(result), &CHANGES);
     }

@@ -17,7 +17,7 @@ use crate::{
         documents::DocumentCache,
         known::Unknowns,
         prove::{Budget, CallerClass, Proof, Query, all_classes, allows_witness},
-        symbolic::evaluate_witness,
+        symbolic::{Verdict, evaluate_witness},
         witness::Witness,
     },
 };
@@ -54,6 +54,8 @@ pub(super) struct Prover<'a> {
     new: &'a PolicySet,
     scope: &'a CompareScope,
     documents: &'a DocumentCache,
+    /// Statements that match the requests that cannot be lost, because nobody can make them.
+    contradictions: &'a [StatementRef],
     classes: Option<Vec<CallerClass>>,
     actions: Vec<Glob>,
     resources: Vec<Glob>,
@@ -64,6 +66,7 @@ impl<'a> Prover<'a> {
         [old, new]: [&'a PolicySet; 2],
         scope: &'a CompareScope,
         documents: &'a DocumentCache,
+        contradictions: &'a [StatementRef],
     ) -> Self {
         let mut classes = if scope.coverage == Coverage::Listed {
             Some(scope.callers.iter().cloned().map(CallerClass::from).collect())
@@ -75,7 +78,7 @@ impl<'a> Prover<'a> {
         }
         let actions = scope.service.iter().map(|name| Glob::new(&format!("{name}:*"))).collect();
         let resources = scope.resource.iter().map(|resource| literal_glob(resource)).collect();
-        Self { old, new, scope, documents, classes, actions, resources }
+        Self { old, new, scope, documents, contradictions, classes, actions, resources }
     }
 
     /// Searches for a request with this change, to which `statement` applies if it is given.
@@ -90,6 +93,10 @@ impl<'a> Prover<'a> {
         let query = Query {
             denied_by: Some(denied_by),
             statement,
+            excluded_statements: match change {
+                AccessChange::Widened => &[],
+                AccessChange::Narrowed => self.contradictions,
+            },
             actions: &self.actions,
             resources: &self.resources,
             owner: self.scope.owner,
@@ -167,6 +174,9 @@ impl<'a> Prover<'a> {
             callers: vec![name],
             before: verdict(self.old),
             after: verdict(self.new),
+            is_total: change == AccessChange::Narrowed
+                && witness.owner.is_none()
+                && verdict(self.new) == Verdict::Never,
             actions: vec![witness.action.to_string()],
             resources: vec![witness.resource.clone()],
             witness,

@@ -30,6 +30,8 @@ pub struct Difference {
     pub before: Verdict,
     /// When the new version allows them.
     pub after: Verdict,
+    /// True for a loss of all these requests, whatever their context.
+    pub is_total: bool,
     /// The affected catalog actions, or one example if none are in the catalog.
     pub actions: Vec<String>,
     /// One example of each class of affected resources.
@@ -131,6 +133,8 @@ pub struct Comparison {
     pub limits: BTreeSet<SearchLimit>,
     /// The users and roles that could not be compared, by ARN.
     pub unknown_principals: BTreeMap<Arc<str>, Unknown>,
+    /// The facts about AWS that the result relies on, to be shown with it.
+    pub assumptions: BTreeSet<&'static str>,
     /// The changes that are not proved to be absent, other than by a difference, and why.
     pub(super) unproved: BTreeMap<AccessChange, SearchLimit>,
 }
@@ -145,6 +149,7 @@ impl Comparison {
     pub fn merge(&mut self, other: Self) {
         self.differences.extend(other.differences);
         self.limits.extend(other.limits.into_iter().chain(other.unproved.values().copied()));
+        self.assumptions.extend(other.assumptions);
         self.unproved.extend(other.unproved);
         self.unknown_principals.extend(other.unknown_principals);
     }

@@ -119,6 +119,9 @@ pub(super) fn build<'a>(
             goal.push(builder.any(each));
         }
     }
+    for found in query.excluded_statements {
+        goal.push(!builder.applies(found)?);
+    }
     for entry in query.excluded {
         goal.push(!builder.condition(entry, true, Truth::True)?);
     }

@@ -40,6 +40,18 @@ pub struct DifferenceGroup {
     pub resource_accounts: BTreeSet<AccountId>,
 }
 
+impl DifferenceGroup {
+    /// Returns the policy outside the export that the difference depends on.
+    pub fn assumption(&self) -> Option<&'static str> {
+        match self.kind {
+            AccessKind::ResourcePolicy | AccessKind::AnyCaller => {
+                Some("only with a resource policy that allows it")
+            }
+            _ => self.difference.assumption,
+        }
+    }
+}
+
 /// The result of [`super::compare_organizations`].
 #[derive(Clone, Debug, Default)]
 pub struct OrganizationComparison {
@@ -51,6 +63,8 @@ pub struct OrganizationComparison {
     pub moved: BTreeSet<AccountId>,
     /// Reasons why `groups` may lack further examples.
     pub limits: BTreeSet<SearchLimit>,
+    /// See [`Comparison::assumptions`].
+    pub assumptions: BTreeSet<&'static str>,
 }
 
 impl OrganizationComparison {
@@ -133,6 +147,7 @@ impl Collector {
             Subject::Entity(arn) => (*arn, None, None),
             Subject::Resources(owner) => (owner.as_str(), None, Some(*owner)),
         };
+        self.report.assumptions.extend(&comparison.assumptions);
         for &change in changes {
             if let Some(reason) = comparison.unknown_reason(change) {
                 let subjects = self.report.unknown.entry((reason.description(), change));
