@@ -19,6 +19,7 @@ mod scenario;
 mod services;
 mod simulate;
 mod test;
+mod trail;
 mod what_can;
 mod who_can;
 

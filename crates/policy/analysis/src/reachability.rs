@@ -43,10 +43,10 @@ pub(crate) mod prove;
 mod registered;
 mod satisfy;
 pub(crate) mod simplify;
-mod symbolic;
+pub(crate) mod symbolic;
 pub(crate) mod values;
 mod what_can;
-mod who_can;
+pub(crate) mod who_can;
 mod witness;
 
 pub use caller::{Caller, CallerKind};

@@ -21,7 +21,8 @@ use tidegate_policy_analysis::{
         AccessChange, CompareScope, Comparison, Difference, Outcome, SearchLimit, Witness,
         compare_accounts, compare_as_each_kind,
     },
-    snapshot::Account,
+    snapshot::{Account, Snapshot},
+    trail::Report,
 };
 
 use super::{
@@ -29,6 +30,7 @@ use super::{
     account::{self, AccountContextArgs},
     assumptions::Assumptions,
     files,
+    trail::{self, TrailArgs},
     who_can::verdict_json,
 };
 use crate::{
@@ -65,6 +67,8 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_enum, default_value = "widened", value_name = "DIFFERENCE")]
     fail_on: FailOn,
     #[command(flatten)]
+    trail: TrailArgs,
+    #[command(flatten)]
     context: AccountContextArgs,
 }
 
@@ -79,6 +83,8 @@ enum FailOn {
     Narrowed,
     /// Any difference
     Different,
+    /// A call in the --trail files is newly denied
+    Broken,
 }
 
 const CHANGES: [AccessChange; 2] = [AccessChange::Widened, AccessChange::Narrowed];
@@ -89,7 +95,11 @@ pub(crate) fn run(
     services: &ServiceDefinitions,
     format: OutputFormat,
 ) -> Result<ExitCode, BoxError> {
-    let ([widened, narrowed], is_partial) = if is_export(&args.old) || is_export(&args.new) {
+    if args.fail_on == FailOn::Broken && !args.trail.is_given() {
+        return Err(usage_error("--fail-on broken requires --trail"));
+    }
+    let ([widened, narrowed], is_partial, replay) = if is_export(&args.old) || is_export(&args.new)
+    {
         organizations::run(args, services, format)?
     } else {
         compare_and_print(args, services, format)?
@@ -99,13 +109,18 @@ pub(crate) fn run(
         FailOn::Widened => &[widened],
         FailOn::Narrowed => &[narrowed],
         FailOn::Different => &[widened, narrowed],
+        FailOn::Broken => match &replay {
+            Some(report) if report.has_broken_calls() => &[Outcome::Refuted],
+            Some(report) if !report.has_unknown() => &[Outcome::Proved],
+            _ => &[Outcome::Unknown],
+        },
     };
     let has_unknown = checked.contains(&Outcome::Unknown) || checked.is_empty() && is_partial;
     Ok(CheckStatus { has_finding: checked.contains(&Outcome::Refuted), has_unknown }.exit_code())
 }
 
-/// The outcome for each of [`CHANGES`], and whether any part of the comparison is unknown.
-type Outcomes = ([Outcome; 2], bool);
+/// The outcome for each of [`CHANGES`], whether any of the comparison is unknown, and the replay.
+type Outcomes = ([Outcome; 2], bool, Option<Report>);
 
 /// Compares two policies or accounts.
 fn compare_and_print(
@@ -113,24 +128,30 @@ fn compare_and_print(
     services: &ServiceDefinitions,
     format: OutputFormat,
 ) -> Result<Outcomes, BoxError> {
-    let (comparison, assumed) =
+    let ((comparison, assumed), replay) =
         match (account::is_account(&args.old)?, account::is_account(&args.new)?) {
             (true, true) => compare_account_files(args, services)?,
-            (false, false) => compare_policy_files(args, services)?,
+            (false, false) => (compare_policy_files(args, services)?, None),
             _ => return Err(usage_error("cannot compare an account with a policy")),
         };
     let assumed = assumed.and_comparison(args.principal.as_deref());
+<<<<<<< HEAD
     let assumed = assumed.and_all(comparison.assumptions.iter().copied());
     if !print_structured(format, &assumed.add_to(to_json(&comparison)))? {
+=======
+    let json = trail::add_to(to_json(&comparison), replay.as_ref());
+    if !print_structured(format, &assumed.add_to(json))? {
+>>>>>>> 193abacf (analysis: replay logged calls against a change)
         print(&(to_text(&comparison)? + &assumed.to_text()))?;
+        print(&trail::to_text(replay.as_ref()))?;
     }
-    Ok((CHANGES.map(|change| comparison.outcome(change)), comparison.has_unknown()))
+    Ok((CHANGES.map(|change| comparison.outcome(change)), comparison.has_unknown(), replay))
 }
 
 fn compare_account_files(
     args: &CompareArgs,
     services: &ServiceDefinitions,
-) -> Result<(Comparison, Assumptions), BoxError> {
+) -> Result<((Comparison, Assumptions), Option<Report>), BoxError> {
     reject_policy_flags(args)?;
     let (old, new) = (args.context.read(&args.old)?, args.context.read(&args.new)?);
     account::require_organization(&new)?;
@@ -143,7 +164,9 @@ fn compare_account_files(
         check_outsider(arn)?;
     }
     let assumed = Assumptions::for_account(&new).and_versions([&old, &new]);
-    Ok((compare_accounts(&old, &new, only), assumed))
+    let comparison = compare_accounts(&old, &new, only);
+    let replay = args.trail.replay_for([old, new].map(Snapshot::from).each_ref(), true, only)?;
+    Ok(((comparison, assumed), replay))
 }
 
 fn reject_policy_flags(args: &CompareArgs) -> Result<(), BoxError> {
@@ -172,6 +195,9 @@ fn compare_policy_files(
     args: &CompareArgs,
     services: &ServiceDefinitions,
 ) -> Result<(Comparison, Assumptions), BoxError> {
+    if args.trail.is_given() {
+        return Err(usage_error("--trail applies only to accounts and organizations"));
+    }
     if args.context.is_given() {
         let message = "--account-id, --org, --scp and --rcp do not apply to policy files";
         return Err(usage_error(message));

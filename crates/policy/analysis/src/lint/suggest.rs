@@ -10,12 +10,16 @@ const API_NAMES: &str = include_str!("../../data/api-names.txt");
 /// Returns the action of `service` that the unknown `name` stands for: the one that authorizes the
 /// API operation of that name, or else the [`nearest`].
 pub(crate) fn intended_action<'a>(service: &'a Service<'_>, name: &str) -> Option<&'a str> {
+    operation_action(service.prefix, name)
+        .or_else(|| nearest(name, service.actions().iter().map(|action| action.name)))
+}
+
+/// Returns the action that authorizes an API operation which is not itself an action.
+pub(crate) fn operation_action(prefix: &str, name: &str) -> Option<&'static str> {
     let mut rows = API_NAMES
         .lines()
-        .filter_map(|line| line.strip_prefix(service.prefix)?.strip_prefix(':')?.split_once(' '));
-    rows.find(|(operation, _)| operation.eq_ignore_ascii_case(name))
-        .map(|(_, action)| action)
-        .or_else(|| nearest(name, service.actions().iter().map(|action| action.name)))
+        .filter_map(|line| line.strip_prefix(prefix)?.strip_prefix(':')?.split_once(' '));
+    rows.find(|(operation, _)| operation.eq_ignore_ascii_case(name)).map(|(_, action)| action)
 }
 
 /// Returns the known name that is one typo away from `name`, ignoring case, if there is exactly

@@ -142,7 +142,7 @@ impl Caller {
         }
     }
 
-    fn without_account(kind: CallerKind, principal: Principal) -> Self {
+    pub(crate) fn without_account(kind: CallerKind, principal: Principal) -> Self {
         Self { kind, name: Arc::clone(&principal.arn), principal, open: Unknowns::Session }
     }
 

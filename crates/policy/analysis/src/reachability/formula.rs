@@ -142,18 +142,22 @@ impl Formula {
 
     /// Substitutes a concrete lowercase action and simplifies.
     pub(crate) fn specialize_action(&self, action: &str) -> Self {
-        let known = |literal: &Literal| match &literal.predicate {
+        self.substitute(&|literal| match &literal.predicate {
             Predicate::Action(pattern) => {
                 Some(wildcard_matches(&pattern.to_ascii_lowercase(), action))
             }
             _ => None,
-        };
+        })
+    }
+
+    /// Replaces the literals whose value is `known` and simplifies.
+    pub(crate) fn substitute(&self, known: &impl Fn(&Literal) -> Option<bool>) -> Self {
         match self {
             Self::True | Self::False => self.clone(),
             Self::Is(literal) => known(literal).map_or_else(|| self.clone(), Self::from),
             Self::Not(literal) => known(literal).map_or_else(|| self.clone(), |is| (!is).into()),
-            Self::All(parts) => Self::all(parts.iter().map(|part| part.specialize_action(action))),
-            Self::Any(parts) => Self::any(parts.iter().map(|part| part.specialize_action(action))),
+            Self::All(parts) => Self::all(parts.iter().map(|part| part.substitute(known))),
+            Self::Any(parts) => Self::any(parts.iter().map(|part| part.substitute(known))),
         }
     }
 

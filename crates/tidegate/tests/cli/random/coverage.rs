@@ -47,6 +47,9 @@ const PRESENTATION_FLAGS: &[&str] =
 /// `test_service_definitions.py` covers `--online`.
 const CLUSTER_FLAGS: &[&str] = &["--registry", "--online"];
 
+/// The flags that read logs. `test_trail.py` covers them.
+const LOG_FLAGS: &[&str] = &["--trail"];
+
 #[derive(Default)]
 pub(super) struct Coverage {
     /// Entries such as `compare --kind`.
@@ -78,6 +81,7 @@ impl Coverage {
                 let entry = format!("{name} {flag}");
                 let is_exempt = flag == "--help"
                     || CLUSTER_FLAGS.contains(&flag.as_str())
+                    || LOG_FLAGS.contains(&flag.as_str())
                     || PRESENTATION_FLAGS.contains(&entry.as_str());
                 if !is_exempt && !self.flags.contains(&entry) {
                     missing.push(entry);

@@ -27,7 +27,7 @@ use crate::{
     BoxError,
     commands::{
         output::{OutputFormat, print, print_structured},
-        policy::{assumptions::Assumptions, files::pluralize, organization::Gaps},
+        policy::{assumptions::Assumptions, files::pluralize, organization::Gaps, trail},
     },
 };
 
@@ -54,6 +54,7 @@ pub(super) fn run(
             check_outsider(arn)?;
         }
     }
+    let replay = args.trail.replay_for([&old.compiled, &new.compiled], true, only)?;
     let result = compare_organizations([&old.compiled, &new.compiled], only, services);
     let assumed =
         Assumptions::for_organization(&new.compiled).and_versions(accounts()).and_comparison(only);
@@ -74,11 +75,12 @@ pub(super) fn run(
             writeln!(text, "note: `{name}` has no effect until you add it to attachments.txt")?;
         }
         print(&(text + &assumed.to_text() + &gaps.to_text()))?;
+        print(&trail::to_text(replay.as_ref()))?;
     } else {
         let json = assumed.add_to(to_json(&result, &findings, unattached));
-        print_structured(format, &gaps.add_to(json))?;
+        print_structured(format, &gaps.add_to(trail::add_to(json, replay.as_ref())))?;
     }
-    Ok((CHANGES.map(|change| result.outcome(change)), !result.unknown.is_empty()))
+    Ok((CHANGES.map(|change| result.outcome(change)), !result.unknown.is_empty(), replay))
 }
 
 /// Returns the errors and unknown names in new, edited and newly attached SCPs and RCPs.
