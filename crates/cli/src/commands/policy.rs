@@ -116,7 +116,11 @@ impl PolicyCommand {
             | Self::Escalation(WithServices { services, .. })
             | Self::Test(WithServices { services, .. })
             | Self::External(WithServices { services, .. }) => Some(services),
-            Self::Check(_) | Self::Review(_) | Self::ExportScript | Self::ContextKeys(_) | Self::Generate(_) => None,
+            Self::Check(_)
+            | Self::Review(_)
+            | Self::ExportScript
+            | Self::ContextKeys(_)
+            | Self::Generate(_) => None,
         }
     }
 }

@@ -10,11 +10,8 @@
 //! | find access granted outside an account | [`reachability::external_access`] |
 //! | compare two versions of a policy | [`reachability::compare`] |
 //! | find privilege escalation paths | [`escalation::search()`] |
-<<<<<<< HEAD
 //! | review a proposed change | [`review::review`] |
-=======
 //! | find the logged calls that a change denies | [`trail::Replayer`] |
->>>>>>> 193abacf (analysis: replay logged calls against a change)
 //! | describe the accounts to analyze | [`snapshot::Snapshot`] |
 //! | read a copy of an AWS organization | [`export::OrganizationExport`] |
 //! | run IAM Access Analyzer's custom policy checks | [`checks`] |

@@ -58,7 +58,7 @@ pub struct Review {
 pub fn review(change: &Change, now: UnixMillis) -> Review {
     let mut sensitive = change.sensitive.clone();
     let literal = [&change.before, &change.after].map(|s| reading::literal(s, &mut sensitive));
-    let known = unreadable::remove(&literal, &sensitive);
+    let mut known = unreadable::remove(&literal, &sensitive);
     let partial = &change.partial | &known.partial;
     let mut drafts = examine(change, &known.snapshots, &partial, now);
     if let Some(widest) = reading::widest(&known.snapshots, &mut sensitive) {
@@ -73,7 +73,7 @@ pub fn review(change: &Change, now: UnixMillis) -> Review {
             draft.undecided()
         }));
     }
-    drafts.extend(guardrails::examine(change, &known.snapshots));
+    drafts.extend(guardrails::examine(change, &known.snapshots, &mut known.assumptions));
     drafts.extend(known.drafts);
     drafts.extend(change.gaps.iter().map(Draft::from));
     drafts.sort_by_key(|draft| draft.kind);
@@ -103,6 +103,8 @@ fn examine(
     let [_, after] = snapshots;
     indirect::promote(&mut drafts, after, &administrators);
     // The finding for an administrator already lists its statements.
-    drafts.retain(|d| d.kind != Kind::Access || d.resource.is_some() || !gained.contains(&d.principal));
+    drafts.retain(|d| {
+        d.kind != Kind::Access || d.resource.is_some() || !gained.contains(&d.principal)
+    });
     drafts
 }

@@ -75,10 +75,13 @@ pub fn apply(resources: Resources, base: Base) -> Result<Change, ApplyError> {
         }
         Base::Organization(export) => {
             let exports = member_exports(&export, &instances)?;
+            let read = export.accounts.iter().filter(|(_, account)| account.details.is_ok());
+            change.exported.extend(read.map(|(id, _)| id));
             (export.snapshot(|_| true)?, exports, Tree::of_export(&export, &mut facts))
         }
     };
     for (id, details) in &exports {
+        change.exported.insert(*id);
         details::import(*id, details, &mut facts);
     }
     let edits = instances.iter().map(|resource| read(resource, &instances)).collect();

@@ -8,15 +8,10 @@
 //! - A value that is not known is a placeholder. It is never omitted or guessed.
 //! - A changed attribute that holds a policy is either in the snapshots or reported as a gap.
 
-<<<<<<< HEAD
+mod accounts;
 mod plan;
 mod resource;
 
-pub use plan::{Plan, PlanError, SecondPlan};
-=======
-mod accounts;
-mod resource;
-
 pub use accounts::{ApplyError, Base, apply};
->>>>>>> 60df669d (terraform: apply a plan's resources to accounts)
+pub use plan::{Plan, PlanError, SecondPlan};
 pub use resource::{Resource, Resources};

@@ -136,9 +136,12 @@ impl AccountContextArgs {
 
     /// Returns `true` if any of these arguments is given.
     pub(super) fn is_given(&self) -> bool {
-        self.account_id.is_some()
-            || self.org.is_some()
-            || !(self.scp.is_empty() && self.rcp.is_empty())
+        self.account_id.is_some() || self.describes_organization()
+    }
+
+    /// Returns `true` if `--org`, `--scp` or `--rcp` is given.
+    pub(super) fn describes_organization(&self) -> bool {
+        self.org.is_some() || !(self.scp.is_empty() && self.rcp.is_empty())
     }
 
     /// Returns an account with no principals.

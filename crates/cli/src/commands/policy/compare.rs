@@ -135,13 +135,9 @@ fn compare_and_print(
             _ => return Err(usage_error("cannot compare an account with a policy")),
         };
     let assumed = assumed.and_comparison(args.principal.as_deref());
-<<<<<<< HEAD
     let assumed = assumed.and_all(comparison.assumptions.iter().copied());
-    if !print_structured(format, &assumed.add_to(to_json(&comparison)))? {
-=======
     let json = trail::add_to(to_json(&comparison), replay.as_ref());
     if !print_structured(format, &assumed.add_to(json))? {
->>>>>>> 193abacf (analysis: replay logged calls against a change)
         print(&(to_text(&comparison)? + &assumed.to_text()))?;
         print(&trail::to_text(replay.as_ref()))?;
     }

@@ -9,7 +9,9 @@ use std::{
 };
 
 use tidegate_base::text::escape_multiline;
-use tidegate_policy_analysis::review::{Acceptance, Change, Finding, Kind, UNKNOWN_ACCOUNT, review};
+use tidegate_policy_analysis::review::{
+    Acceptance, Change, Finding, Kind, UNKNOWN_ACCOUNT, review,
+};
 use tidegate_terraform::{Base, Plan};
 
 use self::{
@@ -114,21 +116,19 @@ pub(super) async fn run(args: &ReviewArgs, format: OutputFormat) -> Result<ExitC
         return Err(usage_error("--format cannot be combined with --output"));
     }
     let fails_on_broken = args.fail_on.contains(&FailOn::Broken);
+    if fails_on_broken && !args.trail.is_given() {
+        return Err(usage_error("--fail-on broken requires --trail"));
+    }
     let mut accepted = args.accepted.as_deref().map(read_accepted).transpose()?.unwrap_or_default();
     let change = read_change(args).await?;
     let mut replay = args.trail.replay([&change.before, &change.after], change.is_complete())?;
-    if fails_on_broken && replay.is_none() {
-        return Err(usage_error("--fail-on broken requires --trail"));
-    }
     let review = review(&change, clock::now());
     if let Some(path) = args.accepted.as_deref().filter(|_| args.update_accepted) {
         let failing = review.findings.iter().filter(|finding| args.fails_on(finding.kind));
         update_accepted(path, &mut accepted, failing)?;
     }
-    for call in replay.iter_mut().flat_map(|replay| &mut replay.broken) {
-        for text in [&mut call.principal, &mut call.resource] {
-            *text = review.redactor.prose(text);
-        }
+    if let Some(replay) = &mut replay {
+        replay.redact(|text| review.redactor.prose(text));
     }
     let rows = review.findings.into_iter().map(|finding| {
         let accepted = accepted.iter().any(|entry| entry.accepts(&finding));
@@ -154,9 +154,11 @@ async fn read_change(args: &ReviewArgs) -> Result<Change, BoxError> {
     let (base, id) = match args.account.as_deref() {
         Some(path) if is_export(path) => {
             if context.describes_organization() {
-                return Err(usage_error("--org, --scp and --rcp do not apply to an organization export"));
+                return Err(usage_error(
+                    "--org, --scp and --rcp do not apply to an organization export",
+                ));
             }
-            (Base::Organization(crate::export::read(path)?.into()), context.account_id)
+            (Base::Organization(crate::export::read(path)?), context.account_id)
         }
         Some(path) => {
             let (details, _) = context.read_details(path)?;
@@ -183,8 +185,9 @@ fn read_accepted(path: &Path) -> Result<Vec<Acceptance>, String> {
     if !files::exists(path) {
         return Ok(Vec::new());
     }
-    serde_json::from_str(&files::read(path)?)
-        .map_err(|error| format!("`{}` is not a list of accepted findings: {error}", path.display()))
+    serde_json::from_str(&files::read(path)?).map_err(|error| {
+        format!("`{}` is not a list of accepted findings: {error}", path.display())
+    })
 }
 
 /// Adds entries for `findings`. It keeps the others, because several plans can share one file.

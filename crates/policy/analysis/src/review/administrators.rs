@@ -15,7 +15,10 @@ use crate::{
 };
 
 /// Returns the findings, and the ARNs of the principals that were full administrators already.
-pub(super) fn examine(snapshots: &[Snapshot; 2], now: UnixMillis) -> (Vec<Draft>, BTreeSet<String>) {
+pub(super) fn examine(
+    snapshots: &[Snapshot; 2],
+    now: UnixMillis,
+) -> (Vec<Draft>, BTreeSet<String>) {
     let options = Options { include_ways: true, ..Options::new(Goal::Administrator, now) };
     let [mut old, mut new] = snapshots.each_ref().map(|input| search(input, &options, &|| true));
     let [before, after] =
@@ -39,15 +42,14 @@ pub(super) fn examine(snapshots: &[Snapshot; 2], now: UnixMillis) -> (Vec<Draft>
         let is_listed = |draft: &Draft| draft.principal.as_ref() == Some(&finding.principal);
         let earlier = old.finding(&finding.principal);
         let was_unknown = earlier.is_some_and(|earlier| limit(earlier).is_some());
-        if let Some(limit) = limit(finding).filter(|_| !was_unknown && !drafts.iter().any(is_listed))
+        if let Some(limit) =
+            limit(finding).filter(|_| !was_unknown && !drafts.iter().any(is_listed))
         {
             let detail = format!("it may have a way to administrator: {limit}");
             drafts.push(draft(Kind::Unknown, &finding.principal, snapshots).with_detail(detail));
         }
     }
-    let is_full = |finding: &Finding| {
-        matches!(&finding.outcome, Outcome::Certain(p) if p.steps.is_empty() && p.exceptions.is_empty())
-    };
+    let is_full = |finding: &Finding| matches!(&finding.outcome, Outcome::Certain(p) if p.steps.is_empty() && p.exceptions.is_empty());
     (drafts, old.findings.into_iter().filter(is_full).map(|finding| finding.principal).collect())
 }
 

@@ -36,6 +36,13 @@ pub struct Change {
     pub assumptions: Vec<String>,
 }
 
+impl Change {
+    /// Returns `true` if the snapshots express the whole change.
+    pub fn is_complete(&self) -> bool {
+        self.gaps.is_empty() && self.unplaced.is_empty()
+    }
+}
+
 /// A changed resource in the source, and one thing that it changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Origin {

@@ -82,7 +82,8 @@ impl Finding {
         });
         let details = draft.details.iter().filter(|_| !is_derived || draft.kind != Kind::Lost);
         let listed = |entry: &Entry| {
-            let rule = (!redactor.hides(&entry.rule)).then(|| entry.shown.map(&|t| redactor.value(t)));
+            let rule =
+                (!redactor.hides(&entry.rule)).then(|| entry.shown.map(&|t| redactor.value(t)));
             ListedStatement {
                 change: entry.edit,
                 policy: redactor.value(&entry.slot.to_string()),
@@ -131,12 +132,17 @@ fn addresses(draft: &Draft, origins: &[Origin]) -> Vec<String> {
     let of_slot = |slot: &Slot, sid: Option<&String>| {
         let part = sid.filter(|_| slot.name.is_empty()).unwrap_or(&slot.name);
         let exact = select(&|origin| {
-            let is = |subject, part| Some(&origin.subject) == subject && origin.part.as_ref() == part;
+            let is =
+                |subject, part| Some(&origin.subject) == subject && origin.part.as_ref() == part;
             is(Some(&slot.owner), Some(part))
                 || is(Some(&slot.name), None)
                 || is(draft.principal.as_ref(), Some(&slot.owner))
         });
-        if exact.is_empty() { select(&|o| o.subject == slot.owner && o.part.is_none()) } else { exact }
+        if exact.is_empty() {
+            select(&|o| o.subject == slot.owner && o.part.is_none())
+        } else {
+            exact
+        }
     };
     let edited = draft.entries.iter().filter(|entry| entry.edit != Edit::Kept);
     let edited = edited.flat_map(|entry| of_slot(&entry.slot, entry.sid.as_ref()));

@@ -20,7 +20,12 @@ use crate::{
 const KINDS: [PolicyKind; 2] = [PolicyKind::ServiceControl, PolicyKind::ResourceControl];
 const LOOSENED: &str = "the guardrail is loosened, and the input lacks policies that it limits";
 
-pub(super) fn examine(change: &Change, snapshots: &[Snapshot; 2]) -> Vec<Draft> {
+/// Compares all guardrails, and adds to `assumed` what the list of losses relies on.
+pub(super) fn examine(
+    change: &Change,
+    snapshots: &[Snapshot; 2],
+    assumed: &mut Vec<String>,
+) -> Vec<Draft> {
     // The accounts of one unit usually have the same change.
     let mut groups = BTreeMap::<_, (_, Vec<_>)>::new();
     for (accounts @ [account, _], kind) in
@@ -33,7 +38,8 @@ pub(super) fn examine(change: &Change, snapshots: &[Snapshot; 2]) -> Vec<Draft> 
         // An export has no resource policies, which are what an RCP limits.
         let is_seen = change.exported.contains(&account.id) && kind == PolicyKind::ServiceControl;
         if old != new {
-            let (_, ids) = groups.entry((kind, old, new, is_seen)).or_insert((accounts, Vec::new()));
+            let (_, ids) =
+                groups.entry((kind, old, new, is_seen)).or_insert((accounts, Vec::new()));
             ids.push(account.id.to_string());
         }
     }
@@ -44,7 +50,7 @@ pub(super) fn examine(change: &Change, snapshots: &[Snapshot; 2]) -> Vec<Draft> 
         let found = compare(kind, &format!("account {}", ids.join(", ")), levels, entries, is_seen);
         drafts.extend(found.map(|d| Draft { related: ids.iter().cloned().collect(), ..d }));
     }
-    let mut all = losses(snapshots, &drafts);
+    let mut all = losses(snapshots, &drafts, assumed);
     all.extend(drafts.into_iter().chain(change.unplaced.iter().flat_map(unplaced)));
     all
 }
@@ -103,7 +109,7 @@ fn unplaced(policy: &UnplacedPolicy) -> Vec<Draft> {
 }
 
 /// Lists what the existing principals lose to the guardrails that `drafts` report as tightened.
-fn losses(snapshots: &[Snapshot; 2], drafts: &[Draft]) -> Vec<Draft> {
+fn losses(snapshots: &[Snapshot; 2], drafts: &[Draft], assumed: &mut Vec<String>) -> Vec<Draft> {
     let tightened = || drafts.iter().filter(|draft| draft.kind == Kind::Lost);
     if tightened().next().is_none() {
         return Vec::new();
@@ -120,13 +126,17 @@ fn losses(snapshots: &[Snapshot; 2], drafts: &[Draft]) -> Vec<Draft> {
         sources: tightened().flat_map(|d| &d.entries).map(|entry| entry.rule.clone()).collect(),
         ..Draft::new(Kind::Lost, principals, Vec::new()).with_detail(detail)
     };
-    let known = result.losses().into_iter().map(|loss| {
+    assumed.extend(result.assumptions.iter().map(ToString::to_string));
+    // The finding for the guardrail itself stands for the losses that need a policy we cannot see.
+    let losses = result.losses().into_iter().filter(|loss| loss.assumption.is_none());
+    let known = losses.map(|loss| {
         let Loss { is_certain, principals, actions, condition, .. } = loss;
         let verb = if is_certain { "loses" } else { "may lose" };
         let condition = condition.map(|text| format!(" {text}")).unwrap_or_default();
         draft(&principals.join(", "), format!("{verb} {actions}{condition}"))
     });
-    let unknown = result.unknown.iter().filter(|((_, change), _)| *change == AccessChange::Narrowed);
+    let unknown =
+        result.unknown.iter().filter(|((_, change), _)| *change == AccessChange::Narrowed);
     let unknown = unknown.map(|((reason, _), subjects)| {
         let subjects = subjects.iter().cloned().collect::<Vec<_>>().join(", ");
         draft(&subjects, format!("the loss is unknown: {reason}"))

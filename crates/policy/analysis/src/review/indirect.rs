@@ -38,7 +38,8 @@ pub(super) fn promote(drafts: &mut [Draft], after: &Snapshot, administrators: &B
                 .entry(role.clone())
                 .or_insert_with(|| (outsiders(account, &role), callers(account, &role)));
             pending.extend(callers.iter().cloned());
-            let through = if role == principal { String::new() } else { format!(" through {role}") };
+            let through =
+                if role == principal { String::new() } else { format!(" through {role}") };
             for entrance in &*entrances {
                 let name = entrance.principal.as_deref().unwrap_or_default();
                 *draft = Draft { kind: Kind::Indirect, ..core::mem::take(draft) }

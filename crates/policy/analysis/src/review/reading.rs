@@ -116,7 +116,9 @@ impl Widener<'_> {
                     || text.starts_with(UNKNOWN_ARN)
                     || text.contains(":iam:")
             };
-            for text in strings(list).filter(|t| may_matter(t) && !self.entities.contains(t.as_str())) {
+            for text in
+                strings(list).filter(|t| may_matter(t) && !self.entities.contains(t.as_str()))
+            {
                 *text = as_pattern(text);
             }
             self.add_unnamed(list);

@@ -35,12 +35,15 @@ impl core::fmt::Debug for Redactor {
 
 impl Redactor {
     pub(super) fn new(change: &Change, sensitive: &BTreeSet<String>) -> Self {
-        let (mut values, mut rules, mut parts) = (sensitive.clone(), BTreeSet::new(), BTreeSet::new());
+        let (mut values, mut rules, mut parts) =
+            (sensitive.clone(), BTreeSet::new(), BTreeSet::new());
         for text in sensitive {
             let kinds = [PolicyKind::Identity, PolicyKind::ServiceControl, PolicyKind::Resource];
-            let document = kinds.into_iter().find_map(|kind| PolicyDocument::parse(text, kind).ok());
+            let document =
+                kinds.into_iter().find_map(|kind| PolicyDocument::parse(text, kind).ok());
             if let Some(document) = &document {
-                rules.extend(document.statements().iter().map(|s| Rule::new(s, document.version())));
+                rules
+                    .extend(document.statements().iter().map(|s| Rule::new(s, document.version())));
             }
             // Any field of other JSON, such as a stored secret, can end up in a policy.
             let json = serde_json::from_str(text).unwrap_or_default();
@@ -74,7 +77,9 @@ impl Redactor {
         for secret in secrets {
             for (start, _) in text.match_indices(secret.as_str()) {
                 let end = start + secret.len();
-                if secret.len() >= SUBSTRING_LEN_MIN || !(is_word(start.wrapping_sub(1)) || is_word(end)) {
+                if secret.len() >= SUBSTRING_LEN_MIN
+                    || !(is_word(start.wrapping_sub(1)) || is_word(end))
+                {
                     hidden.extend(start..end);
                 }
             }
@@ -87,7 +92,8 @@ impl Redactor {
                 shown.push_str(SENSITIVE);
             }
         }
-        let shown = if Placeholders::is_known(&shown) { shown } else { shown.replace(UNKNOWN_ARN, "") };
+        let shown =
+            if Placeholders::is_known(&shown) { shown } else { shown.replace(UNKNOWN_ARN, "") };
         self.placeholders.display(&shown).replace(&format!(":{UNKNOWN_ACCOUNT}:"), ":<account>:")
     }
 }

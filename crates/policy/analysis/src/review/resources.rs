@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_base::AccountId;
-use tidegate_policy::{
-    ConditionEntry, Operator, PolicyKind, PolicySet, PrincipalKind, Statement,
-};
+use tidegate_policy::{ConditionEntry, Operator, PolicyKind, PolicySet, PrincipalKind, Statement};
 
 use super::{
     draft::{Draft, Kind},
@@ -86,7 +84,8 @@ fn draft(kind: Kind, name: &str, arn: &str, entries: Vec<Entry>) -> Draft {
     let is_arbitrary = |e: &Entry| e.rule.conditions().any(|c| Placeholders::is_arbitrary(&c));
     let is_undecided = name == "*" && entries.iter().filter(|e| e.is_grant()).all(is_arbitrary);
     let sources = entries.iter().map(|entry| entry.rule.clone()).collect();
-    let draft = Draft { resource: Some(arn.to_owned()), sources, ..Draft::new(kind, name, entries) };
+    let draft =
+        Draft { resource: Some(arn.to_owned()), sources, ..Draft::new(kind, name, entries) };
     match kind {
         Kind::Public | Kind::External if is_undecided => draft.undecided(),
         Kind::Unknown => draft.with_detail(UNDECIDED),
@@ -182,7 +181,8 @@ impl<'a> Callers<'a> {
         statement.conditions.iter().any(|entry| {
             let key = entry.key.to_ascii_lowercase();
             let mut fields = entry.values.iter().flat_map(|value| value.split(':').take(5));
-            key.starts_with("aws:sourceorg") || key.starts_with("aws:source") && fields.any(is_foreign)
+            key.starts_with("aws:sourceorg")
+                || key.starts_with("aws:source") && fields.any(is_foreign)
         })
     }
 

@@ -117,7 +117,10 @@ pub(super) fn candidates<'a>(
     let grants = own.iter().filter(move |e| e.is_grant() && (is_lifted || e.edit != Edit::Kept));
     grants.map(move |entry| {
         let earlier = other.iter().filter(|e| e.is_grant() && !is_lifted);
-        Entry { shown: earlier.fold(entry.rule.clone(), |r, e| r.without(&e.rule)), ..entry.clone() }
+        Entry {
+            shown: earlier.fold(entry.rule.clone(), |r, e| r.without(&e.rule)),
+            ..entry.clone()
+        }
     })
 }
 

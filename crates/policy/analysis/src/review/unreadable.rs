@@ -29,21 +29,27 @@ pub(super) struct Known {
 
 /// Replaces each policy that is unknown in either version with one that has no effect.
 pub(super) fn remove(snapshots: &[Snapshot; 2], sensitive: &BTreeSet<String>) -> Known {
-    let (mut known, mut removed, mut ignored) = (Known::default(), BTreeSet::new(), BTreeSet::new());
+    let (mut known, mut removed, mut ignored) =
+        (Known::default(), BTreeSet::new(), BTreeSet::new());
     for accounts @ [_, latest] in account_pairs(snapshots) {
         let [old, new] = accounts.map(policies);
         for key @ (subject, slot) in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
             let versions = [&old, &new].map(|all| all.get(key).copied());
             let [before, after] = versions.map(|p| p.filter(|policy| policy.compiled().is_err()));
             // A policy that is gone matters only if it may have limited a remaining principal.
-            let may_have_limited = |_: &_| !slot.kind.has_principals() && latest.member(subject).is_some();
+            let may_have_limited =
+                |_: &_| !slot.kind.has_principals() && latest.member(subject).is_some();
             let Some(policy) = after.or(before.filter(may_have_limited)) else { continue };
             removed.extend(after.map(|_| slot.clone()));
             let [old_text, new_text] = versions.map(|policy| policy.map(StoredPolicy::text));
             // A boundary grants nothing. The removal of an earlier one is examined on its own.
             if old_text == new_text || slot.kind == PolicyKind::Boundary && new_text == Some(None) {
                 known.partial.insert((*subject).to_owned());
-                ignored.insert(if slot.name.is_empty() { slot.owner.clone() } else { slot.name.clone() });
+                ignored.insert(if slot.name.is_empty() {
+                    slot.owner.clone()
+                } else {
+                    slot.name.clone()
+                });
             } else {
                 known.drafts.push(draft(subject, slot, policy, after.is_some(), sensitive));
             }
@@ -52,7 +58,9 @@ pub(super) fn remove(snapshots: &[Snapshot; 2], sensitive: &BTreeSet<String>) ->
     }
     if !ignored.is_empty() {
         let names = Vec::from_iter(ignored).join(", ");
-        known.assumptions.push(format!("these missing or invalid policies have no effect: {names}"));
+        known
+            .assumptions
+            .push(format!("these missing or invalid policies have no effect: {names}"));
     }
     known.snapshots = snapshots.each_ref().map(|snapshot| {
         snapshot.map_policies(&mut |slot, policy| {
@@ -112,12 +120,15 @@ fn unknown_tags(account: &Account, policies: &Policies<'_>) -> Vec<Draft> {
     let is_tested = |key: &str| {
         let key = if Placeholders::is_known(key) { key.to_lowercase() } else { String::new() };
         let guardrails = account.service_control.iter().chain(&account.resource_control).flatten();
-        let mut texts = policies.values().filter_map(|p| p.text()).chain(guardrails.map(|p| p.text()));
+        let mut texts =
+            policies.values().filter_map(|p| p.text()).chain(guardrails.map(|p| p.text()));
         texts.any(|text| text.to_lowercase().contains(&format!("tag/{key}")))
     };
     let members = account.members.iter().filter(|member| {
         let mut tags = member.principal.tags.iter();
-        tags.any(|(key, value)| !Placeholders::is_known(&format!("{key}={value}")) && is_tested(key))
+        tags.any(|(key, value)| {
+            !Placeholders::is_known(&format!("{key}={value}")) && is_tested(key)
+        })
     });
     let drafts = members.map(|member| Draft {
         principal: Some(member.arn.to_string()),

@@ -64,7 +64,11 @@ impl Member {
 impl Account {
     /// Returns the SCPs if `kind` is theirs, and otherwise the RCPs.
     pub(crate) fn guardrails(&self, kind: PolicyKind) -> &PolicyLevels {
-        if kind == PolicyKind::ServiceControl { &self.service_control } else { &self.resource_control }
+        if kind == PolicyKind::ServiceControl {
+            &self.service_control
+        } else {
+            &self.resource_control
+        }
     }
 
     /// Returns a copy with some policies replaced. An invalid SCP or RCP replaces nothing.

@@ -101,6 +101,14 @@ impl Report {
             || self.not_replayed.keys().any(|reason| reason.is_unknown())
     }
 
+    /// Applies `filter` to the names of all principals and resources.
+    pub fn redact(&mut self, filter: impl Fn(&str) -> String) {
+        let names = self.broken.iter_mut().flat_map(|c| [&mut c.principal, &mut c.resource]);
+        for text in names.chain(self.examples.values_mut()) {
+            *text = filter(text);
+        }
+    }
+
     /// Returns the totals and the limits of the result, as unescaped lines.
     pub fn summary(&self) -> Vec<String> {
         let Self { events, unaffected_events: unaffected, broken_events: broken, .. } = self;

@@ -98,8 +98,10 @@ impl Report {
             (self.rows.len() - failing - accepted, "non-blocking change"),
         ];
         let counts = counts.into_iter().filter(|(count, _)| *count > 0);
-        let counts: Vec<_> = counts.map(|(n, noun)| pluralize(n, noun, &format!("{noun}s"))).collect();
-        let counts = if counts.is_empty() { "no change in access".into() } else { counts.join(", ") };
+        let counts: Vec<_> =
+            counts.map(|(n, noun)| pluralize(n, noun, &format!("{noun}s"))).collect();
+        let counts =
+            if counts.is_empty() { "no change in access".into() } else { counts.join(", ") };
         let result = self.result().replace("unknown", "incomplete");
         format!("IAM review {result}: {counts}")
     }
@@ -121,7 +123,8 @@ impl Report {
     fn sections(&self) -> Vec<Section> {
         let mut sections = Vec::new();
         for ((kind, title), accepted) in TITLES.into_iter().flat_map(|t| [(t, false), (t, true)]) {
-            let rows = self.rows.iter().filter(|r| r.finding.kind == kind && r.accepted == accepted);
+            let rows =
+                self.rows.iter().filter(|r| r.finding.kind == kind && r.accepted == accepted);
             let blocks: Vec<_> = rows.clone().map(|row| finding_lines(&row.finding)).collect();
             let state = if accepted { " accepted" } else { "" };
             sections.push(Section {
@@ -131,9 +134,17 @@ impl Report {
             });
         }
         sections.extend(self.replay.as_ref().map(|replay| {
-            let calls = replay.broken.iter().map(|call| line("- ", &call.to_string()));
+            let calls = replay.broken.iter().map(|call| {
+                let trail::BrokenCall { principal, action, resource, count, last_time } = call;
+                let calls = format!("calls: {count}, last at {last_time}");
+                line("- ", &format!("{action} on {resource} by {principal} ({calls})"))
+            });
             let summary = replay.summary().into_iter().map(|text| line("# ", &text));
-            Section { title: "Replayed calls".into(), lines: summary.chain(calls).collect(), is_folded: false }
+            Section {
+                title: "Replayed calls".into(),
+                lines: summary.chain(calls).collect(),
+                is_folded: false,
+            }
         }));
         let lines = self.assumptions.iter().map(|text| line("assumes: ", text)).collect();
         sections.push(Section { title: "Limits of this review".into(), lines, is_folded: true });
@@ -191,10 +202,13 @@ fn line(label: &str, text: &str) -> String {
 
 fn finding_lines(finding: &Finding) -> Vec<String> {
     let subjects = [("principal  ", &finding.principal), ("resource   ", &finding.resource)];
-    let subjects = subjects.into_iter().filter_map(|(label, name)| Some(line(label, name.as_ref()?)));
+    let subjects =
+        subjects.into_iter().filter_map(|(label, name)| Some(line(label, name.as_ref()?)));
     let details = finding.details.iter().map(|detail| line("# ", detail));
-    let policies = finding.statements.chunk_by(|a, b| (a.change, &a.policy) == (b.change, &b.policy));
-    let mut lines = shortened(finding.addresses.iter().map(|a| line("address    ", a)), "addresses");
+    let policies =
+        finding.statements.chunk_by(|a, b| (a.change, &a.policy) == (b.change, &b.policy));
+    let mut lines =
+        shortened(finding.addresses.iter().map(|a| line("address    ", a)), "addresses");
     lines.extend(subjects.chain(details));
     lines.extend(shortened(policies.flat_map(statement_lines), "statements"));
     lines
@@ -210,7 +224,9 @@ fn shortened(mut all: impl Iterator<Item = String>, noun: &str) -> Vec<String> {
 /// Formats consecutive statements of one policy. The name of an AWS managed policy says more than
 /// its statements do.
 fn statement_lines(statements: &[ListedStatement]) -> Vec<String> {
-    let Some(ListedStatement { change, policy, .. }) = statements.first() else { return Vec::new() };
+    let Some(ListedStatement { change, policy, .. }) = statements.first() else {
+        return Vec::new();
+    };
     let sign = match change {
         Edit::Added => "+ ",
         Edit::Removed => "- ",

@@ -30,6 +30,10 @@ pub(super) struct ResolveArgs {
 }
 
 impl ResolveArgs {
+    pub(super) fn is_given(&self) -> bool {
+        self.resolve.is_some()
+    }
+
     /// Fills in the hidden values of `plan`, if `--resolve` is set.
     pub(super) async fn fill(&self, plan: &mut Plan) -> Result<(), BoxError> {
         let Some(dir) = &self.resolve else { return Ok(()) };

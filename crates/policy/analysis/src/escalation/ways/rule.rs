@@ -121,7 +121,8 @@ impl Rule {
     /// unless none would remain.
     pub(crate) fn without(self, other: &Self) -> Self {
         let (action, resource) = (&self.action - &other.action, &self.resource - &other.resource);
-        let aligned = Self { action: other.action.clone(), resource: other.resource.clone(), ..self.clone() };
+        let aligned =
+            Self { action: other.action.clone(), resource: other.resource.clone(), ..self.clone() };
         match (action.is_empty(), resource.is_empty()) {
             (false, true) if aligned == *other => Self { action, ..self },
             (true, false) if aligned == *other => Self { resource, ..self },
@@ -132,7 +133,8 @@ impl Rule {
     /// Applies `f` to every value and condition key.
     pub(crate) fn map(&self, f: &dyn Fn(&str) -> String) -> Self {
         let names = |names: &Names| names.iter().map(|name| f(name)).collect();
-        let table = |all: &BTreeMap<String, Names>| all.iter().map(|(k, v)| (f(k), names(v))).collect();
+        let table =
+            |all: &BTreeMap<String, Names>| all.iter().map(|(k, v)| (f(k), names(v))).collect();
         Self {
             effect: self.effect.clone(),
             principal: table(&self.principal),

@@ -129,7 +129,10 @@ fn finding(
 
 /// Returns conditions that no external request meets. Unless `knows_caller_account`, the request
 /// can be made for any account, as a service's can.
-pub(crate) fn internal_conditions(zone: &TrustZone, knows_caller_account: bool) -> Vec<ConditionEntry> {
+pub(crate) fn internal_conditions(
+    zone: &TrustZone,
+    knows_caller_account: bool,
+) -> Vec<ConditionEntry> {
     let accounts: BTreeSet<String> = zone.accounts.iter().map(ToString::to_string).collect();
     let arns = accounts.iter().map(|account| format!("arn:*:*:*:{account}:*")).collect();
     let organization = zone.organization.iter().flat_map(|id| [id.clone(), format!("{id}/*")]);
