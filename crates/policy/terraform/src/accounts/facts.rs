@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use tidegate_base::AccountId;
+use tidegate_policy::aws_managed;
 use tidegate_policy_analysis::review::{Change, Origin, Placeholders};
 
-use super::attributes::{canonical, gap, is_equivalent};
+use super::attributes::{canonical, gap, has_deny, is_equivalent};
 use crate::resource::Resource;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -174,6 +175,24 @@ impl Facts {
             (fact.slot, fact.object.account) == (slot, target.account)
                 && name.eq_ignore_ascii_case(&target.name)
         })
+    }
+
+    /// Returns `true` if a fact applies a policy that has a `Deny`, or that is not in the input.
+    pub(super) fn may_deny(&self, fact: &Fact) -> bool {
+        let Fact { object, slot, item, value } = fact;
+        match slot {
+            Slot::Document | Slot::Inline => has_deny(value),
+            Slot::Attached => {
+                let listed = self.get(&object.sibling(Kind::Policy, item), Slot::Document);
+                listed.or_else(|| Some(&*aws_managed::find(item)?.document)).is_none_or(has_deny)
+            }
+            Slot::Group => {
+                let group = object.sibling(Kind::Group, item);
+                let inline = self.items(&group, Slot::Inline);
+                inline.chain(self.items(&group, Slot::Attached)).any(|fact| self.may_deny(fact))
+            }
+            _ => false,
+        }
     }
 
     /// Removes an object. If it is renamed, its successor inherits its policies and members.
@@ -354,7 +373,8 @@ impl<'a> Transition<'a> {
                     // Entities outside the plan can refer to a policy or group.
                     let is_shared = fact.object.kind == Kind::Policy
                         || (fact.object.kind, fact.slot) == (Kind::Group, Slot::Exists);
-                    if !is_shared {
+                    // Without its `Deny`, the old side would seem to have the new access already.
+                    if !is_shared && !self.before.may_deny(fact) {
                         self.before.remove(fact);
                     }
                 } else if fact.slot == Slot::Document && self.created.contains(&fact.object) {

@@ -77,7 +77,9 @@ fn target(resource: &Resource, name: &str, prefix: &str, all: &[Resource]) -> St
         "s3:" => format!("arn:{partition}:s3:::"),
         _ => format!("arn:{partition}:{service}:{region}:{account}:{rest}"),
     };
-    let owner = all.iter().flat_map(sides).find_map(|values| {
+    // An S3 object has the name of its bucket, but another ARN.
+    let owners = all.iter().filter(|r| !r.kind.contains("_object"));
+    let owner = owners.flat_map(sides).find_map(|values| {
         let arn = first(values, &["execution_arn", "arn"]).filter(|a| a.starts_with(&prefix))?;
         ["id", "url", "key_id", "bucket"].iter().any(|id| text(values, id) == name).then_some(arn)
     });

@@ -35,7 +35,8 @@ const GRANTS: &str = "ssoadmin_account_assignment ssoadmin_application_assignmen
     snapshot_create_volume_permission signer_signing_profile_permission s3control_access_grant \
     network_interface_permission redshift_data_share_authorization rolesanywhere_* \
     servicecatalog_portfolio_share awscc_lambda_permission awscc_lambda_layer_version_permission \
-    awscc_ram_resource_share awscc_identitystore_group_membership";
+    awscc_ram_resource_share awscc_identitystore_group_membership ssm_activation \
+    iot_role_alias lakeformation_permissions *_admin_account";
 
 /// Types that can create any other resource.
 const TEMPLATES: &str = "cloudformation_stack* awscc_cloudformation_stack* \
@@ -72,10 +73,11 @@ pub(super) fn report(plan: &Transition<'_>, change: &mut Change) {
     let destroyed: Vec<_> = all.clone().filter(|resource| resource.after.is_none()).collect();
     let created: Vec<_> = all.filter(|resource| resource.before.is_none()).collect();
     for resource in plan.edits.iter().filter(|edit| !edit.is_modeled).map(|edit| edit.resource) {
+        // A recreated credential has a new secret, and a recreated stack reads its template again.
+        let is_issued = [CREDENTIALS, TEMPLATES].iter().any(|all| is_in(all, short_type(resource)));
         let is_unchanged = match (&resource.before, &resource.after) {
-            // A replaced credential has a new secret.
-            (None, _) if is_in(CREDENTIALS, short_type(resource)) => false,
-            _ if resource.is_replaced && is_in(CREDENTIALS, short_type(resource)) => false,
+            (None, _) if is_issued => false,
+            _ if resource.is_replaced && is_issued => false,
             (None, _) => destroyed.iter().any(|old| is_same(old, resource)),
             (_, None) => created.iter().any(|new| is_same(resource, new)),
             _ => is_same(resource, resource),
@@ -96,7 +98,9 @@ pub(super) fn report(plan: &Transition<'_>, change: &mut Change) {
 fn settings(values: Option<&Value>) -> BTreeMap<&str, String> {
     let all = values.and_then(Value::as_object).into_iter().flatten();
     let form = |value: &Value| {
-        let text = value.as_str().map_or_else(|| value.to_string(), canonical);
+        // The order of a list matters to the functions of a template.
+        let unordered = value.as_str().filter(|text| !canonical(text).contains("Fn::"));
+        let text = unordered.map_or_else(|| value.to_string(), canonical);
         if is_in("null [] {}", &text) { String::new() } else { text }
     };
     all.filter(|(name, _)| !is_in(INCIDENTAL, name)).map(|(name, v)| (&**name, form(v))).collect()
@@ -127,10 +131,13 @@ fn reason_for_type(resource: &Resource, plan: &Transition<'_>) -> Option<&'stati
     if is_in(CREDENTIALS, name) {
         let user = first(after?, &["user", "user_name", "username"]).unwrap_or_default();
         let user = Object::new(Some(resource.account), Kind::User, user);
-        let is_harmless = plan.created.contains(&user) || text(after?, "status") == "Inactive";
+        let is_new = plan.created.contains(&user) && !plan.exported.has(&user);
+        let is_harmless = is_new || text(after?, "status") == "Inactive";
         (!is_harmless).then_some("it issues credentials for an existing user; check who gets them")
     } else if is_in(TEMPLATES, name) {
-        after.map(|_| "the resources and policies in its template are not examined")
+        let had_iam = resource.before.iter().any(|old| !list(old, "capabilities").is_empty());
+        (after.is_some() || had_iam)
+            .then_some("the resources and policies in its template are not examined")
     } else if is_in(GRANTS, name) {
         let after = after?;
         let is_harmless = match name {
@@ -142,8 +149,10 @@ fn reason_for_type(resource: &Resource, plan: &Transition<'_>) -> Option<&'stati
                 let arn = format!("-provider/{}", known.unwrap_or(id));
                 resource.before.is_none() && !plan.before.iter().any(|f| f.value.contains(&arn))
             }
-            "kms_grant" => {
-                AccountId::in_arn(text(after, "grantee_principal")) == Some(resource.account)
+            "kms_grant" | "lakeformation_permissions" | "lambda_layer_version_permission" => {
+                let grantee = first(after, &["grantee_principal", "principal"]).unwrap_or_default();
+                ["IAM_ALLOWED_PRINCIPALS", resource.account.as_str()].contains(&grantee)
+                    || AccountId::in_arn(grantee) == Some(resource.account)
             }
             _ => false,
         };
@@ -221,10 +230,14 @@ fn grantees(kind: &str, values: &Value, name: &str) -> Vec<String> {
         let owner = list(acl, "owner").first().and_then(|owner| owner.get("id"));
         let foreign = list(acl, "grant").iter().filter(|grant| {
             let grantee = list(grant, "grantee").first().unwrap_or(grant);
-            let is_owner = owner.is_some() && grantee.get("id") == owner;
+            let is_other = first(grantee, &["uri", "email_address"]).is_some();
+            let is_owner = !is_other && owner.is_some() && grantee.get("id") == owner;
             !is_owner && !text(grantee, "uri").ends_with("/s3/LogDelivery")
         });
         foreign.map(Value::to_string).collect::<Vec<_>>()
+    };
+    let entries = |key: &str| -> Vec<String> {
+        list(values, name).iter().flat_map(|map| strings(map, key)).map(str::to_owned).collect()
     };
     let words = strings(values, name).into_iter().map(str::to_owned);
     match name {
@@ -232,6 +245,10 @@ fn grantees(kind: &str, values: &Value, name: &str) -> Vec<String> {
         "access_control" if is_s3 => words.filter(|acl| acl != "Private").collect(),
         "grant" if is_s3 => grants(values),
         "access_control_policy" if is_s3 => list(values, name).iter().flat_map(grants).collect(),
+        "permissions" if kind == "ssm_document" => entries("account_ids"),
+        "roles" if kind.contains("cognito_identity_pool_role") => entries("unauthenticated"),
+        "auth_type" if kind == "awscc_lambda_url" => words.filter(|w| w != "AWS_IAM").collect(),
+        "project_visibility" => words.filter(|word| word != "PRIVATE").collect(),
         "shared_accounts" => words.collect(),
         _ => Vec::new(),
     }

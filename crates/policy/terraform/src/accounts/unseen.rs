@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-use tidegate_policy::{aws_managed, iam_arn};
+use serde_json::{Value, json};
+use tidegate_policy::iam_arn;
 use tidegate_policy_analysis::review::{Change, Gap, Placeholders};
 
 use super::{
@@ -23,6 +23,8 @@ pub(super) fn complete(plan: &mut Transition<'_>, change: &mut Change) {
     add_stubs(plan, change);
     for edit in &plan.edits {
         change.gaps.extend(plan.changes(edit).filter_map(|fact| unseen_effect(plan, edit, fact)));
+        change.gaps.extend(dropped_denies(plan, edit));
+        change.gaps.extend(unseen_removals(plan, edit, &change.partial));
     }
     add_stand_ins(plan, change);
 }
@@ -30,6 +32,10 @@ pub(super) fn complete(plan: &mut Transition<'_>, change: &mut Change) {
 /// Returns the reason why the facts that `edit` changes cannot be determined.
 fn unknown_target(plan: &Transition<'_>, edit: &Edit<'_>) -> Option<&'static str> {
     let Transition { before, after, .. } = plan;
+    let renamed = edit.before.declared().zip(edit.after.declared()).filter(|(old, new)| old != new);
+    if !edit.resource.is_replaced && renamed.is_some_and(|(old, _)| after.has(old)) {
+        return Some("it is renamed, and another resource takes its name; do this in two steps");
+    }
     let named = edit.after.named.iter().map(|(object, _)| object);
     for object in named.filter(|o| edit.resource.before != edit.resource.after && !after.has(o)) {
         if !Placeholders::is_known(&object.name) {
@@ -51,12 +57,8 @@ fn unknown_target(plan: &Transition<'_>, edit: &Edit<'_>) -> Option<&'static str
 fn uncertain_write(plan: &Transition<'_>, fact: &Fact) -> Option<&'static str> {
     let Fact { object, slot, item, value } = fact;
     let is_any_name = Placeholders::is_arbitrary(item);
-    let policy = match slot {
-        Slot::Inline => value,
-        Slot::Attached => {
-            let listed = plan.after.get(&object.sibling(Kind::Policy, item), Slot::Document);
-            listed.or_else(|| Some(&*aws_managed::find(item)?.document))?
-        }
+    match slot {
+        Slot::Inline | Slot::Attached => {}
         Slot::Tag if is_any_name || Placeholders::is_arbitrary(value) => {
             let key = format!("tag/{}", if is_any_name { "" } else { item }).to_lowercase();
             let is_tested =
@@ -64,14 +66,14 @@ fn uncertain_write(plan: &Transition<'_>, fact: &Fact) -> Option<&'static str> {
             return is_tested.then_some("a tag that a policy tests is not known until apply");
         }
         _ => return None,
-    };
+    }
     let mut others = plan.after.items(object, *slot).filter(|other| *other != fact);
     if is_any_name && others.any(|other| has_deny(&other.value)) {
         return Some("its name is not known until apply, so it may overwrite a policy that denies");
     }
     let mut lists = plan.edits.iter().flat_map(|edit| &edit.after.exclusive);
-    (has_deny(policy) && lists.any(|list| list.excludes(fact)))
-        .then_some("its policy denies access, but an exclusive list omits it and may remove it")
+    (lists.any(|list| list.excludes(fact)) && plan.after.may_deny(fact))
+        .then_some("its policy may deny access, but an exclusive list omits it and may remove it")
 }
 
 fn add_stubs(plan: &mut Transition<'_>, change: &mut Change) {
@@ -156,6 +158,38 @@ fn unseen_effect(plan: &Transition<'_>, edit: &Edit<'_>, fact: &Fact) -> Option<
     Some(gap(edit.resource, &reason, Some(content)))
 }
 
+/// Returns a gap if `edit` recreates an object, and nothing restores a policy that limits it.
+fn dropped_denies(plan: &Transition<'_>, edit: &Edit<'_>) -> Option<Gap> {
+    let object = &edit.written().find(|fact| fact.slot == Slot::Exists)?.object;
+    let is_new = edit.resource.before.is_none() || edit.resource.is_replaced;
+    if !is_new || plan.created.contains(object) {
+        return None;
+    }
+    let is_restored = |fact: &Fact| plan.edits.iter().flat_map(Edit::written).any(|f| f == fact);
+    let kept = plan.after.iter().filter(|fact| fact.object == *object);
+    let dropped = kept.filter(|fact| plan.after.may_deny(fact) && !is_restored(fact));
+    let dropped: Vec<_> = dropped.map(|fact| (&fact.item, canonical(&fact.value))).collect();
+    let reason = "recreating it removes a policy that may deny access, and the plan does not \
+                  restore that policy; use `replace_triggered_by`";
+    let content = json!([object.name, dropped]).to_string();
+    (!dropped.is_empty()).then(|| gap(edit.resource, reason, Some(content)))
+}
+
+/// Returns a gap if `edit` takes over all policies of an identity that is only partly visible.
+fn unseen_removals(
+    plan: &Transition<'_>,
+    edit: &Edit<'_>,
+    partial: &BTreeSet<String>,
+) -> Option<Gap> {
+    let list = edit.enforced().find(|list| matches!(list.slot, Slot::Inline | Slot::Attached))?;
+    let arn = plan.arn(&list.object);
+    let is_listed = edit.before.exclusive.iter().any(|old| old.object == list.object);
+    let reason = "it removes any policies that are not in the input, even those that deny access; \
+                  pass a current export with --account";
+    (!is_listed && partial.contains(arn) && Placeholders::is_known(arn))
+        .then(|| gap(edit.resource, reason, Some(json!([arn, list.items]).to_string())))
+}
+
 /// Adds a user for each changed policy or group whose effect would otherwise not be visible.
 fn add_stand_ins(plan: &mut Transition<'_>, change: &mut Change) {
     let mut changed = BTreeMap::new();
@@ -179,8 +213,8 @@ fn add_stand_ins(plan: &mut Transition<'_>, change: &mut Change) {
         };
         let target = plan.arn(&object).to_owned();
         let is_partial = change.partial.contains(&target);
-        // A member that the plan adds says nothing about those that the group already has.
-        let is_visible = is_used(&plan.after) && (!is_partial || is_used(&plan.before));
+        // The members in the plan say nothing about the group's other members.
+        let is_visible = is_used(&plan.after) && !is_partial;
         if is_visible || !plan.after.has(&object) {
             continue;
         }
