@@ -100,8 +100,7 @@ fn examine(
         drafts.extend(resources::examine(accounts, &change.buckets));
         drafts.extend(identities::examine(accounts, partial));
     }
-    let [_, after] = snapshots;
-    indirect::promote(&mut drafts, after, &administrators);
+    indirect::promote(&mut drafts, snapshots, &administrators);
     // The finding for an administrator already lists its statements.
     drafts.retain(|d| {
         d.kind != Kind::Access || d.resource.is_some() || !gained.contains(&d.principal)

@@ -34,8 +34,34 @@ pub(super) fn examine(accounts: [&Account; 2], partial: &BTreeSet<String>) -> Ve
         if before.ne(after) {
             drafts.extend(compare(account, members, partial));
         }
+        if let [Some(earlier), Some(member)] = members {
+            drafts.extend(retagged(account, earlier, member));
+        }
     }
     drafts
+}
+
+/// Reports the statements that test a changed tag of a member.
+fn retagged(account: &Account, earlier: &Member, member: &Member) -> Option<Draft> {
+    let [old, new] = [earlier, member].map(|m| m.principal.tags.iter().collect::<BTreeSet<_>>());
+    if old == new {
+        return None;
+    }
+    let changed: BTreeSet<_> = old.symmetric_difference(&new).map(|t| t.0.to_lowercase()).collect();
+    let tests = |entry: &Entry, prefix: &str| {
+        entry.has_key(|key| key.split_once(prefix).is_some_and(|(_, tag)| changed.contains(tag)))
+    };
+    let mut entries = statements::of_member(Some(member));
+    entries.extend(statements::of_guardrails(account, PolicyKind::ServiceControl));
+    let resources = account.resource_policies.keys();
+    entries.extend(resources.flat_map(|arn| statements::of_resource(account, arn)));
+    entries.retain(|entry| {
+        let is_own_trust = entry.slot.kind == PolicyKind::Trust && *entry.slot.owner == *member.arn;
+        tests(entry, if is_own_trust { ":resourcetag/" } else { ":principaltag/" })
+    });
+    let mut draft = Draft::new(Kind::Access, &member.arn, entries);
+    draft.bounds.insert(format!("{new:?}"));
+    (!draft.entries.is_empty()).then(|| draft.with_detail("a tag that a policy tests has changed"))
 }
 
 /// Returns a member's policies, even if they test an organization that is not known.

@@ -9,7 +9,7 @@ use super::{
     draft::{Draft, Kind},
     identities::policy_set,
     resources::outsiders,
-    statements::prove,
+    statements::{Edit, account_pairs, prove},
 };
 use crate::{
     glob::Glob,
@@ -21,9 +21,17 @@ use crate::{
 
 /// Changes the kind of the new access that an outsider can use. The existing `administrators` have
 /// nothing to gain, so no chain passes through them.
-pub(super) fn promote(drafts: &mut [Draft], after: &Snapshot, administrators: &BTreeSet<String>) {
-    let mut cache = BTreeMap::new();
-    for draft in drafts.iter_mut().filter(|draft| draft.kind == Kind::Access) {
+pub(super) fn promote(
+    drafts: &mut Vec<Draft>,
+    snapshots: &[Snapshot; 2],
+    administrators: &BTreeSet<String>,
+) {
+    let ([_, after], mut cache, mut implied) = (snapshots, BTreeMap::new(), Vec::<Draft>::new());
+    for accounts in account_pairs(snapshots) {
+        implied.extend(drafts.iter().flat_map(|draft| unnamed_roles(accounts, draft)));
+    }
+    implied.retain(|new| !drafts.iter().any(|d| d.kind == new.kind && d.key() == new.key()));
+    for draft in drafts.iter_mut().chain(&mut implied).filter(|draft| draft.kind == Kind::Access) {
         let Some(principal) = draft.principal.clone() else { continue };
         let account = AccountId::in_arn(&principal).and_then(|id| after.accounts.get(&id));
         let Some(account) = account.filter(|_| iam_arn::has_type(&principal, "role")) else {
@@ -48,6 +56,52 @@ pub(super) fn promote(drafts: &mut [Draft], after: &Snapshot, administrators: &B
             }
         }
     }
+    drafts.extend(implied.into_iter().filter(|draft| draft.kind == Kind::Indirect));
+}
+
+/// Restates new access to a resource for each role that gains it without being its `Principal`.
+///
+/// Other than in an existing trust policy, a grant to the whole account is left out. Every new key
+/// has one.
+fn unnamed_roles(accounts: [&Account; 2], draft: &Draft) -> Vec<Draft> {
+    const CALLER_KEYS: [&str; 3] = ["aws:principalarn", "aws:principaltag/", "aws:userid"];
+    let (Kind::Access, [Some(name), Some(arn)]) = (draft.kind, draft.key()) else {
+        return Vec::new();
+    };
+    let [old, new] = accounts.map(|account| {
+        account.resource_policies.get(arn).and_then(|policy| policy.compiled().ok()).cloned()
+    });
+    let ([_, account], is_role) = (accounts, iam_arn::has_type(arn, "role"));
+    let session = account.member(name).filter(|_| name.contains(":assumed-role/"));
+    let selects = draft.entries.iter().any(|entry| {
+        entry.edit == Edit::Removed
+            || entry.has_key(|key| CALLER_KEYS.iter().any(|k| key.starts_with(*k)))
+    });
+    let applies = if is_role { old.is_some() } else { selects || session.is_some() };
+    if !applies || old.is_none() && new.is_none() {
+        return Vec::new();
+    }
+    let target = Vec::from_iter(is_role.then(|| literal_glob(arn)));
+    let mut drafts = Vec::new();
+    for role in account.members.iter().filter(|m| m.is_any_session() && *m.arn != *arn) {
+        let [before, after] = [&old, &new].map(|policy| PolicySet {
+            resource: policy.clone(),
+            ..policy_set(account, Some(role))
+        });
+        let documents = DocumentCache::new(&[&before, &after]);
+        let query = Query {
+            denied_by: Some(&before),
+            resources: &target,
+            owner: Some(account.id),
+            policy_must_allow: is_role || arn.contains(":kms:"),
+            ..Query::new(&documents, &after)
+        };
+        let own = session.as_ref().filter(|s| s.principal.entity_arn == role.principal.entity_arn);
+        if prove(&query, &Caller::from_member(own.unwrap_or(role)).into()) != Outcome::Proved {
+            drafts.push(Draft { principal: Some(role.arn.to_string()), ..draft.clone() });
+        }
+    }
+    drafts
 }
 
 /// Returns the roles of an account that may be able to assume `role`.

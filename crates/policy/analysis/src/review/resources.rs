@@ -8,7 +8,7 @@ use tidegate_policy::{ConditionEntry, Operator, PolicyKind, PolicySet, Principal
 use super::{
     draft::{Draft, Kind},
     placeholders::Placeholders,
-    statements::{self, Entry, candidates, edited, may_allow_more, prove},
+    statements::{self, Edit, Entry, candidates, edited, may_allow_more, prove},
 };
 use crate::{
     reachability::{
@@ -24,6 +24,10 @@ use crate::{
 };
 
 const UNDECIDED: &str = "access from outside the account was neither found nor ruled out";
+/// The service that returns data to any of its customers, unless a condition names the source.
+const CLOUDFRONT: &str = "cloudfront.amazonaws.com";
+/// The service that gives sessions to the holders of certificates, who are federated identities.
+const ROLES_ANYWHERE: &str = "rolesanywhere.amazonaws.com";
 
 /// Compares each resource policy of an account. `buckets` are those that the account owns.
 pub(super) fn examine(accounts: [&Account; 2], buckets: &BTreeSet<String>) -> Vec<Draft> {
@@ -55,6 +59,8 @@ fn compare(accounts: [&Account; 2], arn: &str, buckets: &BTreeSet<String>) -> Ve
     let ([old, new], [_, account]) = (&marked, accounts);
     let documents = DocumentCache::new(&[before, after]);
     let callers = Callers::new(&documents, account.id, buckets);
+    // The acceptance of a trust policy holds only for the permissions that the role has now.
+    let permissions = statements::of_member(account.member(arn).as_ref());
     let mut drafts = Vec::new();
     for (least, own, other, allowing, denying) in
         [(Kind::Access, new, old, after, before), (Kind::Lost, old, new, before, after)]
@@ -63,7 +69,7 @@ fn compare(accounts: [&Account; 2], arn: &str, buckets: &BTreeSet<String>) -> Ve
         let lifted = || if is_lifted { limits.clone() } else { Vec::new() };
         let mut found = BTreeMap::new();
         for entry in candidates(own, other, is_lifted) {
-            for (name, kind) in callers.gaining([allowing, denying], &entry, least) {
+            for (name, kind) in callers.gaining([allowing, denying], &entry, other, least) {
                 found.entry((kind, name)).or_insert_with(lifted).push(entry.clone());
             }
         }
@@ -74,7 +80,8 @@ fn compare(accounts: [&Account; 2], arn: &str, buckets: &BTreeSet<String>) -> Ve
             found.insert((least, format!("account {}", account.id)), lifted());
         }
         drafts.extend(found.into_iter().map(|((kind, name), entries)| {
-            draft(kind, &name, arn, entries).bounded_by(own.iter().filter(|e| !e.is_grant()))
+            let bounds = own.iter().filter(|e| !e.is_grant()).chain(&permissions);
+            draft(kind, &name, arn, entries).bounded_by(bounds)
         }));
     }
     drafts
@@ -82,7 +89,8 @@ fn compare(accounts: [&Account; 2], arn: &str, buckets: &BTreeSet<String>) -> Ve
 
 fn draft(kind: Kind, name: &str, arn: &str, entries: Vec<Entry>) -> Draft {
     let is_arbitrary = |e: &Entry| e.rule.conditions().any(|c| Placeholders::is_arbitrary(&c));
-    let is_undecided = name == "*" && entries.iter().filter(|e| e.is_grant()).all(is_arbitrary);
+    let is_undecided = matches!(name, "*" | CLOUDFRONT)
+        && entries.iter().filter(|e| e.is_grant()).all(is_arbitrary);
     let sources = entries.iter().map(|entry| entry.rule.clone()).collect();
     let draft =
         Draft { resource: Some(arn.to_owned()), sources, ..Draft::new(kind, name, entries) };
@@ -91,6 +99,15 @@ fn draft(kind: Kind, name: &str, arn: &str, entries: Vec<Entry>) -> Draft {
         Kind::Unknown => draft.with_detail(UNDECIDED),
         _ => draft,
     }
+}
+
+/// Returns `true` if `entry` replaces a grant to `service` that tested the source, and does not.
+fn drops_source(entry: &Entry, earlier: &[Entry], service: &str) -> bool {
+    const KEYS: [&str; 3] = ["aws:sourceaccount", "aws:sourcearn", "aws:sourceowner"];
+    let has_source = |e: &Entry| e.has_key(|key| KEYS.contains(&key));
+    let mut removed = earlier.iter().filter(|e| e.edit == Edit::Removed && e.is_grant());
+    !has_source(entry)
+        && removed.any(|e| has_source(e) && e.rule.principals().any(|name| name == service))
 }
 
 /// All callers of one resource, and the conditions that tell outsiders apart.
@@ -109,11 +126,11 @@ impl<'a> Callers<'a> {
     fn new(documents: &'a DocumentCache, owner: AccountId, buckets: &BTreeSet<String>) -> Self {
         let zone = TrustZone { accounts: [owner].into(), ..TrustZone::default() };
         let mut internal = internal_conditions(&zone, true);
-        let operator = Operator::parse("ForAnyValue:StringEquals").filter(|_| !buckets.is_empty());
+        let operator = Operator::parse("ForAnyValue:ArnLike").filter(|_| !buckets.is_empty());
         internal.extend(operator.map(|operator| ConditionEntry {
             operator,
             key: "aws:SourceArn".into(),
-            values: buckets.iter().map(|arn| arn.as_str().into()).collect(),
+            values: buckets.iter().map(|arn| arn.replace(":::", ":*:*:").into()).collect(),
         }));
         let all = documents.all();
         let not_public = [internal.clone(), restricting_conditions(&all)].concat();
@@ -126,6 +143,7 @@ impl<'a> Callers<'a> {
         &self,
         [allowing, denying]: [&PolicySet; 2],
         entry: &Entry,
+        earlier: &[Entry],
         least: Kind,
     ) -> BTreeMap<String, Kind> {
         let source = self.documents.statement(&entry.reference);
@@ -148,16 +166,21 @@ impl<'a> Callers<'a> {
             if matcher.match_principal(principal, true).is_none() {
                 continue;
             }
+            let name = self.name(entry, statement, class);
             // Only services can use the service-linked roles that RCPs do not restrict.
             let is_outside = match principal.kind {
                 _ if least == Kind::Lost || has_rcps && principal.service_linked => false,
-                PrincipalKind::Service => self.names_foreign_source(statement),
+                PrincipalKind::Service => {
+                    matches!(name.as_str(), CLOUDFRONT | ROLES_ANYWHERE)
+                        || drops_source(entry, earlier, &name)
+                        || self.names_foreign_source(statement)
+                }
                 _ => principal.account != Some(self.owner),
             };
-            let name = self.name(entry, statement, class);
+            let internal: &[_] = if name == ROLES_ANYWHERE { &[] } else { &self.internal };
             for (kind, applies, excluded) in [
                 (Kind::Public, is_outside && class.is_public(), self.not_public.as_slice()),
-                (Kind::External, is_outside, self.internal.as_slice()),
+                (Kind::External, is_outside, internal),
                 (least, true, &[]),
             ] {
                 if !applies || found.get(&name).is_some_and(|known| *known <= kind) {

@@ -43,6 +43,11 @@ impl Entry {
         use PolicyKind::{Identity, Resource, Trust};
         self.rule.is_allow() && matches!(self.slot.kind, Identity | Resource | Trust)
     }
+
+    /// Returns `true` if `test` holds for the lowercase key of a condition or variable.
+    pub(super) fn has_key(&self, test: impl Fn(&str) -> bool) -> bool {
+        self.rule.keys().any(|key| test(&key.to_lowercase()))
+    }
 }
 
 /// Iterates over both versions of each account.
