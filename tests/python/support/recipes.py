@@ -62,6 +62,7 @@ RELEASE_PAGES = {
     "docs/guides/key-rotation.md",
     "docs/guides/kubernetes-authentication.md",
     "docs/guides/organizations.md",
+    "docs/guides/pull-requests.md",
     "docs/guides/testing.md",
 }
 # `--dist loadfile` runs each test file on one worker, so the slow pages are spread over several

@@ -168,6 +168,7 @@ def plan(before: dict, after: dict, moved: dict | None = None, secret: str = "")
     module = {"resources": list(configured.values())}
     result = {
         "format_version": "1.2",
+        "planned_values": {"root_module": {}},
         "terraform_version": "1.15.5",
         "configuration": {"provider_config": {"aws": provider}, "root_module": module},
         "applyable": old != new,

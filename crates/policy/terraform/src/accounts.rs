@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidegate_base::AccountId;
 use tidegate_policy_analysis::{
     export::{ExportError, OrganizationExport},
-    review::{Change, UNKNOWN_ACCOUNT},
+    review::{Change, Gap, UNKNOWN_ACCOUNT},
     snapshot::{Account, AccountDetails, AccountError, Snapshot},
 };
 
 use self::{
-    attributes::text,
+    attributes::{gap, text},
     facts::{Claims, Edit, Facts, Kind, Transition},
     organization::Tree,
 };
@@ -85,6 +85,7 @@ pub fn apply(resources: Resources, base: Base) -> Result<Change, ApplyError> {
         details::import(*id, details, &mut facts);
     }
     let edits = instances.iter().map(|resource| read(resource, &instances)).collect();
+    change.gaps.extend(instances.iter().filter_map(destroyed_replacement));
     let mut transition = Transition::new(facts, edits, &mut change);
     unseen::complete(&mut transition, &mut change);
     unexamined::report(&transition, &mut change);
@@ -131,6 +132,20 @@ fn read<'a>(resource: &'a Resource, all: &[Resource]) -> Edit<'a> {
         claims
     });
     Edit { resource, before, after, is_modeled }
+}
+
+/// Reports a policy, attachment or membership that is created again before it is destroyed. Both
+/// are the same object in AWS, so it ends up deleted, although the plan shows it.
+fn destroyed_replacement(resource: &Resource) -> Option<Gap> {
+    let (before, after) = (resource.before.as_ref()?, resource.after.as_ref()?.as_object()?);
+    let is_link =
+        ["_policy", "_attachment", "_membership"].iter().any(|e| resource.kind.ends_with(e));
+    let mut names = after
+        .iter()
+        .filter(|(name, value)| value.is_string() && !["id", "policy"].contains(&name.as_str()));
+    let is_same = names.all(|(name, value)| before.get(name) == Some(value));
+    let reason = "with `create_before_destroy`, destroying the old object also deletes the new one";
+    (resource.is_created_first && is_link && is_same).then(|| gap(resource, reason, None))
 }
 
 fn is_unknown(id: AccountId) -> bool {

@@ -28,6 +28,8 @@ pub struct Resource {
     pub is_data: bool,
     /// Whether the object is destroyed and created again.
     pub is_replaced: bool,
+    /// Whether the replacement is created before the old object is destroyed.
+    pub is_created_first: bool,
     /// The account of its provider, which is `UNKNOWN_ACCOUNT` if the input does not identify it.
     pub account: AccountId,
     pub partition: String,

@@ -31,6 +31,7 @@ fn resource(line: &str) -> Resource {
         kind: format!("aws_{kind}"),
         is_data: false,
         is_replaced: false,
+        is_created_first: false,
         account: ID.parse().unwrap(),
         partition: "aws".into(),
         region: "us-east-1".into(),

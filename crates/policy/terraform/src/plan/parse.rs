@@ -141,6 +141,7 @@ impl Plan {
             kind,
             is_data: entry.at("mode") == "data",
             is_replaced,
+            is_created_first: change.at("actions").strings() == ["create", "delete"],
             account,
             partition: "aws".into(),
             region: String::new(),
