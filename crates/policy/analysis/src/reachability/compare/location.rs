@@ -27,25 +27,37 @@ pub(super) const REGION_KEY: &str = "aws:RequestedRegion";
 
 /// The services whose resources are served only in their own region, by the name in their ARNs.
 /// Each has the actions that can refer to a resource in another region, or that lack
-/// `aws:ResourceAccount` (AWS, "AWS global condition context keys"). Nothing is assumed about
-/// other services, such as S3 and Bedrock, which route requests between regions.
+/// `aws:ResourceAccount` (AWS, "AWS global condition context keys"). An action has a prefix only
+/// if it belongs to another service. Nothing is assumed about unlisted services, such as S3 and
+/// Bedrock, which route requests between regions.
 const REGIONAL_SERVICES: &[(&str, &[&str])] = &[
     ("athena", &[]),
     ("autoscaling", &[]),
     ("batch", &[]),
     ("cloudformation", &["*StackSet*", "*StackInstance*"]),
     ("codebuild", &[]),
-    ("cognito-idp", &[]),
+    ("cognito-idp", &["*Replica*"]),
     ("dynamodb", &["*GlobalTable*", "*Replica*", "Restore*"]),
-    ("ec2", &["Copy*", "CreateVolume", "*Ipam*", "*Peering*", "*VpcEndpoint*"]),
-    ("ecr", &["Replicate*"]),
+    (
+        "ec2",
+        &[
+            "Copy*",
+            "CreateVolume",
+            "*Ipam*",
+            "*Peering*",
+            "*VpcEndpoint*",
+            "ebs:*",
+            "route53:*",
+            "vpce:*",
+        ],
+    ),
+    ("ecr", &["*Replica*"]),
     ("ecs", &[]),
     ("eks", &[]),
     ("elasticache", &["Copy*", "*Global*"]),
     ("elasticfilesystem", &["*Replica*"]),
     ("elasticloadbalancing", &[]),
-    ("es", &["*Connection*", "ESCrossCluster*"]),
-    ("events", &["PutEvents", "*Endpoint*"]),
+    ("es", &["*Connection*", "ESCrossCluster*", "*Replica*"]),
     ("firehose", &[]),
     ("kinesis", &[]),
     ("kms", &["Replicate*", "Synchronize*", "UpdatePrimaryRegion"]),
@@ -55,7 +67,7 @@ const REGIONAL_SERVICES: &[(&str, &[&str])] = &[
     ("secretsmanager", &["*Replica*"]),
     ("sns", &[]),
     ("sqs", &[]),
-    ("ssm", &["*Automation*"]),
+    ("ssm", &["*Association*", "*Automation*"]),
     ("states", &[]),
 ];
 
@@ -121,9 +133,12 @@ impl Locations {
         }
         let list = patterns.iter().map(|((fact, (service, exceptions)), resources)| {
             let (key, value) = fact.key_and_value();
+            let qualify = |action: &str| {
+                if action.contains(':') { action.to_owned() } else { format!("{service}:{action}") }
+            };
             let (element, actions) = match exceptions {
                 [] => ("Action", json!("*")),
-                _ => ("NotAction", exceptions.iter().map(|a| format!("{service}:{a}")).collect()),
+                _ => ("NotAction", exceptions.iter().copied().map(qualify).collect()),
             };
             json!({"Effect": "Allow", element: actions, "Resource": resources,
                 "Condition": {"StringNotEquals": {key: value}}})

@@ -51,6 +51,7 @@ fn only_a_regional_resource_determines_the_region() {
         ("kms:Decrypt", "arn:aws:kms:eu-west-1:111111111111:key/k", ""),
         ("kms:ReplicateKey", "arn:aws:kms:eu-west-1:111111111111:key/k", possible),
         ("ec2:StopInstances", "arn:aws:ec2:eu-west-1:111111111111:instance/*", ""),
+        ("ebs:GetSnapshotBlock", "arn:aws:ec2:eu-west-1::snapshot/*", possible),
         ("rds:*", "arn:aws:rds:us-east-1:111111111111:db:d", &format!("certain; {possible}")),
     ] {
         let found = lost(action, resource, "StringNotEquals aws:RequestedRegion eu-west-1");
