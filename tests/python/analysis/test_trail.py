@@ -154,6 +154,12 @@ def test_call_is_not_unaffected(replay, call, expected):
     replay(app(ALL), app(allow("s3:*", OBJECT), allow("lambda:*")), call, expected)
 
 
+def test_an_id_that_fits_several_types_names_no_resource(replay):
+    call = event("ssm:ListTagsForResource", {"resourceType": "Parameter", "resourceId": "/a"})
+    replay(app(ALL), app(allow("ssm:*", f"arn:aws:ssm:{HERE}:parameter/a")), call, "missing_detail")
+    assert [c["resource"] for c in replay(app(ALL), app(), call, "broken")["broken"]] == ["*"]
+
+
 def github(subject: str) -> dict:
     condition = {"StringLike": {f"{GITHUB}:sub": subject}}
     return trust({"Federated": PROVIDER}, "sts:AssumeRoleWithWebIdentity", Condition=condition)

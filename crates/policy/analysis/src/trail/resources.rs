@@ -63,7 +63,7 @@ pub(super) fn derive(
         }
         let mut resource = fill(event, kind.arn);
         let is_named = resource.is_exact && kind.arn.ends_with('}');
-        let is_certain = is_named
+        let is_certain = is_named && !shares_parameter(event, action, kind)
             || used.required && is_unambiguous
             || kind.name == "object" && event.has_parameter("bucketName");
         if is_named && kind.arn.ends_with("WithPath}") {
@@ -89,6 +89,17 @@ pub(super) fn derive(
         all = vec![(Resource::pattern("*"), true)];
     }
     all
+}
+
+/// Returns `true` if the parameter that names a resource also fits another of the action's types,
+/// as the `resourceId` of a tagging operation does.
+fn shares_parameter(event: Event<'_>, action: &CatalogAction<'_>, kind: &ResourceType<'_>) -> bool {
+    let Some(service) = catalog::service(action.service) else { return false };
+    let last = kind.arn.rsplit('$').next();
+    let others = action.resource_types.iter().filter(|used| used.name != kind.name);
+    others
+        .filter_map(|used| service.resource_type(used.name))
+        .any(|other| other.arn.rsplit('$').next() == last && fill(event, other.arn).is_exact)
 }
 
 fn logged_arns(event: Event<'_>, service: &str) -> Vec<String> {
