@@ -98,7 +98,7 @@ ECHOES = {
     "hardware-token": "delete import",
     "instance": "deregister list register",
     "key": "delete import set",
-    "policy": "add-version create delete delete-version generate set-default test versions",
+    "policy": "add-version create delete delete-version generate review set-default test versions",
     "quarantine": "lift revoke-sessions",
     "resource": "adopt put-policy release",
     "role": "assume attach attached clear-boundary create delete delete-policy detach policies "
