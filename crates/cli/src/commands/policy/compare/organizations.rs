@@ -213,7 +213,7 @@ fn summary(result: &OrganizationComparison, change: AccessChange) -> String {
             (AccessKind::AnyCaller, _) => has_any_caller = true,
             (_, Some(_)) => assumed.extend(&found.callers),
             _ if change == AccessChange::Narrowed && !found.is_total => {
-                conditional.extend(&found.callers)
+                conditional.extend(&found.callers);
             }
             _ => certain.extend(&found.callers),
         }
@@ -227,7 +227,7 @@ fn summary(result: &OrganizationComparison, change: AccessChange) -> String {
         match principals.into_iter().filter(|arn| seen.insert(*arn)).count() {
             0 => {}
             count if parts.is_empty() => {
-                parts.push(pluralize(count, "principal", "principals") + suffix)
+                parts.push(pluralize(count, "principal", "principals") + suffix);
             }
             count => parts.push(format!("{count} more{suffix}")),
         }
