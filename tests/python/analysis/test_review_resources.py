@@ -115,3 +115,11 @@ def test_a_bucket_policy_is_not_attributed_to_an_object(analyze):
     public = one("s3_bucket_policy", bucket="data", policy=policy(share("*")))
     stored = one("s3_object", bucket="data", key="a", arn="arn:aws:s3:::data/a")
     assert review(analyze, add(public, stored))["findings"][0]["resource"] == "arn:aws:s3:::data"
+
+
+def test_a_replacement_that_deletes_itself_is_unknown(analyze):
+    change = replace(GUARDED, GRANT)
+    assert review(analyze, change)["result"] == "passed"
+    for entry in change["resource_changes"]:
+        entry["change"]["actions"].reverse()
+    assert review(analyze, change)["result"] == "unknown"
