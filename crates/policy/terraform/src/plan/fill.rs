@@ -7,7 +7,7 @@ use tidegate_policy_analysis::review::{PlaceholderKind, Placeholders};
 
 use super::instance::{DOCUMENT, Instance, holds_policy};
 use super::parse::Plan;
-use super::value::{Json, UNKNOWN, collect_marked};
+use super::value::{Json, UNKNOWN, collect_marked, has_marked_unknown};
 use super::{document, identifiers, links};
 use crate::resource::{Resource, Resources};
 
@@ -28,6 +28,7 @@ impl Plan {
     pub fn resources(&self) -> Resources {
         let mut filler = Filler::new(self);
         let mut sensitive = self.sensitive.clone();
+        sensitive.extend(self.unmarked_policies());
         let mut instances = Vec::new();
         for instance in self.instances.values() {
             let after = instance.resource.after.as_ref().map(|_| filler.attributes(instance));
@@ -42,6 +43,36 @@ impl Plan {
         let mut assumptions: Vec<_> = self.assumptions.iter().cloned().collect();
         assumptions.extend(filler.assumptions.into_iter().map(String::from));
         Resources { instances, placeholders: filler.placeholders, sensitive, assumptions }
+    }
+
+    /// Returns the revealed policies that may include a document's unknown, sensitive argument.
+    ///
+    /// If the second plan reads a document, it shows neither its arguments nor a mark on its JSON.
+    /// Such a policy is therefore recognized by the known actions of the sensitive statement.
+    fn unmarked_policies(&self) -> Vec<String> {
+        let mut secret_actions: Vec<Vec<&str>> = Vec::new();
+        for instance in self.instances.values().filter(|i| i.resource.kind == DOCUMENT) {
+            for (name, value) in instance.after().fields() {
+                if instance.marks.iter().any(|marks| has_marked_unknown(value, marks.at(name))) {
+                    let parts =
+                        if value.is_array() { value.items() } else { std::slice::from_ref(value) };
+                    let unknown = parts.iter().filter(|part| part.has_unknown());
+                    secret_actions.extend(unknown.map(|part| part.at("actions").strings()));
+                }
+            }
+        }
+        let mut policies = Vec::new();
+        for instance in self.instances.values() {
+            for text in instance.deferred.iter().flat_map(|n| instance.after().at(n).strings()) {
+                let has = |action: &&str| *action == UNKNOWN || text.contains(*action);
+                if text.contains("\"Statement\"")
+                    && secret_actions.iter().any(|actions| actions.iter().all(has))
+                {
+                    policies.push(text.to_owned());
+                }
+            }
+        }
+        policies
     }
 }
 

@@ -13,7 +13,8 @@ use super::{document, identifiers};
 /// Returns the values of an instance, or `None` to let its provider plan it.
 ///
 /// Terraform uses them only for computed attributes that are not set. For those that are omitted,
-/// it generates a random string or an empty collection.
+/// it generates a random string, 0, `false` or an empty collection. A referenced attribute that
+/// is not an identifier is therefore [`UNKNOWN`], which gets a different value in each run.
 pub(super) fn values<'a>(
     plan: &Plan,
     filler: &mut Filler<'a>,
@@ -63,9 +64,11 @@ pub(super) fn values<'a>(
             }
         } else if identifiers::format(instance, name).is_some() {
             Some(filler.attribute(instance, name)).filter(|v| !Placeholders::is_arbitrary(v.text()))
-        } else {
+        } else if matches!(name.as_str(), "policy" | "access_policies") {
             // This comes back if the attribute's expression is null.
-            matches!(name.as_str(), "policy" | "access_policies").then(|| filler.hidden(&label))
+            Some(filler.hidden(&label))
+        } else {
+            (path.is_some() && !instance.is_hidden(name)).then(|| Value::from(UNKNOWN))
         };
         values.extend(chosen.map(|value| (name.clone(), value)));
     }

@@ -109,8 +109,11 @@ impl Plan {
             "override_data": data,
         });
         let words = words(&run.to_string());
-        let [first, second] =
-            words.each_ref().map(|words| map_text(&run, &|text| encode(text, words)));
+        let [first_words, second_words] = &words;
+        // Terraform converts these digits to a string, a number or a Boolean, as needed.
+        let [first, second] = [(first_words, "0"), (second_words, "1")].map(|(words, digit)| {
+            map_text(&run, &|text| encode(if text == UNKNOWN { digit } else { text }, words))
+        });
         Some(SecondPlan {
             test: json!({"run": {"first": first, "second": second}}).to_string(),
             variables: self.config.variables.to_string(),

@@ -1,6 +1,8 @@
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
-use super::value::{Json, UNKNOWN, parsed};
+use super::value::{Json, UNKNOWN, collect_marked, parsed};
 use super::{Plan, PlanError, document};
 
 const QUEUE: &str = "arn:aws:sqs:eu-west-1:111122223333:jobs-<aws_sqs_queue.q.name>";
@@ -128,5 +130,44 @@ fn takes_only_values_on_which_both_runs_agree() {
         assert!(plan.second_plan("", Some(&round)).is_none());
         let empty = "{\"test_plan\":{}}\n".repeat(2);
         assert!(matches!(plan.merge(&round, &empty), Err(PlanError::Mismatch(_))));
+    }
+}
+
+#[test]
+fn varies_referenced_attributes_between_runs() {
+    let mut plan = plan("policy", &[JSON]);
+    let queue = plan.instances.get_mut("aws_sqs_queue.q").unwrap();
+    queue.resource.after.as_mut().unwrap()["enabled"] = json!(UNKNOWN);
+    plan.referenced.insert("aws_sqs_queue.q".into(), vec![json!(["enabled"])]);
+    let test = parsed(&plan.second_plan("", None).unwrap().test);
+    for (run, expected) in [("first", "0"), ("second", "1")] {
+        assert_eq!(test["run"][run]["override_resource"][1]["values"]["enabled"], expected);
+    }
+}
+
+#[test]
+fn collects_sensitive_conditions_as_a_policy_shows_them() {
+    let conditions = json!([
+        {"test": "StringLike", "variable": "aws:userid", "values": ["a&{b}"]},
+        {"test": "StringLike", "variable": "aws:PrincipalTag/c", "values": []},
+    ]);
+    let mut found = BTreeSet::new();
+    collect_marked(&conditions, &json!(true), &mut found);
+    assert_eq!(found, BTreeSet::from(["a${b}", "a&{b}", "aws:PrincipalTag/c"].map(String::from)));
+}
+
+#[test]
+fn hides_policies_revealed_from_sensitive_documents() {
+    for (action, is_marked, expected) in
+        [("s3:*", true, true), ("s3:*", false, false), ("sqs:*", true, false)]
+    {
+        let mut plan = plan("policy", &[JSON]);
+        let source = plan.instances.get_mut("data.aws_iam_policy_document.d").unwrap();
+        source.resource.after.as_mut().unwrap()["statement"][0]["resources"] = json!([UNKNOWN]);
+        source.marks.push(json!({"statement": [{"resources": is_marked}]}));
+        let policy = json!({"Statement": [{"Action": action, "Resource": "secret"}]}).to_string();
+        let target = plan.instances.get_mut("aws_x_policy.x").unwrap();
+        target.resource.after = Some(json!({"policy": policy}));
+        assert_eq!(plan.resources().sensitive.contains(&policy), expected, "{action}");
     }
 }

@@ -107,12 +107,20 @@ pub(super) fn has_placeholder(value: &Value) -> bool {
     has(value) || value.strings().iter().any(|text| text.contains("\\u") && has(&parsed(text)))
 }
 
+/// Returns `true` if an unknown part of `value` is `true` in `marks`.
+pub(super) fn has_marked_unknown(value: &Value, marks: &Value) -> bool {
+    (*marks == true && value.has_unknown())
+        || value.items().iter().zip(marks.items()).any(|(v, mask)| has_marked_unknown(v, mask))
+        || value.fields().any(|(key, field)| has_marked_unknown(field, marks.at(key)))
+}
+
 /// Collects the parts of `value` that are `true` in `marks`.
 pub(super) fn collect_marked(value: &Value, marks: &Value, found: &mut BTreeSet<String>) {
     let is_marked = *marks == true;
     match value {
         Value::String(text) if is_marked && !text.is_empty() && text != UNKNOWN => {
-            found.insert(text.clone());
+            // A policy document turns `&{` into `${`.
+            found.extend([text.clone(), text.replace("&{", "${")]);
         }
         Value::Number(number) if is_marked => {
             found.insert(number.to_string());
@@ -127,8 +135,10 @@ pub(super) fn collect_marked(value: &Value, marks: &Value, found: &mut BTreeSet<
             // keywords such as `StringEquals` would hide unrelated statements.
             let is_block = ["variable", "identifiers"].iter().any(|key| fields.contains_key(*key));
             for (key, field) in fields {
-                if !(is_marked && is_block && matches!(key.as_str(), "test" | "variable" | "type"))
-                {
+                // The author chooses the end of a key such as `aws:PrincipalTag/team`.
+                let is_keyword = matches!(key.as_str(), "test" | "variable" | "type")
+                    && !field.text().contains('/');
+                if !(is_marked && is_block && is_keyword) {
                     collect_marked(field, if is_marked { marks } else { marks.at(key) }, found);
                 }
             }
