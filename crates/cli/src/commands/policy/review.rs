@@ -182,10 +182,11 @@ async fn read_change(args: &ReviewArgs) -> Result<Change, BoxError> {
 }
 
 fn read_accepted(path: &Path) -> Result<Vec<Acceptance>, String> {
-    if !files::exists(path) {
+    let text = if files::exists(path) { files::read(path)? } else { String::new() };
+    if text.trim().is_empty() {
         return Ok(Vec::new());
     }
-    serde_json::from_str(&files::read(path)?).map_err(|error| {
+    serde_json::from_str(&text).map_err(|error| {
         format!("`{}` is not a list of accepted findings: {error}", path.display())
     })
 }

@@ -23,6 +23,8 @@ const SECTION_BYTES_MIN: usize = 1_500;
 const LISTED_MAX: usize = 8;
 /// The characters of one line. A longer one keeps its start and its end.
 const LINE_LEN_MAX: usize = 600;
+/// The length above which a statement takes several lines.
+const WRAP_LEN: usize = 100;
 
 const TITLES: [(Kind, &str); 7] = [
     (Kind::Public, "Newly public"),
@@ -114,8 +116,8 @@ impl Report {
             "A finding that depends on an unknown value cannot be accepted. To let Terraform fill \
              in such values, add `--resolve DIR`."
         };
-        let accept = "To accept intended findings, run with `--accepted FILE --update-accepted` and \
-                      commit the file.";
+        let accept = "Correct the findings that are mistakes. To accept the others, run with \
+                      `--accepted FILE --update-accepted` and commit the file.";
         let applies = |is_open| self.failing().any(|f| f.acceptance.is_none() == is_open);
         applies(true).then_some(open).into_iter().chain(applies(false).then_some(accept))
     }
@@ -210,8 +212,21 @@ fn finding_lines(finding: &Finding) -> Vec<String> {
     let mut lines =
         shortened(finding.addresses.iter().map(|a| line("address    ", a)), "addresses");
     lines.extend(subjects.chain(details));
-    lines.extend(shortened(policies.flat_map(statement_lines), "statements"));
+    lines.extend(
+        shortened(policies.flat_map(statement_lines), "statements")
+            .iter()
+            .flat_map(|line| wrapped(line)),
+    );
     lines
+}
+
+/// Breaks a long statement before each element and condition, so that a reader need not scroll.
+fn wrapped(line: &str) -> Vec<String> {
+    let sign = line.get(..1).unwrap_or_default();
+    let words = [" on ", " for ", " if ", " and "].into_iter().filter(|_| line.len() > WRAP_LEN);
+    let text =
+        words.fold(line.to_owned(), |text, word| text.replace(word, &format!("\n{sign}  {word}")));
+    text.lines().map(str::to_owned).collect()
 }
 
 fn shortened(mut all: impl Iterator<Item = String>, noun: &str) -> Vec<String> {

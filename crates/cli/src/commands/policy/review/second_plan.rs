@@ -37,6 +37,13 @@ impl ResolveArgs {
     /// Fills in the hidden values of `plan`, if `--resolve` is set.
     pub(super) async fn fill(&self, plan: &mut Plan) -> Result<(), BoxError> {
         let Some(dir) = &self.resolve else { return Ok(()) };
+        if !dir.is_dir() {
+            return Err(format!(
+                "--resolve needs the project's directory, not `{}`",
+                dir.display()
+            )
+            .into());
+        }
         let data = std::env::var_os("TF_DATA_DIR").unwrap_or_else(|| ".terraform".into());
         // A project without modules has no manifest.
         let manifest =
