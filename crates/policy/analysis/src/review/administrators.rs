@@ -1,6 +1,6 @@
 //! Finds new administrators, and new or wider ways to become one.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, hash::Hasher};
 
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_policy::PolicyKind;
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     escalation::{Finding, Goal, Limit, Options, Outcome, Path, Report, search, widenings},
-    snapshot::Snapshot,
+    snapshot::{Account, Snapshot},
 };
 
 /// Returns the findings, and the ARNs of the principals that were full administrators already.
@@ -19,6 +19,10 @@ pub(super) fn examine(
     snapshots: &[Snapshot; 2],
     now: UnixMillis,
 ) -> (Vec<Draft>, BTreeSet<String>) {
+    // A search that reaches its limits must not fail a plan that changes none of its input.
+    if account_pairs(snapshots).all(|[old, new]| SearchInput::of(old) == SearchInput::of(new)) {
+        return Default::default();
+    }
     let options = Options { include_ways: true, ..Options::new(Goal::Administrator, now) };
     let [mut old, mut new] = snapshots.each_ref().map(|input| search(input, &options, &|| true));
     let [before, after] =
@@ -49,8 +53,33 @@ pub(super) fn examine(
             drafts.push(draft(Kind::Unknown, &finding.principal, snapshots).with_detail(detail));
         }
     }
-    let is_full = |finding: &Finding| matches!(&finding.outcome, Outcome::Certain(p) if p.steps.is_empty() && p.exceptions.is_empty());
+    let is_full = |finding: &Finding| match &finding.outcome {
+        Outcome::Certain(path) => path.steps.is_empty() && path.exceptions.is_empty(),
+        _ => false,
+    };
     (drafts, old.findings.into_iter().filter(is_full).map(|finding| finding.principal).collect())
+}
+
+/// Everything that a search reads from an account. Unlike a hash, it has no collisions.
+#[derive(Default, PartialEq)]
+struct SearchInput(Vec<u8>);
+
+impl SearchInput {
+    fn of(account: &Account) -> Self {
+        let mut input = Self::default();
+        account.fingerprint(&mut input);
+        input
+    }
+}
+
+impl Hasher for SearchInput {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0.extend_from_slice(bytes);
+    }
+
+    fn finish(&self) -> u64 {
+        0
+    }
 }
 
 fn limit(finding: &Finding) -> Option<&Limit> {

@@ -1,3 +1,5 @@
+//! Tests of applying resources to accounts.
+
 use serde_json::{Value, json};
 use tidegate_policy::iam_arn;
 

@@ -1,3 +1,5 @@
+//! Tests of parsing plans and filling in their values.
+
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};

@@ -24,7 +24,7 @@ pub(super) fn write(
     losses: &[Loss],
     labels: impl Fn(&Loss) -> Labels,
 ) -> fmt::Result {
-    for group in losses.chunk_by(|a, b| !a.is_certain && a.circumstances() == b.circumstances()) {
+    for group in losses.chunk_by(|a, b| !a.is_certain && a.context() == b.context()) {
         let Some(first) = group.first() else { continue };
         let Labels { resources, principals, place } = labels(first);
         let count = |losses: &[Loss]| {

@@ -87,7 +87,8 @@ impl Report {
 
     pub(super) fn to_json(&self) -> Value {
         let Self { rows, assumptions, replay, .. } = self;
-        json!({"result": self.result(), "findings": rows, "assumptions": assumptions, "replay": replay})
+        let result = self.result();
+        json!({"result": result, "findings": rows, "assumptions": assumptions, "replay": replay})
     }
 
     fn headline(&self) -> String {
@@ -110,8 +111,8 @@ impl Report {
 
     fn hints(&self) -> impl Iterator<Item = &'static str> {
         let open = if self.is_resolved {
-            "A finding that depends on an unknown value cannot be accepted. Write the value out, or \
-             apply the resource that it comes from first."
+            "A finding that depends on an unknown value cannot be accepted. Write the value out, \
+             or apply the resource that it comes from first."
         } else {
             "A finding that depends on an unknown value cannot be accepted. To let Terraform fill \
              in such values, add `--resolve DIR`."

@@ -29,7 +29,7 @@ pub struct Loss {
     pub principals: Vec<Arc<str>>,
     /// A one-line summary by service.
     pub actions: String,
-    /// The circumstances of a possible loss, including its `assumption`. A phrase such as "when
+    /// The context of a possible loss, including its `assumption`. A phrase such as "when
     /// aws:RequestedRegion is not eu-west-1".
     pub condition: Option<String>,
     /// The policy outside the input without which there was no access to lose.
@@ -84,20 +84,20 @@ impl Loss {
         }
     }
 
-    /// Returns a key that is equal for losses that happen in the same circumstances.
-    pub fn circumstances(&self) -> impl Ord {
+    /// Returns a key that is equal for losses that happen in the same context.
+    pub fn context(&self) -> impl Ord {
         (self.assumption, &self.kind, &self.resource_accounts, &self.condition)
     }
 }
 
 fn summarize<'a>(all: impl Iterator<Item = (Loss, &'a Difference)>) -> Vec<Loss> {
     let (certain, mut possible): (Vec<_>, Vec<_>) = all.partition(|(loss, _)| loss.is_certain);
-    possible.sort_by(|(a, _), (b, _)| a.circumstances().cmp(&b.circumstances()));
-    let possible = possible.chunk_by(|(a, _), (b, _)| a.circumstances() == b.circumstances());
+    possible.sort_by(|(a, _), (b, _)| a.context().cmp(&b.context()));
+    let possible = possible.chunk_by(|(a, _), (b, _)| a.context() == b.context());
     certain.into_iter().map(|(loss, _)| loss).chain(possible.flat_map(merge)).collect()
 }
 
-/// Merges losses with the same circumstances, so that each principal is in only one.
+/// Merges losses with the same context, so that each principal is in only one.
 fn merge(losses: &[(Loss, &Difference)]) -> Vec<Loss> {
     let mut by_principal = BTreeMap::<_, Vec<usize>>::new();
     for (index, (loss, _)) in losses.iter().enumerate() {
