@@ -44,7 +44,7 @@ def project(tmp_path_factory):
     """A copy of the folder `project`, with its `plan.json`."""
     require("terraform")
     folder = tmp_path_factory.mktemp("review") / "project"
-    shutil.copytree(pathlib.Path(__file__).with_name("project"), folder)
+    shutil.copytree(pathlib.Path(__file__).with_name("review_project"), folder)
     (folder / "terraform.tfstate").write_text(json.dumps(state()))
     (folder / "workers.tfvars.json").write_text(json.dumps({"workers": WORKERS}))
     environment = {
