@@ -7,3 +7,4 @@ mod check;
 mod cluster;
 pub mod commands;
 mod duration;
+mod python;
