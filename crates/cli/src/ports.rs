@@ -15,6 +15,7 @@ use std::{
 };
 
 use rand::Rng;
+use tidegate_net::held_ports::hold;
 
 /// The range from which Linux picks ephemeral ports.
 const EPHEMERAL_RANGE: &str = "/proc/sys/net/ipv4/ip_local_port_range";
@@ -24,6 +25,7 @@ const FIRST: u16 = 10_000;
 const FIRST_EPHEMERAL: u16 = 32_768;
 
 /// Allocates `count` free loopback ports that no other recent cluster of this user was given.
+/// They stay bound if this process [holds its ports](tidegate_net::held_ports).
 ///
 /// # Errors
 /// Returns an error if there are not enough free ports.
@@ -64,7 +66,9 @@ fn probe(start: Option<u16>, range: Range<u16>, count: usize) -> io::Result<Vec<
     let start = start.clamp(range.start, range.end);
     let ports: Vec<u16> = (start..range.end)
         .chain(range.start..start)
-        .filter(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok())
+        .filter(|port| {
+            TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok_and(|s| hold(&s).is_ok())
+        })
         .take(count)
         .collect();
     if ports.len() < count {

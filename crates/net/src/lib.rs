@@ -5,7 +5,7 @@
 //!
 //! | area | modules |
 //! |---|---|
-//! | runtime | [`platform`], [`blocking`] |
+//! | runtime | [`platform`], [`blocking`], [`held_ports`] |
 //! | inbound | [`connection`], [`http_server`], [`tls`], [`proxy_protocol`], [`forwarded`] |
 //! | outbound | [`egress`], [`http_client`], [`fault_injection`] |
 //! | limits | [`connection_limiter`], [`fair_limiter`] |
@@ -25,6 +25,7 @@ pub mod egress;
 pub mod fair_limiter;
 pub mod fault_injection;
 pub mod forwarded;
+pub mod held_ports;
 pub mod http_client;
 pub mod http_server;
 mod linger;

@@ -17,6 +17,8 @@ use tokio::{
     net::TcpListener,
 };
 
+use crate::held_ports::{self, Lease};
+
 /// A boxed future, as returned by this module's dyn-compatible traits.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
@@ -138,17 +140,28 @@ impl Listener for TcpListener {
     }
 }
 
+impl Listener for Lease {
+    fn accept(&mut self) -> AcceptFuture<'_> {
+        Listener::accept(&mut self.0)
+    }
+
+    fn local_address(&self) -> String {
+        self.0.local_address()
+    }
+}
+
 impl Platform for TokioPlatform {
     fn bind(&self, address: &str) -> BoxFuture<io::Result<Box<dyn Listener>>> {
         let address = address.to_owned();
-        Box::pin(
-            async move { Ok(Box::new(TcpListener::bind(&address).await?) as Box<dyn Listener>) },
-        )
+        Box::pin(async move {
+            Ok(Box::new(Lease(held_ports::bind(&address).await?)) as Box<dyn Listener>)
+        })
     }
 
     fn connect(&self, address: &str) -> BoxFuture<io::Result<BoxedIo>> {
         let address = address.to_owned();
         Box::pin(async move {
+            address.parse().map_or(Ok(()), held_ports::check_served)?;
             let stream = tokio::net::TcpStream::connect(&address).await?;
             stream.set_nodelay(true)?;
             Ok(Box::new(stream) as BoxedIo)

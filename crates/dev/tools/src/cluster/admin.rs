@@ -103,10 +103,8 @@ async fn handle(state: Arc<AdminState>, token: Arc<str>, request: HttpRequest) -
 ///
 /// Fails if the address cannot be bound.
 pub(crate) async fn bind(admin: &AdminEndpoint) -> io::Result<TcpListener> {
-    match admin.listen {
-        Some(address) => TcpListener::bind(address).await,
-        None => TcpListener::bind(&admin.address).await,
-    }
+    let address = admin.listen.map_or_else(|| admin.address.clone(), |listen| listen.to_string());
+    tidegate_net::held_ports::bind(&address).await
 }
 
 /// Serves until the future is dropped.

@@ -275,6 +275,13 @@ impl DevLayout {
         parse().map_err(|source| LayoutError::Config { path: path.display().to_string(), source })
     }
 
+    /// Claims the directory for a cluster that another process creates, so that the process that
+    /// allocates the ports is the one that listens on them.
+    pub(crate) fn claim(&self, network: &NetworkOptions) -> Result<(), LayoutError> {
+        PermittedNames::new(&network.host(), &[])?;
+        Ok(Claim::new(&self.dir).map(drop)?)
+    }
+
     /// Creates a cluster with the requested [`Topology`].
     pub(crate) fn create(&self, network: &NetworkOptions) -> Result<(), LayoutError> {
         let regions = network.topology.unwrap_or(Topology::ThreeRegions).regions();

@@ -88,6 +88,7 @@ impl DevCluster {
         storage: StorageMode,
         allow_unknown_actions: bool,
     ) -> Result<Self, DevError> {
+        tidegate_net::held_ports::enable();
         let layout = DevLayout::new(dir);
         if layout.exists() {
             layout.check_network(network)?;

@@ -191,7 +191,7 @@ pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
         if args.detach {
             // The log is in the data directory, which must belong to a cluster first.
             if !layout.exists() {
-                layout.create(&network)?;
+                layout.claim(&network)?;
             }
             detached::start(&args.data)?;
         } else {
