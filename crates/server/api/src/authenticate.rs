@@ -11,7 +11,8 @@ use tidegate_authn::{
     UNSIGNED_PAYLOAD, payload_hash,
 };
 use tidegate_aws_protocol::GLOBAL_REGION;
-use tidegate_cluster::ClusterHandle;
+use tidegate_cluster::{Cluster, ClusterHandle};
+use tidegate_replica::RegionName;
 use tidegate_service::{Caller, Reason, ServiceError, authenticate};
 
 pub use self::bearer::{bearer_token, verify_bearer};
@@ -196,12 +197,16 @@ fn check_scope(
     if has_target && !signature.signs_header(TARGET_HEADER) {
         return Err(AuthnError::IncompleteSignature("'X-Amz-Target' must be a 'SignedHeader'"));
     }
+    let view = cluster.views.load();
+    // An application under test keeps the region that it is deployed in.
+    if Cluster::is_development(&view) && RegionName::new(&signature.region).is_ok() {
+        return signature.check_scope(service.name(), &[signature.region.as_str()]);
+    }
     if service != Service::CloudTrail && !is_relayed {
         let region = head.endpoint_region(cluster.region.as_str());
         return signature.check_scope(service.name(), &[region, GLOBAL_REGION]);
     }
     // Any of the cluster's regions: `validate-logs` finds files by its client's region.
-    let view = cluster.views.load();
     let mut regions: Vec<&str> =
         view.directory.nodes().map(|node| &*node.region).chain([GLOBAL_REGION]).collect();
     if is_relayed {

@@ -106,7 +106,11 @@ impl RequestSignature {
             return Err(AuthnError::WrongScope(format!("correct service: '{service}'")));
         }
         if !regions.contains(&self.region.as_str()) {
-            return Err(AuthnError::WrongScope("a valid region".to_owned()));
+            let mut valid = regions.to_vec();
+            valid.sort_unstable();
+            valid.dedup();
+            let scope = format!("a valid region. Valid regions: {}", valid.join(", "));
+            return Err(AuthnError::WrongScope(scope));
         }
         Ok(())
     }

@@ -203,7 +203,10 @@ fn scope_must_match_service_and_region() {
         rejected("iam", "us-east-1"),
         "Credential should be scoped to correct service: 'iam'."
     );
-    assert_eq!(rejected("service", "eu-west-1"), "Credential should be scoped to a valid region.");
+    assert_eq!(
+        rejected("service", "eu-west-1"),
+        "Credential should be scoped to a valid region. Valid regions: eu-west-1."
+    );
 }
 
 proptest! {
