@@ -7,8 +7,8 @@ use std::{collections::BTreeSet, fmt, net::SocketAddr, sync::Arc, time::Duration
 
 use futures::future::BoxFuture;
 use tidegate_base::Timeout;
-use tidegate_gateway_protocol::{condition_keys::ConditionKeys, s3::Profile};
-use tidegate_mock_protocol::services::inventory::Finding;
+use tidegate_gateway_protocol::{Error, condition_keys::ConditionKeys, s3::Profile};
+use tidegate_mock_protocol::{role_aliases::RoleAlias, services::inventory::Finding};
 use tidegate_net::{
     connection_limiter::ConnectionLimiter,
     platform::{Listener, Platform, TokioPlatform},
@@ -188,6 +188,16 @@ impl Server {
         regions: BTreeSet<String>,
     ) -> BoxFuture<'_, Vec<Finding>> {
         Box::pin(async move { mock::findings(&self.gateway, &accounts, regions).await })
+    }
+
+    /// Returns the roles of `copier`'s stacks, and the functions of `accounts` in `regions`.
+    pub fn role_aliases<'a>(
+        &'a self,
+        copier: &'a StackCopier,
+        accounts: &'a [String],
+        regions: &'a BTreeSet<String>,
+    ) -> BoxFuture<'a, Result<Vec<RoleAlias>, Error>> {
+        Box::pin(copier.role_aliases(&self.gateway, accounts, regions))
     }
 
     /// Waits until a node has answered for the first time.

@@ -8,6 +8,7 @@
 //! | [`services`] | map a request to permissions, and rebuild it |
 //! | [`key_lookup`] | look up tags and other condition keys that only the mock knows |
 //! | [`references`] | list the permissions that one resource needs to use another |
+//! | [`role_aliases`] | find a role by a function's name or a logical ID |
 //! | [`stacks`] | check templates, and read what moto has created for a stack |
 //!
 //! # Order of calls
@@ -23,6 +24,7 @@
 pub mod key_lookup;
 pub mod references;
 mod registry;
+pub mod role_aliases;
 pub mod services;
 pub mod stacks;
 #[cfg(test)]

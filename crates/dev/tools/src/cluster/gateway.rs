@@ -8,7 +8,7 @@ mod access_log;
 mod own_requests;
 mod stacks;
 
-use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -24,7 +24,7 @@ use tidegate_gateway::{
     TlsIdentity, UpstreamConfig, required_policy,
 };
 use tidegate_gateway_protocol::s3::Profile as UpstreamKind;
-use tidegate_mock_protocol::services::Services;
+use tidegate_mock_protocol::{role_aliases::RoleAlias, services::Services};
 use tidegate_node::Node;
 
 use self::access_log::{AccessLog, DEV_ACCESS_LOG_BYTES_MAX};
@@ -195,15 +195,26 @@ impl DevGateways {
         self.log.lock().clear()
     }
 
-    /// Examines the references of `accounts`, in the home region and in every region that requests
-    /// have used.
+    /// Examines the references of `accounts`.
     pub(super) async fn reference_findings(&self, accounts: Vec<String>) -> Vec<Finding> {
         let Some(server) = self.servers.first() else {
             return vec![Finding::new(Finding::UNKNOWN, "", "", "The gateway is not running")];
         };
+        server.findings(accounts, self.regions()).await
+    }
+
+    /// Returns the functions of `accounts`, and the roles of all stacks.
+    pub(super) async fn role_aliases(&self, accounts: &[String]) -> Result<Vec<RoleAlias>, String> {
+        let running = self.servers.first().zip(self.stack_copier.as_ref());
+        let (server, copier) = running.ok_or("the gateway is not running")?;
+        server.role_aliases(copier, accounts, &self.regions()).await.map_err(|e| e.to_string())
+    }
+
+    /// Returns the home region, and every region that requests have used.
+    fn regions(&self) -> BTreeSet<String> {
         let mut regions = self.log.lock().regions().clone();
         regions.extend(self.sites.first().map(|home| home.endpoint.region.clone()));
-        server.findings(accounts, regions).await
+        regions
     }
 
     /// Returns the profile's endpoints, with the URLs of their gateways.

@@ -7,6 +7,7 @@
 //! the entities that it has created.
 
 mod read;
+mod role_aliases;
 mod write;
 
 use std::{collections::BTreeMap, fmt, path::PathBuf};

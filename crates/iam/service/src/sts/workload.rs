@@ -20,6 +20,9 @@ use crate::{
     quarantine_status::check_not_quarantined,
 };
 
+/// The most roles that an error lists.
+const LISTED_ROLES_MAX: usize = 20;
+
 /// The longest duration of a role session in AWS.
 const SESSION_MILLIS: u64 = 12 * 60 * 60 * 1000;
 
@@ -160,7 +163,11 @@ fn find_role<'v>(
             role_arn(second.0, second.1)
         ))),
         (None, _) => {
-            let message = format!("the role `{wanted}` does not exist");
+            let states = view.directory.accounts().filter_map(|p| view.readable_account(p.account));
+            let roles = states.flat_map(|state| state.roles()).take(LISTED_ROLES_MAX);
+            let names: Vec<&str> = roles.map(|role| role.value.name.as_str()).collect();
+            let label = if names.is_empty() { "" } else { ". Existing roles include " };
+            let message = format!("the role `{wanted}` does not exist{label}{}", names.join(", "));
             Err(ServiceError::new(Reason::NoSuchEntity, message))
         }
     }

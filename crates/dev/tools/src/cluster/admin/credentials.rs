@@ -6,12 +6,15 @@ use serde::Deserialize;
 use serde_json::json;
 use tidegate_base::{Timeout, UnixMillis};
 use tidegate_cli::http::HttpResponse;
+use tidegate_mock_protocol::{references::LAMBDA, role_aliases::RoleAlias};
 use tidegate_node::{AssumeRoleAsService, PrincipalCredentials};
 
 use super::{AdminState, commands::parse_body, error_response};
 
 /// How long to wait for a new access key to reach all nodes. A test may have partitioned some.
 const PROPAGATION_TIMEOUT: Timeout = Timeout::from_secs(10);
+/// The most functions and logical IDs that an error lists.
+const LISTED_MAX: usize = 30;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -32,11 +35,30 @@ pub(super) async fn issue(state: &AdminState, body: &[u8]) -> HttpResponse {
         return error_response(503, "NOT_READY", "the cluster is not running");
     };
     let (service, session_name) = (body.service.as_deref(), body.session_name.as_deref());
+    let mut region = None;
     let result = match (&body.principal, &body.role) {
         (Some(arn), None) if service.or(session_name).is_none() => node.impersonate(arn).await,
         (None, Some(role)) => {
             let request = AssumeRoleAsService { role, service, session_name };
-            let issued = node.assume_role_as_service(request).await;
+            let mut issued = node.assume_role_as_service(request).await;
+            if let (Err(error), Some(gateways)) = (&issued, cluster.gateways())
+                && error.reason.row().0 == "NO_SUCH_ENTITY"
+            {
+                let all = gateways.role_aliases(&node.account_ids().await).await;
+                let alias = match select(all, role, &error.to_string()) {
+                    Ok(alias) => alias,
+                    Err((code, message)) => return failure((code, true), &message),
+                };
+                region = alias.function().map(|(_, region)| region.to_owned());
+                // A function's name can be shorter than a session's.
+                let function = alias.function().map(|(name, _)| format!("{name:_<2.64}"));
+                let request = AssumeRoleAsService {
+                    role: &alias.role,
+                    service: service.or(function.is_some().then_some(LAMBDA)),
+                    session_name: session_name.or(function.as_deref()),
+                };
+                issued = node.assume_role_as_service(request).await;
+            }
             issued.map(|issued| PrincipalCredentials::Session(Box::new(issued)))
         }
         _ => {
@@ -66,18 +88,48 @@ pub(super) async fn issue(state: &AdminState, body: &[u8]) -> HttpResponse {
                 "SessionToken": issued.token,
                 "Expiration": UnixMillis(issued.session.expires).to_string(),
                 "Arn": issued.arn,
+                "Region": region,
             });
             HttpResponse::json(200, &body)
         }
-        Err(error) => {
-            let (code, is_retryable) = error.reason.row();
-            let status = match code {
-                "NO_SUCH_ENTITY" => 404,
-                "VALIDATION_ERROR" => 400,
-                _ if is_retryable => 503,
-                _ => 403,
-            };
-            error_response(status, code, &error.to_string())
-        }
+        Err(error) => failure(error.reason.row(), &error.to_string()),
     }
+}
+
+/// Returns the only alias named `wanted`, or an error's code and message. `missing` is the error
+/// that no role has this name.
+fn select(
+    all: Result<Vec<RoleAlias>, String>,
+    wanted: &str,
+    missing: &str,
+) -> Result<RoleAlias, (&'static str, String)> {
+    let all =
+        all.map_err(|e| ("NOT_READY", format!("{missing}. Failed to list functions: {e}")))?;
+    let (code, text, listed) = match RoleAlias::select(&all, wanted).as_slice() {
+        [one] => return Ok((*one).clone()),
+        [] if all.is_empty() => {
+            ("NO_SUCH_ENTITY", format!("{missing}. No function is deployed"), vec![])
+        }
+        [] => (
+            "NO_SUCH_ENTITY",
+            format!("{missing}. Functions and logical IDs: "),
+            all.iter().collect(),
+        ),
+        many => {
+            ("VALIDATION_ERROR", format!("`{wanted}` is ambiguous: specify one of "), many.to_vec())
+        }
+    };
+    let names: Vec<String> = listed.iter().take(LISTED_MAX).map(ToString::to_string).collect();
+    let more = if listed.len() > LISTED_MAX { ", and more" } else { "" };
+    Err((code, format!("{text}{}{more}", names.join(", "))))
+}
+
+fn failure((code, is_retryable): (&str, bool), message: &str) -> HttpResponse {
+    let status = match code {
+        "NO_SUCH_ENTITY" => 404,
+        "VALIDATION_ERROR" => 400,
+        _ if is_retryable => 503,
+        _ => 403,
+    };
+    error_response(status, code, message)
 }

@@ -68,6 +68,14 @@ impl Place<'_> {
         }
     }
 
+    /// Returns the configurations of all functions.
+    pub(super) async fn functions(self) -> Result<Vec<Value>, Error> {
+        let request = http::Request::get("/2015-03-31/functions");
+        let listing = self.json("lambda", request, String::new()).await?;
+        let all = listing.get("Functions").and_then(Value::as_array).cloned().unwrap_or_default();
+        if all.len() > LISTED_MAX { Err(too_many("function")) } else { Ok(all) }
+    }
+
     /// Returns the stacks that have not been deleted.
     pub(crate) async fn stacks(self) -> Result<Vec<Member>, Error> {
         let mut all = self.cloudformation("ListStacks", &[]).await?.list("StackSummaries");
@@ -215,12 +223,7 @@ impl Place<'_> {
         let get = |path: String| {
             self.json("lambda", http::Request::get(format!("/2015-03-31/{path}")), String::new())
         };
-        let listing = get("functions".to_owned()).await?;
-        let functions =
-            listing.get("Functions").and_then(Value::as_array).cloned().unwrap_or_default();
-        if functions.len() > LISTED_MAX {
-            return Err(too_many("function"));
-        }
+        let functions = self.functions().await?;
         let mut items = Vec::new();
         for function in &functions {
             let name = function.get("FunctionName").and_then(Value::as_str);
