@@ -84,6 +84,8 @@ pub struct Config {
     pub ignore_acls: bool,
     /// The services other than S3 that are forwarded.
     pub services: Services,
+    /// The Python interpreter that expands SAM templates. Only `tidegate dev` sets it.
+    pub sam_python: Option<PathBuf>,
     /// Forward requests that only a policy denies.
     pub audit_only: bool,
     /// Accept Signature Version 2 in presigned S3 URLs and browser uploads.
@@ -116,6 +118,7 @@ impl Config {
             s3_region: None,
             ignore_acls: false,
             services: Services::default(),
+            sam_python: None,
             audit_only: false,
             allow_signature_v2: false,
             max_staleness: None,

@@ -7,6 +7,7 @@ mod document;
 mod functions;
 mod nested;
 mod template;
+mod transform;
 mod yaml;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ pub use nested::{
     Pinned, Reference, TEMPLATE_BYTES_MAX, Template, template_error, template_source,
 };
 pub use template::{Resource, Stack};
+pub use transform::SAM;
 
 use crate::services::query_request;
 
@@ -81,9 +83,10 @@ impl Reply {
         self.find(name, |list| list.children().filter(Node::is_element).map(member).collect())
     }
 
-    /// Returns the response to `GetTemplate` with the text that the client sent.
-    pub fn with_template_source(self) -> String {
-        let source = template_source(&self.text("TemplateBody"));
+    /// Returns the response to `GetTemplate` with the client's template at this `TemplateStage`.
+    pub fn with_template_source(self, stage: Option<&str>) -> String {
+        let read = if stage == Some("Original") { template_source } else { nested::processed };
+        let source = read(&self.text("TemplateBody"));
         let (range, mut xml) = (self.find("TemplateBody", |node| node.range()), self.0);
         if let Some(source) = source {
             let text = quick_xml::escape::escape(source);

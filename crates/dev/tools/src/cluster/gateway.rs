@@ -161,6 +161,7 @@ impl DevGateways {
             http_url: Some(site.endpoint.gateway_http.parse()?),
             domains: self.options.domains.clone(),
             services: self.options.services.clone(),
+            sam_python: Some(crate::python::interpreter()),
             audit_only: self.options.audit_only,
             ignore_acls: self.options.ignore_acls,
             allow_signature_v2: self.options.allow_signature_v2,

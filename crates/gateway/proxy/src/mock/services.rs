@@ -3,6 +3,7 @@
 mod missing_keys;
 mod policies;
 mod registry;
+mod sam;
 mod stacks;
 mod templates;
 

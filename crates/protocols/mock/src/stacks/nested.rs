@@ -14,6 +14,7 @@ use tidegate_gateway_protocol::{Error, Scope, syntax::quote};
 
 use super::{
     functions::{Functions, Parameters},
+    transform::{self, INCLUDE, SAM},
     yaml,
 };
 use crate::services::{finish, object_of};
@@ -23,10 +24,10 @@ pub const TEMPLATE_BYTES_MAX: usize = 1 << 20;
 
 /// The bucket of the copies. The gateway rejects every client's request for a name with `_`.
 const BUCKET: &str = "tidegate_templates";
-/// The start of a comment that keeps the client's text in a rewritten template.
+/// The start of a comment that keeps the client's text in a rewritten template. The expansion of a
+/// SAM template follows it, after a space.
 const SOURCE_COMMENT: &str = "# TidegateSource:";
 const STACK: &str = "AWS::CloudFormation::Stack";
-const INCLUDE: &str = "AWS::Include";
 const TOPIC: &str = "AWS::SNS::Topic";
 const SUBSCRIPTION: &str = "AWS::SNS::Subscription";
 /// The settings of cfn-lint that name local files or modules. moto runs it to validate a template.
@@ -40,7 +41,13 @@ pub fn template_error(cause: impl fmt::Display) -> Error {
 
 /// Returns the text that a client sent, if moto's template was rewritten.
 pub fn template_source(stored: &str) -> Option<String> {
-    let encoded = stored.strip_prefix(SOURCE_COMMENT)?.lines().next()?;
+    let encoded = stored.strip_prefix(SOURCE_COMMENT)?.split([' ', '\n']).next()?;
+    String::from_utf8(BASE64.decode(encoded).ok()?).ok()
+}
+
+/// Returns the same as [`template_source`], except that a SAM template is expanded.
+pub(super) fn processed(stored: &str) -> Option<String> {
+    let encoded = stored.strip_prefix(SOURCE_COMMENT)?.lines().next()?.rsplit(' ').next()?;
     String::from_utf8(BASE64.decode(encoded).ok()?).ok()
 }
 
@@ -127,6 +134,8 @@ impl Pinned {
 /// A template that is safe for moto to parse, but not yet to deploy.
 #[derive(Debug)]
 pub struct Template {
+    /// The SAM template that `source` was expanded from.
+    original: Option<String>,
     source: String,
     tree: Value,
 }
@@ -239,7 +248,33 @@ impl Template {
                 return Err(template_error(format!("a function cannot define all of {name}")));
             }
         }
-        Ok(Self { source, tree })
+        Ok(Self { original: None, source, tree })
+    }
+
+    /// Returns the input for the SAM translator, or `None` if this is not a SAM template.
+    pub fn sam_input(&self, region: &str, given: &Parameters) -> Result<Option<String>, Error> {
+        let is_sam = transform::names(self.tree.get("Transform")).any(|name| name == SAM);
+        let input = is_sam.then(|| serde_json::to_string(&(&self.tree, given, region)));
+        input.transpose().map_err(template_error)
+    }
+
+    /// Marks the template as the expansion of `original`, which later updates start from.
+    #[must_use]
+    pub fn expanded_from(self, original: &Self) -> Self {
+        Self { original: Some(original.source.clone()), ..self }
+    }
+
+    /// Fails if moto would ignore a transform, unless that will be reported and moto can deploy the
+    /// resources without it.
+    pub fn check_transforms(&self, is_reported: bool) -> Result<(), Error> {
+        if let Some(name) = transform::ignored(&self.tree).first().filter(|_| !is_reported) {
+            return Err(template_error(format!(
+                "moto ignores the transform {}. Deploy the expanded template, or use `tidegate \
+                 dev`, which expands SAM templates",
+                quote(name)
+            )));
+        }
+        transform::check_resources(&self.tree).map_err(template_error)
     }
 
     /// Fails unless every SNS subscription is known to use neither HTTP nor HTTPS.
@@ -309,10 +344,11 @@ impl Template {
 
     /// Returns the text for an operation that neither deploys nor stores the template.
     pub fn into_text(self) -> Result<String, Error> {
-        if !may_have_references(&self.source) {
+        if self.original.is_none() && !may_have_references(&self.source) {
             return Ok(self.source);
         }
-        let mut text = format!("{SOURCE_COMMENT}{}\n", BASE64.encode(&self.source));
+        let original = self.original.map(|text| BASE64.encode(text) + " ").unwrap_or_default();
+        let mut text = format!("{SOURCE_COMMENT}{original}{}\n", BASE64.encode(&self.source));
         yaml::write(&self.tree, &mut text).map_err(template_error)?;
         Ok(text)
     }

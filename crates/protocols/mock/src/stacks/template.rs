@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_yaml_ng::Value as Yaml;
 
-use super::{Member, nested::template_source, yaml};
+use super::{Member, nested::processed, transform, yaml};
 use crate::services::words;
 
 /// The types that have no effect on a running application.
@@ -19,7 +19,8 @@ const INERT: [&str; 3] = [
 /// The types that moto creates, but that are not copied.
 const NOT_COPIED: [&str; 2] = ["AWS::IAM::AccessKey", "AWS::IAM::InstanceProfile"];
 /// The properties that affect access, and that moto ignores.
-const IGNORED: [(&str, &str); 4] = [
+const IGNORED: [(&str, &str); 5] = [
+    ("AWS::ApiGateway::RestApi", "Body BodyS3Location"),
     ("AWS::DynamoDB::Table", "ResourcePolicy"),
     ("AWS::IAM::User", "Groups LoginProfile PermissionsBoundary Policies Tags"),
     ("AWS::Lambda::Function", "DeadLetterConfig"),
@@ -122,9 +123,12 @@ impl Stack {
         listed: &[Member],
         parameters: &[Member],
     ) -> Self {
-        let tree = yaml::parse(template_source(template).as_deref().unwrap_or(template));
-        let template = tree.map(to_json).unwrap_or_default();
+        let tree = yaml::parse(processed(template).as_deref().unwrap_or(template));
         let mut stack = Self::default();
+        for name in tree.iter().flat_map(transform::ignored) {
+            stack.omit("", format!("moto ignores the transform {name}"));
+        }
+        let template = tree.map(to_json).unwrap_or_default();
         for member in listed.iter().filter(|member| !member.get("ResourceType").is_empty()) {
             let (kind, id) = (member.get("ResourceType"), member.get("PhysicalResourceId"));
             let resource = Resource { kind: kind.into(), id: id.into(), ..Resource::default() };

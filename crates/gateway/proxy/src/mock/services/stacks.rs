@@ -80,7 +80,9 @@ impl Call<'_> {
         } else if request.operation() == "GetTemplate" {
             let response = self.fetch(request.build()?).await?;
             let reply = Reply::read("GetTemplate", &response).ok().flatten();
-            reply.map_or(response, |reply| xml(reply.with_template_source()))
+            reply.map_or(response, |reply| {
+                xml(reply.with_template_source(request.get("TemplateStage")))
+            })
         } else if let Some(name) = request.change_set().map(str::to_owned) {
             self.use_change_set(request, &name).await?
         } else {

@@ -17,8 +17,9 @@ use tidegate_mock_protocol::{
         template_source,
     },
 };
+use tokio::time::Instant;
 
-use super::Call;
+use super::{Call, sam};
 use crate::{
     config::{PARTITION, s3_arn},
     mock::object_keys,
@@ -44,6 +45,7 @@ pub(super) struct Templates<'a> {
     format: ErrorFormat,
     /// The gateway's own host names.
     hosts: Vec<String>,
+    started: Instant,
     references: usize,
     copied_bytes: usize,
     copies: BTreeSet<Pinned>,
@@ -65,7 +67,8 @@ impl<'a> Templates<'a> {
         let hosts = addresses.filter_map(|text| Some(text.parse::<Uri>().ok()?.host()?.to_owned()));
         let hosts = call.gateway.config.domains.iter().cloned().chain(hosts).collect();
         let (format, copies) = (ErrorFormat::new(call.service, head), BTreeSet::new());
-        Self { call, cx, signature, format, hosts, references: 0, copied_bytes: 0, copies }
+        let started = Instant::now();
+        Self { call, cx, signature, format, hosts, started, references: 0, copied_bytes: 0, copies }
     }
 
     /// Replaces the request's template with a checked one. Returns the copies that it refers to,
@@ -89,8 +92,14 @@ impl<'a> Templates<'a> {
             request.remove("UsePreviousTemplate");
         }
         let Some(text) = request.get("TemplateBody") else { return Ok(self.copies) };
-        let template = parse(text.to_owned()).await?;
+        let mut template = parse(text.to_owned()).await?;
         if request.only_parses_template() {
+            // These requests have no parameters, and their template need not be packaged yet.
+            if request.operation() == "GetTemplateSummary"
+                && let Ok(Some(expanded)) = self.expand(&template, &Parameters::new()).await
+            {
+                template = expanded;
+            }
             request.set("TemplateBody", &template.into_text()?);
         } else {
             let parameters = self.parameters(request).await;
@@ -118,6 +127,20 @@ impl<'a> Templates<'a> {
         all
     }
 
+    /// Returns the expansion of a SAM template, if this gateway has a translator.
+    async fn expand(
+        &self,
+        template: &Template,
+        parameters: &Parameters,
+    ) -> Result<Option<Template>, Error> {
+        let Some(python) = &self.call.gateway.config.sam_python else { return Ok(None) };
+        let Some(input) = template.sam_input(self.call.region, parameters)? else {
+            return Ok(None);
+        };
+        let output = sam::translate(python, &input, self.started).await?;
+        Ok(Some(parse(output).await?.expanded_from(template)))
+    }
+
     /// Checks and copies everything below a template.
     fn pin(
         &mut self,
@@ -126,6 +149,9 @@ impl<'a> Templates<'a> {
         depth: usize,
     ) -> BoxFuture<'_, Result<Pinned, Error>> {
         Box::pin(async move {
+            let expanded = self.expand(&template, &parameters).await?;
+            let template = expanded.unwrap_or(template);
+            template.check_transforms(self.call.stack_observer.is_some())?;
             if !self.call.gateway.config.services.allow_http_subscriptions {
                 template.deny_http_subscriptions()?;
             }
