@@ -8,13 +8,17 @@ use super::{
 };
 use crate::Error;
 
-/// Rejects a request whose headers grant access to anyone but the bucket's owner.
-pub fn check_headers(head: &Head) -> Result<(), Error> {
-    let grants_access = |name: &&str| match head.value(name) {
+/// Returns whether a request's headers grant access to anyone but the bucket's owner.
+pub(super) fn grants_access(head: &Head) -> bool {
+    ACL_HEADERS.iter().any(|name| match head.value(name) {
         Some("private" | "bucket-owner-full-control") => *name != "x-amz-acl",
         value => value.is_some(),
-    };
-    if !ACL_HEADERS.iter().any(grants_access) {
+    })
+}
+
+/// Rejects a request whose headers grant access to anyone but the bucket's owner.
+pub fn check_headers(head: &Head) -> Result<(), Error> {
+    if !grants_access(head) {
         return Ok(());
     }
     if head.operation == Operation::CreateBucket {

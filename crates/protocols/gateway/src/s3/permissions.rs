@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use tidegate_base::{UnixMillis, parse_date};
 
 use super::{
+    acl,
     document::{self, Document},
     fields::ACL_HEADERS,
     head::Head,
@@ -87,9 +88,13 @@ impl Mapper<'_> {
         let locks_bucket = has("x-amz-bucket-object-lock-enabled");
         let has_retention =
             has("x-amz-object-lock-mode") || has("x-amz-object-lock-retain-until-date");
+        // A mock predicts AWS. The users of a real store need no permission for an ignored ACL.
+        let has_acl = head.profile == Profile::Moto && acl::grants_access(head);
         let actions = [
             (op.definition().action, true),
             ("GetObject", op == Op::GetObjectAttributes),
+            ("PutObjectAcl", has_acl && op.action() == "PutObject"),
+            ("PutBucketAcl", has_acl && op == Op::CreateBucket),
             ("PutObjectTagging", has("x-amz-tagging")),
             ("PutObjectRetention", has_retention),
             ("PutObjectLegalHold", has("x-amz-object-lock-legal-hold")),
@@ -111,6 +116,11 @@ impl Mapper<'_> {
             for context in &contexts {
                 permissions.push(permission(action, resource.clone(), version, context.clone()));
             }
+        }
+        // The result of a conditional write or deletion reveals the current version's ETag.
+        let compares_etag = |etag: &str| etag != "*" || op != Op::DeleteObject;
+        if !op.is_read() && head.value("if-match").is_some_and(compares_etag) {
+            permissions.push(permission("GetObject", resource, None, Context::new()));
         }
         if op == Op::DeleteObject {
             self.add_alias(&mut permissions, head.key());
