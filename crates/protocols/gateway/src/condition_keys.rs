@@ -29,6 +29,7 @@ const ALWAYS_KNOWN: [&str; 21] = [
     "dynamodb:returnvalues",
     "dynamodb:select",
     "kms:encryptionalgorithm",
+    "kms:grantisforawsresource",
     "kms:viaservice",
     "s3:authtype",
     "s3:signatureage",
@@ -38,7 +39,6 @@ const ALWAYS_KNOWN: [&str; 21] = [
     // Absent, because no request comes from an AWS service, an instance or an enclave.
     "dynamodb:fis*",
     "ec2:sourceinstancearn",
-    "kms:grantisforawsresource",
     "kms:recipientattestation:*",
     "lambda:eventsourcetoken",
     "lambda:invokedviafunctionurl",
@@ -184,7 +184,9 @@ impl ConditionKeys {
     /// Completes the keys of `permission`, as far as that is possible without a look-up.
     pub fn of(&self, permission: &Permission, request: &RequestFacts<'_>) -> PermissionKeys {
         let Permission { action, context, .. } = permission;
-        let by_operation = self.mappings.get(action);
+        // The grantee and the operations of a service's own grant are unknown.
+        let is_service_grant = context.contains_key("kms:GrantIsForAWSResource");
+        let by_operation = self.mappings.get(action).filter(|_| !is_service_grant);
         let listed = by_operation.and_then(|all| all.get(request.operation).or(all.get("")));
         let listed = listed.map(|m| m.unknown.get_or_init(|| undetermined(action, &m.determined)));
         let mut unknown = listed.cloned().unwrap_or_else(|| undetermined(action, &[]));

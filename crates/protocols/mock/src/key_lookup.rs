@@ -118,6 +118,10 @@ impl KeyLookup {
             };
             return with(subject, arn, target);
         }
+        // AWS's own parameters and documents have no tags.
+        if is_tag && service == "ssm" && account.is_empty() {
+            return with(Subject::Nothing, "", target);
+        }
         if is_tag && service == "apigateway" {
             return with(api_subject(resource)?, "", target);
         }

@@ -28,6 +28,7 @@
 
 mod accounts;
 mod attributes;
+mod aws_owned;
 mod catalog;
 mod cbor;
 mod cloudformation;

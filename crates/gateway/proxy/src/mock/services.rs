@@ -14,7 +14,7 @@ use http::request::Parts;
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Permission, Scope,
     registry::check_signature,
-    s3::Profile,
+    s3::{Profile, kms::Object},
     signature::{PendingSignature, Signature},
 };
 use tidegate_mock_protocol::services::{
@@ -27,7 +27,7 @@ use crate::{
     authorize::{self, Signer},
     body::{self, ClientBody, Response},
     config::PARTITION,
-    mock::{StackObserver, kms, place::Place, references},
+    mock::{StackObserver, kms, object_keys, place::Place, references},
     state::{Gateway, RequestContext, now},
 };
 
@@ -174,6 +174,16 @@ impl Call<'_> {
         let scope = Scope { partition: PARTITION, region: self.region, account: &self.account };
         for key in kms::search(self.gateway, KeySearch::new(plan, scope)?).await? {
             Box::pin(kms::authorize(cx, signature, &self.signer.account_id, &key)).await?;
+        }
+        // Lambda reads code from S3 as the caller.
+        if self.service == "lambda"
+            && self.gateway.upstream.profile == Profile::Moto
+            && let Some(code) = plan.permissions.iter().find(|p| p.action == "s3:GetObject")
+            && let Some((_, path)) = code.resource.split_once(":::")
+            && let Some((bucket, key)) = path.split_once('/')
+        {
+            let client = Some((signature, self.signer));
+            Box::pin(object_keys::check_read(cx, client, Object::new(bucket, key))).await?;
         }
         Ok(())
     }

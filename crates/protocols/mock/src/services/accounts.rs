@@ -140,14 +140,10 @@ impl Request {
             }
             references.push(endpoint.to_owned());
         }
-        let mut attributes = self.entries("Attributes")?;
-        if let Some(value) = self.member("AttributeValue")? {
-            attributes.extend(self.text("AttributeName")?.map(|name| (name, Some(value))));
-        }
-        for (name, value) in attributes {
-            match (name, value.filter(|value| !value.is_empty())) {
-                ("KmsMasterKeyId", Some(key)) => references.push(key.text()?.to_owned()),
-                ("RedrivePolicy", Some(policy)) => {
+        for attribute in self.new_attributes()? {
+            match attribute {
+                ("KmsMasterKeyId", key) => references.push(key.text()?.to_owned()),
+                ("RedrivePolicy", policy) => {
                     let policy = Value::parse(policy.text()?.as_bytes())?;
                     let target = policy.optional_text("deadLetterTargetArn")?;
                     references.extend(target.map(str::to_owned));
@@ -157,12 +153,38 @@ impl Request {
         }
         Ok(references)
     }
+
+    /// Returns the attributes to which an SNS or SQS request gives a value that is not empty.
+    fn new_attributes(&self) -> Result<Vec<(&str, &Value)>, Error> {
+        let mut attributes = self.entries("Attributes")?;
+        if let Some(value) = self.member("AttributeValue")? {
+            attributes.extend(self.text("AttributeName")?.map(|name| (name, Some(value))));
+        }
+        let present = attributes.into_iter().filter_map(|(name, value)| Some((name, value?)));
+        Ok(present.filter(|(_, value)| !value.is_empty()).collect())
+    }
 }
 
 impl Evaluator<'_> {
-    /// Returns the permissions for the request's references to accounts other than the caller's.
+    /// Returns the permission to pass one of the caller's roles to the request's service.
+    pub(super) fn pass_role(&self, role: &str) -> Result<Permission, Error> {
+        names::check_arn(Scope { account: self.caller, ..self.scope }, "iam", role)?;
+        let service = format!("{}.amazonaws.com", self.request.service.signing_name);
+        let context = [("iam:PassedToService".to_owned(), vec![service])].into();
+        Ok(Permission { context, ..Permission::new("iam:PassRole", role) })
+    }
+
+    /// Returns the permissions for the roles in SNS attributes, and for the request's references
+    /// to accounts other than the caller's.
     pub(super) fn reference_permissions(&self) -> Result<Vec<Permission>, Error> {
         let mut permissions = Vec::new();
+        if self.request.service() == "sns" {
+            for (name, role) in self.request.new_attributes()? {
+                if name.ends_with("RoleArn") {
+                    permissions.push(self.pass_role(role.text()?)?);
+                }
+            }
+        }
         for arn in self.request.references()?.iter().filter(|text| text.starts_with("arn:")) {
             let parsed = ArnRef::parse(arn).filter(|arn| is_account_id(arn.account));
             let ArnRef { partition, service, account, resource, .. } =

@@ -65,13 +65,16 @@ impl KeyUse<'_> {
     /// Returns the permission for one of the actions on the key with this ARN.
     pub fn permission(&self, action: &str, arn: &str) -> Permission {
         let via = format!("{}.{}.amazonaws.com", self.service, self.scope.region);
-        let names = self.context.iter().map(|(name, _)| (*name).to_owned()).collect();
-        let mut context = vec![
-            ("kms:ViaService".to_owned(), vec![via]),
-            ("kms:EncryptionContextKeys".to_owned(), names),
-        ];
-        for (name, value) in &self.context {
-            context.push((format!("kms:EncryptionContext:{name}"), vec![value.clone()]));
+        let mut context = vec![("kms:ViaService".to_owned(), vec![via])];
+        if action != "kms:DescribeKey" {
+            let names = self.context.iter().map(|(name, _)| (*name).to_owned()).collect();
+            context.push(("kms:EncryptionContextKeys".to_owned(), names));
+            for (name, value) in &self.context {
+                context.push((format!("kms:EncryptionContext:{name}"), vec![value.clone()]));
+            }
+        }
+        if action == "kms:CreateGrant" {
+            context.push(("kms:GrantIsForAWSResource".to_owned(), vec!["true".to_owned()]));
         }
         if let Some(name) = self.name().filter(KeyName::is_alias) {
             context.push(("kms:RequestAlias".to_owned(), vec![name.resource]));
@@ -83,12 +86,19 @@ impl KeyUse<'_> {
     /// Returns the service's error for a denied permission.
     pub fn denial(&self, message: &str) -> Error {
         match self.service {
+            "dynamodb" => Error::new(
+                ErrorKind::AccessDenied,
+                format!("KMS key access denied error: {message}"),
+            ),
             "secretsmanager" => Error::new(
                 ErrorKind::AccessDenied,
                 format!("Access to KMS is not allowed. {message}"),
             ),
             "sns" => Error::service(400, "KMSAccessDenied", message),
             "sqs" => Error::service(400, "KMS.AccessDeniedException", message),
+            "states" if self.actions == DECRYPT => {
+                Error::service(400, "KmsAccessDeniedException", message)
+            }
             _ => Error::new(ErrorKind::AccessDenied, message),
         }
     }
@@ -99,6 +109,10 @@ impl KeyUse<'_> {
         let code = match (self.service, problem) {
             ("secretsmanager", _) if self.actions == DECRYPT => "DecryptionFailure",
             ("secretsmanager", _) => "EncryptionFailure",
+            ("dynamodb", _) => "ValidationException",
+            ("lambda", _) => "InvalidParameterValueException",
+            ("states", _) if self.actions == DECRYPT => "KmsInvalidStateException",
+            ("states", _) => "InvalidEncryptionConfiguration",
             ("ssm", _) => "InvalidKeyId",
             ("sns", Disabled) => "KMSDisabled",
             ("sns", InvalidState | InvalidUsage) => "KMSInvalidState",

@@ -19,6 +19,8 @@ use super::{
 
 /// The key of a replicated secret's primary region in a [`Found`].
 pub(super) const PRIMARY_REGION: &str = "PrimaryRegion";
+/// The entry of a [`Found`] that has a table's KMS key. It is empty if the table has none.
+pub(super) const TABLE_KEY: &str = ":kms";
 
 /// Information that is needed to determine a permission.
 #[derive(Clone, PartialEq, Eq)]
@@ -245,6 +247,9 @@ fn partition_keys(table: &Value) -> Result<Found, Error> {
             _ => {}
         }
     }
+    let encryption = table.member("SSEDescription")?;
+    let key = encryption.map(|found| found.optional_text("KMSMasterKeyArn")).transpose()?;
+    found.insert(TABLE_KEY.to_owned(), key.flatten().unwrap_or_default().to_owned());
     Ok(found)
 }
 

@@ -7,7 +7,7 @@ use http::StatusCode;
 use tidegate_gateway_protocol::{Error, Permission, Scope};
 
 use super::{
-    attributes,
+    attributes, aws_owned,
     convert::{Evaluator, bind_encryption_contexts},
     lookup::{Found, Stop, Subject},
     missing_secrets::MissingSecrets,
@@ -56,6 +56,8 @@ pub struct Plan {
     pub parameters: String,
     /// The client's request.
     pub parsed: Request,
+    /// The results of the look-ups.
+    pub(super) found: Vec<(Subject, Result<Found, Error>)>,
 }
 
 /// A request that is waiting for information from the upstream.
@@ -85,8 +87,9 @@ impl std::fmt::Debug for Lookup<'_> {
 impl Request {
     /// Determines the permissions for a caller in `scope`. The upstream must run the request and
     /// its look-ups in the scope's region and in [`Self::account`].
-    pub fn resolve(self, scope: Scope<'_>) -> Result<Step<'_>, Error> {
+    pub fn resolve(mut self, scope: Scope<'_>) -> Result<Step<'_>, Error> {
         scope.check_region()?;
+        aws_owned::replace_arns(&mut self, scope);
         attributes::check(&self)?;
         restrictions::check(&self)?;
         step(self, scope, Vec::new())
@@ -172,6 +175,7 @@ fn step(
                 missing_secrets,
                 parameters,
                 parsed,
+                found,
             };
             Ok(Step::Ready(Box::new(plan)))
         }

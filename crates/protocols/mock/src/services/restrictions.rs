@@ -4,7 +4,7 @@ use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::Error;
 
 use super::{
-    invalid, names,
+    aws_owned, invalid, names,
     request::{Encoding, Request},
     unmapped,
 };
@@ -78,6 +78,10 @@ pub(super) fn check(request: &Request) -> Result<(), Error> {
             if !prefix.is_empty() {
                 names::check(prefix, "-_.")?;
             }
+        }
+        // moto accepts some of these names. The document would be authorized as one of AWS's.
+        ("ssm", "CreateDocument") if aws_owned::is_document(text("Name")?) => {
+            return Err(invalid("Document names that start with AWS or Amazon are reserved"));
         }
         // moto stores such a name as it is, and then fails to list any parameter.
         ("ssm", "PutParameter") if text("Name")?.contains(':') => {

@@ -166,13 +166,7 @@ impl Evaluator<'_> {
         }
         let caller = format!("arn:{}{CALLER_CREDENTIALS}", self.scope.partition);
         for role in roles.into_iter().filter(|role| !role.is_empty() && *role != caller) {
-            names::check_arn(self.scope, "iam", role)?;
-            let service = vec!["apigateway.amazonaws.com".to_owned()];
-            permissions.push(Permission {
-                action: "iam:PassRole".to_owned(),
-                resource: role.to_owned(),
-                context: [("iam:PassedToService".to_owned(), service)].into(),
-            });
+            permissions.push(self.pass_role(role)?);
         }
         Ok(())
     }

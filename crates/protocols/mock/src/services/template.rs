@@ -2,9 +2,10 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use tidegate_gateway_protocol::{Error, Permission};
+use tidegate_gateway_protocol::{Error, Permission, Scope};
 
 use super::{
+    aws_owned,
     catalog::Rule,
     convert::{Conversion, Evaluator},
     dynamodb, invalid,
@@ -160,6 +161,7 @@ impl<'a> Evaluator<'a> {
         if self.is_cross_account() && permissions.iter().any(is_elsewhere) {
             return Err(unmapped("the request names resources of more than one account").into());
         }
+        aws_owned::remove_account(&mut permissions, Scope { account: self.caller, ..self.scope });
         permissions.extend(self.reference_permissions()?);
         self.check_side_effects(&mut permissions)?;
         self.check_stack_service(&mut permissions)?;

@@ -28,6 +28,7 @@ const BUCKET: &str = "tidegate_templates";
 /// SAM template follows it, after a space.
 const SOURCE_COMMENT: &str = "# TidegateSource:";
 const STACK: &str = "AWS::CloudFormation::Stack";
+const TABLE_KEY: &str = "KMSMasterKeyId";
 const TOPIC: &str = "AWS::SNS::Topic";
 const SUBSCRIPTION: &str = "AWS::SNS::Subscription";
 /// The settings of cfn-lint that name local files or modules. moto runs it to validate a template.
@@ -339,12 +340,30 @@ impl Template {
                 *url = format!("{}{}", site.prefix, copy.object()).into();
             }
         }
+        self.report_table_keys();
         self.into_text().map(Pinned)
+    }
+
+    /// Makes moto report the KMS keys of tables. It looks for `Enabled` instead of `SSEEnabled`.
+    fn report_table_keys(&mut self) {
+        let resources = self.tree.get_mut("Resources").and_then(Value::as_mapping_mut);
+        for (_, resource) in resources.into_iter().flatten() {
+            let found = resource.get_mut("Properties").and_then(|p| p.get_mut("SSESpecification"));
+            if let Some(Value::Mapping(encryption)) = found
+                && encryption.contains_key(TABLE_KEY)
+                && encryption.get("SSEEnabled").and_then(Value::as_bool) != Some(false)
+            {
+                encryption.insert("Enabled".into(), true.into());
+            }
+        }
     }
 
     /// Returns the text for an operation that neither deploys nor stores the template.
     pub fn into_text(self) -> Result<String, Error> {
-        if self.original.is_none() && !may_have_references(&self.source) {
+        if self.original.is_none()
+            && !may_have_references(&self.source)
+            && !self.source.contains(TABLE_KEY)
+        {
             return Ok(self.source);
         }
         let original = self.original.map(|text| BASE64.encode(text) + " ").unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Finds the keys of the queues, topics, secrets and parameters that a request reads or writes.
+//! Finds the keys of the resources that a request reads or writes.
 
 use bytes::Bytes;
 use http::Response;
@@ -13,7 +13,7 @@ use crate::{
     references::service_of,
     services::{
         Plan, Request,
-        lookup::{PRIMARY_REGION, subscriptions},
+        lookup::{PRIMARY_REGION, Subject, TABLE_KEY, subscriptions},
         names,
         probe::sns_request,
         request::json_call,
@@ -28,6 +28,7 @@ const REQUESTS_MAX: usize = 32;
 const STANDARD_VALUE_BYTES: usize = 4096;
 /// The version in the encryption context when a secret gets a key, but no value.
 const VALIDATION_VERSION: &str = "RequestToValidateKeyAccess";
+const STATE_MACHINE_CONTEXT: &str = "aws:states:stateMachineArn";
 
 type Actions = &'static [&'static str];
 
@@ -36,6 +37,10 @@ type Actions = &'static [&'static str];
 enum Task<'a> {
     Queue(&'a str, Actions),
     Topic(&'a str, Actions),
+    /// The key of the table with this name.
+    Table(&'a str),
+    /// The key of the state machine with this ARN.
+    StateMachine(String),
     /// The key of the secret with this ARN, and the version that the request reads.
     ReadSecret(&'a str, &'a Request),
     /// The key of the secret with this ARN, and the ID of its new version.
@@ -82,7 +87,7 @@ impl<'a> KeySearch<'a> {
     /// Starts the search for an authorized request that runs in `scope`.
     pub fn new(plan: &'a Plan, scope: Scope<'a>) -> Result<Self, Error> {
         let request = &plan.parsed;
-        let mut search = Self::empty(request.service(), scope);
+        let mut search = Self::empty(request.service.signing_name, scope);
         for permission in &plan.permissions {
             let arn = permission.resource.as_str();
             match (request.service(), permission.action.as_str()) {
@@ -112,6 +117,11 @@ impl<'a> KeySearch<'a> {
                     search.tasks.push(Task::History { name, arn, token: None, purpose });
                 }
                 ("ssm", "ssm:PutParameter") => search.write_parameter(request, arn, &Json::Null)?,
+                ("dynamodb", action) => search.use_table(plan, action, arn)?,
+                ("stepfunctions", action) => search.use_state_machine(request, action, arn)?,
+                ("lambda", "lambda:CreateFunction" | "lambda:UpdateFunctionConfiguration") => {
+                    search.write_environment(request, arn)?;
+                }
                 _ => {}
             }
         }
@@ -150,6 +160,11 @@ impl<'a> KeySearch<'a> {
                 json_call("sqs", "GetQueueAttributes", &body)
             }
             Some(Task::Topic(arn, _)) => sns_request("GetTopicAttributes", &[("TopicArn", *arn)]),
+            Some(Task::Table(name)) => Subject::Table((*name).to_owned()).request(),
+            Some(Task::StateMachine(arn)) => {
+                let body = json!({ "stateMachineArn": arn });
+                json_call("stepfunctions", "DescribeStateMachine", &body)
+            }
             Some(Task::ReadSecret(arn, _) | Task::WriteSecret(arn, _)) => {
                 json_call("secretsmanager", "DescribeSecret", &json!({ "SecretId": arn }))
             }
@@ -183,6 +198,16 @@ impl<'a> KeySearch<'a> {
                 self.add(key, actions, &[("aws:sns:topicArn", arn)]);
             }
             Task::Topic(..) => {}
+            Task::Table(name) => {
+                let table = json()?;
+                let key = field(&table, "/Table/SSEDescription/KMSMasterKeyArn");
+                self.add_table(key, DECRYPT, name);
+            }
+            Task::StateMachine(arn) => {
+                let machine = json()?;
+                let key = field(&machine, "/encryptionConfiguration/kmsKeyId");
+                self.add(key, DECRYPT, &[(STATE_MACHINE_CONTEXT, &arn)]);
+            }
             Task::ReadSecret(arn, request) => self.read_secret(request, arn, &json()?)?,
             Task::WriteSecret(arn, version) => {
                 self.add_secret(field(&json()?, "/KmsKeyId"), SEND_ACTIONS, arn, version);
@@ -207,6 +232,76 @@ impl<'a> KeySearch<'a> {
         if !self.uses.contains(&found) {
             self.uses.push(found);
         }
+    }
+
+    fn add_table(&mut self, key: Option<&str>, actions: Actions, name: &str) {
+        let owner = ("aws:dynamodb:subscriberId", self.scope.account);
+        self.add(key, actions, &[("aws:dynamodb:tableName", name), owner]);
+    }
+
+    fn use_table(&mut self, plan: &'a Plan, action: &str, arn: &'a str) -> Result<(), Error> {
+        let request = &plan.parsed;
+        let uses_items = ["Item", ":PartiQL", ":Query", ":Scan"].iter().any(|s| action.contains(s));
+        // A restore needs the same actions on a table that does not exist yet.
+        if uses_items && !request.operation().starts_with("Restore") {
+            let (name, _) = names::table(arn)?;
+            let subject = Subject::Table(name.to_owned());
+            if let Some((_, Ok(table))) = plan.found.iter().find(|(known, _)| *known == subject) {
+                self.add_table(table.get(TABLE_KEY).map(String::as_str), DECRYPT, name);
+            } else if !self.tasks.iter().any(|task| matches!(task, Task::Table(n) if *n == name)) {
+                self.tasks.push(Task::Table(name));
+            }
+        } else if matches!(action, "dynamodb:CreateTable" | "dynamodb:UpdateTable")
+            && let Some(encryption) = request.member("SSESpecification")?
+            && encryption.member("Enabled")? != Some(&Value::Bool(false))
+        {
+            let key = encryption.optional_text("KMSMasterKeyId")?;
+            self.add_table(key, &["kms:DescribeKey", "kms:CreateGrant"], names::table(arn)?.0);
+        }
+        Ok(())
+    }
+
+    fn use_state_machine(
+        &mut self,
+        request: &Request,
+        action: &str,
+        arn: &str,
+    ) -> Result<(), Error> {
+        let encryption = request.member("encryptionConfiguration")?;
+        let key = encryption.map(|found| found.optional_text("kmsKeyId")).transpose()?.flatten();
+        let reads_data = match action.trim_start_matches("states:") {
+            "CreateActivity" => {
+                self.add(key, &["kms:DescribeKey"], &[]);
+                false
+            }
+            "CreateStateMachine" | "UpdateStateMachine" => {
+                let context = [(STATE_MACHINE_CONTEXT, arn)];
+                self.add(key, &["kms:DescribeKey", "kms:GenerateDataKey"], &context);
+                false
+            }
+            "DescribeExecution"
+            | "DescribeStateMachine"
+            | "DescribeStateMachineForExecution"
+            | "StartSyncExecution" => request.text("includedData")? != Some("METADATA_ONLY"),
+            "GetExecutionHistory" => {
+                request.member("includeExecutionData")? != Some(&Value::Bool(false))
+            }
+            _ => false,
+        };
+        if reads_data && let Some(name) = names::parse_arn(arn)?.resource.split([':', '/']).nth(1) {
+            let machine = names::arn(self.scope, "states", &format!("stateMachine:{name}"));
+            self.tasks.push(Task::StateMachine(machine));
+        }
+        Ok(())
+    }
+
+    /// Adds the key of a function. Lambda uses it only if there are variables to encrypt.
+    fn write_environment(&mut self, request: &Request, arn: &str) -> Result<(), Error> {
+        if !request.values("Environment.Variables.keys")?.is_empty() {
+            let context = [("aws:lambda:FunctionArn", arn)];
+            self.add(request.text("KMSKeyArn")?, &["kms:Encrypt", "kms:CreateGrant"], &context);
+        }
+        Ok(())
     }
 
     fn add_secret(&mut self, key: Option<&str>, actions: Actions, arn: &str, version: &str) {
