@@ -35,6 +35,7 @@ mod glob;
 mod lint;
 mod names;
 pub mod reachability;
+pub mod resource_actions;
 pub mod review;
 pub mod service_control;
 mod shared_providers;

@@ -57,8 +57,8 @@ pub struct NodeConfig {
     /// keep outside the cluster. If unset, any member can start a recovery.
     #[serde(default)]
     pub recovery_key: Option<PathBuf>,
-    /// Lets policy analysis accept actions that are newer than the built-in catalog. A misspelled
-    /// action is then analyzed as written. Authorization is not affected.
+    /// Lets analyses and resource policies name actions that are newer than the built-in catalog.
+    /// A misspelled action is then accepted as written. Authorization is not affected.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_unknown_actions: bool,
     /// The initial peers to contact. The others are discovered through the directory.

@@ -95,7 +95,7 @@ pub struct DevArgs {
     /// Data is discarded on restart and by `tidegate dev reset`.
     #[arg(long)]
     in_memory: bool,
-    /// Let policy analysis accept actions that are newer than the built-in catalog
+    /// Let analyses and resource policies name actions that are newer than the built-in catalog
     #[arg(long, conflicts_with_all = ["write_configs_only", "add_node"])]
     allow_unknown_actions: bool,
     /// Run in the background until `tidegate dev stop`

@@ -141,6 +141,17 @@ impl Patterns {
         }
     }
 
+    /// Returns the actions that have no effect in a bucket policy, and that a node would reject.
+    fn inapplicable(&self, actions: &Actions, is_negated: bool) -> BTreeSet<String> {
+        let has_bucket = is_negated || !self.bucket.is_empty();
+        let has_objects =
+            is_negated || self.object.iter().any(|p| p.contains(['/', '*', '?', '$']));
+        let bucket = actions.bucket.iter().filter(|action| {
+            !has_bucket || matches!(action.as_str(), "s3:CreateBucket" | "s3:ListAllMyBuckets")
+        });
+        bucket.chain(actions.object.iter().filter(|_| !has_objects)).cloned().collect()
+    }
+
     /// Returns whether one list of both kinds of patterns matches the same buckets and objects.
     fn can_merge(&self) -> bool {
         self.bucket.iter().all(|p| !p.contains(['*', '?']) || self.object.contains(p))
@@ -179,7 +190,14 @@ impl Statement {
         }
         let (is_negated, patterns) = self.patterns(notes)?;
         let Some(mut condition) = self.conditions(&all, notes) else { return Ok(Vec::new()) };
+        let mut omitted = BTreeSet::new();
         if is_bucket_policy {
+            omitted = patterns.inapplicable(&actions, is_negated);
+            let listed = omitted.iter().filter(|action| self.action.contains(*action));
+            notes
+                .extend(listed.map(|action| {
+                    format!("omits {action}, which does not apply to its resources")
+                }));
             let equals = condition.entry("StringEquals").or_default();
             equals.insert("aws:PrincipalType".to_owned(), vec!["Anonymous".to_owned()]);
         }
@@ -190,7 +208,11 @@ impl Statement {
                 vec![(all, &patterns.bucket | &patterns.object)]
             };
         let mut statements = Vec::new();
-        for (actions, patterns) in parts.into_iter().filter(|(actions, _)| !actions.is_empty()) {
+        for (mut actions, patterns) in parts {
+            actions.retain(|action| !omitted.contains(action));
+            if actions.is_empty() {
+                continue;
+            }
             let arns: Vec<String> = patterns.iter().map(|p| format!("{ARN_PREFIX}{p}")).collect();
             let resources = match (is_negated, arns.is_empty()) {
                 (false, true) => continue,

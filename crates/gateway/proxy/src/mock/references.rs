@@ -142,7 +142,7 @@ pub(crate) async fn check_function(
             log_for_role(cx, &reference, decisions, problem.is_none());
         }
         if let Some(Problem { action, message, .. }) = problem {
-            reject(cx, FunctionReferences::rejection(&reference, &action, &message))?;
+            reject(cx, found.rejection(&reference, &action, &message))?;
         }
     }
     Ok(())

@@ -26,6 +26,8 @@ pub struct FunctionReferences {
     role: Option<String>,
     event_source: Option<String>,
     destinations: Vec<String>,
+    /// Whether the request creates or updates the function itself.
+    configures_function: bool,
 }
 
 impl Request {
@@ -39,6 +41,7 @@ impl Request {
         match (self.service(), self.operation()) {
             ("lambda", "CreateFunction" | "UpdateFunctionConfiguration") => {
                 found.role = owned("Role")?;
+                found.configures_function = true;
             }
             ("lambda", "CreateEventSourceMapping") => found.event_source = owned("EventSourceArn")?,
             // A mapping can always be disabled.
@@ -116,7 +119,7 @@ impl FunctionReferences {
     }
 
     /// Returns AWS's error for a reference whose `action` is denied, followed by `details`.
-    pub fn rejection(reference: &Reference, action: &str, details: &str) -> Error {
+    pub fn rejection(&self, reference: &Reference, action: &str, details: &str) -> Error {
         let (service, name) = action.split_once(':').unwrap_or_default();
         let summary = match service {
             _ if action == ASSUME_ROLE => {
@@ -127,8 +130,10 @@ impl FunctionReferences {
                  GetShardIterator, DescribeStream, and ListStreams Actions on your stream in IAM",
                 reference.target
             ),
+            // Terraform retries a function's creation only on the first wording.
             _ => format!(
-                "The function execution role does not have permissions to call {name} on {}",
+                "The {} execution role does not have permissions to call {name} on {}",
+                if self.configures_function { "provided" } else { "function" },
                 service.to_ascii_uppercase()
             ),
         };

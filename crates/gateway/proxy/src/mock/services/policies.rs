@@ -249,12 +249,13 @@ impl Call<'_> {
             .map_err(|rejection| request.policy_error(&rejection.message))?;
         aws::check(policy, PolicyKind::Resource)
             .map_err(|error| request.policy_error(error.aws_message()))?;
+        self.check_policy(request, arn, policy).await?;
         request.check_lockout(arn, policy, &self.signer.arn, &self.signer.user_id)?;
         if request.blocks_public_policy() && !is_private(policy.to_owned()).await {
             let message = "The resource policy grants broad access to the secret";
             return Err(Error::new(ErrorKind::Service(400, "PublicPolicyException"), message));
         }
-        self.check_principals(request, arn, policy).await
+        Ok(())
     }
 }
 

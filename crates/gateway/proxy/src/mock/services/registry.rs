@@ -4,8 +4,7 @@
 use tidegate_client::CallError;
 use tidegate_gateway_protocol::{Error, ErrorKind};
 use tidegate_mock_protocol::services::{Probe, Request};
-use tidegate_model::{registered_resource::ResourceArn, trusted::is_entity};
-use tidegate_policy::{PolicyDocument, PolicyKind};
+use tidegate_model::registered_resource::ResourceArn;
 use tidegate_proto::{common::v1::ErrorReason, resource::v1 as pb};
 use tokio::sync::OwnedMutexGuard;
 
@@ -90,18 +89,14 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// Asks a node whether the users and roles that a policy names exist, so that the request can
-    /// fail before it changes the upstream.
-    pub(super) async fn check_principals(
+    /// Asks a node to validate a policy, including its principals and actions, so that the request
+    /// can fail before it changes the upstream.
+    pub(super) async fn check_policy(
         &self,
         request: &Request,
         arn: &str,
         policy: &str,
     ) -> Result<(), Error> {
-        let document = PolicyDocument::parse(policy, PolicyKind::Resource);
-        if !document.is_ok_and(|document| document.aws_principals().any(is_entity)) {
-            return Ok(());
-        }
         let check = pb::PutResourcePolicyRequest {
             arn: arn.to_owned(),
             account_id: self.account.clone(),

@@ -20,6 +20,34 @@ const FUNCTION_CONDITIONS: [(&str, &str, &str); 6] = [
     ("SourceArn", "ArnLike", "AWS:SourceArn"),
 ];
 
+/// The start of the registry's message for a principal that is malformed or does not exist.
+const PRINCIPAL: &str = "Invalid principal in policy";
+
+/// AWS's messages, by service and by the start of the registry's message. The first match applies.
+const ERROR_SUMMARIES: [(&str, &str, &str); 9] = [
+    (
+        "dynamodb",
+        PRINCIPAL,
+        "One or more parameter values were invalid: Invalid principal in policy document.",
+    ),
+    ("dynamodb", "", "One or more parameter values were invalid: Invalid policy document:"),
+    ("kms", PRINCIPAL, "Policy contains a statement with one or more invalid principals."),
+    (
+        "lambda",
+        PRINCIPAL,
+        "The provided principal was invalid. Please check the principal and try again.",
+    ),
+    ("secretsmanager", PRINCIPAL, "This resource policy contains an unsupported principal."),
+    ("sns", PRINCIPAL, "Invalid parameter: Policy Error: PrincipalNotFound."),
+    (
+        "sns",
+        "Policy has invalid action",
+        "Invalid parameter: Policy statement action out of service scope!",
+    ),
+    ("sns", "", "Invalid parameter: Policy Error:"),
+    ("sqs", "", "Invalid value for the parameter Policy."),
+];
+
 fn root(account: &str) -> String {
     format!("arn:{PARTITION}:iam::{account}:root")
 }
@@ -157,8 +185,17 @@ impl Request {
         }
     }
 
-    /// Returns the service's error for a policy that is invalid or exceeds a limit.
-    pub fn policy_error(&self, message: &str) -> Error {
+    /// Returns the service's error for a policy that is invalid or exceeds a limit. It starts with
+    /// AWS's wording, on which clients such as Terraform retry, and ends with `details`.
+    pub fn policy_error(&self, details: &str) -> Error {
+        if self.service() == "sqs" && details.starts_with("Value ") {
+            return Error::service(400, "InvalidParameterValue", details);
+        }
+        let mut rows = ERROR_SUMMARIES.iter();
+        let row = rows
+            .find(|(service, start, _)| *service == self.service() && details.starts_with(start));
+        let message =
+            row.map_or_else(|| details.to_owned(), |(.., summary)| format!("{summary} {details}"));
         let code = match self.service() {
             "kms" | "secretsmanager" => "MalformedPolicyDocumentException",
             "lambda" => "InvalidParameterValueException",
