@@ -1,7 +1,7 @@
 //! `tidegate dev env`: prints the environment variables that point standard AWS clients and
 //! Tidegate's client libraries at the cluster.
 
-use std::{path::Path, process::ExitCode, time::Duration};
+use std::{collections::BTreeMap, path::Path, process::ExitCode, time::Duration};
 
 use tidegate_base::shell;
 use tidegate_client::Credentials;
@@ -9,6 +9,7 @@ use tidegate_cluster::propagation_delay::PropagationModel;
 use tidegate_proto::cluster::v1::DescribeNodeRequest;
 
 use crate::{
+    BoxError,
     commands::{CommandFuture, GlobalOptions, output},
     profile::{self, Endpoint, Profile},
 };
@@ -33,6 +34,15 @@ pub struct EnvArgs {
     http: bool,
 }
 
+impl Default for EnvArgs {
+    fn default() -> Self {
+        Self { reads: "eventual".to_owned(), http: false }
+    }
+}
+
+/// Environment variables by name. An empty value means that the variable must be unset.
+pub type Variables = BTreeMap<String, String>;
+
 /// Returns the gRPC URLs of all nodes in failover order: `first`, its region, then the rest.
 fn grpc_endpoints(profile: &Profile, first: &Endpoint) -> String {
     let mut endpoints: Vec<&Endpoint> = profile.endpoints.iter().collect();
@@ -40,8 +50,7 @@ fn grpc_endpoints(profile: &Profile, first: &Endpoint) -> String {
     endpoints.iter().map(|e| e.address.as_str()).collect::<Vec<_>>().join(",")
 }
 
-/// Returns the `export` and `unset` lines for a shell to evaluate.
-fn shell_exports(profile: &Profile, endpoint: &Endpoint, ca: &Path, args: &EnvArgs) -> String {
+fn of_endpoint(profile: &Profile, endpoint: &Endpoint, ca: &Path, args: &EnvArgs) -> Variables {
     let reads = &args.reads;
     let path = if reads == "eventual" { String::new() } else { format!("/{reads}") };
     let url = if args.http { endpoint.gateway_http.clone() } else { endpoint.aws.clone() + &path };
@@ -49,6 +58,7 @@ fn shell_exports(profile: &Profile, endpoint: &Endpoint, ca: &Path, args: &EnvAr
         if args.http || endpoint.gateway.is_empty() { &url } else { &endpoint.gateway };
     let admin = profile.admin.as_ref();
     let variables = [
+        ("AWS_PROFILE", String::new()),
         // The per-service URLs take precedence, so users can point the generic one at another
         // server.
         ("AWS_ENDPOINT_URL", default_url.clone()),
@@ -73,15 +83,22 @@ fn shell_exports(profile: &Profile, endpoint: &Endpoint, ca: &Path, args: &EnvAr
         ("TIDEGATE_ADMIN", admin.map(|a| format!("http://{}", a.address)).unwrap_or_default()),
         ("TIDEGATE_ADMIN_TOKEN", admin.map(|a| a.token.clone()).unwrap_or_default()),
     ];
-    let mut script = String::from("unset AWS_PROFILE\n");
+    variables.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+}
+
+/// Returns the `export` and `unset` lines for a shell to evaluate.
+pub fn shell_exports(variables: &Variables) -> String {
+    let (mut exports, mut unsets) = (String::new(), String::new());
     for (name, value) in variables {
         if value.is_empty() {
-            script.extend(["unset ", name, "\n"]);
+            unsets.extend(["unset ", name.as_str(), "\n"]);
         } else {
-            script.extend([&shell::export(name, &value), "\n"]);
+            // The names are not quoted, so they must be identifiers.
+            exports.extend([shell::export("NAME", value).replacen("NAME", name, 1).as_str(), "\n"]);
         }
     }
-    script
+    // An unquoted `eval $(...)` joins the lines into one command, which must be `export`.
+    exports + &unsets
 }
 
 /// Returns the node's propagation model if it delays changes, or `None` if it does not or the node
@@ -100,49 +117,52 @@ async fn delay_model(profile: &Profile, endpoint: &Endpoint) -> Option<String> {
 /// The default is the first node, which is in the home region. If a propagation model is set, the
 /// default is the delayed node, because tests would never see a delay in the home region.
 pub fn print<'a>(args: &'a EnvArgs, globals: &'a GlobalOptions) -> CommandFuture<'a> {
-    print_with(args, globals, None)
-}
-
-/// Like [`print()`], but exports `credentials` instead of the profile's, if there are any.
-pub fn print_with<'a>(
-    args: &'a EnvArgs,
-    globals: &'a GlobalOptions,
-    credentials: Option<Credentials>,
-) -> CommandFuture<'a> {
     Box::pin(async move {
-        // The client libraries fail over to every endpoint that they are given.
-        let profile = profile::restrict(&profile::read(&globals.profile)?, &globals.at)?;
-        let mut chosen = profile::endpoints(&profile, &globals.at)?
-            .into_iter()
-            .find(|e| !e.aws.is_empty())
-            .ok_or("no endpoint in the profile has an `aws` address")?;
-        if let (true, Some(delayed)) = (globals.at.is_empty(), &profile.delayed)
-            && let Some(model) = delay_model(&profile, delayed).await
-        {
-            output::notice!(
-                "Using {} in {}, where changes are delayed by the `{model}` propagation model. Use \
-             `--at {}` for the home region.",
-                delayed.node,
-                delayed.region,
-                chosen.node
-            );
-            chosen = delayed;
-        }
-        if args.http && chosen.gateway_http.is_empty() {
-            return Err("--http needs a gateway: start the cluster with --upstream".into());
-        }
-        // An empty path unsets the variables, which leaves the system's CAs.
-        let ca = profile.ca.clone().unwrap_or_default();
-        let ca = ca.canonicalize().unwrap_or(ca);
-        let (chosen, mut profile) = (chosen.clone(), profile);
-        if let Some(credentials) = credentials {
-            profile.access_key_id = credentials.access_key_id;
-            profile.secret_access_key = credentials.secret_access_key;
-            profile.session_token = credentials.session_token;
-        }
-        output::print(&shell_exports(&profile, &chosen, &ca, args))?;
+        output::print(&shell_exports(
+            &variables(args, &globals.profile, &globals.at, None).await?,
+        ))?;
         Ok(ExitCode::SUCCESS)
     })
+}
+
+/// Returns the variables of [`print()`], with `credentials` instead of the profile's, if any.
+pub async fn variables(
+    args: &EnvArgs,
+    profile_path: &Path,
+    at: &str,
+    credentials: Option<Credentials>,
+) -> Result<Variables, BoxError> {
+    // The client libraries fail over to every endpoint that they are given.
+    let profile = profile::restrict(&profile::read(profile_path)?, at)?;
+    let mut chosen = profile::endpoints(&profile, at)?
+        .into_iter()
+        .find(|e| !e.aws.is_empty())
+        .ok_or("no endpoint in the profile has an `aws` address")?;
+    if let (true, Some(delayed)) = (at.is_empty(), &profile.delayed)
+        && let Some(model) = delay_model(&profile, delayed).await
+    {
+        output::notice!(
+            "Using {} in {}, where changes are delayed by the `{model}` propagation model. Use \
+             `--at {}` for the home region.",
+            delayed.node,
+            delayed.region,
+            chosen.node
+        );
+        chosen = delayed;
+    }
+    if args.http && chosen.gateway_http.is_empty() {
+        return Err("--http needs a gateway: start the cluster with --mock or --upstream".into());
+    }
+    // An empty path unsets the variables, which leaves the system's CAs.
+    let ca = profile.ca.clone().unwrap_or_default();
+    let ca = ca.canonicalize().unwrap_or(ca);
+    let (chosen, mut profile) = (chosen.clone(), profile);
+    if let Some(credentials) = credentials {
+        profile.access_key_id = credentials.access_key_id;
+        profile.secret_access_key = credentials.secret_access_key;
+        profile.session_token = credentials.session_token;
+    }
+    Ok(of_endpoint(&profile, &chosen, &ca, args))
 }
 
 #[cfg(test)]
@@ -170,7 +190,8 @@ mod tests {
             login: None,
         };
         let args = EnvArgs { reads: "read-your-writes".into(), http: false };
-        let script = shell_exports(&profile, &endpoint, Path::new("/d/ca.pem"), &args);
+        let script =
+            shell_exports(&of_endpoint(&profile, &endpoint, Path::new("/d/ca.pem"), &args));
         for line in [
             "export AWS_ENDPOINT_URL='https://127.0.0.1:7701/read-your-writes'",
             "export AWS_ENDPOINT_URL_ACCESSANALYZER='https://127.0.0.1:7701/read-your-writes'",

@@ -16,7 +16,7 @@ use tokio::{
     sync::{Mutex, watch},
 };
 
-use super::{DevCluster, DevError, gateway::DevGateways};
+use super::{DevCluster, DevError, denials, gateway::DevGateways};
 use tidegate_cli::{
     faults::FaultError,
     http::{self, HttpRequest, HttpResponse},
@@ -28,8 +28,10 @@ pub(crate) struct AdminState {
     pub(crate) cluster: Arc<Mutex<DevCluster>>,
     /// Endpoints and credentials for calling the nodes.
     pub(crate) profile: Profile,
-    /// Set to `true` to shut the process down.
-    pub(crate) stop: watch::Sender<bool>,
+    /// The body of `GET /status`.
+    pub(crate) status: serde_json::Value,
+    /// Set to `true` to shut the process down. `tidegate dev run` has none.
+    pub(crate) stop: Option<watch::Sender<bool>>,
 }
 
 /// Builds an error response. `code` uses the same reason names as gRPC errors.
@@ -65,6 +67,21 @@ async fn reset(cluster: &Mutex<DevCluster>) -> HttpResponse {
     }
 }
 
+async fn list_denials(cluster: &Mutex<DevCluster>) -> HttpResponse {
+    let cluster = cluster.lock().await;
+    if cluster.gateways().is_none() {
+        let message = "the cluster has no access log: start it with --mock or --upstream";
+        return error_response(400, "VALIDATION_ERROR", message);
+    }
+    let path = cluster.layout().access_log_path();
+    let read =
+        tokio::task::spawn_blocking(move || std::fs::read(path).map(|log| denials::list(&log)));
+    match read.await.unwrap_or_else(|error| Err(error.into())) {
+        Ok(body) => HttpResponse::json(200, &body),
+        Err(e) => error_response(500, "INTERNAL", &format!("failed to read the access log: {e}")),
+    }
+}
+
 async fn handle(state: Arc<AdminState>, token: Arc<str>, request: HttpRequest) -> HttpResponse {
     // Require the token even on loopback, because any web page could send a request here.
     let presented = request.header("authorization").and_then(|a| a.strip_prefix("Bearer "));
@@ -80,8 +97,14 @@ async fn handle(state: Arc<AdminState>, token: Arc<str>, request: HttpRequest) -
             let findings = state.cluster.lock().await.findings().await;
             HttpResponse::json(200, &json!({ "findings": findings }))
         }
+        ("GET", "/status") => HttpResponse::json(200, &state.status),
+        ("GET", "/denials") => list_denials(&state.cluster).await,
         ("POST", "/stop") => {
-            state.stop.send_replace(true);
+            let Some(stop) = &state.stop else {
+                let message = "the cluster of `tidegate dev run` stops when its command exits";
+                return error_response(400, "VALIDATION_ERROR", message);
+            };
+            stop.send_replace(true);
             HttpResponse::json(200, &json!({}))
         }
         (method, path) => match commands::parse(method, path, &request.body) {

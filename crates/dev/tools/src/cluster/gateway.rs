@@ -35,6 +35,8 @@ use super::{
     pki::{DevCa, PermittedNames},
 };
 
+/// The file that records what has been copied from stacks.
+pub(crate) const STACKS_FILE: &str = "stacks.json";
 /// The name of the federated user that the gateways sign as.
 const IDENTITY: &str = "tidegate-gateway";
 /// The distance from a node's gRPC port to its gateway's HTTPS and HTTP ports.
@@ -100,7 +102,7 @@ impl DevGateways {
             log: Arc::new(Mutex::new(log)),
             servers: Vec::new(),
             stack_copier: None,
-            stacks_path: layout.dir().join("stacks.json"),
+            stacks_path: layout.dir().join(STACKS_FILE),
         })
     }
 

@@ -12,10 +12,12 @@ use tokio::{sync::watch, task::JoinSet};
 
 pub(crate) mod admin;
 mod data_dir;
+pub(crate) mod denials;
 pub(crate) mod findings;
 pub(crate) mod gateway;
 pub(crate) mod import;
 pub(crate) mod layout;
+pub(crate) mod moto;
 mod pki;
 pub(crate) mod seed;
 

@@ -13,7 +13,7 @@ use crate::duration::{from_proto, to_proto};
 
 /// The valid paths, listed in 404 responses.
 const PATHS: &str = "/, /reset, /stop, /propagation, /freeze, /thaw, /partition, /heal, /link, \
-                     /clock, /held, /credentials and /findings";
+                     /clock, /held, /credentials, /status, /denials and /findings";
 
 /// A request that could not be parsed. Nothing was changed.
 #[derive(Debug)]
@@ -135,7 +135,9 @@ pub(super) fn parse_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, BadReque
 /// Parses an HTTP request into a command.
 pub(super) fn parse(method: &str, path: &str, body: &[u8]) -> Result<AdminCommand, BadRequest> {
     let (expected_method, command) = match path {
-        "/" | "/findings" => ("GET", parse_body(body).map(|EmptyBody {}| AdminCommand::Show)),
+        "/" | "/status" | "/denials" | "/findings" => {
+            ("GET", parse_body(body).map(|EmptyBody {}| AdminCommand::Show))
+        }
         "/held" => ("GET", parse_body(body).map(AdminCommand::Held)),
         "/reset" | "/stop" | "/credentials" => {
             ("POST", parse_body(body).map(|EmptyBody {}| AdminCommand::Show))

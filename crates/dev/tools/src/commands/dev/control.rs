@@ -1,6 +1,11 @@
 //! The subcommands of `tidegate dev`: clients of the development cluster's admin endpoint.
 
-use std::{io::ErrorKind, process::ExitCode, time::Duration};
+use std::{
+    io::{ErrorKind, IsTerminal as _},
+    path::Path,
+    process::ExitCode,
+    time::Duration,
+};
 
 use http::{Request, StatusCode, header::AUTHORIZATION};
 use serde_json::{Value, json};
@@ -14,6 +19,8 @@ use tidegate_cli::{
     commands::{GlobalOptions, environment, output, report::CheckStatus},
     profile::{self, AdminEndpoint},
 };
+
+use super::isolation;
 
 const RESPONSE_TIMEOUT: Timeout = Timeout::from_secs(60);
 /// A reset loads an imported organization again, which can be large.
@@ -80,6 +87,20 @@ fn text<'a>(object: &'a Value, name: &str) -> Result<&'a str, String> {
 
 /// Prints the environment variables, with a principal's credentials if one is specified.
 pub(super) async fn env(args: &DevEnvArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    let variables = variables(args, globals).await;
+    if variables.is_err() && !std::io::stdout().is_terminal() {
+        // `eval` of no output succeeds, and the script would continue with its old credentials.
+        output::print("false\n")?;
+    }
+    output::print(&environment::shell_exports(&variables?))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn variables(
+    args: &DevEnvArgs,
+    globals: &GlobalOptions,
+) -> Result<environment::Variables, BoxError> {
+    let (status, admin) = admin_request(globals, "/status", None).await?;
     let mut credentials = None;
     if args.role.is_some() || args.principal.is_some() {
         let request =
@@ -91,7 +112,62 @@ pub(super) async fn env(args: &DevEnvArgs, globals: &GlobalOptions) -> Result<Ex
             session_token: body.get("SessionToken").and_then(Value::as_str).map(str::to_owned),
         });
     }
-    environment::print_with(&args.common, globals, credentials).await
+    let is_set_up = std::env::var("TIDEGATE_ADMIN_TOKEN").is_ok_and(|token| token == admin.token);
+    let keeps_region = is_set_up && credentials.is_some() && globals.at.is_empty();
+    let mut variables =
+        environment::variables(&args.common, &globals.profile, &globals.at, credentials).await?;
+    if keeps_region {
+        // A script that has deployed to another region only wants to change its identity.
+        for (name, value) in variables.iter_mut().filter(|(name, _)| name.ends_with("_REGION")) {
+            if let Ok(region) = std::env::var(name) {
+                *value = region;
+            }
+        }
+    }
+    // An AWS config file can run programs, so only a cluster on this machine may supply one.
+    let is_local = matches!(admin.address.rsplit_once(':'), Some(("127.0.0.1" | "localhost", _)));
+    let data = Path::new(text(&status, "data")?);
+    if is_local && text(&status, "gateway").is_ok() && data.is_dir() {
+        isolation::isolate(&mut variables, data);
+    }
+    Ok(variables)
+}
+
+/// Prints the running cluster's addresses and mode.
+pub(super) async fn status(globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    let (body, _) = admin_request(globals, "/status", None).await?;
+    if !output::print_structured(globals.output, &body)? {
+        output::print("The cluster is running.\n")?;
+        for (name, value) in body.as_object().into_iter().flatten().filter(|(_, v)| !v.is_null()) {
+            let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            output::print(&format!(
+                "  {:<11} {}\n",
+                escape(&name.replace('_', " ")),
+                escape(&value)
+            ))?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the denials. Tests often expect some, so they do not change the exit code.
+pub(super) async fn denials(globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    let (body, _) = admin_request(globals, "/denials", None).await?;
+    let denials = body.get("denials").and_then(Value::as_array).ok_or("invalid response")?;
+    if !output::print_structured(globals.output, &body)? {
+        for denial in denials {
+            output::print(&format!("{}\n", escape(text(denial, "message")?)))?;
+        }
+        output::print(&match denials.len() {
+            0 => "No denials.\n".to_owned(),
+            1 => "1 denial.\n".to_owned(),
+            count => format!("{count} denials.\n"),
+        })?;
+        if let Some(lost @ 1..) = body.get("lost_records").and_then(Value::as_u64) {
+            output::print(&format!("{lost} earlier requests are no longer in the access log.\n"))?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Prints the findings. The exit code is 5 if there are any.

@@ -18,50 +18,55 @@ use crate::cluster::gateway::GatewayOptions;
 #[command(next_help_heading = "Gateway options")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub(super) struct DevGatewayArgs {
+    /// Start moto, and enforce IAM policies in front of it
+    ///
+    /// Implies --in-memory. It is the default for `dev run`. `TIDEGATE_PYTHON` selects the
+    /// interpreter. See docs/getting-started/test-with-moto.md.
+    #[arg(long, conflicts_with = "upstream")]
+    pub(super) mock: bool,
     /// Enforce IAM policies in front of this AWS mock or S3 store
     ///
     /// An upstream other than moto needs its key in `TIDEGATE_UPSTREAM_ACCESS_KEY_ID` and
-    /// `TIDEGATE_UPSTREAM_SECRET_ACCESS_KEY`. See docs/getting-started/test-with-moto.md.
-    #[arg(long, value_name = "URL", conflicts_with_all = ["write_configs_only", "add_node"])]
-    upstream: Option<Uri>,
+    /// `TIDEGATE_UPSTREAM_SECRET_ACCESS_KEY`.
+    #[arg(long, value_name = "URL")]
+    pub(super) upstream: Option<Uri>,
     /// Kind of upstream [default: detected]
-    #[arg(long, value_name = "KIND", requires = "upstream")]
+    #[arg(long, value_name = "KIND", requires = "backend")]
     upstream_kind: Option<UpstreamKind>,
     /// Region that the upstream's S3 expects [default: detected]
-    #[arg(long, value_name = "REGION", requires = "upstream")]
+    #[arg(long, value_name = "REGION", requires = "backend")]
     upstream_region: Option<String>,
     /// Account that may use services other than S3, if the upstream is not moto
-    #[arg(long, value_name = "ID", requires = "upstream")]
+    #[arg(long, value_name = "ID", requires = "backend")]
     upstream_account: Option<String>,
     /// Log requests that a policy denies, but forward them
     ///
     /// `tidegate policy generate` then writes the policy that allows them.
-    #[arg(long, requires = "upstream")]
-    audit_only: bool,
+    #[arg(long, requires = "backend")]
+    pub(super) audit_only: bool,
     /// Also forward this service, such as kinesis (repeatable)
-    #[arg(long, value_name = "NAME", requires = "upstream")]
+    #[arg(long, value_name = "NAME", requires = "backend")]
     enable_service: Vec<String>,
     /// Forward every known service, including those whose permissions have not been reviewed
-    #[arg(long, requires = "upstream")]
+    #[arg(long, requires = "backend")]
     enable_all_services: bool,
     /// Allow SNS subscriptions with HTTP endpoints, which let subscribers run code in moto
-    #[arg(long, requires = "upstream")]
+    #[arg(long, requires = "backend")]
     allow_http_subscriptions: bool,
     /// Accept and ignore S3 ACLs such as public-read, instead of rejecting them
-    #[arg(long, requires = "upstream")]
+    #[arg(long, requires = "backend")]
     ignore_acls: bool,
     /// Accept presigned S3 URLs and browser uploads with Signature Version 2
-    #[arg(long, requires = "upstream")]
+    #[arg(long, requires = "backend")]
     allow_signature_v2: bool,
     /// Domain whose subdomains are buckets, in addition to localhost (repeatable)
-    #[arg(long, value_name = "NAME", requires = "upstream")]
+    #[arg(long, value_name = "NAME", requires = "backend")]
     domain: Vec<String>,
 }
 
 impl DevGatewayArgs {
-    /// Returns the gateways' settings, or `None` without `--upstream`.
-    pub(super) fn options(&self) -> Result<Option<GatewayOptions>, BoxError> {
-        let Some(url) = self.upstream.clone() else { return Ok(None) };
+    /// Returns the settings of gateways in front of `url`.
+    pub(super) fn options(&self, url: Uri) -> Result<GatewayOptions, BoxError> {
         let mut services = Services::default();
         services.allow_http_subscriptions = self.allow_http_subscriptions;
         if self.enable_all_services {
@@ -70,12 +75,12 @@ impl DevGatewayArgs {
         for name in &self.enable_service {
             services.enable(name).map_err(|error| UsageError(error.message))?;
         }
-        Ok(Some(GatewayOptions {
+        Ok(GatewayOptions {
             upstream: UpstreamConfig {
                 kind: self.upstream_kind.map(Into::into),
                 region: self.upstream_region.clone(),
                 account: self.upstream_account.clone(),
-                key: upstream_key()?,
+                key: if self.mock { None } else { upstream_key()? },
                 ..UpstreamConfig::new(url)
             },
             services,
@@ -83,6 +88,6 @@ impl DevGatewayArgs {
             audit_only: self.audit_only,
             ignore_acls: self.ignore_acls,
             allow_signature_v2: self.allow_signature_v2,
-        }))
+        })
     }
 }

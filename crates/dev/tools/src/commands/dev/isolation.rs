@@ -1,0 +1,102 @@
+//! Settings that keep the clients of a development cluster's gateway away from AWS.
+
+use std::{env, io, path::Path};
+
+use tidegate_cli::{commands::environment::Variables, profile::Endpoint};
+use tidegate_files::{Access, InputDir, OutputDir};
+
+const CONFIG_FILE: &str = "aws-config";
+const CREDENTIALS_FILE: &str = "aws-credentials";
+/// A client that names the `default` profile ignores the credentials in its environment. This
+/// script returns them, so that such a client follows `dev env --role` instead of staying root.
+const CREDENTIAL_SCRIPT: &str = r#"printf '{"Version":1,"AccessKeyId":"%s","SecretAccessKey":"%s"' \
+  "${AWS_ACCESS_KEY_ID:?}" "${AWS_SECRET_ACCESS_KEY:?}"
+[ -z "${AWS_SESSION_TOKEN-}" ] || printf ',"SessionToken":"%s"' "$AWS_SESSION_TOKEN"
+echo '}'
+"#;
+/// Prefixes of the variables that AWS clients read.
+const PREFIXES: [&str; 5] = ["AMAZON_", "AWS_", "CDK_DEFAULT_", "EC2_", "TF_AWS_"];
+/// Words in the names of those variables that select an identity or an endpoint.
+const SELECTORS: [&str; 7] =
+    ["ACCESS_KEY", "CREDENTIAL", "ENDPOINT", "PROFILE", "_ROLE_", "SECRET_KEY", "TOKEN"];
+
+/// Writes the files that replace those in `~/.aws`.
+pub(super) fn write_files(dir: &Path, endpoint: &Endpoint) -> io::Result<()> {
+    let Endpoint { region, gateway, .. } = endpoint;
+    let config = format!(
+        "[default]\nregion = {region}\nendpoint_url = {gateway}\n\
+         credential_process = /bin/sh -c '. \"$AWS_CONFIG_FILE.sh\"'\n"
+    );
+    let output = OutputDir::open(dir, Access::Private)?;
+    output.replace(CONFIG_FILE, config.as_bytes())?;
+    output.replace(format!("{CONFIG_FILE}.sh"), CREDENTIAL_SCRIPT.as_bytes())?;
+    output.replace(CREDENTIALS_FILE, b"")
+}
+
+/// Returns the names of the AWS clients' variables that this process inherited.
+pub(super) fn inherited() -> impl Iterator<Item = String> {
+    env::vars_os().filter_map(|(name, _)| name.into_string().ok()).filter(|name| {
+        PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+    })
+}
+
+/// Adds the variables that select the files in `dir`, and disable all other credentials and
+/// endpoints.
+pub(super) fn isolate(variables: &mut Variables, dir: &Path) {
+    for name in inherited().filter(|name| SELECTORS.iter().any(|word| name.contains(word))) {
+        variables.entry(name).or_default();
+    }
+    let mut set = |name: &str, value: String| variables.insert(name.to_owned(), value);
+    set("AWS_CONFIG_FILE", dir.join(CONFIG_FILE).display().to_string());
+    set("AWS_SHARED_CREDENTIALS_FILE", dir.join(CREDENTIALS_FILE).display().to_string());
+    set("AWS_EC2_METADATA_DISABLED", "true".to_owned());
+    set("BOTO_CONFIG", "/dev/null".to_owned());
+    for (name, other) in [("no_proxy", "NO_PROXY"), ("NO_PROXY", "no_proxy")] {
+        let hosts = env::var(name).or_else(|_| env::var(other)).unwrap_or_default();
+        if !hosts.split(',').any(|host| matches!(host, "*" | "127.0.0.1")) {
+            set(name, format!("{hosts},127.0.0.1").trim_start_matches(',').to_owned());
+        }
+    }
+}
+
+/// Returns the proxy variables with which Terraform reaches S3 Control at `ACCOUNT.localhost`, even
+/// if that name does not resolve. Go prefers the uppercase names, and most other clients prefer the
+/// lowercase ones, which keep the user's proxy.
+pub(super) fn s3_control_proxy(variables: &Variables) -> [(&'static str, String); 4] {
+    let get = |name: &str| variables.get(name).cloned().or_else(|| env::var(name).ok());
+    let hosts = get("no_proxy").or_else(|| get("NO_PROXY")).unwrap_or_default();
+    // Go never uses a proxy for `localhost` itself, and the entry would match its subdomains.
+    let others = hosts.split(',').filter(|host| *host != "*" && !host.ends_with("localhost"));
+    let others = others.collect::<Vec<_>>().join(",");
+    [
+        ("HTTP_PROXY", get("AWS_ENDPOINT_URL_S3_CONTROL").unwrap_or_default()),
+        ("NO_PROXY", if others.is_empty() { "127.0.0.1".to_owned() } else { others }),
+        ("http_proxy", get("http_proxy").or_else(|| get("HTTP_PROXY")).unwrap_or_default()),
+        ("no_proxy", if hosts == "*" { hosts } else { hosts + ",localhost" }),
+    ]
+}
+
+/// Warns if `command` mentions Terraform, or the current directory contains a configuration.
+pub(super) fn warn_about_terraform(command: &str) {
+    let here = Path::new(".");
+    if ["terraform", "terragrunt", "tofu"].iter().any(|name| command.contains(name))
+        || InputDir::open(here).is_ok_and(|input| has_terraform(&input, here, 2))
+    {
+        eprintln!(
+            "WARNING: applying a Terraform folder to the mock overwrites that folder's real state. \
+             If it manages real resources, use a copy without its state and backend."
+        );
+    }
+}
+
+fn has_terraform(input: &InputDir, dir: &Path, depth: u8) -> bool {
+    input.entries(dir).unwrap_or_default().iter().any(|entry| {
+        [".tf", ".tf.json", ".tfstate", ".tofu"].iter().any(|end| entry.name.ends_with(end))
+            || depth > 0
+                && entry.file_type.is_dir()
+                && !entry.name.starts_with('.')
+                && entry.name != "node_modules"
+                && has_terraform(input, &entry.path, depth - 1)
+    })
+}

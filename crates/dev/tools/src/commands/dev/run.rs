@@ -1,0 +1,190 @@
+//! `tidegate dev run`: runs one command with a temporary cluster.
+
+use std::{
+    collections::BTreeMap,
+    env,
+    ffi::OsString,
+    fs, io,
+    os::unix::process::ExitStatusExt as _,
+    path::PathBuf,
+    process::{ExitCode, Stdio},
+};
+
+use rustix::fs::Mode;
+use tidegate_base::{ArnRef, text::escape};
+use tidegate_cli::{
+    BoxError,
+    commands::{
+        environment::{self, EnvArgs},
+        output,
+    },
+};
+use tidegate_files::{Access, OutputDir};
+use tokio::process::Command;
+
+use super::{
+    banner, isolation,
+    job::{Job, Signals},
+    server::{ClusterArgs, Server},
+};
+use crate::cluster::{
+    denials,
+    layout::{DevLayout, OPERATOR_ACCOUNT},
+};
+
+/// A shell reports death by a signal as this number plus the signal's.
+const SIGNAL_EXIT_BASE: i32 = 128;
+
+/// Arguments of `tidegate dev run`.
+#[derive(Debug, clap::Args)]
+// There is always a gateway, so the command satisfies the options that require one.
+#[command(group = clap::ArgGroup::new("backend").args(["command"]))]
+pub(super) struct RunArgs {
+    /// Write a least-privilege policy for each principal to this directory
+    ///
+    /// A policy allows the requests that were forwarded. Use --audit-only to forward all of them.
+    #[arg(long, value_name = "DIR")]
+    write_policies: Option<PathBuf>,
+    /// Exit with 5 if the command succeeds but there are findings
+    #[arg(long)]
+    fail_on_findings: bool,
+    /// Also fail, with 6, if a reference was not checked
+    #[arg(long, requires = "fail_on_findings")]
+    strict: bool,
+    /// Program to run, and its arguments
+    #[arg(required = true, trailing_var_arg = true)]
+    command: Vec<OsString>,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+/// Runs the command with the user's `umask` against the node `at`, and returns its exit code.
+pub(super) async fn run(mut args: RunArgs, at: &str, umask: Mode) -> Result<ExitCode, BoxError> {
+    args.cluster.timeout_factor.install();
+    args.cluster.in_memory = true;
+    args.cluster.gateway.mock = args.cluster.gateway.upstream.is_none();
+    let mut signals = Signals::new()?;
+    let dir = tempfile::Builder::new().prefix("tidegate-").tempdir()?;
+    let layout = DevLayout::new(&dir.path().canonicalize()?.join("data"));
+    let network = args.cluster.network(&layout, Some(0))?;
+    if network.listen.is_some() {
+        eprint!("{}", banner::warning(network.listen));
+    }
+    isolation::warn_about_terraform(&format!("{:?}", args.command));
+    let exit_code = |code: i32| u8::try_from(code).map_or(ExitCode::FAILURE, ExitCode::from);
+    let mut server = tokio::select! {
+        server = Box::pin(Server::start(&args.cluster, &layout, &network, None)) => server?,
+        signal = signals.recv() => return Ok(exit_code(SIGNAL_EXIT_BASE + signal.as_raw())),
+    };
+    rustix::process::umask(umask);
+    let result = supervise(&args, at, &layout, &mut server, &mut signals).await;
+    server.stop().await;
+    result.map(exit_code)
+}
+
+async fn supervise(
+    args: &RunArgs,
+    at: &str,
+    layout: &DevLayout,
+    server: &mut Server,
+    signals: &mut Signals,
+) -> Result<i32, BoxError> {
+    let (program, arguments) = args.command.split_first().ok_or("no command")?;
+    let mut command = Command::new(program);
+    set_environment(command.args(arguments), at, layout).await?;
+    let mut job = match Job::spawn(&mut command) {
+        Ok(job) => job,
+        Err(error) => {
+            let program = program.to_string_lossy();
+            output::eprint(&format!("error: failed to run `{}`: {error}\n", escape(&program)));
+            return Ok(if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 });
+        }
+    };
+    let status = tokio::select! {
+        status = job.wait(signals) => status.map_err(BoxError::from),
+        error = server.failed() => Err(error),
+    };
+    job.finish(signals).await;
+    let status = status?;
+    let code = status.code().unwrap_or(SIGNAL_EXIT_BASE + status.signal().unwrap_or(0));
+    tokio::select! {
+        biased;
+        error = server.failed() => Err(error),
+        signal = signals.recv() => Ok(SIGNAL_EXIT_BASE + signal.as_raw()),
+        verdict = report(args, layout) => verdict.map(|other| if code == 0 { other } else { code }),
+    }
+}
+
+async fn set_environment(
+    command: &mut Command,
+    at: &str,
+    layout: &DevLayout,
+) -> Result<(), BoxError> {
+    let profile = layout.profile_path();
+    let mut variables = environment::variables(&EnvArgs::default(), &profile, at, None).await?;
+    isolation::isolate(&mut variables, layout.dir());
+    for name in isolation::inherited().filter(|name| name != "AWS_PAGER") {
+        variables.entry(name).or_default();
+    }
+    for (name, value) in &variables {
+        if value.is_empty() {
+            command.env_remove(name);
+        } else {
+            command.env(name, value);
+        }
+    }
+    command.envs(isolation::s3_control_proxy(&variables));
+    // The executable's own directory could shadow other programs, such as `python`.
+    let bin = layout.dir().with_file_name("bin");
+    OutputDir::open(&bin, Access::Private)?;
+    std::os::unix::fs::symlink(env::current_exe()?, bin.join("tidegate"))?;
+    let path = env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
+    command.env("PATH", env::join_paths([bin].into_iter().chain(env::split_paths(&path)))?);
+    command.env("TIDEGATE_PROFILE", profile).env("TIDEGATE_AT", at).env_remove("TIDEGATE_AGENT");
+    Ok(())
+}
+
+/// Prints the denials and findings on stderr, and writes the policies. Returns an exit code.
+async fn report(args: &RunArgs, layout: &DevLayout) -> Result<i32, BoxError> {
+    let program = env::current_exe()?;
+    let tidegate = |arguments: &[&str]| {
+        let mut command = Command::new(&program);
+        command.args(arguments).env("TIDEGATE_PROFILE", layout.profile_path());
+        command.stdin(Stdio::null()).stdout(io::stderr()).kill_on_drop(true);
+        command
+    };
+    tidegate(&["dev", "denials"]).status().await?;
+    let strict = args.strict.then_some("--strict");
+    let findings = tidegate(&["dev", "findings"]).args(strict).status().await?;
+    if let Some(dir) = &args.write_policies {
+        let failed = |error: io::Error| format!("failed to write to `{}`: {error}", dir.display());
+        let policies = OutputDir::open(dir, Access::Shared).map_err(failed)?;
+        let log = fs::read(layout.access_log_path())?;
+        let files: BTreeMap<_, _> =
+            denials::records(&log).filter_map(|record| policy_file(&record.principal?)).collect();
+        for (name, arn) in files {
+            let generated = tidegate(&["policy", "generate", "--principal", &arn]).output().await?;
+            let mut verb = "Skipped";
+            if generated.status.success() {
+                policies.replace(&name, &generated.stdout).map_err(failed)?;
+                verb = "Wrote";
+            }
+            let notes = String::from_utf8_lossy(&generated.stderr);
+            output::eprint(&format!("{verb} {}\n{notes}", dir.join(name).display()));
+        }
+    }
+    Ok(if args.fail_on_findings { findings.code().unwrap_or(1) } else { 0 })
+}
+
+/// Returns the file name for a caller's policy, and the ARN that matches all of its sessions.
+fn policy_file(caller: &str) -> Option<(String, String)> {
+    let ArnRef { account, resource, .. } = ArnRef::parse(caller)?;
+    let name = match *resource.split('/').collect::<Vec<_>>() {
+        ["assumed-role", role, _] => format!("role/{role}"),
+        [kind, .., name] => format!("{kind}/{name}"),
+        _ => resource.to_owned(),
+    };
+    let prefix = if account == OPERATOR_ACCOUNT { String::new() } else { format!("{account}-") };
+    let file = format!("{prefix}{}.json", name.replace('/', "-"));
+    Some((file, format!("arn:aws:iam::{account}:{name}")))
+}
