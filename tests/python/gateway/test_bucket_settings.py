@@ -141,11 +141,12 @@ def test_acls_are_disabled(s3, bucket, shared_tenant):
     s3.put_bucket_ownership_controls(Bucket=bucket, OwnershipControls=controls)
 
     writer = {"Rules": [{"ObjectOwnership": "ObjectWriter"}]}
+    s3.put_bucket_ownership_controls(Bucket=bucket, OwnershipControls=writer)
+    assert s3.get_bucket_ownership_controls(Bucket=bucket)["OwnershipControls"] == controls
     for call, request in [
         (s3.put_bucket_acl, {"ACL": "public-read"}),
         (s3.put_object_acl, {"Key": "key", "ACL": "public-read"}),
         (s3.put_object, {"Key": "key", "GrantRead": "id=1"}),
-        (s3.put_bucket_ownership_controls, {"OwnershipControls": writer}),
     ]:
         assert_error("AccessControlListNotSupported", 400, call, Bucket=bucket, **request)
     with pytest.raises(s3.exceptions.ClientError, match="--ignore-acls"):

@@ -6,8 +6,8 @@ use md5::{Digest, Md5};
 
 use super::{
     acl, cors, encryption,
-    error::{acls_disabled, bad_request, encode_error, malformed_xml, not_implemented},
-    fields::{check_tags, is_timestamp},
+    error::{bad_request, encode_error, malformed_xml, not_implemented},
+    fields::{check_ownership, check_tags, is_timestamp},
     head::Head,
     operation::{BodyKind, Operation},
     uri::Fields,
@@ -131,8 +131,7 @@ fn validate(head: &Head, root: &Element) -> Result<(), Error> {
         Operation::PutBucketOwnershipControls => {
             let [rule] = root.children.as_slice() else { return Err(malformed_xml()) };
             require(rule.name == "Rule" && rule.has_only_fields(&["ObjectOwnership"]))?;
-            let is_enforced = rule.field("ObjectOwnership") == Some("BucketOwnerEnforced");
-            if is_enforced { Ok(()) } else { Err(acls_disabled()) }
+            check_ownership(head.profile, rule.field("ObjectOwnership").unwrap_or_default())
         }
         _ => Ok(()),
     }

@@ -289,7 +289,7 @@ pub(super) fn header_value(
     }
     match short_name {
         "acl" if !value.is_empty() => one_of(name, value, &CANNED_ACLS)?,
-        "object-ownership" if value != "BucketOwnerEnforced" => return Err(acls_disabled()),
+        "object-ownership" => check_ownership(profile, value)?,
         "bucket-object-lock-enabled" | "bypass-governance-retention" => {
             let value = Some(boolean(name, value)?).filter(|value| value == "true");
             if value.is_some() && op == Op::CreateBucket {
@@ -373,4 +373,14 @@ fn one_of(name: &str, value: &str, allowed: &[&str]) -> Result<(), Error> {
 fn boolean(name: &str, value: &str) -> Result<String, Error> {
     let value = value.to_ascii_lowercase();
     one_of(name, &value, &["true", "false"]).map(|()| value)
+}
+
+/// Checks a bucket's object ownership, which is never stored. The settings that enable ACLs are
+/// accepted in front of moto, because many deployments choose one before they set a private ACL.
+pub(super) fn check_ownership(profile: Profile, value: &str) -> Result<(), Error> {
+    match value {
+        "BucketOwnerEnforced" => Ok(()),
+        "BucketOwnerPreferred" | "ObjectWriter" if profile == Profile::Moto => Ok(()),
+        _ => Err(acls_disabled()),
+    }
 }

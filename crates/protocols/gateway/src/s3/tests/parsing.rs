@@ -198,8 +198,10 @@ fn acls_and_misplaced_forms_are_rejected() {
         PUT /bucket?acl|x-amz-acl: private => PutBucketAcl
         PUT /bucket?acl|x-amz-acl: public-read => AccessControlListNotSupported
         PUT /bucket|x-amz-acl: public-read => InvalidBucketAclWithObjectOwnership
-        PUT /bucket|x-amz-object-ownership: ObjectWriter => AccessControlListNotSupported",
+        PUT /bucket|x-amz-object-ownership: ObjectWriter => CreateBucket",
     );
+    let writer = "PUT /bucket|x-amz-object-ownership: ObjectWriter";
+    check(Garage, &format!("{writer} => AccessControlListNotSupported"));
     for form in ["POST /bucket", "POST /bucket/k?uploads|content-type: multipart/form-data; a=b"] {
         assert!(parse(Moto, form).unwrap_err().message.contains("A POST upload must be"));
     }
