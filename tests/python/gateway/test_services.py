@@ -211,6 +211,19 @@ def test_an_invalid_policy_changes_nothing(gateway, owner):
     assert attributes["Attributes"] == {"DelaySeconds": "0"}
 
 
+def test_a_policy_can_name_any_resource_but_applies_only_to_its_own(gateway, owner, external):
+    root, sender = gateway.client("sqs", owner.root), gateway.client("sqs", external)
+    other_url, other_arn = create_queue(root, unique("queue"))
+    url, _ = create_queue(root, unique("queue"))
+    for resource, is_allowed in ("arn:aws:sqs:*:*:queue*", True), (other_arn, False):
+        document = grant(external, "sqs:SendMessage", Resource=resource)
+        root.set_queue_attributes(QueueUrl=url, Attributes={"Policy": document})
+        with contextlib.nullcontext() if is_allowed else fails("AccessDenied"):
+            sender.send_message(QueueUrl=url, MessageBody="a")
+        with fails("AccessDenied"):
+            sender.send_message(QueueUrl=other_url, MessageBody="a")
+
+
 def test_a_policy_lasts_exactly_as_long_as_its_resource(gateway, owner, external):
     root, name = gateway.client("sqs", owner.root), unique("queue")
     document = grant(external, "sqs:SendMessage")

@@ -241,7 +241,7 @@ pub enum RegistrationChange {
     Cors(String),
 }
 
-/// Checks that `text` is a resource policy that fits the size limit and refers only to `arn`.
+/// Checks that `text` is a resource policy that fits the size limit and is valid for `arn`.
 ///
 /// # Errors
 ///
@@ -254,7 +254,11 @@ pub fn check_resource_policy(arn: &ResourceArn<'_>, text: &str) -> Result<(), Re
             "Normalized policy document exceeds the maximum allowed size of {max} bytes"
         ))
     })?;
-    let is_in_scope = |pattern: &str| arn.contains(pattern) || (pattern == "*" && !arn.is_bucket());
+    let is_in_scope = |pattern: &str| match arn.service() {
+        // These services accept any resource. A policy is still evaluated only for its own.
+        "kms" | "secretsmanager" | "sns" | "sqs" => true,
+        _ => arn.contains(pattern) || (pattern == "*" && !arn.is_bucket()),
+    };
     let is_of_service = |action: &str| {
         let prefix = action.split_once(':').map(|(prefix, _)| prefix);
         prefix.is_none_or(|prefix| prefix.eq_ignore_ascii_case(arn.service()))
