@@ -8,14 +8,14 @@ import pathlib
 import shlex
 import subprocess
 import sys
-import threading
 import tomllib
 import urllib.error
 import urllib.request
 from collections.abc import Iterable, Iterator
 
-TIMEOUT_SECONDS = 120
-_UNSUPPORTED = "The gateway cannot determine the required permissions"
+TIMEOUT_SECONDS = 600
+# Tests share the machine with each other, so the cluster must tolerate long stalls.
+_DEFAULTS = {"TIDEGATE_PYTHON": sys.executable, "TIDEGATE_TIMEOUT_FACTOR": "4"}
 
 
 class TidegateError(Exception):
@@ -32,7 +32,11 @@ def find_binary() -> pathlib.Path:
 
 def _environment() -> dict[str, str]:
     """Returns the environment without settings that are meant for another cluster."""
-    return {name: value for name, value in os.environ.items() if not name.startswith("TIDEGATE_")}
+    return _DEFAULTS | {
+        name: value
+        for name, value in os.environ.items()
+        if name in _DEFAULTS or not name.startswith("TIDEGATE_")
+    }
 
 
 def _stop(process: subprocess.Popen) -> None:
@@ -44,7 +48,7 @@ def _stop(process: subprocess.Popen) -> None:
 
 
 class Cluster:
-    """Five nodes in three regions, unless it was started with `--nodes 1`.
+    """One node, or five nodes in three regions.
 
     Clients call `region` by default. With five nodes it is outside `home_region`, where changes
     are never delayed.
@@ -55,6 +59,8 @@ class Cluster:
         self.profile = tomllib.loads((directory / "profile.toml").read_text())
         self.home_region: str = self.profile["endpoints"][0]["region"]
         self.region: str = self.profile.get("delayed", {}).get("region", self.home_region)
+        node = self._call("/")["nodes"][-1]
+        self._propagation = {"model": node["propagation"], "seed": node["seed"]}
 
     @classmethod
     @contextlib.contextmanager
@@ -65,22 +71,19 @@ class Cluster:
         with (
             log.open("w") as stderr,
             subprocess.Popen(
-                [*command, "--data", data, *args],
+                [*command, "--stop-on-eof", "--data", data, *args],
                 env=_environment(),
+                stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=stderr,
                 text=True,
             ) as process,
         ):
-            deadline = threading.Timer(TIMEOUT_SECONDS, process.kill)
-            deadline.start()
             try:
                 if not any(line.strip() == "ready" for line in process.stdout):
                     raise TidegateError(f"the cluster failed to start:\n{log.read_text()}")
-                deadline.cancel()
                 yield cls(data)
             finally:
-                deadline.cancel()
                 _stop(process)
 
     def run(self, *args: str) -> str:
@@ -113,8 +116,8 @@ class Cluster:
             raise TidegateError(f"{path}: {error.read().decode()}") from None
 
     def reset(self) -> None:
-        """Deletes all data, removes all faults and delays, and reloads the seed file."""
-        self.admin("/propagation", {"model": "instant"})
+        """Deletes all data, removes all faults, and restores the initial delays and seed file."""
+        self.admin("/propagation", self._propagation)
         self.run("dev", "reset")
 
     def environment(self, at: str | None = None) -> dict[str, str | None]:
@@ -152,38 +155,29 @@ class Cluster:
         return session.client(service, **defaults | options)
 
     def credentials(self, role: str, service: str | None = None) -> dict:
-        """Returns a session of a role for a service that it trusts, by default the only one."""
+        """Returns a session of a role for a service that it trusts, by default the only one.
+
+        `role` can also be a Lambda function, or the logical ID of a role or function.
+        """
         return self.admin(
             "/credentials", {"role": role} | ({"service": service} if service else {})
         )
 
-    def findings(self) -> list[dict]:
-        """Returns the references between resources that would not work on AWS."""
-        return self._call("/findings")["findings"]
+    def findings(self, strict: bool = False) -> list[dict]:
+        """Returns the references that would not work on AWS. `strict` adds `not_checked()`."""
+        report = self._call("/findings")
+        return report["findings"] + (report["not_checked"] if strict else [])
+
+    def not_checked(self) -> list[dict]:
+        """Returns the references and the parts of stacks that could not be checked."""
+        return self._call("/findings")["not_checked"]
 
     def denials(self) -> list[dict]:
         """Returns the distinct permissions that were denied since the reset, in order.
 
         They include those that audit-only mode let through. The cluster needs a gateway.
         """
-        denials = {}
-        # The last line is empty, or still being written.
-        for line in (self.directory / "access.jsonl").read_bytes().split(b"\n")[:-1]:
-            record = json.loads(line)
-            # The client also sees AccessDenied if, for example, the service is not enabled.
-            unsupported = (record.get("error") or "").startswith(_UNSUPPORTED)
-            if record["outcome"] not in ("denied", "audit_only") and not unsupported:
-                continue
-            # A request such as AssumeRole for a missing role is denied without an evaluation.
-            action = f"{record['service']}:{record['operation'] or '*'}"
-            unevaluated = {"action": action, "resource": None, "effect": "implicit_deny"}
-            permissions = record.get("permissions", [])
-            denied = [p for p in permissions if p["needed"] and p["effect"].endswith("_deny")]
-            for permission in denied or [unevaluated]:
-                denial = {"principal": record.get("principal"), "outcome": record["outcome"]}
-                denial |= {name: permission[name] for name in unevaluated}
-                denials.setdefault(tuple(denial.values()), denial | {"error": record.get("error")})
-        return list(denials.values())
+        return self._call("/denials")["denials"]
 
     def policy(
         self, principal: str, wildcard_suffixes: bool = False, *, key_prefixes: Iterable[str] = ()

@@ -1,10 +1,7 @@
-"""pytest fixtures. A cluster starts when the first test needs it, and is reset for each test."""
+"""pytest fixtures. A cluster starts when the first test needs it, and is reset between tests."""
 
 import contextlib
-import functools
-import logging
 import os
-import re
 import sys
 
 import pytest
@@ -27,21 +24,10 @@ def pytest_addoption(parser):
 
 
 def pytest_configure(config):
-    description = "add services to this test's tidegate_gateway, or set its audit-only mode"
-    config.addinivalue_line("markers", f"tidegate(services=[], audit_only=None): {description}")
-
-
-def _describe_denial(denial: dict) -> str:
-    who = denial["principal"] or "anonymous"
-    if denial["resource"] is None:
-        return f"{who}: {denial['action']}: {denial['error']}"
-    reason = "a policy denies it" if denial["effect"] == "explicit_deny" else "no policy allows it"
-    # The error names the type of policy to change, but it can be about another of the permissions.
-    about = f'{re.escape(denial["action"])} on resource: "?{re.escape(denial["resource"])}"?'
-    if cause := re.search(f"{about} (?:because|with) (.+)", denial["error"] or "", re.IGNORECASE):
-        reason = cause[1]
-    mode = "; forwarded in audit-only mode" if denial["outcome"] == "audit_only" else ""
-    return f"{who}: {denial['action']} on {denial['resource']} ({reason}{mode})"
+    description = "add services to this test's tidegate_gateway, or set its mode or nodes"
+    config.addinivalue_line(
+        "markers", f"tidegate(services=[], audit_only=None, nodes=None): {description}"
+    )
 
 
 def _describe_finding(finding: dict) -> list[str]:
@@ -55,7 +41,7 @@ def pytest_runtest_makereport(item, call):
     report = yield
     if report.failed and (cluster := item.stash.get(_GATEWAY, None)):
         for title, read, describe in [
-            ("Tidegate denials", cluster.denials, lambda denial: [_describe_denial(denial)]),
+            ("Tidegate denials", cluster.denials, lambda denial: [denial["message"]]),
             ("Tidegate findings", cluster.findings, _describe_finding),
         ]:
             try:
@@ -73,17 +59,23 @@ def _gateway_options(item) -> tuple[str, ...]:
     """Returns the options of `tidegate dev` that the configuration and a test's markers select."""
     services = set(item.config.getini("tidegate_services"))
     audit_only = item.config.getini("tidegate_audit_only")
+    nodes = 5 if {"tidegate_network", "tidegate_propagation"} & set(item.fixturenames) else None
     # The marker that is closest to the test comes last, and takes precedence.
     for marker in reversed(list(item.iter_markers("tidegate"))):
         more = marker.kwargs.get("services", [])
-        if marker.args or marker.kwargs.keys() - {"services", "audit_only"}:
-            pytest.fail("the tidegate marker takes only services= and audit_only=", pytrace=False)
+        if marker.args or marker.kwargs.keys() - {"services", "audit_only", "nodes"}:
+            pytest.fail(
+                "the tidegate marker takes only services, audit_only and nodes", pytrace=False
+            )
         services.update(more.split() if isinstance(more, str) else more)
+        nodes = marker.kwargs.get("nodes") or nodes
         if marker.kwargs.get("audit_only") is not None:
             audit_only = marker.kwargs["audit_only"]
     options = [f"--enable-service={name}" for name in sorted(services)]
     options = ["--enable-all-services"] if "all" in services else options
-    return (*options, "--audit-only") if audit_only else tuple(options)
+    if nodes and not any(arg.startswith("--nodes") for arg in item.config.getini("tidegate_args")):
+        options.append(f"--nodes={nodes}")
+    return ("--mock", *options, "--audit-only") if audit_only else ("--mock", *options)
 
 
 def _forget_default_session(monkeypatch) -> None:
@@ -92,58 +84,50 @@ def _forget_default_session(monkeypatch) -> None:
         monkeypatch.setattr(boto3, "DEFAULT_SESSION", None)
 
 
-def _start(config, tmp_path_factory, *args: str):
-    args = (*args, *config.getini("tidegate_args"))
-    if seed := config.getini("tidegate_seed"):
-        args = (*args, "--seed", str(config.rootpath / seed))
-    return Cluster.start(tmp_path_factory.mktemp("tidegate"), *args)
+def _with_regions(cluster: Cluster) -> Cluster:
+    if cluster.region == cluster.home_region:
+        message = "this fixture needs five nodes: request it as an argument, without --nodes 1"
+        pytest.fail(message, pytrace=False)
+    return cluster
 
 
 @pytest.fixture(scope="session")
-def _tidegate_cluster(pytestconfig, tmp_path_factory):
-    with _start(pytestconfig, tmp_path_factory) as cluster:
-        yield cluster
+def _tidegate_clusters(pytestconfig, tmp_path_factory):
+    """A function that returns an empty cluster for a set of options."""
+    common = list(pytestconfig.getini("tidegate_args"))
+    if seed := pytestconfig.getini("tidegate_seed"):
+        common += ["--seed", str(pytestconfig.rootpath / seed)]
+    clusters = {}
 
+    def empty_cluster(*options: str) -> Cluster:
+        if options in clusters:
+            clusters[options].reset()
+        else:
+            directory = tmp_path_factory.mktemp("tidegate")
+            clusters[options] = running.enter_context(Cluster.start(directory, *options, *common))
+        return clusters[options]
 
-@pytest.fixture(scope="session")
-def _tidegate_moto_clusters(pytestconfig, tmp_path_factory):
-    """A function that returns the cluster for a set of gateway options. They share one moto."""
-    try:
-        from moto.server import ThreadedMotoServer
-    except ImportError as error:
-        pytest.fail(f"tidegate_gateway needs `pip install 'moto[server]'`: {error}", pytrace=False)
-    # moto's server logs each request, which would bury the denials in a failed test's report.
-    if (logger := logging.getLogger("werkzeug")).level == logging.NOTSET:
-        logger.setLevel(logging.WARNING)
-    moto = ThreadedMotoServer("127.0.0.1", port=0, verbose=False)
-    moto.start()
-    try:
-        upstream = "http://{}:{}".format(*moto.get_host_and_port())
-        start = functools.partial(_start, pytestconfig, tmp_path_factory, "--upstream", upstream)
-        with contextlib.ExitStack() as clusters:
-            yield functools.cache(lambda *options: clusters.enter_context(start(*options)))
-    finally:
-        moto.stop()
+    with contextlib.ExitStack() as running:
+        yield empty_cluster
 
 
 @pytest.fixture
-def tidegate(request, monkeypatch) -> Cluster:
-    """A freshly reset cluster. The environment points AWS clients at it, as the operator."""
+def tidegate(request, monkeypatch, _tidegate_clusters) -> Cluster:
+    """An empty cluster. The environment points AWS clients at it, as the operator."""
     if "tidegate_gateway" in request.fixturenames:
-        options = _gateway_options(request.node)
-        cluster = request.getfixturevalue("_tidegate_moto_clusters")(*options)
-        cluster.reset()
-        request.node.stash[_GATEWAY] = cluster
+        cluster = request.node.stash[_GATEWAY] = _tidegate_clusters(*_gateway_options(request.node))
     else:
-        cluster = request.getfixturevalue("_tidegate_cluster")
-        cluster.reset()
+        cluster = _tidegate_clusters()
 
     # The developer's own settings could send a test's requests to AWS.
     for name in [name for name in os.environ if name.startswith("AWS_")]:
         monkeypatch.delenv(name)
+    # A cluster with a gateway has its own files.
     files = {"AWS_CONFIG_FILE": os.devnull, "AWS_SHARED_CREDENTIALS_FILE": os.devnull}
-    for name, value in (cluster.environment() | files).items():
-        if value is not None:
+    for name, value in (files | cluster.environment()).items():
+        if value is None:
+            monkeypatch.delenv(name, raising=False)
+        else:
             monkeypatch.setenv(name, value)
     _forget_default_session(monkeypatch)
     return cluster
@@ -169,8 +153,11 @@ def tidegate_role(tidegate):
         with pytest.MonkeyPatch.context() as patch:
             for variable, member in _CREDENTIALS.items():
                 patch.setenv(variable, credentials[member])
+            if region := credentials["Region"]:
+                patch.setenv("AWS_REGION", region)
+                patch.setenv("AWS_DEFAULT_REGION", region)
             _forget_default_session(patch)
-            yield boto3.Session(*(credentials[member] for member in _CREDENTIALS.values()))
+            yield boto3.Session(*(credentials[member] for member in _CREDENTIALS.values()), region)
 
     return assume
 
@@ -178,13 +165,13 @@ def tidegate_role(tidegate):
 @pytest.fixture
 def tidegate_propagation(tidegate) -> Propagation:
     """Delays changes: `set(model)` and `with frozen()`."""
-    return Propagation(tidegate)
+    return Propagation(_with_regions(tidegate))
 
 
 @pytest.fixture
 def tidegate_network(tidegate) -> Network:
     """Disconnects a region: `with partition()`."""
-    return Network(tidegate)
+    return Network(_with_regions(tidegate))
 
 
 @pytest.fixture

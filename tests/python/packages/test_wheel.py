@@ -1,6 +1,7 @@
 """The wheel, installed with pip, and its pytest plugin."""
 
 import os
+import socket
 import subprocess
 import sys
 import sysconfig
@@ -10,6 +11,7 @@ import pytest
 from support.packages import run
 from support.recipes import runnable_blocks
 from support.tools import REPOSITORY
+from support.wait import wait_until
 
 SEED = """
 [[account]]
@@ -36,6 +38,15 @@ def test_isolation(attempt, tidegate_gateway, tidegate_propagation, tidegate_clo
     tidegate_propagation.set("fixed:5m")
     tidegate_clock.advance("1h")
     tidegate_gateway.admin("/partition", {"region": tidegate_gateway.region})
+"""
+KILLED_TEST = """
+import os
+import pathlib
+
+def test_is_killed(tidegate_gateway):
+    assert len(tidegate_gateway.profile["endpoints"]) == 1
+    pathlib.Path("port").write_text(tidegate_gateway.profile["admin"]["address"].split(":")[1])
+    os.kill(os.getpid(), 9)
 """
 FAILING_TEST = """
 import boto3
@@ -105,4 +116,18 @@ def test_examples_of_the_guide_pass(venv, tmp_path):
     (tmp_path / "pytest.ini").write_text("[pytest]\ntidegate_seed = seed.toml\n")
     foreign = {"AWS_ENDPOINT_URL_SQS": "http://127.0.0.1:9", "TIDEGATE_AT": "elsewhere"}
     command = venv / "bin/python", "-m", "pytest", "--tb=short", f"--basetemp={tmp_path}/tmp"
-    assert "9 passed" in run(*command, cwd=tmp_path, env=os.environ | foreign)
+    assert "9 passed" in run(
+        *command, "-n2", "--dist=loadfile", cwd=tmp_path, env=os.environ | foreign
+    )
+
+
+def test_cluster_stops_if_pytest_is_killed(venv, tmp_path):
+    (tmp_path / "test_killed.py").write_text(KILLED_TEST)
+    command = venv / "bin/python", "-m", "pytest", f"--basetemp={tmp_path}/tmp"
+    assert subprocess.run(command, cwd=tmp_path).returncode == -9
+
+    def is_stopped() -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", int((tmp_path / "port").read_text()))) != 0
+
+    wait_until(is_stopped, "the cluster has stopped")

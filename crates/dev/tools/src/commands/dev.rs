@@ -64,6 +64,9 @@ pub struct DevArgs {
     /// Print the summary for the parent process of --detach
     #[arg(long, hide = true)]
     print_summary: bool,
+    /// Stop when standard input closes, so that the cluster cannot outlive its parent process
+    #[arg(long, conflicts_with = "detach")]
+    stop_on_eof: bool,
     #[command(flatten)]
     cluster: ClusterArgs,
     #[command(subcommand)]
@@ -175,6 +178,14 @@ async fn serve(
     network: &NetworkOptions,
 ) -> Result<(), BoxError> {
     let (stop, mut stopped) = watch::channel(false);
+    if args.stop_on_eof {
+        let stop = stop.clone();
+        // The runtime would wait for a blocking task at exit, but not for a thread.
+        std::thread::spawn(move || {
+            let _closed = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+            stop.send_replace(true);
+        });
+    }
     let mut server = Server::start(&args.cluster, layout, network, Some(stop)).await?;
     let Server { profile, import_summary, .. } = &server;
     let (path, model) = (layout.profile_path(), args.cluster.propagation);
