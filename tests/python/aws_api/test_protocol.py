@@ -67,12 +67,10 @@ def test_unknown_access_key_is_rejected(cluster):
     )
 
 
-def test_signature_for_an_unknown_region_is_rejected(cluster):
-    elsewhere = cluster.client("sts", region="us-west-2")
-    assert (
-        assert_error("SignatureDoesNotMatch", 403, elsewhere.get_caller_identity)
-        == "Credential should be scoped to a valid region."
-    )
+@pytest.mark.parametrize("node", ["n1", "n5"])
+def test_development_cluster_accepts_any_region(cluster, node):
+    for region in "us-west-2", "xx-future-1":
+        assert cluster.client("sts", node, region=region).get_caller_identity()
 
 
 def test_unsigned_request_is_rejected(cluster):

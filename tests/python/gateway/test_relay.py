@@ -83,8 +83,7 @@ def test_every_service_and_request_form(gateway, shared_tenant):
     sts = gateway.client("sts", root, region="sa-east-1")
     url = sts.generate_presigned_url("get_caller_identity", HttpMethod="GET")
     assert root.arn.encode() in gateway.request(None, "GET", url).body
-    with pytest.raises(Exception, match="scoped to a valid region"):
-        gateway.client("sts", root, region="nowhere-1").get_caller_identity()
+    assert gateway.client("sts", root, region="xx-future-1").get_caller_identity()
 
 
 def test_unsigned_sts_requests(gateway, tenant):

@@ -1,6 +1,9 @@
 """Findings and role credentials of `tidegate dev --upstream`."""
 
 import json
+import pathlib
+import sys
+import urllib.parse
 
 import pytest
 import requests
@@ -233,3 +236,60 @@ def test_credentials_need_one_role_and_one_trusted_service(shared):
     ]:
         response = admin(shared, "/credentials", **request)
         assert (response.status_code, text in response.text) == (status, True), response.text
+
+
+def test_role_is_found_by_its_function_or_logical_id(dev):
+    def client(service: str, region: str):
+        url = dev.endpoint("n1")["gateway"]
+        return aws_client(service, url, region, dev.profile["ca"], dev.keys, None)
+
+    role = {"AssumeRolePolicyDocument": json.loads(trust(LAMBDA)), "Path": "/app/"}
+    function = {
+        "Role": {"Fn::GetAtt": ["Role", "Arn"]},
+        "Runtime": "python3.12",
+        "Handler": "index.handler",
+        "Code": {"ZipFile": "pass"},
+    }
+    resources = {
+        "Role": {"Type": "AWS::IAM::Role", "Properties": role},
+        "Api0A1B2C3D": {"Type": "AWS::Lambda::Function", "Properties": function},
+    }
+    long = "b" * 60
+    for stack, region in ("a", "us-west-2"), (long, "eu-west-1"):
+        template = json.dumps({"Resources": resources})
+        client("cloudformation", region).create_stack(
+            StackName=stack, TemplateBody=template, Capabilities=["CAPABILITY_IAM"]
+        )
+    iam = dev.client("iam")
+    both = create_role(iam, "both", trust(EVENTS, LAMBDA))
+    arn, _ = (create_function(client("lambda", "sa-east-1"), both, name) for name in ("f", "both"))
+    for name, status, text in [
+        ("f", 200, "assumed-role/both/f_"),
+        (arn, 200, "assumed-role/both/f_"),
+        ("both", 400, f"{EVENTS}, {LAMBDA}"),
+        ("a/Role", 200, "assumed-role/a-Role"),
+        ("a/Api0A1B2C3D", 200, "us-west-2"),
+        (f"{long}/Api", 200, "eu-west-1"),
+        (f"{long}/Role", 200, "assumed-role/bbb"),
+        ("Api", 400, "a/Api0A1B2C3D (arn:aws:lambda:us-west-2:"),
+        ("Ap", 404, arn),
+    ]:
+        response = admin(dev, "/credentials", role=name)
+        assert (response.status_code, text in response.text) == (status, True), response.text
+    assert dev.exports("--role", "f")["AWS_REGION"] == "sa-east-1"
+    iam.update_assume_role_policy(RoleName="both", PolicyDocument=trust(EVENTS))
+    expect(dev, ("function-role", both), ("function-role", both))
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+def test_reset_keeps_the_listening_sockets(shared):
+    urls = [url for url in shared.endpoint("n1").values() if url.startswith("http")]
+    addresses = {f"0100007F:{urllib.parse.urlsplit(url).port:04X}" for url in urls}
+
+    def inodes() -> set[str]:
+        rows = map(str.split, pathlib.Path("/proc/net/tcp").read_text().splitlines())
+        return {row[9] for row in rows if row[1] in addresses and row[3] == "0A"}
+
+    before = inodes()
+    shared.reset()
+    assert len(before) == len(urls) and inodes() == before

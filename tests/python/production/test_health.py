@@ -5,6 +5,7 @@ import shutil
 
 import grpc
 import pytest
+from botocore.exceptions import ClientError
 
 from support.production import THREE_VOTERS, production_cluster
 from support.wait import wait_until
@@ -53,6 +54,12 @@ def wait_for_unready(cluster, node: int, reason: str) -> None:
     wait_until(lambda: not is_serving(cluster, node), "NOT_SERVING")
     wait_until(lambda: cluster.metric(node, "tidegate_ready") == 0, "the readiness metric")
     assert cluster.get(node, "/livez") == (200, "alive\n")
+
+
+def test_wrong_signing_region_names_the_valid_ones(cluster):
+    valid = ", ".join(sorted({cluster.endpoint(1)["region"], "us-east-1"}))
+    with pytest.raises(ClientError, match=f"a valid region. Valid regions: {valid}.$"):
+        cluster.client("sts", region="sa-east-1").get_caller_identity()
 
 
 def test_drained_node_is_not_ready(cluster):

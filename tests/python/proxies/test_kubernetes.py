@@ -138,7 +138,7 @@ def test_invalid_tokens_are_rejected(cluster, ada):
         (encode(url.replace("sts.invalid", "other.invalid")), "signature"),
         (token(ada | {"SecretAccessKey": "wrong"}), "signature"),
         (token(ada, service="iam"), "correct service"),
-        (token(ada, region="nowhere"), "valid region"),
+        (token(ada, region="no_where"), "valid region"),
         (token(ada, minutes_ago=16), "expired"),
     ]
     assert review(cluster, token(ada, region="sa-east-1", minutes_ago=10))["authenticated"]

@@ -41,6 +41,9 @@ pub(super) struct DevEnvArgs {
     #[arg(long, value_name = "ARN", conflicts_with = "role")]
     principal: Option<String>,
     /// Use a session of this role, as the service that the role trusts would get it
+    ///
+    /// Also accepts a Lambda function, whose region is then selected, or the logical ID of a role
+    /// or function, as `ID` or `STACK/ID`.
     #[arg(long, value_name = "NAME_OR_ARN")]
     role: Option<String>,
     /// Service that assumes the role, such as lambda.amazonaws.com [default: the only trusted one]
@@ -101,11 +104,12 @@ async fn variables(
     globals: &GlobalOptions,
 ) -> Result<environment::Variables, BoxError> {
     let (status, admin) = admin_request(globals, "/status", None).await?;
-    let mut credentials = None;
+    let (mut credentials, mut region) = (None, None);
     if args.role.is_some() || args.principal.is_some() {
         let request =
             json!({ "principal": args.principal, "role": args.role, "service": args.service });
         let (body, _) = admin_request(globals, "/credentials", Some(request)).await?;
+        region = text(&body, "Region").ok().map(str::to_owned);
         credentials = Some(Credentials {
             access_key_id: text(&body, "AccessKeyId")?.to_owned(),
             secret_access_key: text(&body, "SecretAccessKey")?.to_owned(),
@@ -116,12 +120,11 @@ async fn variables(
     let keeps_region = is_set_up && credentials.is_some() && globals.at.is_empty();
     let mut variables =
         environment::variables(&args.common, &globals.profile, &globals.at, credentials).await?;
-    if keeps_region {
+    for (name, value) in variables.iter_mut().filter(|(name, _)| name.ends_with("_REGION")) {
         // A script that has deployed to another region only wants to change its identity.
-        for (name, value) in variables.iter_mut().filter(|(name, _)| name.ends_with("_REGION")) {
-            if let Ok(region) = std::env::var(name) {
-                *value = region;
-            }
+        let current = std::env::var(name).ok().filter(|_| keeps_region);
+        if let Some(region) = region.clone().or(current) {
+            *value = region;
         }
     }
     // An AWS config file can run programs, so only a cluster on this machine may supply one.
