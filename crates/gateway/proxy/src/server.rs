@@ -182,12 +182,13 @@ impl Server {
 
     /// Returns the references of `accounts` in `regions` that would not work on AWS. A node checks
     /// a role's permissions for this only in development mode.
-    pub fn findings(
-        &self,
+    pub fn findings<'a>(
+        &'a self,
+        copier: Option<&'a StackCopier>,
         accounts: Vec<String>,
         regions: BTreeSet<String>,
-    ) -> BoxFuture<'_, Vec<Finding>> {
-        Box::pin(async move { mock::findings(&self.gateway, &accounts, regions).await })
+    ) -> BoxFuture<'a, Vec<Finding>> {
+        Box::pin(async move { mock::findings(&self.gateway, copier, &accounts, regions).await })
     }
 
     /// Returns the roles of `copier`'s stacks, and the functions of `accounts` in `regions`.

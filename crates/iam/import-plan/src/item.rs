@@ -55,8 +55,8 @@ pub enum Item {
     Member { user: String, group: String },
     /// A bucket, by name.
     Bucket(String),
-    /// A KMS key, by ARN.
-    Key(String),
+    /// The policy of the resource with this ARN.
+    ResourcePolicy(String),
     /// The ARN of a resource that a client can give a policy, which must be removed with it.
     Resource(String),
     /// A function's ARN, and the ID of a statement in its policy.
@@ -150,7 +150,7 @@ impl Item {
             Self::Member { user, group } => {
                 Command::Membership(Membership { group, user, member: true })
             }
-            Self::Bucket(_) | Self::Key(_) | Self::Resource(_) | Self::Statement(..) => {
+            Self::Bucket(_) | Self::ResourcePolicy(_) | Self::Resource(_) | Self::Statement(..) => {
                 return None;
             }
         })
@@ -168,7 +168,7 @@ impl fmt::Display for Item {
             Self::Member { user, group } => write!(f, "the member {user} of the group {group}"),
             Self::Policy(arn) => write!(f, "the policy {arn}"),
             Self::Bucket(name) => write!(f, "the bucket {name}"),
-            Self::Key(arn) | Self::Resource(arn) => write!(f, "the policy of {arn}"),
+            Self::ResourcePolicy(arn) | Self::Resource(arn) => write!(f, "the policy of {arn}"),
             Self::Statement(arn, _) => write!(f, "a permission of {arn}"),
         }
     }

@@ -72,6 +72,7 @@ pub use function_references::FunctionReferences;
 pub use missing_secrets::MissingSecrets;
 pub use parameter_tags::ParameterTags;
 pub use plan::{Failure, Lookup, Plan, Step};
+pub(crate) use policy::function_statement;
 pub use policy::{PolicyAction, PolicyOperation, key_policy};
 pub(crate) use probe::query_request;
 pub use probe::{Probe, placeholder_role};

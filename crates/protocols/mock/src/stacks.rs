@@ -3,11 +3,15 @@
 
 #![allow(clippy::doc_markdown, reason = "CloudFormation is not an identifier")]
 
+mod adapt;
 mod document;
 mod functions;
 mod nested;
+mod policies;
+mod resource;
 mod template;
 mod transform;
+mod values;
 mod yaml;
 
 use std::collections::BTreeMap;
@@ -16,13 +20,16 @@ use bytes::Bytes;
 use roxmltree::{Document, Node};
 use tidegate_gateway_protocol::{Error, ErrorKind};
 
-pub use document::{function_statements, policy_document, with_statement};
+pub use document::with_statement;
 pub use functions::Parameters;
 pub use nested::{
     Pinned, Reference, TEMPLATE_BYTES_MAX, Template, template_error, template_source,
 };
-pub use template::{Resource, Stack};
+pub use policies::is_policy;
+pub use resource::{Doubt, Holder, Resource, Slot};
+pub use template::{Deployment, Stack};
 pub use transform::SAM;
+pub use values::{is_placeholder, resource_arn};
 
 use crate::services::query_request;
 
@@ -42,13 +49,17 @@ impl Member {
 pub struct Reply(String);
 
 impl Reply {
-    /// Builds a request for `cloudformation` or `iam`.
+    /// Builds a request for `cloudformation`, `iam` or `sns`.
     pub fn request(
         service: &str,
         action: &str,
         parameters: &[(&str, &str)],
     ) -> Result<http::Request<Bytes>, Error> {
-        let version = if service == "iam" { "2010-05-08" } else { "2010-05-15" };
+        let version = match service {
+            "iam" => "2010-05-08",
+            "sns" => "2010-03-31",
+            _ => "2010-05-15",
+        };
         query_request(action, version, parameters)
     }
 
@@ -112,6 +123,3 @@ fn member(node: Node<'_, '_>) -> Member {
     let entry = |node: Node<'_, '_>| Some((node.tag_name().name().into(), node.text()?.into()));
     Member(node.descendants().filter(Node::is_element).filter_map(entry).collect())
 }
-
-#[cfg(test)]
-mod tests;

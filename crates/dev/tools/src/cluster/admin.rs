@@ -94,8 +94,8 @@ async fn handle(state: Arc<AdminState>, token: Arc<str>, request: HttpRequest) -
         ("POST", "/reset") => reset(&state.cluster).await,
         ("POST", "/credentials") => credentials::issue(&state, &request.body).await,
         ("GET", "/findings") => {
-            let findings = state.cluster.lock().await.findings().await;
-            HttpResponse::json(200, &json!({ "findings": findings }))
+            let (findings, not_checked) = state.cluster.lock().await.findings().await;
+            HttpResponse::json(200, &json!({ "findings": findings, "not_checked": not_checked }))
         }
         ("GET", "/status") => HttpResponse::json(200, &state.status),
         ("GET", "/denials") => list_denials(&state.cluster).await,

@@ -30,7 +30,7 @@ use tidegate_node::Node;
 use self::access_log::{AccessLog, DEV_ACCESS_LOG_BYTES_MAX};
 use super::{
     READY_TIMEOUT, data_dir,
-    findings::Finding,
+    findings::{Finding, Verdict},
     layout::DevLayout,
     pki::{DevCa, PermittedNames},
 };
@@ -199,11 +199,12 @@ impl DevGateways {
     }
 
     /// Examines the references of `accounts`.
-    pub(super) async fn reference_findings(&self, accounts: Vec<String>) -> Vec<Finding> {
+    pub(super) async fn findings(&self, accounts: Vec<String>) -> Vec<Finding> {
         let Some(server) = self.servers.first() else {
-            return vec![Finding::new(Finding::UNKNOWN, "", "", "The gateway is not running")];
+            let message = "The gateway is not running";
+            return vec![Finding::new(Verdict::NotChecked, "search", "", "", message)];
         };
-        server.findings(accounts, self.regions()).await
+        server.findings(self.stack_copier.as_deref(), accounts, self.regions()).await
     }
 
     /// Returns the functions of `accounts`, and the roles of all stacks.
@@ -223,17 +224,6 @@ impl DevGateways {
     /// Returns the profile's endpoints, with the URLs of their gateways.
     pub(crate) fn endpoints(&self) -> impl Iterator<Item = &Endpoint> {
         self.sites.iter().map(|site| &site.endpoint)
-    }
-
-    /// Returns what could not be copied from stacks.
-    pub(super) fn stack_findings(&self) -> Vec<Finding> {
-        let mut findings = Vec::new();
-        for (stack, report) in self.stack_copier.iter().flat_map(|copier| copier.reports()) {
-            for (resource, reason) in report.skipped() {
-                findings.push(Finding::new("not-copied", &stack, resource, reason.to_owned()));
-            }
-        }
-        findings
     }
 
     /// Returns the sentences that describe the limits of enforcement.

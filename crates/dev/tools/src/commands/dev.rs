@@ -93,7 +93,11 @@ enum DevCommand {
     ///
     /// An example is a subscription to a queue whose policy does not allow the topic. Exits with 5
     /// if there are findings. See docs/guides/application-testing.md.
-    Findings,
+    Findings {
+        /// Exit with 6 if there are no findings, but something was not checked
+        #[arg(long)]
+        strict: bool,
+    },
     /// Reset an in-memory cluster and reload its import and seed file, if any
     ///
     /// With --upstream, this also clears the access log, and deletes all data in the upstream if
@@ -128,7 +132,9 @@ pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
             Some(DevCommand::Status) => return control::status(globals).await,
             Some(DevCommand::Denials) => return control::denials(globals).await,
             Some(DevCommand::Env(env_args)) => return control::env(env_args, globals).await,
-            Some(DevCommand::Findings) => return control::findings(globals).await,
+            Some(DevCommand::Findings { strict }) => {
+                return control::findings(*strict, globals).await;
+            }
             Some(DevCommand::Reset) => return control::reset(globals).await,
             Some(DevCommand::Stop) => return control::stop(globals).await,
             Some(DevCommand::Run(_)) | None => {}

@@ -103,6 +103,8 @@ pub(crate) fn create<'a>(
         Item::Member { user, group } => {
             change!(nodes, AddUserToGroupRequest { user_name: user, group_name: group })
         }
-        Item::Bucket(_) | Item::Key(_) | Item::Resource(_) | Item::Statement(..) => return None,
+        Item::Bucket(_) | Item::ResourcePolicy(_) | Item::Resource(_) | Item::Statement(..) => {
+            return None;
+        }
     })
 }

@@ -8,18 +8,27 @@ use std::{
 };
 
 use tidegate_gateway_protocol::Error;
-use tidegate_mock_protocol::services::inventory::{Finding, Item, Query};
+use tidegate_mock_protocol::{
+    services::inventory::{Finding, Item, Query, Verdict},
+    stacks::is_placeholder,
+};
 
-use super::{place::Place, references};
+use super::{
+    place::Place,
+    references,
+    stacks::{Report, StackCopier},
+};
 use crate::{namespace::Namespace, state::Gateway};
 
 /// The most listings and references that one search examines.
 const ITEMS_MAX: usize = 10_000;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// Examines the resources of `accounts` in `regions`, as far as the upstream serves them.
+/// Examines the resources of `accounts` in `regions`, as far as the upstream serves them. Adds
+/// what could not be copied from stacks.
 pub(crate) async fn search(
     gateway: &Gateway,
+    copier: Option<&StackCopier>,
     accounts: &[String],
     mut regions: BTreeSet<String>,
 ) -> Vec<Finding> {
@@ -36,11 +45,12 @@ pub(crate) async fn search(
             }
         }
     }
-    let mut findings = BTreeSet::new();
+    let stacks = copier.map(StackCopier::report).unwrap_or_default();
+    let mut findings = stacks.findings.clone();
     let work = async {
         for _ in 0..ITEMS_MAX {
             let Some(item) = queue.pop_front() else { break };
-            findings.extend(examine(gateway, item, &mut queue).await);
+            findings.extend(examine(gateway, &stacks, item, &mut queue).await);
         }
         queue.is_empty()
     };
@@ -49,13 +59,22 @@ pub(crate) async fn search(
             "Some references were not examined, because a search is limited to {ITEMS_MAX} steps \
              and {SEARCH_TIMEOUT:?}"
         );
-        findings.insert(Finding::new(Finding::UNKNOWN, "", "", message));
+        findings.insert(Finding::new(Verdict::NotChecked, "search", "", "", message));
     }
     findings.into_iter().collect()
 }
 
-async fn examine(gateway: &Gateway, item: Item, queue: &mut VecDeque<Item>) -> Option<Finding> {
+async fn examine(
+    gateway: &Gateway,
+    stacks: &Report,
+    item: Item,
+    queue: &mut VecDeque<Item>,
+) -> Option<Finding> {
     match item {
+        Item::Finding(found) | Item::Check(_, found) if is_placeholder(&found.target) => {
+            let message = "moto did not resolve a value in the target's name".to_owned();
+            Some(Finding { verdict: Verdict::NotChecked, message, ..found })
+        }
         Item::Finding(finding) => Some(finding),
         Item::Query(query) => match run(gateway, &query).await {
             Ok(items) => {
@@ -67,11 +86,14 @@ async fn examine(gateway: &Gateway, item: Item, queue: &mut VecDeque<Item>) -> O
         Item::Check(reference, finding) => {
             let (is_unknown, message) = match references::examine(gateway, &reference).await {
                 Ok(None) => return None,
+                Ok(Some(problem)) if stacks.explains(&reference, &problem.action) => {
+                    (true, "The result depends on a part of a stack that was not applied".into())
+                }
                 Ok(Some(problem)) => (problem.is_unknown, problem.message),
                 Err(error) => (true, format!("The reference could not be checked: {error}")),
             };
-            let kind = if is_unknown { Finding::UNKNOWN.to_owned() } else { finding.kind };
-            Some(Finding { kind, message, ..finding })
+            let verdict = if is_unknown { Verdict::NotChecked } else { Verdict::Wrong };
+            Some(Finding { verdict, message, ..finding })
         }
     }
 }

@@ -10,15 +10,26 @@ mod read;
 mod role_aliases;
 mod write;
 
-use std::{collections::BTreeMap, fmt, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    path::PathBuf,
+};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tidegate_client::Credentials;
 use tidegate_gateway_protocol::{Error, ErrorKind, s3::Profile};
-use tidegate_import_plan::{Content, Entity, Item, Outcome, Report};
-use tidegate_mock_protocol::{services::StackRequest, stacks::Stack};
+use tidegate_import_plan::{Content, Entity, Item};
+use tidegate_mock_protocol::{
+    references::Reference,
+    services::{
+        StackRequest,
+        inventory::{Finding, Verdict},
+    },
+    stacks::{Doubt, Stack},
+};
 
 use crate::{
     ClusterConfig, StartError,
@@ -43,6 +54,32 @@ struct Omission {
     resource: String,
     /// The missing part, and the reason why it was not copied.
     message: String,
+    verdict: Verdict,
+    doubt: Option<Doubt>,
+}
+
+impl Omission {
+    fn of_stack(stack: &str, message: String) -> Self {
+        let (verdict, doubt) = (Verdict::NotChecked, Some(Doubt::All));
+        Self { stack: stack.into(), resource: String::new(), message, verdict, doubt }
+    }
+}
+
+/// The parts of the current stacks that could not be copied.
+#[derive(Clone, Default)]
+pub(super) struct Report {
+    pub(super) findings: BTreeSet<Finding>,
+    /// The permissions that they can affect, with the account's ID.
+    doubts: BTreeSet<(String, Doubt)>,
+}
+
+impl Report {
+    /// Returns whether `action` may fail for a reference only because of an omission.
+    pub(super) fn explains(&self, reference: &Reference, action: &str) -> bool {
+        let accounts = [Some(reference.account.as_str()), reference.target.split(':').nth(4)];
+        let mut doubts = self.doubts.iter().filter(|d| accounts.contains(&Some(d.0.as_str())));
+        doubts.any(|(_, doubt)| doubt.explains(reference, action))
+    }
 }
 
 /// An item, with the stack and the resource that it comes from.
@@ -75,19 +112,19 @@ struct State {
 }
 
 impl State {
-    fn reports(&self) -> BTreeMap<String, Report> {
-        let mut all = BTreeMap::<String, Report>::new();
-        let mut add = |stack: &str, resource: &str, message: &str| {
-            all.entry(stack.into()).or_default().add(resource, Outcome::Skipped(message.into()));
-        };
-        for account in self.accounts.values() {
+    fn report(&self) -> Report {
+        let mut all = Report::default();
+        for (id, account) in &self.accounts {
             for (arn, stack) in &account.stacks {
-                for (resource, message) in &stack.omissions {
-                    add(arn, resource, message);
+                for (resource, text) in &stack.omissions {
+                    let finding = Finding::new(Verdict::NotChecked, "stack", arn, resource, text);
+                    all.findings.insert(finding);
                 }
+                all.doubts.extend(stack.doubts.iter().map(|doubt| (id.clone(), doubt.clone())));
             }
-            for Omission { stack, resource, message } in &account.failures {
-                add(stack, resource, message);
+            for Omission { stack, resource, message, verdict, doubt } in &account.failures {
+                all.findings.insert(Finding::new(*verdict, "stack", stack, resource, message));
+                all.doubts.extend(doubt.clone().map(|doubt| (id.clone(), doubt)));
             }
         }
         all
@@ -101,7 +138,7 @@ pub struct StackCopier {
     sessions: AccountSessions,
     path: PathBuf,
     state: tokio::sync::Mutex<State>,
-    reports: parking_lot::Mutex<BTreeMap<String, Report>>,
+    report: parking_lot::Mutex<Report>,
 }
 
 impl fmt::Debug for StackCopier {
@@ -114,6 +151,7 @@ impl StackCopier {
     /// The policy of the operator's session that changes the resource registry.
     pub const REGISTRY_POLICY: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow",
         "Action":["tidegate:AdoptResource","tidegate:BypassClientSignature","tidegate:GetResource",
+        "tidegate:DeleteResourcePolicy","tidegate:PutPublicAccessBlock",
         "tidegate:PutResourcePolicy","tidegate:ReleaseResource"],"Resource":"*"}}"#;
     /// The policy of the sessions that change an account.
     pub const ACCOUNT_POLICY: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow",
@@ -137,14 +175,13 @@ impl StackCopier {
             cluster,
             sessions,
             path,
-            reports: state.reports().into(),
+            report: state.report().into(),
             state: state.into(),
         })
     }
 
-    /// Returns the parts of the current stacks that could not be copied, by the stack's ARN.
-    pub fn reports(&self) -> BTreeMap<String, Report> {
-        self.reports.lock().clone()
+    pub(super) fn report(&self) -> Report {
+        self.report.lock().clone()
     }
 
     /// Runs an authorized request and copies its effects, before any other request for a stack.
@@ -163,24 +200,25 @@ impl StackCopier {
         let response = if place.gateway.upstream.profile == Profile::Moto {
             let mut writer = self.writer(place).await?;
             // moto may have lost its stacks since the last request.
-            account.synchronize(&mut writer, None).await;
+            account.synchronize(&mut writer, None, None).await;
             for role in request.mentioned_roles().into_iter().take(MENTIONED_ROLES_MAX) {
                 writer.show_role_to_moto(role).await?;
             }
+            let creates = request.changes_resources() && request.operation() != "DeleteStack";
+            let existing = if creates { place.existing().await.ok() } else { None };
             let response = execution.await;
             // A request that fails can leave resources behind, because moto does not roll back.
             if request.changes_resources() {
-                account.synchronize(&mut writer, Some(name)).await;
+                account.synchronize(&mut writer, Some(name), existing.as_ref()).await;
             }
             writer.wait_for_nodes().await;
             response
         } else {
             let message = "the resources of stacks are copied only from moto".to_owned();
-            account.failures =
-                vec![Omission { stack: name.into(), resource: String::new(), message }];
+            account.failures = vec![Omission::of_stack(name, message)];
             execution.await
         };
-        *self.reports.lock() = state.reports();
+        *self.report.lock() = state.report();
         let saved = serde_json::to_vec(&*state).map_err(std::io::Error::from).and_then(|json| {
             tidegate_files::write(&self.path, &json, tidegate_files::Access::Private)
         });
@@ -215,16 +253,20 @@ impl StackObserver for StackCopier {
 impl Account {
     /// Copies the stack with the name or ARN `changed`, and those that have appeared or
     /// disappeared. These include nested stacks, which moto replaces at each update.
-    async fn synchronize(&mut self, writer: &mut Writer<'_>, changed: Option<&str>) {
-        let result = self.read(writer.place, changed).await;
+    async fn synchronize(
+        &mut self,
+        writer: &mut Writer<'_>,
+        changed: Option<&str>,
+        existing: Option<&BTreeSet<String>>,
+    ) {
+        let result = self.read(writer.place, changed, existing).await;
         if matches!(result, Ok(false)) {
             return;
         }
         self.write(writer).await;
         if let Err(error) = result {
             let message = format!("the stack could not be read from moto: {error}");
-            let stack = changed.unwrap_or_default().to_owned();
-            self.failures.push(Omission { stack, resource: String::new(), message });
+            self.failures.push(Omission::of_stack(changed.unwrap_or_default(), message));
         }
     }
 }

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use roxmltree::Node;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tidegate_gateway_protocol::{Error, ErrorKind};
 
@@ -28,7 +28,10 @@ const RULE_TARGET: &str = "rule-target";
 /// A reference that would not work on AWS, or something that could not be examined.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Finding {
-    /// The kind of reference, such as `subscription`, or `unknown`.
+    /// The list that it is reported in.
+    #[serde(skip)]
+    pub verdict: Verdict,
+    /// The kind of reference, such as `subscription`, or else `stack` or `search`.
     pub kind: String,
     /// The resource that has the reference.
     pub source: String,
@@ -39,14 +42,26 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// The kind for something that could not be examined.
-    pub const UNKNOWN: &str = "unknown";
-
     /// Creates a finding.
-    pub fn new(kind: &str, source: &str, target: &str, message: impl Into<String>) -> Self {
+    pub fn new(
+        verdict: Verdict,
+        kind: &str,
+        source: &str,
+        target: &str,
+        message: impl Into<String>,
+    ) -> Self {
         let (kind, source, target) = (kind.to_owned(), source.to_owned(), target.to_owned());
-        Self { kind, source, target, message: message.into() }
+        Self { verdict, kind, source, target, message: message.into() }
     }
+}
+
+/// The reason why a [`Finding`] is reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Verdict {
+    /// It would fail on AWS.
+    Wrong,
+    /// Tidegate cannot tell whether it would work on AWS.
+    NotChecked,
 }
 
 /// A part of a query's result.
@@ -112,14 +127,15 @@ fn elements<'a, 'i>(root: Node<'a, 'i>, name: &'a str) -> impl Iterator<Item = N
     root.descendants().filter(move |node| node.tag_name().name() == name)
 }
 
-/// Returns the check of a reference, or an `unknown` finding if there is no rule for it.
+/// Returns the check of a reference, or an unchecked finding if there is no rule for it.
 fn check(kind: &str, source: &str, target: &str, reference: Option<Reference>) -> Item {
     let unknown = || {
         let message = format!("Tidegate cannot check whether {source} can use {target}");
-        Item::Finding(Finding::new(Finding::UNKNOWN, source, target, message))
+        Item::Finding(Finding::new(Verdict::NotChecked, kind, source, target, message))
     };
-    reference
-        .map_or_else(unknown, |found| Item::Check(found, Finding::new(kind, source, target, "")))
+    reference.map_or_else(unknown, |found| {
+        Item::Check(found, Finding::new(Verdict::Wrong, kind, source, target, ""))
+    })
 }
 
 impl Query {
@@ -212,7 +228,7 @@ impl Query {
             Subject::Notifications { bucket } => ("notifications", bucket_arn(bucket)),
         };
         let message = format!("The {what} of {source} could not be read: {error}");
-        Finding::new(Finding::UNKNOWN, &source, "", message)
+        Finding::new(Verdict::NotChecked, "search", &source, "", message)
     }
 
     /// Reads the upstream's response.
@@ -221,7 +237,13 @@ impl Query {
             (Subject::MappingRole { function, mapping }, StatusCode::NOT_FOUND) => {
                 let (source, message) =
                     (text(mapping, "/EventSourceArn"), format!("{function} does not exist"));
-                Ok(vec![Item::Finding(Finding::new("event-source", function, source, message))])
+                Ok(vec![Item::Finding(Finding::new(
+                    Verdict::Wrong,
+                    "event-source",
+                    function,
+                    source,
+                    message,
+                ))])
             }
             (_, status) if !status.is_success() => {
                 let message = format!("The upstream responded with status {status}");
@@ -366,7 +388,13 @@ impl Query {
             Some(_) if role.is_empty() => {
                 let message =
                     format!("{service} needs a role to deliver to {target}, and has none");
-                return Some(Item::Finding(Finding::new(kind, source, target, message)));
+                return Some(Item::Finding(Finding::new(
+                    Verdict::Wrong,
+                    kind,
+                    source,
+                    target,
+                    message,
+                )));
             }
             // Only the upstream has the policy of another account's event bus or stream.
             found => found

@@ -4,6 +4,7 @@ mod document;
 mod lockout;
 mod reply;
 
+pub(crate) use document::function_statement;
 pub use document::key_policy;
 pub(super) use document::visible;
 

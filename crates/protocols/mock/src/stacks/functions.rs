@@ -1,17 +1,17 @@
-//! Evaluates the intrinsic functions whose results are known before a stack is deployed.
+//! Evaluates a template's intrinsic functions, before or after its deployment.
 //!
-//! A result only selects the object that the gateway authorizes and reads. Safety does not depend
-//! on moto computing the same one.
+//! Safety does not depend on moto computing the same results.
 
 use std::collections::BTreeMap;
 
+use serde_json::Value as Json;
 use serde_yaml_ng::Value;
 use tidegate_gateway_protocol::Scope;
 
 /// The deepest nesting of functions and conditions.
 const DEPTH_MAX: usize = 32;
 /// The most text that the evaluations for one template can process.
-const WORK_BYTES_MAX: usize = 4 << 20;
+const WORK_BYTES_MAX: usize = 16 << 20;
 /// The size that each step counts as, in addition to its text.
 const STEP_BYTES: usize = 16;
 
@@ -23,6 +23,8 @@ pub(super) struct Functions<'a> {
     template: &'a Value,
     scope: Scope<'a>,
     parameters: &'a Parameters,
+    /// True if `parameters` has every known value, including those of resources and exports.
+    is_deployed: bool,
     budget: usize,
     depth: usize,
 }
@@ -45,7 +47,59 @@ fn call(value: &Value) -> Option<(&str, &[Value])> {
 
 impl<'a> Functions<'a> {
     pub(super) fn new(template: &'a Value, scope: Scope<'a>, parameters: &'a Parameters) -> Self {
-        Self { template, scope, parameters, budget: WORK_BYTES_MAX, depth: 0 }
+        Self { template, scope, parameters, is_deployed: false, budget: WORK_BYTES_MAX, depth: 0 }
+    }
+
+    pub(super) fn deployed(template: &'a Value, scope: Scope<'a>, values: &'a Parameters) -> Self {
+        Self { is_deployed: true, ..Self::new(template, scope, values) }
+    }
+
+    /// Returns whether a value is known to be `AWS::NoValue`.
+    pub(super) fn is_absent(&mut self, value: &'a Value) -> bool {
+        self.choose(value).and_then(|value| value.get("Ref")).is_some_and(|n| n == "AWS::NoValue")
+    }
+
+    /// Returns a result as text, which counts as work.
+    pub(super) fn copy(&mut self, value: &Json) -> Option<String> {
+        self.spend(0)?;
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        self.spend(text.len()).map(|()| text)
+    }
+
+    /// Evaluates a structure. Its scalars become strings, and its unknown parts become `null`.
+    pub(super) fn json(&mut self, value: &'a Value) -> Option<Json> {
+        let value = self.choose(value)?;
+        let is_list = |name: &Value| {
+            let kind = self.template.get("Parameters")?.get(name)?.get("Type")?;
+            Some(kind.as_str()?.contains("List"))
+        };
+        let is_list = value.get("Ref").and_then(is_list) == Some(true);
+        let function = call(value).map(|call| call.0).unwrap_or_default();
+        self.descend(|this| match value {
+            _ if is_list || function == "Fn::Split" => this.list(value).map(Json::from),
+            Value::Sequence(items) => {
+                let mut all = Vec::new();
+                for item in items {
+                    match this.json(item) {
+                        Some(Json::Array(nested)) => all.extend(nested),
+                        None if this.is_absent(item) => {}
+                        other => all.push(other.unwrap_or_default()),
+                    }
+                }
+                Some(all.into())
+            }
+            Value::Mapping(members) if function != "Ref" && !function.starts_with("Fn::") => {
+                let mut all = serde_json::Map::new();
+                for (key, value) in members {
+                    let key = this.text(key).filter(|key| !key.starts_with("Fn::"))?;
+                    if !value.is_null() && !this.is_absent(value) {
+                        all.insert(key, this.json(value).unwrap_or_default());
+                    }
+                }
+                Some(all.into())
+            }
+            _ => this.text(value).map(Json::from),
+        })
     }
 
     fn spend(&mut self, bytes: usize) -> Option<()> {
@@ -66,9 +120,8 @@ impl<'a> Functions<'a> {
         let mut all = Parameters::new();
         let Some(given) = given.filter(|given| !given.is_null()) else { return Some(all) };
         for (name, value) in self.choose(given)?.as_mapping()? {
-            let value = self.choose(value);
-            if value.and_then(|value| value.get("Ref")).is_none_or(|name| name != "AWS::NoValue") {
-                all.insert(scalar(name)?, value.and_then(|value| self.text(value)));
+            if !self.is_absent(value) {
+                all.insert(scalar(name)?, self.text(value));
             }
         }
         Some(all)
@@ -111,6 +164,14 @@ impl<'a> Functions<'a> {
         let value = self.choose(value)?;
         let text = self.descend(|this| match call(value) {
             Some(("Ref", [name])) => this.reference(name.as_str()?),
+            Some(("Fn::GetAtt", path)) => {
+                let path: Option<Vec<_>> = path.iter().map(|part| this.text(part)).collect();
+                this.reference(&path?.join("."))
+            }
+            Some(("Fn::ImportValue", [name])) => {
+                let name = this.text(name)?;
+                this.reference(&format!("Export {name}"))
+            }
             Some(("Fn::Sub", [pattern, rest @ ..])) => this.substitute(pattern, rest.first()),
             Some(("Fn::Join", [separator, items])) => {
                 let (separator, items) = (this.text(separator)?, this.list(items)?);
@@ -122,7 +183,7 @@ impl<'a> Functions<'a> {
             }
             _ => scalar(value),
         })?;
-        self.spend(text.len()).map(|()| text)
+        self.spend(text.len()).map(|()| text).filter(|text| !text.contains("{{resolve:"))
     }
 
     fn list(&mut self, value: &'a Value) -> Option<Vec<String>> {
@@ -130,7 +191,7 @@ impl<'a> Functions<'a> {
         let (separator, text) = match call(value) {
             Some(("Fn::Split", [separator, text])) => (self.text(separator)?, self.text(text)?),
             Some(_) => (",".to_owned(), self.text(value)?.replace(", ", ",")),
-            None => return value.as_sequence()?.iter().map(|item| self.text(item)).collect(),
+            None => return serde_json::from_value(self.json(value)?).ok(),
         };
         text.split(&separator).map(|item| self.spend(0).map(|()| item.to_owned())).collect()
     }
@@ -143,6 +204,7 @@ impl<'a> Functions<'a> {
             let (name, rest) = piece.split_once('}')?;
             let value = match variables.and_then(|variables| variables.get(name)) {
                 Some(value) => self.text(value)?,
+                None if name.starts_with('!') => name.replacen('!', "${", 1) + "}",
                 None => self.reference(name)?,
             };
             self.spend(value.len()).map(|()| text + &value + rest)
@@ -158,6 +220,7 @@ impl<'a> Functions<'a> {
             "AWS::Region" => Some(self.scope.region.into()),
             "AWS::StackName" => given?.clone(),
             "AWS::URLSuffix" => Some("amazonaws.com".into()),
+            _ if self.is_deployed => given?.clone(),
             _ => {
                 let declared = self.template.get("Parameters")?.get(name)?;
                 if declared.get("Type")?.as_str()?.starts_with("AWS::SSM::Parameter::Value") {

@@ -13,6 +13,7 @@ use serde_yaml_ng::Value;
 use tidegate_gateway_protocol::{Error, Scope, syntax::quote};
 
 use super::{
+    adapt::{NESTED_NAME, adapt, stack_name},
     functions::{Functions, Parameters},
     transform::{self, INCLUDE, SAM},
     yaml,
@@ -139,6 +140,7 @@ pub struct Template {
     original: Option<String>,
     source: String,
     tree: Value,
+    is_adapted: bool,
 }
 
 fn is_stack(resource: &Value) -> bool {
@@ -249,7 +251,7 @@ impl Template {
                 return Err(template_error(format!("a function cannot define all of {name}")));
             }
         }
-        Ok(Self { original: None, source, tree })
+        Ok(Self { original: None, source, tree, is_adapted: false })
     }
 
     /// Returns the input for the SAM translator, or `None` if this is not a SAM template.
@@ -278,6 +280,13 @@ impl Template {
         transform::check_resources(&self.tree).map_err(template_error)
     }
 
+    /// Shortens the generated names, and resolves the protocols of subscriptions.
+    #[must_use]
+    pub fn adapted(mut self, scope: Scope<'_>, parameters: &Parameters) -> Self {
+        self.is_adapted = adapt(&mut self.tree, scope, parameters);
+        self
+    }
+
     /// Fails unless every SNS subscription is known to use neither HTTP nor HTTPS.
     pub fn deny_http_subscriptions(&self) -> Result<(), Error> {
         let resources = self.tree.get("Resources").and_then(Value::as_mapping);
@@ -290,7 +299,7 @@ impl Template {
             if may_be_http(resource, path) {
                 let name = quote(name.as_str().unwrap_or_default());
                 return Err(template_error(format!(
-                    "each Protocol of {name} must be a literal other than http and https, unless \
+                    "each Protocol of {name} must be known to be neither http nor https, unless \
                      the gateway has --allow-http-subscriptions"
                 )));
             }
@@ -315,7 +324,10 @@ impl Template {
                 STACKS.object((&name, stack), functions, |url| nested_object(url, hosts))?;
             let unknown = || template_error(format!("the Parameters of {name} cannot be read"));
             let given = functions.arguments(at(stack, &["Properties", "Parameters"]));
-            all.push(Reference::Stack(object, given.ok_or_else(unknown)?));
+            let mut given = given.ok_or_else(unknown)?;
+            let id: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
+            given.insert(NESTED_NAME.into(), Some(format!("{}-{id}", stack_name(parameters))));
+            all.push(Reference::Stack(object, given));
         }
         for (name, mapping) in INCLUDES.entries(&self.tree) {
             let to_object = |url: &str| {
@@ -361,6 +373,7 @@ impl Template {
     /// Returns the text for an operation that neither deploys nor stores the template.
     pub fn into_text(self) -> Result<String, Error> {
         if self.original.is_none()
+            && !self.is_adapted
             && !may_have_references(&self.source)
             && !self.source.contains(TABLE_KEY)
         {

@@ -173,25 +173,33 @@ pub(super) async fn denials(globals: &GlobalOptions) -> Result<ExitCode, BoxErro
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints the findings. The exit code is 5 if there are any.
-pub(super) async fn findings(globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+/// Prints the findings, and what was not checked. Only a `strict` check fails for the latter.
+pub(super) async fn findings(strict: bool, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let (body, _) = admin_request(globals, "/findings", None).await?;
-    let findings = body.get("findings").and_then(Value::as_array).ok_or("invalid response")?;
+    let list = |name: &str| body.get(name).and_then(Value::as_array).ok_or("invalid response");
+    let (wrong, unchecked) = (list("findings")?, list("not_checked")?);
     if !output::print_structured(globals.output, &body)? {
-        for finding in findings {
-            let field = |name: &str| text(finding, name).map(escape);
-            let (kind, message) = (field("kind")?, field("message")?);
-            let (source, target) = (field("source")?, field("target")?);
-            let arrow = if target.is_empty() { "" } else { " -> " };
-            output::print(&format!("{kind}: {source}{arrow}{target}\n  {message}\n\n"))?;
+        for (label, all) in [("not checked: ", unchecked), ("", wrong)] {
+            for finding in all {
+                let field = |name: &str| text(finding, name).map(escape);
+                let (kind, message) = (field("kind")?, field("message")?);
+                let (source, target) = (field("source")?, field("target")?);
+                let arrow = if target.is_empty() { "" } else { " -> " };
+                output::print(&format!("{label}{kind}: {source}{arrow}{target}\n  {message}\n\n"))?;
+            }
         }
-        output::print(&match findings.len() {
-            0 => "No findings.\n".to_owned(),
-            1 => "1 finding.\n".to_owned(),
-            count => format!("{count} findings.\n"),
+        let count = match wrong.len() {
+            0 => "No findings".to_owned(),
+            1 => "1 finding".to_owned(),
+            count => format!("{count} findings"),
+        };
+        output::print(&match unchecked.len() {
+            0 => format!("{count}.\n"),
+            others => format!("{count}, {others} not checked.\n"),
         })?;
     }
-    Ok(CheckStatus { has_finding: !findings.is_empty(), has_unknown: false }.exit_code())
+    let has_unknown = strict && !unchecked.is_empty();
+    Ok(CheckStatus { has_finding: !wrong.is_empty(), has_unknown }.exit_code())
 }
 
 /// Resets the cluster and prints the result.

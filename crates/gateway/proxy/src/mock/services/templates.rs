@@ -152,11 +152,12 @@ impl<'a> Templates<'a> {
             let expanded = self.expand(&template, &parameters).await?;
             let template = expanded.unwrap_or(template);
             template.check_transforms(self.call.stack_observer.is_some())?;
+            let Call { region, account, .. } = self.call;
+            let scope = Scope { partition: PARTITION, region, account };
+            let template = template.adapted(scope, &parameters);
             if !self.call.gateway.config.services.allow_http_subscriptions {
                 template.deny_http_subscriptions()?;
             }
-            let Call { region, account, .. } = self.call;
-            let scope = Scope { partition: PARTITION, region, account };
             let references = template.references(scope, &self.hosts, &parameters)?;
             self.references += references.len();
             if self.references > REFERENCES_MAX {

@@ -1,23 +1,28 @@
 //! Reads the stacks and their resources from moto.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use tidegate_base::ArnRef;
-use tidegate_gateway_protocol::{Error, ErrorKind};
+use tidegate_gateway_protocol::{Error, ErrorKind, Scope};
 use tidegate_mock_protocol::{
     services::Probe,
-    stacks::{Member, Reply, Resource, Stack, function_statements, policy_document},
+    stacks::{
+        Deployment, Doubt, Holder, Member, Parameters, Reply, Resource, Slot, Stack,
+        is_placeholder, is_policy, resource_arn,
+    },
 };
 
 use super::{Account, Content, Entity, Entry, Item};
 use crate::{config::PARTITION, mock::place::Place, moto};
 
-/// The most roles, users or functions of an account that are searched for the policies of stacks.
+/// The most resources of one type that are listed in an account and region.
 const LISTED_MAX: usize = 1000;
-/// The prefix of a key policy that has been read. moto ignores a policy that is not JSON.
-const DISABLED_POLICY: &str = "Enforced by Tidegate: ";
+/// The replacement for a key's policy. moto ignores a policy that is not JSON.
+const DISABLED_POLICY: &str = "Enforced by Tidegate";
 
+/// The result of [`Place::existing`] before a deployment, if known.
+type Existing<'a> = Option<&'a BTreeSet<String>>;
 type Items = Vec<(Item, Content)>;
 
 fn failed(message: String) -> Error {
@@ -28,8 +33,18 @@ fn too_many(what: &str) -> Error {
     failed(format!("the account has more than {LISTED_MAX} {what}s"))
 }
 
-fn with_document(text: &str) -> Content {
-    Content { document: policy_document(text), ..Content::default() }
+fn to_item((slot, document): &(Slot, String)) -> (Item, Content) {
+    let entity = |holder| match holder {
+        Holder::Role(name) => Entity::Role(name),
+        Holder::User(name) => Entity::User(name),
+    };
+    let item = match slot.clone() {
+        Slot::Attachment(holder, arn) => Item::Attachment(entity(holder), arn),
+        Slot::Inline(holder, name) => Item::Inline(entity(holder), name),
+        Slot::Resource(arn) => Item::ResourcePolicy(arn),
+        Slot::Statement(arn, id) => Item::Statement(arn, id),
+    };
+    (item, Content { document: document.clone(), ..Content::default() })
 }
 
 impl Place<'_> {
@@ -83,164 +98,143 @@ impl Place<'_> {
         Ok(all)
     }
 
-    fn arn(self, service: &str, resource: &str) -> String {
-        format!("arn:{PARTITION}:{service}:{}:{}:{resource}", self.region, self.account)
+    fn scope(&self) -> Scope<'_> {
+        Scope { partition: PARTITION, region: self.region, account: self.account }
     }
 
-    async fn stack(self, arn: &str, old: &Stack) -> Result<Stack, Error> {
+    async fn call(self, service: &str, target: &str, body: Value) -> Result<Value, Error> {
+        let version = if service == "kms" { "1.1" } else { "1.0" };
+        let request = http::Request::post("/")
+            .header("content-type", format!("application/x-amz-json-{version}"))
+            .header("x-amz-target", target);
+        self.json(service, request, body.to_string()).await
+    }
+
+    /// Returns all pages of the operation that lists `noun`.
+    async fn list(self, service: &str, noun: &str) -> Result<Vec<Member>, Error> {
+        let (action, mut all, mut token) = (format!("List{noun}"), Vec::new(), String::new());
+        while all.len() <= LISTED_MAX {
+            let next = (!token.is_empty()).then_some(("NextToken", token.as_str()));
+            let request = Reply::request(service, &action, next.as_slice())?;
+            let reply = Reply::read(&action, &self.fetch(service, request).await?)?;
+            let reply = reply.ok_or_else(|| failed(format!("{action} failed in moto")))?;
+            let count = all.len();
+            all.extend(reply.list(noun));
+            token = reply.text("NextToken");
+            if token.is_empty() || all.len() == count {
+                return Ok(all);
+            }
+        }
+        Err(too_many("resource"))
+    }
+
+    /// Returns the ARNs of the resources that moto would let a stack declare as its own.
+    pub(super) async fn existing(self) -> Result<BTreeSet<String>, Error> {
+        let buckets = self.gateway.store.list(&self.gateway.upstream, self.account).await?;
+        let (functions, topics) = (self.functions().await?, self.list("sns", "Topics").await?);
+        let queues = self.call("sqs", "AmazonSQS.ListQueues", json!({})).await?;
+        let queues = queues.get("QueueUrls").and_then(Value::as_array).cloned().unwrap_or_default();
+        if queues.len() >= LISTED_MAX {
+            return Err(too_many("queue"));
+        }
+        let arn = |kind: &str, id: &str| resource_arn(self.scope(), kind, id);
+        let function = |f: &Value| arn("AWS::Lambda::Function", f.get("FunctionName")?.as_str()?);
+        let mut all: BTreeSet<_> = functions.iter().filter_map(function).collect();
+        all.extend(buckets.names().filter_map(|name| arn("AWS::S3::Bucket", name)));
+        all.extend(topics.iter().filter_map(|found| arn("AWS::SNS::Topic", found.get("TopicArn"))));
+        all.extend(queues.iter().filter_map(|url| arn("AWS::SQS::Queue", url.as_str()?)));
+        Ok(all)
+    }
+
+    async fn stack(self, arn: &str, old: &Stack, existing: Existing<'_>) -> Result<Stack, Error> {
         let name = [("StackName", arn)];
         let listed = self.cloudformation("ListStackResources", &name).await?;
-        let template = self.cloudformation("GetTemplate", &name).await?.text("TemplateBody");
-        // This fails if moto cannot evaluate an output.
+        let listed = &listed.list("StackResourceSummaries");
+        let template = &self.cloudformation("GetTemplate", &name).await?.text("TemplateBody");
+        let mut values = Parameters::new();
+        let mut set =
+            |key: &str, value: Option<&str>| values.insert(key.into(), value.map(String::from));
+        // This fails if moto cannot evaluate an output. The parameters are then unknown.
         let description = self.cloudformation("DescribeStacks", &name).await;
-        let parameters = description.map(|reply| reply.list("Parameters")).unwrap_or_default();
-        let listed = listed.list("StackResourceSummaries");
-        Ok(old.deployed(self.account, &template, &listed, &parameters))
+        for found in description.map(|reply| reply.list("Parameters")).unwrap_or_default() {
+            set(found.get("ParameterKey"), Some(found.get("ParameterValue")));
+        }
+        for found in self.list("cloudformation", "Exports").await.unwrap_or_default() {
+            let value = Some(found.get("Value")).filter(|v| !v.is_empty() && !is_placeholder(v));
+            set(&format!("Export {}", found.get("Name")), value);
+        }
+        for found in listed {
+            if found.get("ResourceType") == "AWS::DynamoDB::Table" {
+                let body = json!({"TableName": found.get("PhysicalResourceId")});
+                let reply = self.call("dynamodb", "DynamoDB_20120810.DescribeTable", body).await?;
+                let stream = reply.pointer("/Table/LatestStreamArn").and_then(Value::as_str);
+                set(&format!("{}.StreamArn", found.get("LogicalResourceId")), stream);
+            }
+        }
+        set("AWS::StackId", Some(arn));
+        set("AWS::StackName", arn.split('/').nth(1));
+        let (scope, values) = (self.scope(), &values);
+        Ok(old.deployed(&Deployment { scope, template, listed, values, existing }))
     }
 
     /// Returns what must be copied for a resource, which is nothing if moto no longer has it.
     async fn items(self, resource: &Resource) -> Result<Items, Error> {
-        let id = resource.id.as_str();
-        let arn = match resource.kind.as_str() {
-            "AWS::IAM::Role" => return self.entity(Entity::Role(id.into()), resource).await,
-            "AWS::IAM::User" => return self.entity(Entity::User(id.into()), resource).await,
-            "AWS::IAM::ManagedPolicy" => return self.managed_policy(id).await,
+        let Resource { kind, id, document, policies, .. } = resource;
+        let arn = resource_arn(self.scope(), kind, id).unwrap_or_default();
+        let bare = |item: Item| (item, Content::default());
+        let mut own = match kind.as_str() {
+            "AWS::IAM::Role" => self.entity(Entity::Role(id.clone())).await?,
+            "AWS::IAM::User" => self.entity(Entity::User(id.clone())).await?,
+            "AWS::IAM::ManagedPolicy" => Some(bare(Item::Policy(id.clone()))),
             "AWS::S3::Bucket" => {
                 let exists = moto::is_in_account(&self.gateway.upstream, id, self.account).await?;
-                let item = (Item::Bucket(id.into()), Content::default());
-                return Ok(exists.then_some(item).into_iter().collect());
+                exists.then(|| bare(Item::Bucket(id.clone())))
             }
-            "AWS::DynamoDB::Table" => self.arn("dynamodb", &format!("table/{id}")),
-            "AWS::KMS::Key" => return self.key(id).await,
-            "AWS::Lambda::Function" => self.arn("lambda", &format!("function:{id}")),
-            "AWS::SNS::Topic" => self.arn("sns", ArnRef::parse(id).map_or(id, |arn| arn.resource)),
-            "AWS::SQS::Queue" => self.arn("sqs", id.rsplit_once('/').map_or(id, |url| url.1)),
-            "AWS::SSM::Parameter" => {
-                self.arn("ssm", &format!("parameter/{}", id.trim_start_matches('/')))
-            }
-            _ => return Ok(Vec::new()),
+            "AWS::KMS::Key" => self.key(id).await?.then(|| bare(Item::ResourcePolicy(arn))),
+            _ => match ArnRef::parse(&arn).zip(Probe::new(&arn)) {
+                Some((ArnRef { service, .. }, probe)) => {
+                    self.has(service, probe).await?.then(|| bare(Item::Resource(arn.clone())))
+                }
+                None => None,
+            },
         };
-        let (Some(ArnRef { service, .. }), Some(probe)) = (ArnRef::parse(&arn), Probe::new(&arn))
-        else {
-            return Ok(Vec::new());
-        };
-        if !self.has(service, probe).await? {
-            return Ok(Vec::new());
+        match &mut own {
+            Some((_, content)) => content.document = document.clone().unwrap_or_default(),
+            None if is_policy(kind) => {}
+            None => return Ok(Vec::new()),
         }
-        Ok(vec![(Item::Resource(arn), Content::default())])
+        Ok(own.into_iter().chain(policies.iter().map(to_item)).collect())
     }
 
-    /// Reads a key's policy, and keeps moto from reading it. moto fails to describe a key that has
-    /// a template's policy, and would apply any other to the gateway's own requests.
-    async fn key(self, id: &str) -> Result<Items, Error> {
-        let call = |operation: &str, body: Value| {
-            let request = http::Request::post("/")
-                .header("content-type", "application/x-amz-json-1.1")
-                .header("x-amz-target", format!("TrentService.{operation}"));
-            self.json("kms", request, body.to_string())
-        };
-        let reply = call("GetKeyPolicy", json!({"KeyId": id, "PolicyName": "default"})).await?;
-        if reply.is_null() {
-            return Ok(Vec::new());
+    /// Returns whether a key exists, and keeps moto from reading its policy. moto fails to describe
+    /// a key that has a template's policy, and would apply any other to the gateway's own requests.
+    async fn key(self, id: &str) -> Result<bool, Error> {
+        let body = json!({"KeyId": id, "PolicyName": "default"});
+        let exists = !self.call("kms", "TrentService.GetKeyPolicy", body).await?.is_null();
+        if exists {
+            let body = json!({"KeyId": id, "PolicyName": "default", "Policy": DISABLED_POLICY});
+            self.call("kms", "TrentService.PutKeyPolicy", body).await?;
         }
-        let stored = policy_in(&reply);
-        let policy = stored.strip_prefix(DISABLED_POLICY).unwrap_or(stored);
-        if policy == stored {
-            let text = format!("{DISABLED_POLICY}{policy}");
-            let body = json!({"KeyId": id, "PolicyName": "default", "Policy": text});
-            call("PutKeyPolicy", body).await?;
-        }
-        Ok(vec![(Item::Key(self.arn("kms", &format!("key/{id}"))), with_document(policy))])
+        Ok(exists)
     }
 
-    async fn entity(self, entity: Entity, resource: &Resource) -> Result<Items, Error> {
+    async fn entity(self, entity: Entity) -> Result<Option<(Item, Content)>, Error> {
         let (noun, name) = entity.parts();
         let (action, member) = (format!("Get{noun}"), format!("{noun}Name"));
         let Some(reply) = self.iam(&action, &[(&member, name)]).await? else {
-            return Ok(Vec::new());
+            return Ok(None);
         };
         let tag = |tag: &Member| (tag.get("Key").to_owned(), tag.get("Value").to_owned());
         let content = Content {
-            document: policy_document(&reply.text("AssumeRolePolicyDocument")),
+            document: String::new(),
             path: reply.text("Path"),
             description: reply.text("Description"),
             boundary: reply.text("PermissionsBoundaryArn"),
             session_seconds: reply.text("MaxSessionDuration").parse().unwrap_or_default(),
             tags: reply.list("Tags").iter().map(tag).collect(),
         };
-        let attach =
-            |arn: &String| (Item::Attachment(entity.clone(), arn.clone()), Content::default());
-        let mut items: Items = resource.managed_policies.iter().map(attach).collect();
-        items.push((Item::Entity(entity), content));
-        Ok(items)
+        Ok(Some((Item::Entity(entity), content)))
     }
-
-    async fn managed_policy(self, arn: &str) -> Result<Items, Error> {
-        let version =
-            self.iam("GetPolicyVersion", &[("PolicyArn", arn), ("VersionId", "v1")]).await?;
-        let entities = self.iam("ListEntitiesForPolicy", &[("PolicyArn", arn)]).await?;
-        let Some((version, entities)) = version.zip(entities) else { return Ok(Vec::new()) };
-        let (users, roles) = (entities.list("PolicyUsers"), entities.list("PolicyRoles"));
-        let users = users.iter().map(|user| Entity::User(user.get("UserName").into()));
-        let roles = roles.iter().map(|role| Entity::Role(role.get("RoleName").into()));
-        let attach = |entity| (Item::Attachment(entity, arn.to_owned()), Content::default());
-        let policy = (Item::Policy(arn.to_owned()), with_document(&version.text("Document")));
-        Ok(users.chain(roles).map(attach).chain([policy]).collect())
-    }
-
-    /// Returns all inline policies in moto's IAM. A stack can add one to another stack's role.
-    async fn inline_policies(self) -> Result<Items, Error> {
-        let (mut items, limit) = (Vec::new(), LISTED_MAX.to_string());
-        for new in [Entity::User, Entity::Role] {
-            let noun = new(String::new()).parts().0;
-            let Some(all) = self.iam(&format!("List{noun}s"), &[("MaxItems", &limit)]).await?
-            else {
-                continue;
-            };
-            if all.text("IsTruncated") == "true" {
-                return Err(too_many(noun));
-            }
-            let member = format!("{noun}Name");
-            for listed in all.list(&format!("{noun}s")) {
-                let owner = (member.as_str(), listed.get(&member));
-                let names = self.iam(&format!("List{noun}Policies"), &[owner]).await?;
-                for name in names.map(|reply| reply.list("PolicyNames")).unwrap_or_default() {
-                    let (action, name) = (format!("Get{noun}Policy"), name.get("member"));
-                    let reply = self.iam(&action, &[owner, ("PolicyName", name)]).await?;
-                    let document = reply.map(|r| r.text("PolicyDocument")).unwrap_or_default();
-                    items.push((
-                        Item::Inline(new(owner.1.into()), name.into()),
-                        with_document(&document),
-                    ));
-                }
-            }
-        }
-        Ok(items)
-    }
-
-    /// Returns the statements of all functions. Only a stack can add one in moto.
-    async fn function_statements(self) -> Result<Items, Error> {
-        let get = |path: String| {
-            self.json("lambda", http::Request::get(format!("/2015-03-31/{path}")), String::new())
-        };
-        let functions = self.functions().await?;
-        let mut items = Vec::new();
-        for function in &functions {
-            let name = function.get("FunctionName").and_then(Value::as_str);
-            let name =
-                name.ok_or_else(|| failed("moto listed a function without a name".into()))?;
-            let reply = get(format!("functions/{name}/policy")).await?;
-            for (id, document) in function_statements(policy_in(&reply)) {
-                let item = Item::Statement(self.arn("lambda", &format!("function:{name}")), id);
-                items.push((item, Content { document, ..Content::default() }));
-            }
-        }
-        Ok(items)
-    }
-}
-
-fn policy_in(reply: &Value) -> &str {
-    reply.get("Policy").and_then(Value::as_str).unwrap_or_default()
 }
 
 impl Account {
@@ -249,6 +243,7 @@ impl Account {
         &mut self,
         place: Place<'_>,
         changed: Option<&str>,
+        existing: Existing<'_>,
     ) -> Result<bool, Error> {
         let mut current = place.stacks().await?;
         current.retain(|stack| stack.get("StackStatus") != "REVIEW_IN_PROGRESS");
@@ -266,57 +261,48 @@ impl Account {
                 arns.push((arn.to_owned(), true));
             }
         }
-        let mut kinds = BTreeSet::new();
         for (arn, exists) in &arns {
-            kinds.extend(self.read_stack(place, arn, *exists).await);
+            self.read_stack(place, arn, *exists, existing).await;
         }
-        let Some((stack, _)) = arns.last() else { return Ok(false) };
-        if kinds.iter().any(|kind| kind.starts_with("AWS::IAM::")) {
-            self.record("inline policies".to_owned(), place.inline_policies().await?, stack, "");
-        }
-        if kinds.iter().any(|kind| kind.starts_with("AWS::Lambda::")) {
-            let statements = place.function_statements().await?;
-            self.record(format!("{} statements", place.region), statements, stack, "");
-        }
-        Ok(true)
+        Ok(!arns.is_empty())
     }
 
-    /// Reads the resources that a stack has or had. Returns their types.
-    async fn read_stack(&mut self, place: Place<'_>, arn: &str, exists: bool) -> Vec<String> {
+    /// Reads the resources that a stack has or had.
+    async fn read_stack(&mut self, place: Place<'_>, arn: &str, exists: bool, all: Existing<'_>) {
         let old = self.stacks.get(arn).cloned().unwrap_or_default();
         let mut new = if exists {
-            place.stack(arn, &old).await.unwrap_or_else(|error| {
+            place.stack(arn, &old, all).await.unwrap_or_else(|error| {
                 let message = format!("the stack could not be read from moto: {error}");
-                Stack { omissions: vec![(String::new(), message)], ..old.clone() }
+                let omissions = vec![(String::new(), message)];
+                Stack { omissions, doubts: [Doubt::All].into(), ..old.clone() }
             })
         } else {
             Stack::default()
         };
-        let is_same = |a: &Resource, b: &Resource| (&a.kind, &a.id) == (&b.kind, &b.id);
-        let is_current = |old: &Resource| new.resources.values().any(|new| is_same(old, new));
-        let removed = old.resources.iter().filter(|(_, old)| !is_current(old));
-        let (mut kinds, mut unread) = (Vec::new(), Vec::new());
-        for (name, resource) in removed.chain(&new.resources) {
-            // moto never deletes a managed policy.
-            let is_deleted = resource.kind == "AWS::IAM::ManagedPolicy"
-                && !resource.is_retained
-                && !is_current(resource);
+        let mut resources = BTreeMap::new();
+        for (stack, is_current) in [(&old, false), (&new, true)] {
+            for (name, resource @ Resource { kind, id, .. }) in &stack.resources {
+                let key = resource_arn(place.scope(), kind, id);
+                let key = key.unwrap_or_else(|| format!("{arn} {name}"));
+                resources.insert(key, (name, resource, is_current));
+            }
+        }
+        let mut unread = Vec::new();
+        for (key, (name, resource, is_current)) in resources {
+            let kind = &resource.kind;
+            let is_deleted = is_policy(kind) && !resource.is_retained && !is_current;
             let items = if is_deleted { Ok(Vec::new()) } else { place.items(resource).await };
-            let is_global =
-                ["AWS::IAM::", "AWS::S3::"].iter().any(|p| resource.kind.starts_with(p));
-            let region = if is_global { "" } else { place.region };
-            let Resource { kind, id, .. } = resource;
             match items {
-                Ok(items) => self.record(format!("{region} {kind} {id}"), items, arn, name),
+                Ok(items) => self.record(key, items, arn, name),
                 Err(error) => {
                     let message = format!("{kind} {name} could not be read from moto: {error}");
                     unread.push((name.clone(), message));
                 }
             }
-            kinds.push(resource.kind.clone());
         }
         // A deleted stack is read again until nothing is left of it.
         if exists {
+            new.doubts.extend(unread.first().map(|_| Doubt::All));
             new.omissions.extend(unread);
             self.stacks.insert(arn.to_owned(), new);
         } else if unread.is_empty() {
@@ -324,7 +310,6 @@ impl Account {
         } else {
             self.stacks.insert(arn.to_owned(), Stack { omissions: unread, ..old });
         }
-        kinds
     }
 
     /// Replaces the result of a look-up. An item keeps the stack in which it first appeared.

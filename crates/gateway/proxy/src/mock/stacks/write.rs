@@ -1,6 +1,6 @@
 //! Plans and writes the difference between what moto has and what has been copied.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use tidegate_base::Timeout;
@@ -10,7 +10,10 @@ use tidegate_gateway_protocol::{
     s3::{Profile, bucket, store::MOCK_ID},
 };
 use tidegate_import_plan::{Change, DryRun, Plan, Step};
-use tidegate_mock_protocol::{services::placeholder_role, stacks::with_statement};
+use tidegate_mock_protocol::{
+    services::{inventory::Verdict, placeholder_role},
+    stacks::{Doubt, with_statement},
+};
 use tidegate_proto::{common::v1::ErrorReason, iam::v1 as iam, resource::v1 as registry};
 
 use super::{Account, Content, Entity, Entry, Item, Omission, Place};
@@ -25,17 +28,24 @@ use crate::{
 const PROPAGATION_TIMEOUT: Timeout = Timeout::from_secs(2);
 
 /// The reason why a change was not made.
-struct Failure(String);
+struct Failure(Verdict, String);
 
 impl From<CallError> for Failure {
     fn from(error: CallError) -> Self {
-        Self(rejection(error).unwrap_or_else(|error| error.to_string()))
+        // AWS may have an entity that Tidegate lacks, or a higher quota.
+        let is_local =
+            matches!(error.kind(), ErrorReason::NoSuchEntity | ErrorReason::LimitExceeded);
+        match rejection(error) {
+            Ok(reason) if is_local => Self(Verdict::NotChecked, reason),
+            Ok(reason) => Self(Verdict::Wrong, reason),
+            Err(error) => Self(Verdict::NotChecked, error.to_string()),
+        }
     }
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self(error.message)
+        Self(Verdict::NotChecked, error.message)
     }
 }
 
@@ -86,8 +96,10 @@ impl<'a> Writer<'a> {
                 &self.iam,
                 UpdateAssumeRolePolicyRequest { role_name: name, policy_document: document }
             )),
-            Item::Bucket(name) => return self.adopt_bucket(name).await,
-            Item::Key(arn) => return self.set_policy(arn, |_| Some(document.clone())).await,
+            Item::Bucket(name) => return self.adopt_bucket(name, document).await,
+            Item::ResourcePolicy(arn) => {
+                return self.set_policy(arn, |_| Some(document.clone())).await;
+            }
             Item::Statement(arn, id) => {
                 return self.set_policy(arn, |old| with_statement(old, id, Some(document))).await;
             }
@@ -118,7 +130,23 @@ impl<'a> Writer<'a> {
                 change!(&self.iam, DeleteRolePolicyRequest { role_name: name, policy_name: policy })
             }
             Item::Bucket(name) => return self.set_policy(&s3_arn(name), |_| None).await,
-            Item::Key(arn) | Item::Resource(arn) => return self.set_policy(arn, |_| None).await,
+            Item::ResourcePolicy(arn) if arn.starts_with(&s3_arn("")) => {
+                let found = self.registry.resource(arn, true).await?;
+                let found = found.filter(|found| found.account_id == self.place.account);
+                let Some(registry::Resource { arn, account_id, claim_id, .. }) = found else {
+                    return Ok(());
+                };
+                let request = registry::DeleteResourcePolicyRequest {
+                    arn,
+                    account_id,
+                    claim_id,
+                    ..Default::default()
+                };
+                return self.register(request).await.map(drop);
+            }
+            Item::ResourcePolicy(arn) | Item::Resource(arn) => {
+                return self.set_policy(arn, |_| None).await;
+            }
             Item::Statement(arn, id) => {
                 return self.set_policy(arn, |old| with_statement(old, id, None)).await;
             }
@@ -134,12 +162,13 @@ impl<'a> Writer<'a> {
     }
 
     /// Fails if another account has the name. The registry alone would reassign an orphaned bucket.
-    async fn adopt_bucket(&mut self, name: &str) -> Result<(), Failure> {
+    async fn adopt_bucket(&mut self, name: &str, settings: &str) -> Result<(), Failure> {
         let Place { gateway, account, .. } = self.place;
-        bucket::check_name(Profile::Moto, name)?;
+        let wrong = |error: Error| Failure(Verdict::Wrong, error.message);
+        bucket::check_name(Profile::Moto, name).map_err(wrong)?;
         let current = self.registry.resource(&s3_arn(name), true).await?;
         if current.is_some_and(|found| found.account_id != account) {
-            return Err(bucket::already_exists().into());
+            return Err(wrong(bucket::already_exists()));
         }
         let inventory = gateway.store.list(&gateway.upstream, account).await?;
         let request = registry::AdoptResourceRequest {
@@ -148,6 +177,21 @@ impl<'a> Writer<'a> {
             store_id: MOCK_ID.to_owned(),
             store_creation_date: inventory.creation_date(name).into(),
             request_id: String::new(),
+        };
+        let adopted = self.register(request).await?.resource;
+        let settings = serde_json::from_str::<[bool; 4]>(settings).ok();
+        let Some((found, settings)) = adopted.zip(settings) else { return Ok(()) };
+        let request = registry::PutPublicAccessBlockRequest {
+            arn: found.arn,
+            account_id: found.account_id,
+            claim_id: found.claim_id,
+            public_access_block: Some(registry::PublicAccessBlock {
+                block_public_acls: settings[0],
+                ignore_public_acls: settings[1],
+                block_public_policy: settings[2],
+                restrict_public_buckets: settings[3],
+            }),
+            ..Default::default()
         };
         self.register(request).await.map(drop)
     }
@@ -176,9 +220,11 @@ impl<'a> Writer<'a> {
             account_id: account_id.clone(),
             ..Default::default()
         };
-        let Some(registry::Resource { claim_id, .. }) = self.register(adoption).await?.resource
-        else {
-            return Err(Failure("the registry returned no resource".to_owned()));
+        // Only `adopt_bucket` may register a bucket.
+        let is_bucket = arn.starts_with(&s3_arn(""));
+        let found = if is_bucket { found } else { self.register(adoption).await?.resource };
+        let Some(registry::Resource { claim_id, .. }) = found else {
+            return Err(Failure(Verdict::NotChecked, "the resource is not registered".to_owned()));
         };
         let request = registry::PutResourcePolicyRequest {
             arn,
@@ -192,9 +238,28 @@ impl<'a> Writer<'a> {
 }
 
 impl Entry {
-    fn omission(&self, verb: &str, reason: &str) -> Omission {
-        let message = format!("{} could not be {verb}: {reason}", self.item);
-        Omission { stack: self.stack.clone(), resource: self.resource.clone(), message }
+    fn omission(&self, verb: &str, Failure(verdict, reason): Failure) -> Omission {
+        let Self { item, content, stack, resource } = self.clone();
+        let has_policy = matches!(
+            item,
+            Item::Entity(Entity::Role(_)) | Item::Policy(_) | Item::ResourcePolicy(_)
+        );
+        let (verdict, reason) = if has_policy && content.document.is_empty() {
+            (Verdict::NotChecked, "its document is not known")
+        } else {
+            (verdict, reason.as_str())
+        };
+        let message = format!("{item} could not be {verb}: {reason}");
+        let doubt = match item {
+            Item::Policy(_) => Some(Doubt::Role(None)),
+            Item::Entity(entity) | Item::Attachment(entity, _) | Item::Inline(entity, _) => {
+                Some(Doubt::Role(Some(entity.parts().1.to_owned())))
+            }
+            Item::ResourcePolicy(arn) if arn.contains(":kms:") => Some(Doubt::Keys),
+            Item::ResourcePolicy(arn) | Item::Statement(arn, _) => Some(Doubt::Policy(arn, None)),
+            _ => None,
+        };
+        Omission { stack, resource, message, verdict, doubt }
     }
 }
 
@@ -226,18 +291,36 @@ fn lacks_parent(item: &Item, wanted: &Entries, copied: &Entries) -> bool {
     item.parents().iter().any(|parent| wanted.contains_key(parent) && !copied.contains_key(parent))
 }
 
+/// Returns the entries to remove, in order. A managed policy that has changed is created again.
+fn obsolete(wanted: &Entries, copied: &Entries) -> Vec<Entry> {
+    let is_replaced = |item: &Item| {
+        let (Item::Policy(arn) | Item::Attachment(_, arn)) = item else { return false };
+        let policy = Item::Policy(arn.clone());
+        wanted.get(&policy).zip(copied.get(&policy)).is_some_and(|(a, b)| a.content != b.content)
+    };
+    let is_obsolete = |item: &Item| !wanted.contains_key(item) || is_replaced(item);
+    copied.values().rev().filter(|entry| is_obsolete(&entry.item)).cloned().collect()
+}
+
 impl Account {
     /// Makes the cluster match what was found, and records what it rejects.
     pub(super) async fn write(&mut self, writer: &mut Writer<'_>) {
+        // A policy goes with its resource, and must not apply to a later one of the same name.
+        let keys: BTreeSet<String> = self.found.keys().cloned().collect();
+        for entries in self.found.values_mut() {
+            entries.retain(|entry| match &entry.item {
+                Item::ResourcePolicy(arn) | Item::Statement(arn, _) => keys.contains(arn),
+                _ => true,
+            });
+        }
         let by_item = |entry: &Entry| (entry.item.clone(), entry.clone());
         let wanted: Entries = self.found.values().flatten().map(by_item).collect();
         let mut copied: Entries = self.copied.iter().map(by_item).collect();
         self.failures.clear();
-        let unwanted = copied.values().rev().filter(|entry| !wanted.contains_key(&entry.item));
-        for entry in unwanted.cloned().collect::<Vec<_>>() {
+        for entry in obsolete(&wanted, &copied) {
             match writer.remove(&entry.item).await {
                 Ok(()) => drop(copied.remove(&entry.item)),
-                Err(Failure(reason)) => self.failures.push(entry.omission("removed", &reason)),
+                Err(failure) => self.failures.push(entry.omission("removed", failure)),
             }
         }
         let plan = plan_changes(writer.account_id, &wanted, &copied);
@@ -253,7 +336,7 @@ impl Account {
                 }
                 match writer.put(item, content, old.is_some()).await {
                     Ok(()) => drop(copied.insert(item.clone(), entry.clone())),
-                    Err(Failure(reason)) => failures.push(entry.omission("copied", &reason)),
+                    Err(failure) => failures.push(entry.omission("copied", failure)),
                 }
             }
             if failures.is_empty() || copied.len() == count {
@@ -266,7 +349,8 @@ impl Account {
             if let Some(reason) = skipped.get(item.to_string().as_str())
                 && !lacks_parent(item, &wanted, &copied)
             {
-                self.failures.push(entry.omission("copied", reason));
+                let failure = Failure(Verdict::Wrong, (*reason).to_owned());
+                self.failures.push(entry.omission("copied", failure));
             }
         }
         self.copied = copied.into_values().collect();

@@ -248,7 +248,9 @@ impl Request {
             return Err(invalid(format!("The statement ID {} is not valid", quote(id))));
         }
         if self.service() == "lambda" {
-            return self.function_statement(arn, id);
+            return function_statement(arn, id, |key| {
+                self.member(key)?.map(Value::scalar).transpose()
+            });
         }
         let is_action = |name: &str| name == "*" || name.bytes().all(|b| b.is_ascii_alphabetic());
         let accounts = self.texts(["AWSAccountIds", "AWSAccountId"], is_account_id)?;
@@ -279,28 +281,36 @@ impl Request {
         }
         Ok(texts)
     }
+}
 
-    fn function_statement(&self, arn: &str, id: &str) -> Result<Json, Error> {
-        let principal = match self.body.required("Principal")?.text()? {
-            "*" => json!("*"),
-            account if is_account_id(account) => json!({"AWS": root(account)}),
-            principal if principal.starts_with("arn:") => json!({"AWS": principal}),
-            service => json!({"Service": service}),
-        };
-        let mut conditions = std::collections::BTreeMap::<_, serde_json::Map<_, _>>::new();
-        for (member, operator, key) in FUNCTION_CONDITIONS {
-            if let Some(value) = self.member(member)? {
-                let entries = conditions.entry(operator).or_default();
-                entries.insert(key.to_owned(), value.scalar()?.into());
-            }
+/// Builds a statement of a function's policy from the parameters of `AddPermission`.
+pub(crate) fn function_statement<'a>(
+    arn: &str,
+    id: &str,
+    get: impl Fn(&'static str) -> Result<Option<&'a str>, Error>,
+) -> Result<Json, Error> {
+    let required = |key: &'static str| {
+        get(key)?.ok_or_else(|| invalid(format!("The member {key} is required")))
+    };
+    let principal = match required("Principal")? {
+        "*" => json!("*"),
+        account if is_account_id(account) => json!({"AWS": root(account)}),
+        principal if principal.starts_with("arn:") => json!({"AWS": principal}),
+        service => json!({"Service": service}),
+    };
+    let mut conditions = std::collections::BTreeMap::<_, serde_json::Map<_, _>>::new();
+    for (member, operator, key) in FUNCTION_CONDITIONS {
+        if let Some(value) = get(member)? {
+            let entries = conditions.entry(operator).or_default();
+            entries.insert(key.to_owned(), value.into());
         }
-        let action = self.body.required("Action")?.text()?;
-        let mut statement = json!({
-            "Sid": id, "Effect": "Allow", "Principal": principal, "Action": action, "Resource": arn,
-        });
-        if let Some(members) = statement.as_object_mut().filter(|_| !conditions.is_empty()) {
-            members.insert("Condition".to_owned(), json!(conditions));
-        }
-        Ok(statement)
     }
+    let action = required("Action")?;
+    let mut statement = json!({
+        "Sid": id, "Effect": "Allow", "Principal": principal, "Action": action, "Resource": arn,
+    });
+    if let Some(members) = statement.as_object_mut().filter(|_| !conditions.is_empty()) {
+        members.insert("Condition".to_owned(), json!(conditions));
+    }
+    Ok(statement)
 }
