@@ -31,6 +31,4 @@ def test_function_cannot_read_receipts(as_function):
 def test_resources_can_reach_each_other():
     command = ["tidegate", "dev", "findings", "--output", "json"]
     findings = json.loads(subprocess.run(command, stdout=subprocess.PIPE).stdout)["findings"]
-    # moto's CloudFormation skips the queue policy and the subscription of the CDK stack.
-    problems = [finding["message"] for finding in findings if finding["kind"] != "not-copied"]
-    assert not problems, "\n".join(problems)
+    assert not findings, "\n".join(finding["message"] for finding in findings)

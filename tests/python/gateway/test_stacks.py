@@ -59,10 +59,10 @@ class Account(Tenant):
         self.client("s3").put_object(Bucket=self.bucket, Key=key, Body=body, **more)
         return f"https://s3.amazonaws.com/{self.bucket}/{key}"
 
-    def findings(self) -> str:
+    def findings(self, key="findings") -> str:
         output = self.cluster.tidegate("dev", "findings", "--output", "json", code=None).stdout
-        own = [found for found in json.loads(output)["findings"] if self.id in found["source"]]
-        return "\n".join(found["message"] for found in own if found["kind"] == "not-copied")
+        own = [found for found in json.loads(output)[key] if self.id in found["source"]]
+        return "\n".join(found["message"] for found in own)
 
     def roles(self) -> list[str]:
         return [role["RoleName"] for role in self.iam.list_roles()["Roles"]]
@@ -163,21 +163,117 @@ def test_resources_are_copied_updated_and_removed(account):
     assert account.findings() == ""
 
 
-def test_what_moto_leaves_out_is_a_finding(account):
-    resources = {
-        "Role": role(),
-        "Queue": resource("SQS::Queue"),
-        "Access": resource("SQS::QueuePolicy", Queues=[{"Ref": "Queue"}]),
-        "Invalid": role("no-colon"),
+def delivery(condition=None, **queue) -> dict:
+    """Returns a topic, a subscribed queue, and the queue's policy."""
+    arn = {"Fn::GetAtt": ["Queue", "Arn"]}
+    source = {"ArnEquals": {"aws:SourceArn": condition or {"Ref": "Topic"}}}
+    sns = {"Service": "sns.amazonaws.com"}
+    access = allow("sqs:SendMessage", Principal=sns, Resource=arn, Condition=source)
+    return {
+        "Queue": resource("SQS::Queue", **queue),
+        "Topic": resource("SNS::Topic", Subscription=[{"Protocol": "sqs", "Endpoint": arn}]),
+        "Access": resource("SQS::QueuePolicy", Queues=[{"Ref": "Queue"}], PolicyDocument=access),
     }
-    account.deploy("app", resources)
-    account.deploy("app", resources | {"Role": role("sqs:*")}, "update_stack")
+
+
+def test_wrong_and_not_checked_are_separate(account):
+    account.deploy("app", delivery() | {"Metadata": resource("CDK::Metadata")})
+    assert account.findings() == account.findings("not_checked") == ""
+    account.deploy("app", delivery("{{resolve:ssm:topic}}"), "update_stack")
+    assert account.findings() == ""
+    assert "depends on a part of a stack" in account.findings("not_checked")
+    account.deploy("app", delivery() | {"Access": role("no-colon")}, "update_stack")
     findings = account.findings()
-    assert "moto did not create AWS::SQS::QueuePolicy Access" in findings
-    assert "moto did not update Policies of AWS::IAM::Role Role" in findings
-    assert "the policy own of the role app-Invalid" in findings
+    assert "sqs:SendMessage" in findings and "the policy own of the role app-Access" in findings
     account.stacks.delete_stack(StackName="app")
     assert account.findings() == ""
+
+
+def test_a_stack_sets_no_policy_on_an_existing_resource(account):
+    sqs = account.client("sqs")
+    url = sqs.create_queue(QueueName="theirs")["QueueUrl"]
+    # moto lets an update turn a parameter into the bucket of the same name.
+    decoy = resource("SSM::Parameter", Name=account.bucket, Type="String", Value="v")
+    account.deploy("app", delivery(QueueName="theirs") | {"Bucket": decoy})
+    account.deploy("app", delivery(QueueName="theirs") | public_bucket(), "update_stack")
+    attributes = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["All"])["Attributes"]
+    assert "Policy" not in attributes
+    with fails("NoSuchBucketPolicy"):
+        account.client("s3").get_bucket_policy(Bucket=account.bucket)
+    assert account.findings("not_checked").count("this stack did not create") == 2
+
+
+def public_bucket(action="s3:GetObject") -> dict:
+    access = allow(action, Principal="*", Resource={"Fn::Sub": "arn:aws:s3:::${Bucket}/*"})
+    return {
+        "Bucket": resource("S3::Bucket", PublicAccessBlockConfiguration={"BlockPublicAcls": True}),
+        "Public": resource("S3::BucketPolicy", Bucket={"Ref": "Bucket"}, PolicyDocument=access),
+    }
+
+
+def test_a_bucket_policy_is_validated_and_removed(account):
+    s3, name = account.client("s3"), account.deploy("app", public_bucket())["Bucket"]
+    assert f"{name}/*" in s3.get_bucket_policy(Bucket=name)["Policy"]
+    account.deploy("app", public_bucket("s3:ListBucket"), "update_stack")
+    assert "Action does not apply" in account.findings()
+    account.deploy("app", {"Bucket": public_bucket()["Bucket"]}, "update_stack")
+    with fails("NoSuchBucketPolicy"):
+        s3.get_bucket_policy(Bucket=name)
+
+
+def test_long_names_are_shortened_and_kept(account):
+    stack, name = "s" * 60, "Role" * 20
+
+    def resources(action: str) -> dict:
+        managed = {"PolicyDocument": allow(action), "Roles": [{"Ref": name}]}
+        return {
+            name: role(action),
+            "User": resource("IAM::User", Policies=role(action)["Properties"]["Policies"]),
+            "Managed" * 10: resource("IAM::ManagedPolicy", **managed),
+            "Function": function({"Fn::GetAtt": [name, "Arn"]}),
+        }
+
+    short = account.deploy(stack, resources("sqs:ListQueues"))[name]
+    account.deploy(stack, resources("sns:ListTopics"), "update_stack")
+    assert account.roles() == [short]
+    session = account.assume(f"arn:aws:iam::{account.id}:role/{short}")
+    account.client("sns", session).list_topics()
+    with fails("AccessDenied"):
+        account.client("sqs", session).list_queues()
+    url = account.upload("t", template(resources("sns:ListTopics") | delivery()))
+    account.deploy("outer", {"Nested": nested(url)})
+    assert account.findings() == account.findings("not_checked") == ""
+
+
+def test_policies_and_protocols_follow_parameters(account):
+    arn = {"Fn::Sub": ["${Arn}/${!aws:userid}", {"Arn": {"Fn::Sub": "arn:aws:s3:::${Protocol}"}}]}
+    own = {"PolicyName": "own", "PolicyDocument": allow("s3:*", Resource=[arn, {"Ref": "Arns"}])}
+    nothing = {"Ref": "AWS::NoValue"}
+    policies = [{"Fn::If": ["Never", nothing, own]}, {"Fn::If": ["Never", own, nothing]}]
+    subscription = {"Protocol": {"Ref": "Protocol"}, "Endpoint": "a@example.com"}
+    body = {
+        "Parameters": {"Protocol": {"Type": "String"}, "Arns": {"Type": "CommaDelimitedList"}},
+        "Conditions": {"Never": {"Fn::Equals": [{"Ref": "Protocol"}, "none"]}},
+        "Resources": {
+            "Role": resource("IAM::Role", AssumeRolePolicyDocument=TRUST, Policies=policies),
+            "Grant": grant("*") | {"Condition": "Never"},
+            "Topic": resource("SNS::Topic", Subscription=[subscription]),
+        },
+    }
+
+    def deploy(protocol: str):
+        values = {"Protocol": protocol, "Arns": "arn:aws:s3:::a,arn:aws:s3:::b"}
+        given = [{"ParameterKey": key, "ParameterValue": value} for key, value in values.items()]
+        account.stacks.create_stack(StackName="a", TemplateBody=json.dumps(body), Parameters=given)
+
+    with fails("ValidationError", "--allow-http-subscriptions"):
+        deploy("http")
+    deploy("email")
+    [name] = account.roles()
+    assert account.iam.list_role_policies(RoleName=name)["PolicyNames"] == ["own"]
+    arns = [f"arn:aws:s3:::{rest}" for rest in ("email/${aws:userid}", "a", "b")]
+    found = account.iam.get_role_policy(RoleName=name, PolicyName="own")["PolicyDocument"]
+    assert found == allow("s3:*", Resource=arns)
 
 
 def test_nested_stacks_and_roles_from_elsewhere(account):

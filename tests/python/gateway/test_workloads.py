@@ -42,7 +42,8 @@ def admin(dev, path: str, **body) -> requests.Response:
 
 def expect(dev, *expected: tuple[str, ...]) -> None:
     """Checks that there is one finding for each kind, target and words of a message."""
-    found = admin(dev, "/findings").json()["findings"]
+    body = admin(dev, "/findings").json()
+    found = body["findings"] + [f | {"kind": "not checked"} for f in body["not_checked"]]
     actual = sorted((f["kind"], f["target"]) for f in found)
     assert actual == sorted(row[:2] for row in expected), found
     messages = {(f["kind"], f["target"]): f["message"] for f in found}
@@ -134,7 +135,7 @@ def test_rule_targets_need_a_policy_or_a_role(dev):
         ("rule-target", topic, EVENTS, "sns:Publish"),
         ("rule-target", queue, EVENTS, "sts:AssumeRole", role),
         ("rule-target", machine, "needs a role"),
-        ("unknown", group),
+        ("not checked", group),
     )
 
     assert "\x1b" not in dev.tidegate("dev", "findings", code=5).stdout

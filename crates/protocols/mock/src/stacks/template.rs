@@ -82,7 +82,10 @@ impl Stack {
             let [name, kind, id] = ["LogicalResourceId", "ResourceType", "PhysicalResourceId"]
                 .map(|key| member.get(key).to_owned());
             let old = self.resources.get(&name).filter(|old| old.kind == kind && old.id == id);
-            let arn = resource_arn(scope, &kind, &id);
+            // moto accepts a name that spells an alias, index or stream of another resource.
+            let is_plain = !id.contains([':', '/'])
+                || matches!(kind.as_str(), "AWS::SNS::Topic" | "AWS::SQS::Queue");
+            let arn = resource_arn(scope, &kind, &id).filter(|_| is_plain);
             let is_own = existing.zip(arn).is_some_and(|(all, arn)| !all.contains(&arn));
             let new = Resource { kind, id, is_own, ..Resource::default() };
             stack.resources.insert(name, old.cloned().unwrap_or(new));
