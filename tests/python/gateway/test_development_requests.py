@@ -130,6 +130,24 @@ def test_a_missing_key_is_reported_only_to_an_allowed_caller(gateway, shared_ten
             gateway.client("kms", who).describe_key(KeyId=arn)
 
 
+def test_an_aws_managed_key_can_only_be_described(gateway, shared_tenant, tenant):
+    kms = gateway.client("kms", shared_tenant.user({"Action": "kms:*"}))
+    arn = kms.describe_key(KeyId="alias/aws/ssm")["KeyMetadata"]["Arn"]
+    kms.describe_key(KeyId=arn)
+    with fails(DENIED):
+        kms.disable_key(KeyId=arn)
+    for who in shared_tenant.user(), tenant.root:
+        with fails(DENIED, "kms:DescribeKey"):
+            gateway.client("kms", who).describe_key(KeyId=arn)
+
+
+def test_a_key_cannot_get_the_alias_of_an_aws_managed_key(gateway, shared_tenant):
+    kms = gateway.client("kms", shared_tenant.root)
+    key = kms.create_key()["KeyMetadata"]["KeyId"]
+    with fails("InvalidAliasNameException"):
+        kms.create_alias(AliasName="alias/aws/mine", TargetKeyId=key)
+
+
 def test_partiql_needs_the_permission_of_each_statement(gateway, shared_tenant):
     root = gateway.client("dynamodb", shared_tenant.root)
     (table, arn), (other, other_arn) = create_table(root), create_table(root)

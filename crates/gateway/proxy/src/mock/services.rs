@@ -157,6 +157,11 @@ impl Call<'_> {
                 Err(Error::new(ErrorKind::InvalidRequest, message))
             }
             Some(denied) => {
+                if permissions.len() == 1
+                    && Box::pin(self.allow_aws_managed_key(cx, &decisions, denied)).await?
+                {
+                    return Ok(());
+                }
                 self.report_missing_key(cx, &decisions, denied).await?;
                 Err(format.denial(&self.signer.arn, denied, decisions.reason(denied)))
             }

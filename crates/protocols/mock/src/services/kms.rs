@@ -23,7 +23,7 @@ use super::{
 pub const SEND_ACTIONS: &[&str] = &["kms:GenerateDataKey", "kms:Decrypt"];
 
 /// The prefix of the aliases of AWS managed keys.
-const AWS_ALIAS: &str = "alias/aws/";
+pub(super) const AWS_ALIAS: &str = "alias/aws/";
 
 /// A service's use of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,9 @@ use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::Error;
 
 use super::{
-    aws_owned, invalid, names,
+    aws_owned, invalid,
+    kms::AWS_ALIAS,
+    names,
     request::{Encoding, Request},
     unmapped,
 };
@@ -26,6 +28,11 @@ pub(super) fn check(request: &Request) -> Result<(), Error> {
                 .is_some() =>
         {
             return Err(invalid("Specify either KeySpec or CustomerMasterKeySpec"));
+        }
+        // moto reserves only some of these. The key would count as AWS managed.
+        ("kms", "CreateAlias" | "UpdateAlias") if text("AliasName")?.starts_with(AWS_ALIAS) => {
+            let message = "Aliases that begin with alias/aws/ are reserved for AWS managed keys";
+            return Err(Error::service(400, "InvalidAliasNameException", message));
         }
         // moto retires the token's grant, whichever key it belongs to.
         ("kms", "RetireGrant") if request.member("GrantToken")?.is_some() => {
