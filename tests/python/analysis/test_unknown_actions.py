@@ -56,8 +56,16 @@ def test_a_node_rejects_unknown_actions(cluster, action, hint):
     assert result.returncode in (USAGE, ERROR) and hint in result.stderr
 
 
-def test_a_node_can_admit_unknown_actions(tidegate):
+def test_a_node_can_admit_unknown_actions(tidegate, tmp_path):
     with dev_cluster(tidegate, nodes=1, args=["--in-memory", FLAG]) as cluster:
         assert check_not_granted(cluster, "s3:NotInTheCatalogYet") == "PASS"
         result = cluster.tidegate("policy", "escalation", "--action", "new:Action", code=None)
         assert result.returncode not in (USAGE, ERROR)
+
+        bucket, path = ("arn:aws:s3:::photos", "000000000001"), tmp_path / "policy.json"
+        adopted = json.loads(cluster.tidegate("resource", "adopt", *bucket, "-o", "json").stdout)
+        put = ("resource", "put-policy", *bucket, adopted["resource"]["claim_id"], path)
+        for action, is_accepted in (("s3:NotInTheCatalogYet", True), ("s3:GetObject", False)):
+            deny = {"Effect": "Deny", "Principal": "*", "Action": action, "Resource": bucket[0]}
+            path.write_text(json.dumps({"Statement": deny}))
+            assert (cluster.tidegate(*put, code=None).returncode == 0) == is_accepted

@@ -90,6 +90,8 @@ def minio(gateway_cluster):
             statement("Allow", "s3:GetObject", f"{public}/*", **everyone),
             statement("Deny", "s3:GetObject", f"{public}/secret/*", **everyone),
             statement("Allow", "s3:PutObject", f"{public}/*", **named),
+            statement("Deny", "s3:PutObject s3:ListAllMyBuckets", f"{public}/*", **everyone),
+            statement("Deny", "s3:Get*", f"{public}/secret/*", **everyone),
         )
         body = json.dumps(policy).encode()
         assert store.request(store.admin, "PUT", f"/{public}?policy", body=body).status == 204
@@ -194,6 +196,7 @@ def test_dry_run_lists_what_cannot_be_translated(minio, imported):
     text = "\n".join(imported["dry"])
     assert imported["users"] == []
     for line in (
+        "statement 4 omits s3:ListAllMyBuckets",
         "user ada-app: would be imported",
         "policy no-interns: warning, statement 1 denies more, because StringEquals on aws:groups",
         "policy consoleAdmin: warning, statement 1 has actions that no gateway serves: admin:*",
