@@ -512,6 +512,13 @@ def test_all_services_can_be_enabled(gateways, owner):
     assert "WARNING: The permissions of these services have not been" in gateway.log.read_text()
 
 
+def test_a_standalone_gateway_rejects_transforms(gateway, owner):
+    client = gateway.client("cloudformation", owner.root)
+    for body in ["Transform: AWS::Serverless-2016-10-31", "Outputs: {A: !Transform {Name: Own}}"]:
+        with fails("ValidationError", "moto ignores the transform"):
+            client.create_stack(StackName=unique("stack"), TemplateBody=body)
+
+
 def test_a_stack_is_named_by_its_name_or_arn(gateway, owner):
     name = unique("stack")
     stacks = f"arn:aws:cloudformation:{REGION}:{owner.id}:stack"

@@ -2,6 +2,7 @@
 
 import functools
 import json
+import venv
 
 import pytest
 
@@ -491,3 +492,72 @@ def test_templates_cannot_have_http_subscriptions(account):
         with fails("ValidationError", "--allow-http-subscriptions"):
             account.deploy("denied", {"Denied": denied})
     account.deploy("mail", {"Topic": topic([{"Protocol": "email", "Endpoint": "a@example.com"}])})
+
+
+SAM = "AWS::Serverless-2016-10-31"
+SAM_APPLICATION = f"""
+Transform: [AWS::LanguageExtensions, {SAM}]
+Parameters:
+  Name: {{Type: String}}
+Resources:
+  Queue: {{Type: AWS::SQS::Queue, Properties: {{QueueName: !Ref Name}}}}
+  Function:
+    Type: AWS::Serverless::Function
+    Properties:
+      InlineCode: pass
+      Runtime: python3.12
+      Handler: a.b
+      Policies: [AmazonSNSReadOnlyAccess, SQSSendMessagePolicy: {{QueueName: !Ref Name}}]
+      Events:
+        Get: {{Type: Api, Properties: {{Path: /, Method: get}}}}
+"""
+
+
+def sam(kind: str, **properties) -> str:
+    return json.dumps({"Transform": SAM, "Resources": {"Main": resource(kind, **properties)}})
+
+
+def test_a_sam_template_is_expanded(account):
+    stacks, name = account.stacks, [{"ParameterKey": "Name", "ParameterValue": "jobs"}]
+    change = {"StackName": "app", "ChangeSetName": "first"}
+    stacks.create_change_set(
+        **change, ChangeSetType="CREATE", TemplateBody=SAM_APPLICATION, Parameters=name
+    )
+    stacks.execute_change_set(**change)
+    [own] = account.roles()
+    attached = account.iam.list_attached_role_policies(RoleName=own)["AttachedPolicies"]
+    assert "AmazonSNSReadOnlyAccess" in [each["PolicyName"] for each in attached]
+    inline = account.iam.get_role_policy(RoleName=own, PolicyName="FunctionRolePolicy1")
+    assert f"{account.id}:jobs" in str(inline)
+    assert "moto ignores the transform AWS::LanguageExtensions" in account.findings()
+    assert "moto ignores Body" in account.findings()
+    original = stacks.get_template(StackName="app", TemplateStage="Original")
+    assert original["TemplateBody"] == SAM_APPLICATION
+    assert "FunctionRole" in stacks.get_template(StackName="app")["TemplateBody"]["Resources"]
+    with fails("ValidationError", "No updates are to be performed"):
+        stacks.update_stack(StackName="app", UsePreviousTemplate=True, Parameters=name)
+
+
+def test_sam_templates_are_checked_at_every_level(account, hostile):
+    unpackaged = sam("Serverless::Function", CodeUri="src/", Runtime="python3.12", Handler="a.b")
+    published = {"ApplicationId": "arn:aws:serverlessrepo:::a", "SemanticVersion": "1.0.0"}
+    for body, message in [
+        (parent_of(account.upload("child", unpackaged)), "'CodeUri' is not a valid S3 Uri"),
+        (sam("Serverless::Application", Location=account.upload("bad", hostile)), "YAML tags"),
+        (sam("Serverless::Application", Location=published), "Repository is not available"),
+        (template({"Table": resource("Serverless::SimpleTable")}), "Unrecognized resource types"),
+        (template({"Fn::ForEach::Queues": []}), "needs a transform"),
+    ]:
+        with fails("ValidationError", message):
+            account.stacks.create_stack(StackName="app", TemplateBody=body)
+
+
+def test_a_missing_sam_translator_is_explained(tidegate, stores, tmp_path, monkeypatch):
+    venv.create(tmp_path, symlinks=True)
+    args = ["--upstream", stores("moto").url]
+    monkeypatch.setenv("TIDEGATE_PYTHON", str(tmp_path / "bin/python"))
+    with (
+        dev_cluster(tidegate, nodes=1, cls=DevGateway, args=args) as cluster,
+        fails("ValidationError", "pip install aws-sam-translator"),
+    ):
+        Account(cluster).stacks.create_stack(StackName="app", TemplateBody=sam("SQS::Queue"))
