@@ -1,4 +1,4 @@
-"""The KMS permissions that S3, SQS, SNS, Secrets Manager and SSM use on their caller's behalf."""
+"""The KMS permissions that other services use on their caller's behalf."""
 
 import functools
 
@@ -6,9 +6,19 @@ import pytest
 import requests
 
 from support.gateway import REGION, policy, unique
-from support.gateway_services import DENIED, fails, grant
+from support.gateway_services import (
+    DENIED,
+    LAMBDA,
+    archive,
+    create_function,
+    create_table,
+    fails,
+    grant,
+    key_of,
+)
 
 SERVICES = {"Action": ["s3:*", "secretsmanager:*", "sns:*", "sqs:*", "ssm:*"]}
+SERVICES["Action"] += ["dynamodb:*", "iam:PassRole", "lambda:*"]
 DECRYPT, ENCRYPT, GENERATE = "kms:Decrypt", "kms:Encrypt", "kms:GenerateDataKey"
 OTHER_REGION = "eu-west-1"
 
@@ -334,3 +344,44 @@ def test_parameters(root, keyless, allowed, key):
     root("kms").disable_key(KeyId=key)
     with fails("InvalidKeyId", key):
         reader.get_parameter(Name=f"{name}:1", WithDecryption=True)
+
+
+def test_tables(gateway, shared_tenant, root, keyless, allowed, key):
+    tables, encryption = keyless("dynamodb"), {"Enabled": True, "KMSMasterKeyId": key}
+    with lacks("kms:DescribeKey", key, DENIED):
+        create_table(tables, SSESpecification=encryption)
+    for_service = {"Bool": {"kms:GrantIsForAWSResource": "true"}}
+    grants = {"Action": "kms:CreateGrant", "Condition": for_service}
+    creator = shared_tenant.user(SERVICES, {"Action": "kms:DescribeKey"}, grants)
+    name, _ = create_table(gateway.client("dynamodb", creator), SSESpecification=encryption)
+    managed, _ = create_table(tables, SSESpecification={"Enabled": True})
+    tables.scan(TableName=managed)
+
+    context = {"aws:dynamodb:tableName": name, "aws:dynamodb:subscriberId": shared_tenant.id}
+    user, put = allowed("dynamodb", [DECRYPT], context), {"TableName": name, "Item": key_of("a")}
+    batch = {table: {"Keys": [key_of("a")]} for table in (managed, name)}
+    for operation, parameters in (
+        ("put_item", put),
+        ("scan", {"TableName": name}),
+        ("batch_get_item", {"RequestItems": batch}),
+        ("transact_write_items", {"TransactItems": [{"Put": put}]}),
+    ):
+        with lacks(DECRYPT, key, DENIED):
+            getattr(tables, operation)(**parameters)
+        getattr(user, operation)(**parameters)
+    root("kms").disable_key(KeyId=key)
+    with fails("ValidationException", key):
+        user.put_item(**put)
+
+
+def test_functions(shared_tenant, root, keyless, allowed, bucket, key):
+    functions, role = keyless("lambda"), shared_tenant.role(service=LAMBDA)
+    root("s3").put_object(Bucket=bucket, Key="code", Body=archive(), **with_key(key))
+    with lacks(DECRYPT, key, DENIED):
+        create_function(functions, role, S3Bucket=bucket, S3Key="code")
+    arn = create_function(root("lambda"), role, S3Bucket=bucket, S3Key="code")
+    change = {"FunctionName": arn, "KMSKeyArn": key, "Environment": {"Variables": {"NAME": "a"}}}
+    with lacks(ENCRYPT, key, DENIED):
+        functions.update_function_configuration(**change)
+    user = allowed("lambda", [ENCRYPT, "kms:CreateGrant"], {"aws:lambda:FunctionArn": arn})
+    user.update_function_configuration(**change)

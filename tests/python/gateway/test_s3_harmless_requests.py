@@ -47,10 +47,10 @@ def write_with(gateway, who, bucket: str, canned: str) -> None:
     assert gateway.request(who, "PUT", f"/{bucket}/new?x-amz-acl={canned}").status == 200
 
 
-def writer(tenant, canned: str):
-    """Returns a user who may write only with this ACL, and may not change one."""
+def writer(tenant, canned: str, *actions: str):
+    """Returns a user who may write, and use `actions`, only with this ACL."""
     condition = {"StringEquals": {"s3:x-amz-acl": canned}}
-    writes = {"Action": ["s3:PutObject", "s3:CreateBucket"], "Condition": condition}
+    writes = {"Action": ["s3:PutObject", "s3:CreateBucket", *actions], "Condition": condition}
     return tenant.user(writes, {"Action": ["s3:GetObject", "s3:GetObjectTagging"]})
 
 
@@ -104,7 +104,11 @@ def test_ignored_acls_grant_nothing_but_set_condition_keys(gateways, tenant):
     bucket, s3 = gateway.create_bucket(tenant.root), gateway.client("s3", tenant.root)
     key = {"Bucket": bucket, "Key": "key"}
     s3.put_object(**key, GrantRead=f"uri={EVERYONE['URI']}")
-    write_with(gateway, writer(tenant, "public-read"), bucket, "public-read")
+    plain = gateway.client("s3", writer(tenant, "public-read"))
+    assert error_code(plain.put_object, **key, ACL="public-read") == "AccessDenied"
+    assert error_code(plain.create_bucket, Bucket=unique("b"), ACL="public-read") == "AccessDenied"
+    user = writer(tenant, "public-read", "s3:PutObjectAcl", "s3:PutBucketAcl")
+    write_with(gateway, user, bucket, "public-read")
     s3.put_object_acl(**key, **acl(EVERYONE))
     s3.put_bucket_acl(Bucket=bucket, ACL="public-read-write")
     for target in (f"/{bucket}", f"/{bucket}/key", f"/{bucket}/new"):

@@ -164,6 +164,43 @@ def test_resources_are_copied_updated_and_removed(account):
     assert account.findings() == ""
 
 
+def test_the_key_of_a_table_or_state_machine_needs_permission(account):
+    everything = {"Principal": {"AWS": account.root.arn}, "Action": "kms:*"}
+    key = {"KeyPolicy": json.loads(policy(everything))}
+    table = {
+        "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+        "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+        "BillingMode": "PAY_PER_REQUEST",
+        "SSESpecification": {"SSEEnabled": True, "KMSMasterKeyId": {"Fn::GetAtt": ["Key", "Arn"]}},
+    }
+    resources = {
+        "Key": {"Type": "AWS::KMS::Key", "Properties": key},
+        "Table": {"Type": "AWS::DynamoDB::Table", "Properties": table},
+    }
+    ids = account.deploy("app", resources)
+    user = account.user({"Action": ["dynamodb:*", "iam:PassRole", "states:*"]})
+    query = f'SELECT * FROM "{ids["Table"]}"'
+    with fails("AccessDeniedException", "kms:Decrypt"):
+        account.client("dynamodb", user).execute_statement(Statement=query)
+    account.client("dynamodb").execute_statement(Statement=query)
+
+    root, states = account.client("stepfunctions"), account.client("stepfunctions", user)
+    machine = {
+        "name": "machine",
+        "definition": "{}",
+        "roleArn": account.role(service="states.amazonaws.com"),
+        "encryptionConfiguration": {"type": "CUSTOMER_MANAGED_KMS_KEY", "kmsKeyId": ids["Key"]},
+    }
+    with fails("AccessDeniedException", "kms:DescribeKey"):
+        states.create_state_machine(**machine)
+    arn = root.create_state_machine(**machine)["stateMachineArn"]
+    execution = states.start_execution(stateMachineArn=arn)["executionArn"]
+    with fails("KmsAccessDeniedException", "kms:Decrypt"):
+        states.describe_execution(executionArn=execution)
+    states.describe_execution(executionArn=execution, includedData="METADATA_ONLY")
+    root.describe_execution(executionArn=execution)
+
+
 def delivery(condition=None, **queue) -> dict:
     """Returns a topic, a subscribed queue, and the queue's policy."""
     arn = {"Fn::GetAtt": ["Queue", "Arn"]}
