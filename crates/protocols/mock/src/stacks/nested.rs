@@ -15,6 +15,7 @@ use tidegate_gateway_protocol::{Error, Scope, syntax::quote};
 use super::{
     adapt::{NESTED_NAME, adapt, stack_name},
     functions::{Functions, Parameters},
+    repair::repair,
     transform::{self, INCLUDE, SAM},
     yaml,
 };
@@ -280,10 +281,11 @@ impl Template {
         transform::check_resources(&self.tree).map_err(template_error)
     }
 
-    /// Shortens the generated names, and resolves the protocols of subscriptions.
+    /// Rewrites the parts that moto would fail on, or deploy differently from AWS.
     #[must_use]
     pub fn adapted(mut self, scope: Scope<'_>, parameters: &Parameters) -> Self {
         self.is_adapted = adapt(&mut self.tree, scope, parameters);
+        self.is_adapted |= repair(&mut self.tree);
         self
     }
 

@@ -147,6 +147,9 @@ impl Stack {
         if is_enabled == Some(false) {
             self.omit(name, format!("moto has {kind} {name}, although its condition is false"));
         }
+        if kind.starts_with("Custom::") {
+            self.omit(name, format!("the effects of {kind} {name} are unknown"));
+        }
         if NOT_COPIED.contains(&kind) {
             self.omit(name, format!("{kind} {name} exists only in moto"));
         }
