@@ -191,6 +191,9 @@ impl ConditionKeys {
         let listed = listed.map(|m| m.unknown.get_or_init(|| undetermined(action, &m.determined)));
         let mut unknown = listed.cloned().unwrap_or_else(|| undetermined(action, &[]));
         unknown.retain(|pattern| !context.keys().any(|key| key.eq_ignore_ascii_case(pattern)));
+        if is_service_grant {
+            unknown.retain(|key| !matches!(&**key, "kms:encryptioncontext:*" | "kms:requestalias"));
+        }
         let mut keys = PermissionKeys { context: context.clone(), unknown, inherited: Vec::new() };
         let mut set = |key: &str, value: &str| {
             keys.context.entry(key.to_owned()).or_insert_with(|| vec![value.to_owned()]);

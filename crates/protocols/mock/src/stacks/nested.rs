@@ -30,7 +30,6 @@ const BUCKET: &str = "tidegate_templates";
 /// SAM template follows it, after a space.
 const SOURCE_COMMENT: &str = "# TidegateSource:";
 const STACK: &str = "AWS::CloudFormation::Stack";
-const TABLE_KEY: &str = "KMSMasterKeyId";
 const TOPIC: &str = "AWS::SNS::Topic";
 const SUBSCRIPTION: &str = "AWS::SNS::Subscription";
 /// The settings of cfn-lint that name local files or modules. moto runs it to validate a template.
@@ -364,21 +363,18 @@ impl Template {
         for (_, resource) in resources.into_iter().flatten() {
             let found = resource.get_mut("Properties").and_then(|p| p.get_mut("SSESpecification"));
             if let Some(Value::Mapping(encryption)) = found
-                && encryption.contains_key(TABLE_KEY)
+                && encryption.contains_key("KMSMasterKeyId")
                 && encryption.get("SSEEnabled").and_then(Value::as_bool) != Some(false)
             {
                 encryption.insert("Enabled".into(), true.into());
+                self.is_adapted = true;
             }
         }
     }
 
     /// Returns the text for an operation that neither deploys nor stores the template.
     pub fn into_text(self) -> Result<String, Error> {
-        if self.original.is_none()
-            && !self.is_adapted
-            && !may_have_references(&self.source)
-            && !self.source.contains(TABLE_KEY)
-        {
+        if self.original.is_none() && !self.is_adapted && !may_have_references(&self.source) {
             return Ok(self.source);
         }
         let original = self.original.map(|text| BASE64.encode(text) + " ").unwrap_or_default();
