@@ -220,9 +220,11 @@ def test_wrong_and_not_checked_are_separate(account):
     account.deploy("app", delivery("{{resolve:ssm:topic}}"), "update_stack")
     assert account.findings() == ""
     assert "depends on a part of a stack" in account.findings("not_checked")
-    account.deploy("app", delivery() | {"Access": role("no-colon")}, "update_stack")
+    resources = delivery() | {"Invalid": role("no-colon")}
+    del resources["Access"]
+    account.deploy("app", resources, "update_stack")
     findings = account.findings()
-    assert "sqs:SendMessage" in findings and "the policy own of the role app-Access" in findings
+    assert "sqs:SendMessage" in findings and "the policy own of the role app-Invalid" in findings
     account.stacks.delete_stack(StackName="app")
     assert account.findings() == ""
 
@@ -252,7 +254,9 @@ def public_bucket(action="s3:GetObject") -> dict:
 def test_a_bucket_policy_is_validated_and_removed(account):
     s3, name = account.client("s3"), account.deploy("app", public_bucket())["Bucket"]
     assert f"{name}/*" in s3.get_bucket_policy(Bucket=name)["Policy"]
-    account.deploy("app", public_bucket("s3:ListBucket"), "update_stack")
+    change, body = {"StackName": "app", "ChangeSetName": "c"}, public_bucket("s3:ListBucket")
+    account.stacks.create_change_set(**change, ChangeSetType="UPDATE", TemplateBody=template(body))
+    account.stacks.execute_change_set(**change)
     assert "Action does not apply" in account.findings()
     account.deploy("app", {"Bucket": public_bucket()["Bucket"]}, "update_stack")
     with fails("NoSuchBucketPolicy"):
@@ -566,7 +570,7 @@ def test_a_sam_template_is_expanded(account):
     assert "AmazonSNSReadOnlyAccess" in [each["PolicyName"] for each in attached]
     inline = account.iam.get_role_policy(RoleName=own, PolicyName="FunctionRolePolicy1")
     assert f"{account.id}:jobs" in str(inline)
-    assert "moto ignores the transform AWS::LanguageExtensions" in account.findings()
+    assert "moto ignores the transform AWS::LanguageExtensions" in account.findings("not_checked")
     assert "moto ignores Body" in account.findings()
     original = stacks.get_template(StackName="app", TemplateStage="Original")
     assert original["TemplateBody"] == SAM_APPLICATION

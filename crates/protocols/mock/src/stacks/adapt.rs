@@ -5,7 +5,10 @@ use serde_json::json;
 use serde_yaml_ng::{Mapping, Value};
 use tidegate_gateway_protocol::Scope;
 
-use super::functions::{Functions, Parameters};
+use super::{
+    functions::{Functions, Parameters},
+    policies::is_policy,
+};
 
 /// The entry in a nested stack's parameters that stands in for its name, which is random.
 pub(super) const NESTED_NAME: &str = "Tidegate::StackName";
@@ -64,6 +67,12 @@ fn properties<'a>(
     functions: &mut Functions<'a>,
 ) -> Option<Mapping> {
     let (kind, old) = (resource.get("Type")?.as_str()?, resource.get("Properties"));
+    // moto fails to remove a resource that it skips, once an update has changed its properties.
+    let is_created =
+        ["::IAM::Policy", "::ManagedPolicy", "::Permission"].iter().any(|end| kind.ends_with(end));
+    if is_policy(kind) && !is_created {
+        return Some(Mapping::new());
+    }
     let mut new = match old {
         None | Some(Value::Null) => Mapping::new(),
         Some(old) if kind.starts_with("AWS::SNS::") => {
