@@ -25,7 +25,7 @@ if sys.argv[1] == "deploy":
     trust = {"Statement": {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": principal}}
     session.client("iam").create_role(RoleName="app", AssumeRolePolicyDocument=json.dumps(trust))
 else:
-    s3.put_object(Bucket="photos", Key="cat\\x1b[2J")
+    s3.put_object(Bucket="photos", Key="cat\\u202e")
     print(session.region_name)
 """
 # Like Terraform, this uses the cluster after an interrupt, and must not get a second signal.
@@ -94,7 +94,7 @@ def test_runs_as_a_role_without_the_users_settings(tidegate, folder):
     assert result.stdout == "us-east-1\n"
     for text in ("real state", "s3:PutObject on arn:aws:s3:::photos/cat", "1 denial."):
         assert text in result.stderr
-    assert "\x1b[2J" not in result.stderr
+    assert "\u202e" not in result.stderr
     assert "s3:PutObject" in (folder / "out/role-app.json").read_text()
 
 
