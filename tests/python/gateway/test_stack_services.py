@@ -256,3 +256,22 @@ def test_conditions_see_the_tags_of_resources(gateway, root, shared_tenant, arn,
                 continue
             with fails("AccessDenied" if service == "cloudwatch" else DENIED, "no identity-based"):
                 call(**parameters)
+
+
+def test_the_key_of_a_state_machine_needs_permission(root, client, role):
+    key = root("kms").create_key()["KeyMetadata"]["Arn"]
+    states = client("stepfunctions", {"Action": ["iam:PassRole", "states:*"]})
+    machine = {
+        "name": unique("machine"),
+        "definition": DEFINITION,
+        "roleArn": role,
+        "encryptionConfiguration": {"type": "CUSTOMER_MANAGED_KMS_KEY", "kmsKeyId": key},
+    }
+    with fails(DENIED, "kms:DescribeKey"):
+        states.create_state_machine(**machine)
+    arn = root("stepfunctions").create_state_machine(**machine)["stateMachineArn"]
+    execution = states.start_execution(stateMachineArn=arn)["executionArn"]
+    with fails("KmsAccessDeniedException", "kms:Decrypt"):
+        states.describe_execution(executionArn=execution)
+    states.describe_execution(executionArn=execution, includedData="METADATA_ONLY")
+    root("stepfunctions").describe_execution(executionArn=execution)

@@ -164,7 +164,7 @@ def test_resources_are_copied_updated_and_removed(account):
     assert account.findings() == ""
 
 
-def test_the_key_of_a_table_or_state_machine_needs_permission(account):
+def test_the_key_of_a_table_needs_permission(account):
     everything = {"Principal": {"AWS": account.root.arn}, "Action": "kms:*"}
     key = {"KeyPolicy": json.loads(policy(everything))}
     table = {
@@ -178,27 +178,11 @@ def test_the_key_of_a_table_or_state_machine_needs_permission(account):
         "Table": {"Type": "AWS::DynamoDB::Table", "Properties": table},
     }
     ids = account.deploy("app", resources)
-    user = account.user({"Action": ["dynamodb:*", "iam:PassRole", "states:*"]})
+    user = account.user({"Action": "dynamodb:*"})
     query = f'SELECT * FROM "{ids["Table"]}"'
     with fails("AccessDeniedException", "kms:Decrypt"):
         account.client("dynamodb", user).execute_statement(Statement=query)
     account.client("dynamodb").execute_statement(Statement=query)
-
-    root, states = account.client("stepfunctions"), account.client("stepfunctions", user)
-    machine = {
-        "name": "machine",
-        "definition": "{}",
-        "roleArn": account.role(service="states.amazonaws.com"),
-        "encryptionConfiguration": {"type": "CUSTOMER_MANAGED_KMS_KEY", "kmsKeyId": ids["Key"]},
-    }
-    with fails("AccessDeniedException", "kms:DescribeKey"):
-        states.create_state_machine(**machine)
-    arn = root.create_state_machine(**machine)["stateMachineArn"]
-    execution = states.start_execution(stateMachineArn=arn)["executionArn"]
-    with fails("KmsAccessDeniedException", "kms:Decrypt"):
-        states.describe_execution(executionArn=execution)
-    states.describe_execution(executionArn=execution, includedData="METADATA_ONLY")
-    root.describe_execution(executionArn=execution)
 
 
 def delivery(condition=None, **queue) -> dict:
