@@ -90,8 +90,7 @@ def minio(gateway_cluster):
             statement("Allow", "s3:GetObject", f"{public}/*", **everyone),
             statement("Deny", "s3:GetObject", f"{public}/secret/*", **everyone),
             statement("Allow", "s3:PutObject", f"{public}/*", **named),
-            statement("Deny", "s3:PutObject s3:ListAllMyBuckets", f"{public}/*", **everyone),
-            statement("Deny", "s3:Get*", f"{public}/secret/*", **everyone),
+            statement("Deny", "s3:GetBucketPolicy s3:ListAllMyBuckets", public, **everyone),
         )
         body = json.dumps(policy).encode()
         assert store.request(store.admin, "PUT", f"/{public}?policy", body=body).status == 204

@@ -82,6 +82,13 @@ def test_actions_of_other_services(client, shared_tenant, action, error):
         create(client, action.partition(":")[0].lower(), grant(shared_tenant.root, action))
 
 
+def test_a_queue_policy_can_name_another_service(client, shared_tenant):
+    document = grant(shared_tenant.root, "logs:PutLogEvents")
+    create(client, "sqs", document)
+    with fails("InvalidParameter", OUT_OF_SCOPE):
+        create(client, "sns", document)
+
+
 @pytest.mark.parametrize(
     ("service", "code", "message"),
     [

@@ -200,7 +200,7 @@ def test_sqs_resource_policy(gateway, owner, external):
 
 def test_an_invalid_policy_changes_nothing(gateway, owner):
     root, name = gateway.client("sqs", owner.root), unique("queue")
-    invalid = grant(owner.root, "s3:GetObject")
+    invalid = grant(owner.root, "sqs:*", Effect="Perhaps")
     with fails("InvalidAttributeValue"):
         create_queue(root, name, Policy=invalid)
     assert not root.list_queues(QueueNamePrefix=name).get("QueueUrls")

@@ -19,8 +19,9 @@ pub struct ActionError {
     pub hint: String,
 }
 
-/// Checks the actions in a policy that names only the actions of `service`, and only its own
-/// resource. Each listed action is checked on its own, and a pattern passes if one match does.
+/// Checks the actions of `service` in the policy of one of its resources.
+///
+/// Each listed action is checked on its own, and a pattern passes if one match does.
 ///
 /// # Errors
 ///
@@ -41,7 +42,8 @@ pub fn check(
     let Some(known) = catalog::service(service) else { return Ok(()) };
     for statement in policy.statements() {
         for action in statement.actions.listed() {
-            let Some((_, name)) = action.split_once(':') else { continue };
+            let own = action.split_once(':').filter(|(p, _)| p.eq_ignore_ascii_case(service));
+            let Some((_, name)) = own else { continue };
             let invalid = |reason: &str| Err(invalid_action(service, action, reason));
             if service == "sns" && name.contains(['*', '?']) {
                 return invalid("is a pattern, but a topic's policy must list its actions");

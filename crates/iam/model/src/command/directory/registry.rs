@@ -261,7 +261,9 @@ pub fn check_resource_policy(arn: &ResourceArn<'_>, text: &str) -> Result<(), Re
     };
     let is_of_service = |action: &str| {
         let prefix = action.split_once(':').map(|(prefix, _)| prefix);
-        prefix.is_none_or(|prefix| prefix.eq_ignore_ascii_case(arn.service()))
+        // KMS and SQS accept the actions of other services, which have no effect.
+        matches!(arn.service(), "kms" | "sqs")
+            || prefix.is_none_or(|prefix| prefix.eq_ignore_ascii_case(arn.service()))
     };
     for statement in document.statements() {
         let (ActionBlock::Action(actions) | ActionBlock::NotAction(actions)) = &statement.actions;
