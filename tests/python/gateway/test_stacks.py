@@ -555,7 +555,7 @@ def test_a_sam_template_is_expanded(account):
     inline = account.iam.get_role_policy(RoleName=own, PolicyName="FunctionRolePolicy1")
     assert f"{account.id}:jobs" in str(inline)
     assert "moto ignores the transform AWS::LanguageExtensions" in account.findings("not_checked")
-    assert "moto ignores Body" in account.findings()
+    assert "moto ignores Body" in account.findings("not_checked")
     original = stacks.get_template(StackName="app", TemplateStage="Original")
     assert original["TemplateBody"] == SAM_APPLICATION
     assert "FunctionRole" in stacks.get_template(StackName="app")["TemplateBody"]["Resources"]

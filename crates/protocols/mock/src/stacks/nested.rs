@@ -285,6 +285,11 @@ impl Template {
     pub fn adapted(mut self, scope: Scope<'_>, parameters: &Parameters) -> Self {
         self.is_adapted = adapt(&mut self.tree, scope, parameters);
         self.is_adapted |= repair(&mut self.tree);
+        if let Some(sections) = self.tree.as_mapping_mut().filter(|_| self.is_adapted) {
+            // moto would reject a change set that differs only in the parts that were removed.
+            let hash = hex::encode(digest(&SHA256, self.source.as_bytes()));
+            sections.insert("TidegateSourceHash".into(), hash.into());
+        }
         self
     }
 
