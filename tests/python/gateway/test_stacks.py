@@ -535,6 +535,7 @@ Resources:
       Policies: [AmazonSNSReadOnlyAccess, SQSSendMessagePolicy: {{QueueName: !Ref Name}}]
       Events:
         Get: {{Type: Api, Properties: {{Path: /, Method: get}}}}
+Outputs: {{Role: {{Value: !Sub "<${{FunctionRole}}>"}}}}
 """
 
 
@@ -550,6 +551,8 @@ def test_a_sam_template_is_expanded(account):
     )
     stacks.execute_change_set(**change)
     [own] = account.roles()
+    [stack] = stacks.describe_stacks(StackName="app")["Stacks"]
+    assert stack["Outputs"] == [{"OutputKey": "Role", "OutputValue": f"<{own}>"}]
     attached = account.iam.list_attached_role_policies(RoleName=own)["AttachedPolicies"]
     assert "AmazonSNSReadOnlyAccess" in [each["PolicyName"] for each in attached]
     inline = account.iam.get_role_policy(RoleName=own, PolicyName="FunctionRolePolicy1")

@@ -18,6 +18,7 @@ mod yaml;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quick_xml::escape::escape;
 use roxmltree::{Document, Node};
 use tidegate_gateway_protocol::{Error, ErrorKind};
 
@@ -101,10 +102,31 @@ impl Reply {
         let source = read(&self.text("TemplateBody"));
         let (range, mut xml) = (self.find("TemplateBody", |node| node.range()), self.0);
         if let Some(source) = source {
-            let text = quick_xml::escape::escape(source);
+            let text = escape(source);
             xml.replace_range(range, &format!("<TemplateBody>{text}</TemplateBody>"));
         }
         xml
+    }
+
+    /// Returns the response to `DescribeStacks` with the outputs of `stacks`, which are keyed by
+    /// ARN. moto has no outputs for a stack that a change set has created.
+    pub fn with_outputs(&self, stacks: &BTreeMap<String, Stack>) -> String {
+        let element = |(key, value): (&String, &String)| {
+            let (key, value) = (escape(key.as_str()), escape(value.as_str()));
+            let text = format!("<OutputKey>{key}</OutputKey><OutputValue>{value}</OutputValue>");
+            // XML cannot represent every character.
+            Some(format!("<member>{text}</member>")).filter(|xml| Document::parse(xml).is_ok())
+        };
+        let mut text = self.0.clone();
+        for found in self.list("Stacks").iter().filter(|found| found.get("OutputKey").is_empty()) {
+            let Some(stack) = stacks.get(found.get("StackId")) else { continue };
+            let members: String = stack.outputs.iter().filter_map(element).collect();
+            let position = text.find(&format!("<StackId>{}<", found.get("StackId")));
+            if let Some(position) = position.filter(|_| !members.is_empty()) {
+                text.insert_str(position, &format!("<Outputs>{members}</Outputs>"));
+            }
+        }
+        text
     }
 
     /// Returns the response without the elements of a list that `keep` rejects.

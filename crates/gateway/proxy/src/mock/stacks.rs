@@ -28,7 +28,7 @@ use tidegate_mock_protocol::{
         StackRequest,
         inventory::{Finding, Verdict},
     },
-    stacks::{Doubt, Stack},
+    stacks::{Doubt, Reply, Stack},
 };
 
 use crate::{
@@ -193,7 +193,14 @@ impl StackCopier {
     ) -> Result<http::Response<Bytes>, Error> {
         let mut state = self.state.lock().await;
         if !request.changes_resources() && request.operation() != "CreateChangeSet" {
-            return execution.await;
+            let mut response = execution.await?;
+            if request.operation() == "DescribeStacks"
+                && let Some(account) = state.accounts.get(place.account)
+                && let Ok(Some(reply)) = Reply::read("DescribeStacks", &response)
+            {
+                *response.body_mut() = reply.with_outputs(&account.stacks).into();
+            }
+            return Ok(response);
         }
         let account = state.accounts.entry(place.account.to_owned()).or_default();
         let name = request.get("StackName").unwrap_or_default();

@@ -49,6 +49,8 @@ pub struct Stack {
     pub omissions: Vec<(String, String)>,
     /// The permissions that the omissions can affect.
     pub doubts: BTreeSet<Doubt>,
+    /// The outputs whose values are known.
+    pub outputs: BTreeMap<String, String>,
 }
 
 /// moto's description of a stack.
@@ -108,6 +110,7 @@ impl Stack {
             }
         }
         let values = values::resolve(&tree, scope, values, &stack.resources);
+        stack.outputs = values::outputs(&tree, scope, &values);
         let functions = Functions::deployed(&tree, scope, &values);
         let mut policies = Policies::new(functions, scope, &stack.resources);
         for (name, declaration) in declared {

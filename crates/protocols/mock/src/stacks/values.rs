@@ -103,3 +103,19 @@ pub(super) fn resolve(
     }
     all
 }
+
+/// Returns the outputs that are enabled, and that can be computed from the resolved `values`.
+pub(super) fn outputs(
+    tree: &Value,
+    scope: Scope<'_>,
+    values: &Parameters,
+) -> BTreeMap<String, String> {
+    let (mut functions, mut all) = (Functions::deployed(tree, scope, values), BTreeMap::new());
+    for (name, output) in tree.get("Outputs").and_then(Value::as_mapping).into_iter().flatten() {
+        if output.get("Condition").is_none_or(|name| functions.condition(name) == Some(true)) {
+            let value = output.get("Value").and_then(|value| functions.text(value));
+            all.extend(functions.text(name).zip(value));
+        }
+    }
+    all
+}

@@ -54,23 +54,6 @@ def expand(template, given):
     return result
 
 
-def adapt_apis(template):
-    """moto needs a REST API's name. It ignores the definition, and cannot deploy an empty API."""
-    resources, empty = template["Resources"], []
-    for name, each in resources.items():
-        properties = each.get("Properties") or {}
-        is_api = each.get("Type") == "AWS::ApiGateway::RestApi"
-        if is_api and properties.keys() & {"Body", "BodyS3Location"}:
-            properties.setdefault("Name", {"Ref": "AWS::StackName"})
-            empty.append({"Ref": name})
-    for each in resources.values():
-        is_deployment = each.get("Type") == "AWS::ApiGateway::Deployment"
-        if is_deployment and each["Properties"].get("RestApiId") in empty:
-            each["Condition"] = "TidegateSkipped"
-            template.setdefault("Conditions", {})["TidegateSkipped"] = {"Fn::Equals": ["a", "b"]}
-    return template
-
-
 for kind, limit in LIMITS.items():
     # The limit can be lower already.
     with contextlib.suppress(ValueError):
@@ -79,7 +62,7 @@ sys.addaudithook(deny_network)
 source, parameters, os.environ["AWS_DEFAULT_REGION"] = json.load(sys.stdin)
 os.environ.update(AWS_CONFIG_FILE=os.devnull, AWS_SHARED_CREDENTIALS_FILE=os.devnull)
 try:
-    print(json.dumps(adapt_apis(expand(source, parameters)), separators=(",", ":")))
+    print(json.dumps(expand(source, parameters), separators=(",", ":")))
 except ImportError as error:
     fail(error, code=1)
 except Exception as error:
