@@ -1,9 +1,9 @@
 //! `tidegate dev env`: prints the environment variables that point standard AWS clients and
 //! Tidegate's client libraries at the cluster.
 
-use std::{collections::BTreeMap, path::Path, process::ExitCode, time::Duration};
+use std::{collections::BTreeMap, path::Path, process::ExitCode};
 
-use tidegate_base::shell;
+use tidegate_base::{Timeout, shell};
 use tidegate_client::Credentials;
 use tidegate_cluster::propagation_delay::PropagationModel;
 use tidegate_proto::cluster::v1::DescribeNodeRequest;
@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Timeout for querying a node's propagation model.
-const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
+const DESCRIBE_TIMEOUT: Timeout = Timeout::from_secs(5);
 
 /// Arguments of `tidegate dev env`.
 #[derive(Debug, clap::Args)]
@@ -108,7 +108,11 @@ async fn delay_model(profile: &Profile, endpoint: &Endpoint) -> Option<String> {
         let client = profile::connect(profile, &endpoint.node).await.ok()?;
         client.send(&DescribeNodeRequest {}).await.ok()
     };
-    let model = tokio::time::timeout(DESCRIBE_TIMEOUT, describe).await.ok()??.propagation_model;
+    let Ok(Some(node)) = tokio::time::timeout(DESCRIBE_TIMEOUT.get(), describe).await else {
+        output::notice!("{} did not respond: using the home region, without delays", endpoint.node);
+        return None;
+    };
+    let model = node.propagation_model;
     model.parse::<PropagationModel>().is_ok_and(PropagationModel::has_delay).then_some(model)
 }
 
