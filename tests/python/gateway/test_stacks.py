@@ -1,6 +1,5 @@
 """CloudFormation through `tidegate dev`, which copies the resources of moto's stacks."""
 
-import functools
 import json
 import venv
 
@@ -8,20 +7,9 @@ import pytest
 
 from support.cluster import dev_cluster
 from support.dev_gateway import DevGateway
-from support.gateway import Identity, Tenant, policy, unique
+from support.gateway import policy, unique
 from support.gateway_services import fails
-
-TRUST = {
-    "Version": "2012-10-17",
-    "Statement": [
-        {
-            "Effect": "Allow",
-            "Principal": {"AWS": {"Ref": "AWS::AccountId"}, "Service": "lambda.amazonaws.com"},
-            "Action": "sts:AssumeRole",
-        },
-        {"Ref": "AWS::NoValue"},
-    ],
-}
+from support.stacks import TRUST, Account, allow, function, grant, resource, role, template
 
 
 @pytest.fixture(scope="module")
@@ -31,73 +19,9 @@ def dev(tidegate, stores):
         yield cluster
 
 
-class Account(Tenant):
-    """A new account, with a CloudFormation client for its root user."""
-
-    def __init__(self, dev):
-        super().__init__(dev)
-        self.stacks = self.client("cloudformation")
-
-    def client(self, service: str, who: Identity | None = None):
-        who = who or self.root
-        return self.cluster.gateway_client(service, keys=who.keys, token=who.token)
-
-    def deploy(self, name: str, resources: dict, operation="create_stack") -> dict:
-        """Returns the physical ID of each resource."""
-        getattr(self.stacks, operation)(StackName=name, TemplateBody=template(resources))
-        listed = self.stacks.list_stack_resources(StackName=name)["StackResourceSummaries"]
-        return {entry["LogicalResourceId"]: entry["PhysicalResourceId"] for entry in listed}
-
-    @functools.cached_property
-    def bucket(self) -> str:
-        s3, name = self.client("s3"), unique("templates")
-        location = {"LocationConstraint": s3.meta.region_name}
-        s3.create_bucket(Bucket=name, CreateBucketConfiguration=location)
-        return name
-
-    def upload(self, key: str, body: str, **more) -> str:
-        """Returns the object's URL."""
-        self.client("s3").put_object(Bucket=self.bucket, Key=key, Body=body, **more)
-        return f"https://s3.amazonaws.com/{self.bucket}/{key}"
-
-    def findings(self, key="findings") -> str:
-        output = self.cluster.tidegate("dev", "findings", "--output", "json", code=None).stdout
-        own = [found for found in json.loads(output)[key] if self.id in found["source"]]
-        return "\n".join(found["message"] for found in own)
-
-    def roles(self) -> list[str]:
-        return [role["RoleName"] for role in self.iam.list_roles()["Roles"]]
-
-
 @pytest.fixture
 def account(dev):
     return Account(dev)
-
-
-def template(resources: dict) -> str:
-    return json.dumps({"Resources": resources})
-
-
-def resource(kind: str, **properties) -> dict:
-    return {"Type": f"AWS::{kind}", "Properties": properties}
-
-
-def allow(action: str, **more) -> dict:
-    return json.loads(policy({"Action": action} | more))
-
-
-def role(action="sqs:ListQueues", **more) -> dict:
-    policies = [{"PolicyName": "own", "PolicyDocument": allow(action)}]
-    return resource("IAM::Role", AssumeRolePolicyDocument=TRUST, Policies=policies, **more)
-
-
-def grant(action: str, name={"Ref": "Role"}) -> dict:  # noqa: B006
-    return resource("IAM::Policy", PolicyName="grant", PolicyDocument=allow(action), Roles=[name])
-
-
-def function(arn) -> dict:
-    code = {"ZipFile": "pass"}
-    return resource("Lambda::Function", Role=arn, Code=code, Runtime="python3.12", Handler="a.b")
 
 
 def nested(url, **more) -> dict:
@@ -589,3 +513,78 @@ def test_a_missing_sam_translator_is_explained(tidegate, stores, tmp_path, monke
         fails("ValidationError", "pip install aws-sam-translator"),
     ):
         Account(cluster).stacks.create_stack(StackName="app", TemplateBody=sam("SQS::Queue"))
+
+
+def attribute(name: str) -> dict:
+    return {"Fn::GetAtt": name.split(".")}
+
+
+def execute_change_set(account, resources: dict) -> None:
+    names = {"StackName": "app", "ChangeSetName": "first"}
+    body = template(resources)
+    account.stacks.create_change_set(**names, ChangeSetType="CREATE", TemplateBody=body)
+    account.stacks.execute_change_set(**names)
+
+
+def test_references_that_moto_lacks_are_resolved(account):
+    rule = {
+        "EventPattern": {"source": ["a"]},
+        "Targets": [{"Id": "t", "Arn": attribute("T.TopicArn")}],
+    }
+    value = {"Fn::Sub": ["${Bus} ${!Bus} ${Secret}", {"Secret": "local"}]}
+    resources = {
+        "Bus": resource("Events::EventBus", Name="orders"),
+        "T": resource("SNS::Topic"),
+        "Rule": resource("Events::Rule", EventBusName={"Ref": "Bus"}, **rule),
+        "Secret": resource("SecretsManager::Secret"),
+        "Text": resource("SSM::Parameter", Name="text", Type="String", Value=value),
+    }
+    execute_change_set(account, resources)
+    assert "events.amazonaws.com is not authorized to perform: sns:Publish" in account.findings()
+    text = account.client("ssm").get_parameter(Name="text")["Parameter"]["Value"]
+    assert text == "orders ${Bus} local"
+
+
+def test_references_to_skipped_resources_are_not_checked(account):
+    alias = {"Ref": "Alias"}
+    read = allow("secretsmanager:GetSecretValue", Resource={"Ref": "Secret"})
+    targets = [{"Id": "t", "Arn": alias}]
+    resources = {
+        "Role": role(),
+        "Secret": resource("SecretsManager::Secret"),
+        "Read": resource(
+            "IAM::Policy", PolicyName="r", PolicyDocument=read, Roles=[{"Ref": "Role"}]
+        ),
+        "Function": function(attribute("Role.Arn")),
+        "Alias": resource("Lambda::Alias", FunctionName={"Ref": "Function"}, Name="live"),
+        "Invoke": resource("Lambda::Permission", FunctionName=alias),
+        "Rule": resource("Events::Rule", ScheduleExpression="rate(1 day)", Targets=targets),
+        "Setup": {
+            "Type": "Custom::Setup",
+            "Properties": {"ServiceToken": attribute("Function.Arn")},
+        },
+    }
+    execute_change_set(account, resources)
+    assert account.findings() == ""
+    not_checked = account.findings("not_checked")
+    for part in "Policy Read", "Permission Invoke", "target's name", "Custom::Setup":
+        assert part in not_checked
+
+
+def test_an_api_is_deployed_after_its_methods(account):
+    api = {"RestApiId": {"Ref": "Api"}}
+    method = {"HttpMethod": "GET", "Integration": {"Type": "MOCK"}, **api}
+    empty = {
+        "Api": resource("ApiGateway::RestApi", Name="api"),
+        "Deployment": resource("ApiGateway::Deployment", **api),
+    }
+    resources = empty | {
+        "Deployment": empty["Deployment"] | {"DependsOn": ["Get"]},
+        "Get": resource("ApiGateway::Method", ResourceId=attribute("Api.RootResourceId"), **method),
+    }
+    execute_change_set(account, resources)
+    assert account.findings() == account.findings("not_checked") == ""
+    account.deploy("body", empty | {"Api": resource("ApiGateway::RestApi", Body={"paths": {}})})
+    assert "did not create AWS::ApiGateway::Deployment" in account.findings("not_checked")
+    with fails("ValidationError"):
+        account.deploy("empty", empty)
