@@ -50,6 +50,8 @@ impl Moto {
         let files = ["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "BOTO_CONFIG"];
         let mut child = command
             .args(["-c", include_str!("serve_moto.py")])
+            // It often has the current directory, from which Python would load `sitecustomize`.
+            .env_remove("PYTHONPATH")
             .envs(files.map(|name| (name, "/dev/null")))
             .envs([("AWS_EC2_METADATA_DISABLED", "true"), ("no_proxy", "*")])
             .stdin(Stdio::piped())
