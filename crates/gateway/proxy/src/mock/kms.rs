@@ -53,6 +53,7 @@ pub(crate) async fn resolve(
         let message = "A KMS key of another account must be given by its key ARN";
         return Err(Error::new(ErrorKind::AccessDenied, message));
     }
+    let given = name.clone();
     if is_served && is_visible && !name.is_aws_managed() {
         let mut marker = None;
         for _ in 0..ALIAS_PAGES_MAX {
@@ -64,7 +65,11 @@ pub(crate) async fn resolve(
         }
     }
     if name.is_aws_managed() {
-        return Ok(Key::AwsManaged);
+        // A template can give a reserved alias to any key, but only a customer's is registered.
+        if given.is_alias() || gateway.nodes.resource(&given.arn(), false).await?.is_none() {
+            return Ok(Key::AwsManaged);
+        }
+        name = given;
     }
     if name.is_alias() || !is_served {
         return missing(name.arn());

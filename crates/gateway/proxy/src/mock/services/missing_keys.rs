@@ -32,10 +32,7 @@ impl Call<'_> {
         decisions: &Decisions,
         denied: &Permission,
     ) -> Result<bool, Error> {
-        if denied.action != "kms:DescribeKey"
-            || !self.lacks_only_key_policy(decisions, denied)
-            || self.gateway.nodes.resource(&denied.resource, false).await?.is_some()
-        {
+        if denied.action != "kms:DescribeKey" || !self.lacks_only_key_policy(decisions, denied) {
             return Ok(false);
         }
         let scope = Scope { partition: PARTITION, region: self.region, account: &self.account };
