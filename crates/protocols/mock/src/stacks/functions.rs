@@ -211,7 +211,7 @@ impl<'a> Functions<'a> {
         })
     }
 
-    fn reference(&mut self, name: &str) -> Option<String> {
+    pub(super) fn reference(&mut self, name: &str) -> Option<String> {
         self.spend(name.len())?;
         let given = self.parameters.get(name);
         match name {

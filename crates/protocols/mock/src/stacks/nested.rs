@@ -24,6 +24,8 @@ use crate::services::{finish, object_of};
 /// The largest template, as in AWS.
 pub const TEMPLATE_BYTES_MAX: usize = 1 << 20;
 
+/// The longest logical ID, as in AWS.
+const ID_BYTES_MAX: usize = 255;
 /// The bucket of the copies. The gateway rejects every client's request for a name with `_`.
 const BUCKET: &str = "tidegate_templates";
 /// The start of a comment that keeps the client's text in a rewritten template. The expansion of a
@@ -63,7 +65,8 @@ fn may_have_references(text: &str) -> bool {
             || after.starts_with(['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'])
                 && before.ends_with(|c: char| c.is_ascii_alphabetic() || ":_".contains(c))
     };
-    let names = [STACK, INCLUDE, TOPIC, SUBSCRIPTION, SOURCE_COMMENT];
+    // The parsers disagree on merge keys that are quoted, repeated or tagged.
+    let names = [STACK, INCLUDE, TOPIC, SUBSCRIPTION, SOURCE_COMMENT, "<<", "!!"];
     names.iter().chain(&LINT_FILES).any(|name| text.contains(name))
         || text.split('\\').zip(text.split('\\').skip(1)).any(may_hide_name)
 }
@@ -157,6 +160,24 @@ fn has_function(value: &Value) -> bool {
     keys.filter_map(Value::as_str).any(|key| key == "Ref" || key.starts_with("Fn::"))
 }
 
+/// Fails if a function could replace a resource's type or a nested stack's URL. With another type,
+/// moto would list a resource as any existing key or table.
+fn check_resource(id: &str, resource: &Value) -> Result<(), Error> {
+    let name = quote(id);
+    if id.len() > ID_BYTES_MAX {
+        return Err(template_error(format!("the logical ID {name} is too long")));
+    }
+    let keys = resource.as_mapping().into_iter().flat_map(|members| members.keys());
+    let is_evaluated =
+        |key: &str| key == "Ref" || key.starts_with("Fn::") && key != "Fn::Transform";
+    if keys.filter_map(Value::as_str).any(is_evaluated)
+        || is_stack(resource) && resource.get("Properties").is_some_and(has_function)
+    {
+        return Err(template_error(format!("a function cannot define all of {name}")));
+    }
+    Ok(())
+}
+
 fn at<'a>(value: &'a Value, path: &[&str]) -> Option<&'a Value> {
     path.iter().try_fold(value, |value, key| value.get(key))
 }
@@ -246,12 +267,17 @@ impl Template {
                 return Err(template_error(format!("cfn-lint's {setting} is not allowed")));
             }
         }
-        for (name, stack) in STACKS.entries(&tree) {
-            if has_function(stack) || stack.get("Properties").is_some_and(has_function) {
-                return Err(template_error(format!("a function cannot define all of {name}")));
-            }
+        let resources = tree.get("Resources").and_then(Value::as_mapping);
+        for (id, resource) in resources.into_iter().flatten() {
+            check_resource(id.as_str().unwrap_or_default(), resource)?;
         }
         Ok(Self { original: None, source, tree, is_adapted: false })
+    }
+
+    /// Returns the value of a parameter that is not given, if it is known.
+    pub fn default_of(&self, scope: Scope<'_>, name: &str) -> Option<String> {
+        let given = Parameters::new();
+        Functions::new(&self.tree, scope, &given).reference(name)
     }
 
     /// Returns the input for the SAM translator, or `None` if this is not a SAM template.
@@ -332,7 +358,7 @@ impl Template {
             let given = functions.arguments(at(stack, &["Properties", "Parameters"]));
             let mut given = given.ok_or_else(unknown)?;
             let id: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
-            given.insert(NESTED_NAME.into(), Some(format!("{}-{id}", stack_name(parameters))));
+            given.insert(NESTED_NAME.into(), Some(format!("{:.256}-{id}", stack_name(parameters))));
             all.push(Reference::Stack(object, given));
         }
         for (name, mapping) in INCLUDES.entries(&self.tree) {

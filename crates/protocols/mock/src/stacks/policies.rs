@@ -132,6 +132,9 @@ impl<'a> Policies<'a> {
         match kind.as_str() {
             "AWS::IAM::Role" => {
                 let holder = Holder::Role(id.clone());
+                if let Some(boundary) = all.get("PermissionsBoundary") {
+                    self.known(boundary.as_str(), &doubt_of(&holder));
+                }
                 *document = self.document(all.get("AssumeRolePolicyDocument"), &doubt_of(&holder));
                 *policies = self.entity(&holder, all);
             }

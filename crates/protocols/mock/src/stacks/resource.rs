@@ -29,6 +29,13 @@ pub struct Resource {
     pub(super) fixed: BTreeMap<String, String>,
 }
 
+impl Resource {
+    /// Returns the permissions boundary that a role was first declared with, if it is known.
+    pub fn boundary(&self) -> Option<String> {
+        serde_json::from_str(self.fixed.get("PermissionsBoundary")?).ok()
+    }
+}
+
 /// A role or user, by name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Holder {

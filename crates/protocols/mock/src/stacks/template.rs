@@ -38,6 +38,8 @@ const FIXED: [(&str, &str); 2] = [
     ("AWS::IAM::Role", "Path PermissionsBoundary Tags"),
     ("AWS::SQS::Queue", "KmsMasterKeyId RedrivePolicy Tags"),
 ];
+/// The longest physical ID, as in AWS. Each policy of a resource has a copy of it.
+const PHYSICAL_ID_BYTES_MAX: usize = 1024;
 const REDEPLOY: &str = "delete the stack and deploy it again";
 
 /// The resources of a stack, and what moto left out of it.
@@ -83,6 +85,9 @@ impl Stack {
         for member in listed.iter().filter(|member| !member.get("ResourceType").is_empty()) {
             let [name, kind, id] = ["LogicalResourceId", "ResourceType", "PhysicalResourceId"]
                 .map(|key| member.get(key).to_owned());
+            if id.len() > PHYSICAL_ID_BYTES_MAX {
+                continue;
+            }
             let old = self.resources.get(&name).filter(|old| old.kind == kind && old.id == id);
             // moto accepts a name that spells an alias, index or stream of another resource.
             let is_plain = !id.contains([':', '/'])

@@ -102,23 +102,36 @@ impl<'a> Templates<'a> {
             }
             request.set("TemplateBody", &template.into_text()?);
         } else {
-            let parameters = self.parameters(request).await;
+            let parameters = self.parameters(request, &template).await;
             request.set("TemplateBody", self.pin(template, parameters, 0).await?.text());
         }
         Ok(self.copies)
     }
 
-    async fn parameters(&self, request: &StackRequest) -> Parameters {
+    /// Returns the request's parameters. If an update has none, moto keeps the previous values
+    /// instead of using the defaults, so one default that differs is added to the request.
+    async fn parameters(&self, request: &mut StackRequest, template: &Template) -> Parameters {
         let mut all: Parameters = request.template_parameters().collect();
-        let Some(stack) = request.get("StackName") else { return all };
+        let Some(stack) = request.get("StackName").map(str::to_owned) else { return all };
+        let (stack, Call { region, account, .. }) = (stack.as_str(), self.call);
+        let scope = Scope { partition: PARTITION, region, account };
         let is_update = ["CreateChangeSet", "UpdateStack"].contains(&request.operation());
-        if is_update && all.values().any(Option::is_none) {
+        if is_update && (all.is_empty() || all.values().any(Option::is_none)) {
             // This fails if moto cannot evaluate an output. The values then remain unknown.
             let reply =
                 self.call.place().cloudformation("DescribeStacks", &[("StackName", stack)]).await;
             for previous in reply.map(|reply| reply.list("Parameters")).unwrap_or_default() {
-                if let Some(value) = all.get_mut(previous.get("ParameterKey")) {
-                    value.get_or_insert_with(|| previous.get("ParameterValue").to_owned());
+                let (key, old) = (previous.get("ParameterKey"), previous.get("ParameterValue"));
+                if let Some(value) = all.get_mut(key) {
+                    value.get_or_insert_with(|| old.to_owned());
+                } else if all.is_empty()
+                    && let Some(new) = template.default_of(scope, key)
+                    && !new.eq_ignore_ascii_case(old)
+                {
+                    request.remove("Parameters");
+                    request.set("Parameters.member.1.ParameterKey", key);
+                    request.set("Parameters.member.1.ParameterValue", &new);
+                    break;
                 }
             }
         }

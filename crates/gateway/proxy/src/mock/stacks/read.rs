@@ -157,7 +157,9 @@ impl Place<'_> {
         // This fails if moto cannot evaluate an output. The parameters are then unknown.
         let description = self.cloudformation("DescribeStacks", &name).await;
         for found in description.map(|reply| reply.list("Parameters")).unwrap_or_default() {
-            set(found.get("ParameterKey"), Some(found.get("ParameterValue")));
+            // In a policy, the mask of a `NoEcho` parameter would be a wildcard.
+            let value = Some(found.get("ParameterValue")).filter(|value| *value != "****");
+            set(found.get("ParameterKey"), value);
         }
         for found in self.list("cloudformation", "Exports").await.unwrap_or_default() {
             let value = Some(found.get("Value")).filter(|v| !v.is_empty() && !is_placeholder(v));
@@ -199,7 +201,13 @@ impl Place<'_> {
             },
         };
         match &mut own {
-            Some((_, content)) => content.document = document.clone().unwrap_or_default(),
+            Some((_, content)) => {
+                content.document = document.clone().unwrap_or_default();
+                // moto drops a boundary if it misreads a condition.
+                if let Some(boundary) = resource.boundary() {
+                    content.boundary = boundary;
+                }
+            }
             None if is_policy(kind) => {}
             None => return Ok(Vec::new()),
         }
