@@ -133,5 +133,6 @@ def test_cluster_and_moto_exit_together(tidegate, folder, victim):
 
 def test_reports_missing_programs(tidegate, folder):
     assert "pip install" in dev(tidegate, "run", "true", code=1, TIDEGATE_PYTHON="missing").stderr
-    dev(tidegate, "run", "--", "./missing", code=127)
+    (folder / "sitecustomize.py").write_text("raise SystemExit")
+    dev(tidegate, "run", "--", "./missing", code=127, PYTHONPATH=".")
     dev(tidegate, "--mock", "--audit-only", "run", "true", code=64)
