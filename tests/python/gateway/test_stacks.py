@@ -519,8 +519,8 @@ def attribute(name: str) -> dict:
     return {"Fn::GetAtt": name.split(".")}
 
 
-def execute_change_set(account, resources: dict) -> None:
-    names = {"StackName": "app", "ChangeSetName": "first"}
+def execute_change_set(account, resources: dict, name="app") -> None:
+    names = {"StackName": name, "ChangeSetName": "first"}
     body = template(resources)
     account.stacks.create_change_set(**names, ChangeSetType="CREATE", TemplateBody=body)
     account.stacks.execute_change_set(**names)
@@ -563,6 +563,7 @@ def test_references_to_skipped_resources_are_not_checked(account):
             "Type": "Custom::Setup",
             "Properties": {"ServiceToken": attribute("Function.Arn")},
         },
+        "Logs": resource("Logs::LogGroup", LogGroupName={"Fn::Sub": "/aws/lambda/${Function}"}),
     }
     execute_change_set(account, resources)
     assert account.findings() == ""
@@ -587,4 +588,5 @@ def test_an_api_is_deployed_after_its_methods(account):
     account.deploy("body", empty | {"Api": resource("ApiGateway::RestApi", Body={"paths": {}})})
     assert "did not create AWS::ApiGateway::Deployment" in account.findings("not_checked")
     with fails("ValidationError"):
-        account.deploy("empty", empty)
+        execute_change_set(account, {"R": role(), "F": function(attribute("R.Arn"))} | empty, "bad")
+    assert account.findings() == ""

@@ -191,7 +191,9 @@ pub(super) fn repair(tree: &mut Value) -> bool {
         all.values_mut().filter(|r| kind_of(r) == "AWS::ApiGateway::Deployment").for_each(skip);
     }
     let mut rest = std::mem::take(all);
-    for id in old.keys() {
+    // A custom resource invokes its function, which would take the name of a declared log group.
+    let log_groups = old.iter().filter(|entry| kind_of(entry.1) == "AWS::Logs::LogGroup");
+    for (id, _) in log_groups.chain(old) {
         place(id, &mut rest, all, 0);
     }
     !all.keys().eq(old.keys()) || *tree != before

@@ -253,8 +253,7 @@ impl Account {
         changed: Option<&str>,
         existing: Existing<'_>,
     ) -> Result<bool, Error> {
-        let mut current = place.stacks().await?;
-        current.retain(|stack| stack.get("StackStatus") != "REVIEW_IN_PROGRESS");
+        let current = place.stacks().await?;
         let mut arns: Vec<(String, bool)> = Vec::new();
         for arn in self.stacks.keys() {
             let is_here = ArnRef::parse(arn).is_some_and(|arn| arn.region == place.region);
@@ -265,7 +264,9 @@ impl Account {
         for stack in &current {
             let arn = stack.get("StackId");
             let is_changed = [Some(arn), Some(stack.get("StackName"))].contains(&changed);
-            if is_changed || !self.stacks.contains_key(arn) {
+            // A stack whose first change set failed keeps this status, but can have resources.
+            let is_deployed = stack.get("StackStatus") != "REVIEW_IN_PROGRESS";
+            if is_changed || (is_deployed && !self.stacks.contains_key(arn)) {
                 arns.push((arn.to_owned(), true));
             }
         }
