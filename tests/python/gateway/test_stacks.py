@@ -483,6 +483,8 @@ def test_a_sam_template_is_expanded(account):
     assert f"{account.id}:jobs" in str(inline)
     assert "moto ignores the transform AWS::LanguageExtensions" in account.findings("not_checked")
     assert "moto ignores Body" in account.findings("not_checked")
+    summary = stacks.get_template_summary(TemplateBody=SAM_APPLICATION)
+    assert "AWS::IAM::Role" in summary["ResourceTypes"]
     original = stacks.get_template(StackName="app", TemplateStage="Original")
     assert original["TemplateBody"] == SAM_APPLICATION
     assert "FunctionRole" in stacks.get_template(StackName="app")["TemplateBody"]["Resources"]

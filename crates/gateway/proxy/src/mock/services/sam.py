@@ -1,5 +1,6 @@
 """Reads `[template, parameters, region]` as JSON, and prints the expanded template or an error."""
 
+# ruff: noqa: E402
 import sys
 
 # Before Python 3.11, PYTHONSAFEPATH does not keep the current directory out of the path.
