@@ -129,6 +129,7 @@ def test_cluster_and_moto_exit_together(tidegate, folder, victim):
     assert ("moto exited" in (folder / "data/dev.log").read_text()) == (victim == "moto")
     for command in ("status", "env", "denials"):
         assert "no cluster is running" in dev(tidegate, command, code=1).stderr
+    assert "AWS_ACCESS_KEY_ID=invalid" in dev(tidegate, "env", code=1).stdout
 
 
 def test_reports_missing_programs(tidegate, folder):

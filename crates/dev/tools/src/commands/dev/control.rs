@@ -92,8 +92,8 @@ fn text<'a>(object: &'a Value, name: &str) -> Result<&'a str, String> {
 pub(super) async fn env(args: &DevEnvArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let variables = variables(args, globals).await;
     if variables.is_err() && !std::io::stdout().is_terminal() {
-        // `eval` of no output succeeds, and the script would continue with its old credentials.
-        output::print("false\n")?;
+        // A script would otherwise continue with its old credentials: the root user's, or AWS's.
+        output::print("export AWS_ACCESS_KEY_ID=invalid AWS_SECRET_ACCESS_KEY=invalid; false\n")?;
     }
     output::print(&environment::shell_exports(&variables?))?;
     Ok(ExitCode::SUCCESS)

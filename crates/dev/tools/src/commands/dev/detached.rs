@@ -56,7 +56,7 @@ pub(super) fn start(data: &Path) -> Result<(), BoxError> {
     if output.contains("Address already in use") {
         message.push_str(
             ". Another cluster may be running: stop it with `tidegate dev stop`, or use \
-             `--base-port 0` to run both",
+             `--base-port 0` and another `--data` to run both",
         );
     }
     Err(message.into())

@@ -20,6 +20,7 @@ use tidegate_cli::{
     },
 };
 use tidegate_files::{Access, OutputDir};
+use tidegate_gateway_protocol::access_log::Outcome;
 use tokio::process::Command;
 
 use super::{
@@ -154,12 +155,16 @@ async fn report(args: &RunArgs, layout: &DevLayout) -> Result<i32, BoxError> {
         command
     };
     tidegate(&["dev", "denials"]).status().await?;
+    let log = fs::read(layout.access_log_path())?;
+    if args.write_policies.is_none() && denials::records(&log).any(|r| r.outcome == Outcome::Denied)
+    {
+        eprintln!("To generate the missing policies, add --audit-only --write-policies DIR.");
+    }
     let strict = args.strict.then_some("--strict");
     let findings = tidegate(&["dev", "findings"]).args(strict).status().await?;
     if let Some(dir) = &args.write_policies {
         let failed = |error: io::Error| format!("failed to write to `{}`: {error}", dir.display());
         let policies = OutputDir::open(dir, Access::Shared).map_err(failed)?;
-        let log = fs::read(layout.access_log_path())?;
         let files: BTreeMap<_, _> =
             denials::records(&log).filter_map(|record| policy_file(&record.principal?)).collect();
         for (name, arn) in files {
