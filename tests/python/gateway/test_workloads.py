@@ -210,7 +210,7 @@ def test_shell_runs_as_a_role_without_a_change_to_its_trust_policy(shared):
         sqs.create_queue(QueueName="jobs")
 
     refused = shared.tidegate("dev", "env", "--role", "worker", "--service", "events", code=1)
-    assert refused.stdout == "" and f"does not allow {EVENTS}" in refused.stderr
+    assert "=invalid" in refused.stdout and f"does not allow {EVENTS}" in refused.stderr
 
 
 def test_credentials_need_one_role_and_one_trusted_service(shared):

@@ -117,8 +117,8 @@ fn repair_references(value: &mut Value, kinds: &Kinds) {
     }
 }
 
-fn set_default(parent: Option<&mut Value>, key: &str, value: Value) {
-    if let Some(Value::Mapping(members)) = parent {
+fn set_default(parent: &mut Value, member: &str, key: &str, value: Value) {
+    if let Some(Value::Mapping(members)) = parent.get_mut(member) {
         members.entry(key.into()).or_insert(value);
     }
 }
@@ -139,7 +139,7 @@ fn repair_resource(id: &Value, resource: &mut Value) {
             skip(resource);
         }
         "AWS::ApiGateway::RestApi" => {
-            set_default(resource.get_mut("Properties"), "Name", id.clone());
+            set_default(resource, "Properties", "Name", id.clone());
         }
         METHOD => {
             // moto drops an integration's role, and then requires one for S3.
@@ -147,10 +147,11 @@ fn repair_resource(id: &Value, resource: &mut Value) {
             if integration.is_empty() || integration.contains(":s3:") {
                 skip(resource);
             }
-            set_default(resource.get_mut("Properties"), "AuthorizationType", "NONE".into());
-            for key in ["IntegrationHttpMethod", "Uri"] {
-                let all = resource.get_mut("Properties");
-                set_default(all.and_then(|all| all.get_mut("Integration")), key, "".into());
+            set_default(resource, "Properties", "AuthorizationType", "NONE".into());
+            if let Some(all) = resource.get_mut("Properties") {
+                for key in ["IntegrationHttpMethod", "Uri"] {
+                    set_default(all, "Integration", key, "".into());
+                }
             }
         }
         _ => {}
