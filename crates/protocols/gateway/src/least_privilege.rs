@@ -2,7 +2,8 @@
 //!
 //! The policy allows exactly the observed pairs of action and resource, and has no conditions. The
 //! resource `*` is an exception: it can only be allowed together with every other resource. So is
-//! the random part of a secret's or a stack's ARN, which changes whenever it is created.
+//! the random part of a secret's or a stack's ARN, and the ID of an EC2 resource. They change
+//! whenever the resource is created.
 //!
 //! # Generalization
 //!
@@ -10,7 +11,8 @@
 //! replaced by their longest common directory and a wildcard. N decreases until the policy fits,
 //! and replacements that turn out to be unnecessary are undone. An object that shares its
 //! directories with no other is kept, and a wildcard never spans buckets or adds an action. The
-//! same mechanism limits memory while recording.
+//! same mechanism limits memory while recording. If that is not enough, the wildcards for EC2's
+//! resource types are merged into one for each account and region.
 //!
 //! Keys that differ in every run can be generalized on request, with
 //! [`Observations::with_key_prefixes`], and so can generated names and IDs, with
@@ -65,6 +67,8 @@ pub struct GeneratedPolicy {
     pub replacements: Replacements,
     /// The resources that are named by a generated ID, which differs if they are created again.
     pub generated_ids: BTreeSet<String>,
+    /// The patterns that replace the IDs of EC2 resources. They allow more than was observed.
+    pub ec2_wildcards: BTreeSet<String>,
     /// True if the policy exceeds [`POLICY_SIZE_MAX`] even when generalized. The document is then
     /// generalized no further than memory required, and must be split into several policies.
     pub exceeds_size_limit: bool,
@@ -143,7 +147,7 @@ impl Observations {
         if self.pairs.groups.is_empty() {
             return None;
         }
-        let fitted = self.fit();
+        let fitted = self.fit().or_else(|| self.without_ec2_types().fit());
         let exceeds_size_limit = fitted.is_none();
         let pairs = fitted.unwrap_or_else(|| self.pairs.narrowest().map(owned).collect());
         let document = Document::new(pairs.iter().map(borrowed));
@@ -159,10 +163,29 @@ impl Observations {
                 .filter(|(_, p)| has_generated_id(&p.text))
                 .map(|(_, p)| p.render())
                 .collect(),
+            ec2_wildcards: pairs
+                .iter()
+                .filter(|(_, p)| ec2_scope(&p.text).is_some())
+                .map(|(_, p)| p.render())
+                .collect(),
             document: escape_json(&serde_json::to_string_pretty(&document).ok()?),
             exceeds_size_limit,
             dropped: self.dropped,
         })
+    }
+
+    /// Returns the pairs with each wildcard for an EC2 resource type widened to all types.
+    fn without_ec2_types(&self) -> Self {
+        let mut pairs = Pairs { depth: self.pairs.depth, groups: BTreeMap::new() };
+        for ((action, _), group) in &self.pairs.groups {
+            let widen = |scope: &str| {
+                let pattern = Pattern { text: format!("{scope}*"), is_prefix: false };
+                Group { pattern, members: None }
+            };
+            let group = ec2_scope(&group.pattern.text).map_or_else(|| group.clone(), widen);
+            pairs.insert(pairs.key(action, &group.pattern), group);
+        }
+        Self { pairs, ..Self::default() }
     }
 
     /// Returns pairs that fit in a policy, or `None` if no generalization is sufficient.
@@ -207,6 +230,13 @@ fn object_key(resource: &str) -> Option<&str> {
         return None;
     };
     path.split_once('/').map(|(_, key)| key)
+}
+
+/// Returns the ARN up to its resource type, if `pattern` matches EC2 resources with any ID.
+fn ec2_scope(pattern: &str) -> Option<&str> {
+    let ArnRef { service, resource, .. } = ArnRef::parse(pattern)?;
+    let id = resource.split_once('/').map_or(resource, |(_, id)| id);
+    pattern.strip_suffix(resource).filter(|_| service == "ec2" && id == "*")
 }
 
 fn has_generated_id(resource: &str) -> bool {

@@ -11,6 +11,8 @@ const TERRAFORM_SUFFIX: usize = 26;
 const SECRET_SUFFIX: &str = "-??????";
 /// The form of a UUID.
 const UUID: &str = "????????-????-????-????-????????????";
+/// The EC2 resource types whose ARNs have a chosen name instead of an ID.
+const EC2_NAMED_TYPES: [&str; 2] = ["key-pair", "placement-group"];
 /// The collections of API Gateway whose members have generated IDs.
 const API_COLLECTIONS: [&str; 11] = [
     "apikeys",
@@ -40,6 +42,10 @@ pub(super) fn split_service_suffix(arn: &str) -> Option<(&str, &'static str)> {
             (Some(suffix).filter(|suffix| suffix.len() == SECRET_SUFFIX.len())?, SECRET_SUFFIX)
         }
         ("cloudformation", ["stack" | "stackset" | "changeSet", _, id]) => (*id, "*"),
+        // A resource that the request creates has no ID yet.
+        ("ec2", [kind, id]) if !EC2_NAMED_TYPES.contains(kind) && (*id == "*" || is_ec2_id(id)) => {
+            (*id, "*")
+        }
         ("logs", ["log-group", _, .., "*"]) if resource.ends_with(":*") => ("*", "*"),
         _ => return None,
     };
@@ -117,6 +123,10 @@ fn is_random(word: &str, follows_two_words: bool) -> bool {
     (length >= 8 && is_hex(word))
         || (length >= 6 && changes >= 3)
         || (follows_two_words && matches!(length, 12 | 13) && is_mixed)
+}
+
+fn is_ec2_id(text: &str) -> bool {
+    text.rsplit_once('-').is_some_and(|(_, digits)| digits.len() >= 8 && is_hex(digits))
 }
 
 fn is_hex(text: &str) -> bool {

@@ -284,6 +284,7 @@ impl Usage {
                 notes.extend(generalized.map(|pattern| format!("generalized keys to {pattern}")));
                 notes.extend(replacement_notes(&policy.replacements));
                 warnings.extend(policy.replacements.keys().filter_map(|pattern| warning(pattern)));
+                notes.extend(ec2_note(&policy.ec2_wildcards));
                 notes.extend(policy.generated_ids.iter().map(|arn| {
                     format!(
                         "{arn} has a generated ID: if each run creates it, pass --wildcard-suffixes"
@@ -339,6 +340,18 @@ fn replacement_notes(replacements: &Replacements) -> impl Iterator<Item = String
     replacements.iter().flat_map(|(pattern, resources)| {
         resources.iter().map(move |resource| format!("replaced {resource} with {pattern}"))
     })
+}
+
+fn ec2_note(patterns: &BTreeSet<String>) -> Option<String> {
+    let mut resources = Names::default();
+    for arn in patterns.iter().filter_map(|pattern| ArnRef::parse(pattern)) {
+        resources.insert(arn.resource);
+    }
+    Some(format!(
+        "replaced EC2's random IDs with {}; these match other resources too, so consider a \
+         condition on aws:ResourceTag",
+        resources.list()?
+    ))
 }
 
 /// Returns the risk of a pattern that replaces a generated name, if it is more than the usual one.
