@@ -37,7 +37,8 @@ impl MissingKeys<'_> {
                 continue;
             };
             for pattern in entry.keys.iter().filter_map(|key| keys.pattern_of(key)) {
-                if let Some(lookup) = new(permission, pattern)
+                if !permission.has_unknown_resource()
+                    && let Some(lookup) = new(permission, pattern)
                     && (lookups.len() < KEY_LOOKUPS_MAX || lookups.contains_key(&lookup))
                 {
                     lookups.entry(lookup).or_default().push((index, pattern.to_owned()));

@@ -165,6 +165,9 @@ impl StatementIndex {
         request: &'a Request<'a>,
         mut visit: impl FnMut(Candidate<'a>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
+        if request.unknown_resource().is_some() {
+            return self.scan(policies, request, &mut visit);
+        }
         let mut matching = None;
         let budget = request.budget;
         // An exhausted budget ends the search like a deny.
@@ -206,6 +209,30 @@ impl StatementIndex {
         }
         for group in self.by_gram.iter().flat_map(|grams| grams.search(request.resource)) {
             visit_group(group, &[])?;
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Like [`Self::for_each_candidate`], for a resource that is unknown and cannot be looked up.
+    #[cold]
+    fn scan<'a>(
+        &self,
+        policies: &'a [Arc<CompiledPolicy>],
+        request: &Request<'_>,
+        visit: &mut dyn FnMut(Candidate<'a>) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        for &IndexedStatement { policy, statement, is_deny, has_principals } in &self.statements {
+            if !request.budget.spend(ENTRY_STEPS) {
+                return ControlFlow::Break(());
+            }
+            let (policy_index, statement_index) = (policy as usize, statement as usize);
+            let Some(policy) = policies.get(policy_index) else { continue };
+            let found =
+                Candidate { policy, policy_index, statement_index, is_deny, has_principals };
+            let statement = found.statement();
+            if statement.is_some_and(|s| s.covers_action(request) && s.covers_resource(request)) {
+                visit(found)?;
+            }
         }
         ControlFlow::Continue(())
     }

@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use crate::{
-    Principal, Request,
+    Assumption, Principal, Request,
     condition::Condition,
     document::{
         ActionBlock, PolicyKind, PrincipalBlock, ResourceBlock, Span, Statement, StatementEffect,
@@ -159,9 +159,21 @@ impl CompiledStatement {
         let applies = self.assume(pattern.variable_keys(), request).or_else(|| {
             pattern.is_ambiguous(request).then_some(self.effect == StatementEffect::Deny)
         });
-        match applies {
-            Some(applies) => applies != self.resources.as_ref().is_some_and(|all| all.negated),
-            None => pattern.like(request.resource, request, rules),
+        let is_negated = || self.resources.as_ref().is_some_and(|all| all.negated);
+        match (applies, request.unknown_resource()) {
+            (Some(applies), _) => applies != is_negated(),
+            (None, None) => pattern.like(request.resource, request, rules),
+            (None, Some((prefix, assumption))) => {
+                let is_deny = self.effect == StatementEffect::Deny;
+                let applies_in_doubt = is_deny == (assumption == Assumption::Worst);
+                if applies_in_doubt == is_negated() {
+                    // The pattern must match every possible resource.
+                    pattern.is_open_ended() && pattern.like(prefix, request, rules)
+                } else {
+                    request.budget.spend(prefix.len());
+                    pattern.may_match_prefix(prefix)
+                }
+            }
         }
     }
 

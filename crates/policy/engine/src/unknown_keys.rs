@@ -31,6 +31,15 @@ fn find<'k>(patterns: &[String], key: &'k Key, request: &Request<'_>) -> Option<
 }
 
 impl UnknownKeys {
+    /// The entry of `undetermined` that makes the resource unknown too. It can then be any text
+    /// that starts with the part of the request's resource before the first `*`.
+    pub const RESOURCE: &'static str = "tidegate:resource";
+
+    /// Returns `true` if the resource is unknown.
+    pub fn includes_resource(&self) -> bool {
+        self.undetermined.iter().any(|key| key == Self::RESOURCE)
+    }
+
     /// Returns `true` if a statement with `effect` is assumed to apply, or `None` if all of `keys`
     /// are known.
     pub(crate) fn assume<'k>(
@@ -54,7 +63,32 @@ impl UnknownKeys {
     }
 }
 
+impl Request<'_> {
+    /// Returns the known prefix of the resource and the assumption, if the resource is unknown.
+    #[inline]
+    pub(crate) fn unknown_resource(&self) -> Option<(&str, Assumption)> {
+        let (unknown, assumption) = self.context.unknown_keys()?;
+        let prefix = || self.resource.split('*').next().unwrap_or_default();
+        unknown.includes_resource().then(|| (prefix(), *assumption))
+    }
+}
+
 impl Template {
+    /// Returns `false` only if no text that starts with `prefix` matches.
+    pub(crate) fn may_match_prefix(&self, prefix: &str) -> bool {
+        self.head().bytes().zip(prefix.bytes()).all(|(own, other)| own == other)
+    }
+
+    /// Returns `true` if the last character is the wildcard `*`.
+    pub(crate) fn is_open_ended(&self) -> bool {
+        match self {
+            Self::Plain(text) => text.ends_with('*'),
+            Self::Parts(parts) => {
+                matches!(parts.last(), Some(TemplatePart::Pattern(text)) if text.ends_with('*'))
+            }
+        }
+    }
+
     /// Iterates over the keys of the variables.
     pub(crate) fn variable_keys(&self) -> impl Iterator<Item = &Key> {
         let parts: &[TemplatePart] = match self {

@@ -26,6 +26,9 @@ pub struct Record {
     /// The permissions that were decided.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub permissions: Vec<PermissionRecord>,
+    /// True if the request had the weaker check for operations without a reviewed mapping.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub action_only: bool,
     /// The gateway's treatment of the request.
     pub outcome: Outcome,
     /// The HTTP status of the response.

@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, sync::OnceLock};
 
 use tidegate_authn::sigv4::SignatureKind;
 use tidegate_base::UnixMillis;
-use tidegate_policy::catalog;
+use tidegate_policy::{UnknownKeys, catalog};
 
 use crate::{Permission, s3, signature::Signature};
 
@@ -67,6 +67,32 @@ const UPLOAD_KEYS: [&str; 9] = [
 /// The KMS actions whose encryption algorithm defaults to `SYMMETRIC_DEFAULT`.
 const SYMMETRIC_ACTIONS: [&str; 4] =
     ["kms:Decrypt", "kms:Encrypt", "kms:GenerateDataKey*", "kms:ReEncrypt*"];
+
+/// The entry of a permission's context that lists the keys which its mapping failed to determine.
+const UNKNOWN: &str = "tidegate:unknown";
+
+impl Permission {
+    /// Declares that the values of a key are unknown. A final `*` stands for any suffix.
+    pub fn set_unknown(&mut self, key: &str) {
+        self.context.entry(UNKNOWN.to_owned()).or_default().push(key.to_ascii_lowercase());
+    }
+
+    /// Creates a permission on an unknown resource whose ARN starts with `prefix`. It is allowed
+    /// only if it is allowed on every such resource.
+    pub fn on_unknown_resource(action: &str, prefix: &str) -> Self {
+        let mut permission = Self::new(action, format!("{prefix}*"));
+        let own_tags = format!("{}:resourcetag/*", action.split(':').next().unwrap_or_default());
+        for key in [UnknownKeys::RESOURCE, "aws:resourcetag/*", own_tags.as_str()] {
+            permission.set_unknown(key);
+        }
+        permission
+    }
+
+    /// Returns whether this is a permission [on an unknown resource](Self::on_unknown_resource).
+    pub fn has_unknown_resource(&self) -> bool {
+        self.context.get(UNKNOWN).into_iter().flatten().any(|key| key == UnknownKeys::RESOURCE)
+    }
+}
 
 /// Returns whether `pattern`, which can end with `*`, matches `name`, ignoring case.
 fn matches(pattern: &str, name: &str) -> bool {
@@ -195,6 +221,7 @@ impl ConditionKeys {
             unknown.retain(|key| !matches!(&**key, "kms:encryptioncontext:*" | "kms:requestalias"));
         }
         let mut keys = PermissionKeys { context: context.clone(), unknown, inherited: Vec::new() };
+        keys.unknown.extend(keys.context.remove(UNKNOWN).unwrap_or_default());
         let mut set = |key: &str, value: &str| {
             keys.context.entry(key.to_owned()).or_insert_with(|| vec![value.to_owned()]);
         };

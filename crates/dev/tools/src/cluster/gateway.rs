@@ -204,7 +204,12 @@ impl DevGateways {
             let message = "The gateway is not running";
             return vec![Finding::new(Verdict::NotChecked, "search", "", "", message)];
         };
-        server.findings(self.stack_copier.as_deref(), accounts, self.regions()).await
+        let mut all = server.findings(self.stack_copier.as_deref(), accounts, self.regions()).await;
+        all.extend(self.log.lock().action_only().iter().map(|operation| {
+            let message = "The operation was checked by action only, so AWS may deny it";
+            Finding::new(Verdict::NotChecked, "operation", operation, "", message)
+        }));
+        all
     }
 
     /// Returns the functions of `accounts`, and the roles of all stacks.

@@ -109,10 +109,15 @@ pub fn decide_for_gateway(
     }
     let caller = signer.map_or("anonymous", |signer| &*signer.resolved.principal.arn);
     let AuthorizationRequest { action, resource, .. } = request;
+    let keys = worst.missing_keys.join(", ");
+    let subject = match (unknown_keys.includes_resource(), keys.is_empty()) {
+        (true, true) => "the resource, which the gateway cannot determine for this request",
+        (true, false) => "the resource or a condition key that the gateway cannot determine: ",
+        (false, _) => "a condition key that the gateway cannot determine: ",
+    };
     let message = format!(
         "User: {caller} is not authorized to perform: {action} on resource: {resource} because a \
-         policy depends on a condition key that the gateway cannot determine: {}",
-        worst.missing_keys.join(", ")
+         policy depends on {subject}{keys}"
     );
     Ok(GatewayDecision { message: Some(message), ..worst })
 }

@@ -7,6 +7,9 @@ use crate::{
     json::{Json, Located},
 };
 
+const ORIGIN_ACCESS_IDENTITY: &str =
+    "arn:aws:iam::cloudfront:user/CloudFront Origin Access Identity ";
+
 pub(super) fn principals(
     node: Located<'_, '_>,
     grammar: Grammar,
@@ -61,6 +64,10 @@ pub(super) fn principals(
 
 /// Returns `true` if `text` is a valid principal of type `kind`. Partial wildcards are invalid.
 pub fn is_valid_principal(kind: &str, text: &str) -> bool {
+    // No caller has this ARN, so it matches nobody.
+    if let ("AWS", Some(id)) = (kind, text.strip_prefix(ORIGIN_ACCESS_IDENTITY)) {
+        return !id.is_empty() && id.bytes().all(|b| b.is_ascii_alphanumeric());
+    }
     if text.is_empty() || text.contains(['*', '?']) || text.contains(char::is_whitespace) {
         return text == "*" && matches!(kind, "AWS" | "Service");
     }

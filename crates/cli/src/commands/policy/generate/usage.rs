@@ -137,6 +137,8 @@ pub(super) struct Usage {
     access_keys: BTreeMap<String, AccessKey>,
     /// The principal's operations that were rejected without a decision.
     undecided: Names,
+    /// The operations that were checked by action only.
+    action_only: Names,
     has_changed_stacks: bool,
     has_node_records: bool,
     lost_records: u64,
@@ -162,6 +164,7 @@ impl Usage {
             explicitly_denied_actions: Names::default(),
             access_keys: BTreeMap::new(),
             undecided: Names::default(),
+            action_only: Names::default(),
             has_changed_stacks: false,
             has_node_records: false,
             lost_records: 0,
@@ -251,6 +254,9 @@ impl Usage {
                 Outcome::Rejected => continue,
             };
             if is_included {
+                if record.action_only {
+                    self.action_only.insert(&format!("{} {}", record.service, record.operation));
+                }
                 let (action, resource) = (permission.action.clone(), permission.resource.clone());
                 let context = BTreeMap::new();
                 self.observations.record(&Permission { action, resource, context });
@@ -319,6 +325,9 @@ impl Usage {
             }),
             self.undecided.list().map(|operations| {
                 format!("omitted requests whose permissions are not in the log: {operations}")
+            }),
+            self.action_only.list().map(|operations| {
+                format!("checked by action only, so AWS may need other permissions: {operations}")
             }),
             self.has_changed_stacks.then(|| {
                 "omitted the calls that CloudFormation makes for a stack; on AWS, the stack's role \

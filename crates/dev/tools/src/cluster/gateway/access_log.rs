@@ -13,7 +13,7 @@ use std::{
 use serde::Deserialize;
 use tidegate_base::ArnRef;
 use tidegate_files::{Replacement, open_log};
-use tidegate_gateway_protocol::access_log::Record;
+use tidegate_gateway_protocol::access_log::{Outcome, Record};
 
 /// Size at which the older half of the log is discarded.
 pub(super) const DEV_ACCESS_LOG_BYTES_MAX: u64 = 32 << 20;
@@ -28,6 +28,8 @@ pub(super) struct AccessLog {
     lost: u64,
     /// The regions of the resources that successful requests have used.
     regions: BTreeSet<String>,
+    /// The forwarded operations that were checked by action only, as `service:Operation`.
+    action_only: BTreeSet<String>,
 }
 
 /// The only field of a discarded record that still matters.
@@ -41,10 +43,11 @@ impl AccessLog {
     pub(super) fn open(path: PathBuf, bytes_max: u64) -> io::Result<Self> {
         let file = open_log(&path)?;
         let content = fs::read(&path)?;
-        let mut log = Self { path, file, bytes_max, lost: 0, regions: BTreeSet::new() };
+        let (regions, action_only) = (BTreeSet::new(), BTreeSet::new());
+        let mut log = Self { path, file, bytes_max, lost: 0, regions, action_only };
         // The upstream can still have the resources of an earlier run.
         for line in content.split(|byte| *byte == b'\n') {
-            log.note_regions(&serde_json::from_slice(line).unwrap_or_default());
+            log.note(&serde_json::from_slice(line).unwrap_or_default());
         }
         Ok(log)
     }
@@ -54,7 +57,15 @@ impl AccessLog {
         &self.regions
     }
 
-    fn note_regions(&mut self, record: &Record) {
+    /// Returns the forwarded operations that were checked by action only.
+    pub(super) fn action_only(&self) -> &BTreeSet<String> {
+        &self.action_only
+    }
+
+    fn note(&mut self, record: &Record) {
+        if record.action_only && matches!(record.outcome, Outcome::Forwarded | Outcome::AuditOnly) {
+            self.action_only.insert(format!("{}:{}", record.service, record.operation));
+        }
         let is_name = |region: &&str| {
             !region.is_empty() && region.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
         };
@@ -69,12 +80,13 @@ impl AccessLog {
     pub(super) fn clear(&mut self) -> io::Result<()> {
         self.lost = 0;
         self.regions.clear();
+        self.action_only.clear();
         self.file.set_len(0)
     }
 
     /// Appends a record. If that fails, the next record reports it as lost.
     pub(super) fn write(&mut self, record: Record) {
-        self.note_regions(&record);
+        self.note(&record);
         if let Err(error) = self.append(record) {
             self.lost += 1;
             tracing::error!(%error, path = %self.path.display(), "failed to write the access log");
