@@ -97,7 +97,12 @@ impl Observations {
             self.dropped = self.dropped.saturating_add(1);
             return;
         }
-        let pattern = self.pattern(resource);
+        let pattern = match resource.strip_suffix('*') {
+            Some(prefix) if permission.has_unknown_resource() => {
+                Pattern { text: names::escape(prefix) + "*", is_prefix: false }
+            }
+            _ => self.pattern(resource),
+        };
         loop {
             let key = self.pairs.key(action, &pattern);
             if self.pairs.groups.len() < PAIRS_MAX || self.pairs.groups.contains_key(&key) {

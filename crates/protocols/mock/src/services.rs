@@ -39,11 +39,13 @@ mod form;
 mod function_references;
 pub mod inventory;
 pub mod kms;
+mod long_tail;
 mod lookup;
 mod missing_secrets;
 mod names;
 mod parameter_tags;
 mod partiql;
+mod passed_roles;
 mod plan;
 mod policy;
 mod probe;
@@ -58,6 +60,7 @@ mod side_effects;
 mod stack_services;
 mod template;
 mod value;
+mod xml;
 
 use tidegate_gateway_protocol::{
     Error, ErrorKind,

@@ -101,6 +101,10 @@ pub(crate) async fn handle(
                 return Err(failure.error);
             }
             Step::Ready(plan) => {
+                if plan.parsed.is_action_only(&plan.permissions) {
+                    cx.record.action_only = true;
+                    cx.require_development("A check by action only");
+                }
                 let _turn = call.wait_for_policy_changes(&plan).await;
                 if plan.policy_operations.iter().any(|operation| operation.action.writes()) {
                     check_signature(Some(&signature), now())?;
@@ -214,7 +218,9 @@ impl Call<'_> {
         if self.gateway.upstream.profile != Profile::Moto {
             return Ok(());
         }
-        for permission in permissions.iter().filter(|p| p.action == "iam:PassRole") {
+        for permission in
+            permissions.iter().filter(|p| p.action == "iam:PassRole" && !p.has_unknown_resource())
+        {
             // The role usually exists already. If it cannot be created, moto rejects the request.
             self.place().fetch("iam", placeholder_role(&permission.resource)?).await?;
         }

@@ -30,7 +30,8 @@ pub fn is_entity(name: &str) -> bool {
         return UNIQUE_ID_PREFIXES.iter().any(|id| name.starts_with(id));
     };
     match arn.service() {
-        "iam" => arn.resource() != "root",
+        // An origin access identity belongs to no account.
+        "iam" => arn.resource() != "root" && !name.starts_with("arn:aws:iam::cloudfront:"),
         _ => arn.resource().starts_with("assumed-role/"),
     }
 }

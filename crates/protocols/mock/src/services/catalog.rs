@@ -6,7 +6,7 @@ use serde::Deserialize;
 use tidegate_gateway_protocol::Error;
 
 use super::{invalid, quote};
-use Wire::{Ec2, Json, Query, Rest};
+use Wire::{Ec2, Json, Query, Rest, Xml};
 
 const OPERATIONS: &str = include_str!("../../data/operations.jsonl");
 
@@ -21,6 +21,10 @@ pub(super) const DEVELOPMENT: [&str; 7] = [
     "logs",
     "stepfunctions",
 ];
+/// The services whose operations can be checked by action only. None of them may have resource
+/// policies in the registry, as the table of a DynamoDB stream does.
+const LONG_TAIL: &str = "acm athena autoscaling cloudfront cognito-idp ec2 ecr ecs eks elasticache \
+    elbv2 firehose glue kinesis opensearch rds redshift route53 ses sesv2";
 
 /// A protocol, with the values that identify a service in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,18 +36,21 @@ pub(super) enum Wire {
     /// The API version.
     Ec2(&'static str),
     Rest,
+    /// REST with XML bodies, and the API version.
+    Xml(&'static str),
 }
 
 /// A service's name in the data, its name in a signature, and its protocols.
 type Definition = (&'static str, &'static str, &'static [Wire]);
 
-const DEFINITIONS: [Definition; 33] = [
+const DEFINITIONS: [Definition; 35] = [
     ("acm", "acm", &[Json("1.1", "CertificateManager")]),
     ("apigateway", "apigateway", &[Rest]),
     ("apigatewayv2", "apigateway", &[Rest]),
     ("athena", "athena", &[Rest]),
     ("autoscaling", "autoscaling", &[Query("2011-01-01")]),
     ("cloudformation", "cloudformation", &[Query("2010-05-15")]),
+    ("cloudfront", "cloudfront", &[Xml("2020-05-31")]),
     (
         "cloudwatch",
         "monitoring",
@@ -68,6 +75,7 @@ const DEFINITIONS: [Definition; 33] = [
     ("opensearch", "es", &[Rest]),
     ("rds", "rds", &[Query("2014-10-31")]),
     ("redshift", "redshift", &[Query("2012-12-01")]),
+    ("route53", "route53", &[Xml("2013-04-01")]),
     ("secretsmanager", "secretsmanager", &[Json("1.1", "secretsmanager")]),
     ("ses", "ses", &[Query("2010-12-01")]),
     ("sesv2", "ses", &[Rest]),
@@ -103,6 +111,16 @@ impl Service {
             loaded,
         };
         DEFINITIONS.iter().zip(&LOADED).map(service)
+    }
+
+    pub(super) fn is_xml(self) -> bool {
+        matches!(self.wires, [Xml(_)])
+    }
+
+    /// Returns whether an operation can be checked by action only.
+    pub(super) fn is_long_tail(self, operation: &Operation) -> bool {
+        LONG_TAIL.split(' ').any(|name| name == self.name)
+            && (self.name != "ec2" || operation.confidence != "hand")
     }
 
     /// Returns the operations, parsing them on first use. A malformed line is an unknown operation.
@@ -200,6 +218,8 @@ pub struct Services {
     enabled: Vec<&'static str>,
     /// The enabled services that need a cluster in development mode.
     development_only: Vec<&'static str>,
+    /// Whether EC2's unreviewed operations are enabled too.
+    pub(super) has_all: bool,
     /// Whether SNS subscriptions can have HTTP and HTTPS endpoints. The upstream sends requests to
     /// those with its own authority, so a subscriber can reach the upstream's own API.
     pub allow_http_subscriptions: bool,
@@ -210,6 +230,7 @@ impl Default for Services {
         Self {
             enabled: [DEFAULT, DEVELOPMENT].concat(),
             development_only: DEVELOPMENT.to_vec(),
+            has_all: false,
             allow_http_subscriptions: false,
         }
     }
@@ -270,6 +291,7 @@ impl Services {
 
     /// Enables all other known services, for a cluster in development mode.
     pub fn enable_all(&mut self) {
+        self.has_all = true;
         for name in Self::known() {
             if !self.enabled.contains(&name) {
                 self.enabled.push(name);

@@ -72,8 +72,11 @@ pub(super) fn punctuation(prefix: &str) -> &'static str {
 
 /// Checks an ARN that a request supplies in full, as a resource of an action of `service`.
 pub(super) fn check_arn(scope: Scope<'_>, service: &str, text: &str) -> Result<(), Error> {
-    let (scope, kind) =
-        if service == "iam" { (Scope { region: "", ..scope }, "role/") } else { (scope, "") };
+    let (scope, kind) = match service {
+        "iam" => (Scope { region: "", ..scope }, "role/"),
+        "cloudfront" => (Scope { region: "", ..scope }, ""),
+        _ => (scope, ""),
+    };
     let resource = text.strip_prefix(&arn(scope, service, kind));
     let resource = resource.ok_or_else(|| out_of_scope(text))?;
     check(resource, "-_./+=@,:#$")?;

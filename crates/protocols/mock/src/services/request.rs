@@ -5,7 +5,7 @@ use std::io::Read as _;
 use bytes::Bytes;
 use flate2::read::GzDecoder;
 use http::{Method, header::CONTENT_TYPE, request::Parts};
-use tidegate_gateway_protocol::{Error, ErrorKind, syntax::single};
+use tidegate_gateway_protocol::{Error, ErrorKind, Permission, syntax::single};
 
 use super::{
     catalog::{Operation, Service, Services, Wire},
@@ -15,6 +15,7 @@ use super::{
     rest::{self, Route},
     unmapped,
     value::{Map, Value, json_text, require_distinct},
+    xml,
 };
 
 /// The largest accepted request body, in bytes.
@@ -82,10 +83,19 @@ impl Services {
             return parse_json(&services, target, head, body);
         }
         let has_form = services.iter().any(|s| s.wires.iter().any(|w| form_version(*w).is_some()));
-        let rest_services: Vec<Service> =
-            services.iter().copied().filter(|s| s.wires.contains(&Wire::Rest)).collect();
+        let rest_services: Vec<Service> = services
+            .iter()
+            .copied()
+            .filter(|s| s.wires.contains(&Wire::Rest) || s.is_xml())
+            .collect();
         if has_form && (rest_services.is_empty() || head.uri.path() == "/") {
             let request = parse_form(&services, head, query, body)?;
+            if !self.has_all && request.service() == "ec2" && request.is_long_tail() {
+                let name = request.operation();
+                return Err(unmapped(format!(
+                    "{name} has no reviewed mapping; --enable-all-services checks it by action only"
+                )));
+            }
             if !self.allow_http_subscriptions && request.is_http_subscription()? {
                 let message = "HTTP subscriptions make the upstream send requests to any address, \
                      including its own. Start the gateway with --allow-http-subscriptions to \
@@ -94,8 +104,16 @@ impl Services {
             }
             return Ok(request);
         }
-        let (service, operation, route) = rest::parse(&rest_services, head, &query, body)?;
-        let body = if operation.opaque { Value::Map(Map::new()) } else { parse_object(body)? };
+        let (service, operation, mut route) = rest::parse(&rest_services, head, &query, body)?;
+        let body = if operation.opaque {
+            Value::Map(Map::new())
+        } else if service.is_xml() && !body.is_empty() {
+            let (members, document) = xml::parse(body)?;
+            route.payload = rest::Payload::Xml(document.into());
+            members
+        } else {
+            parse_object(body)?
+        };
         rest::check_body(service, operation, &body)?;
         Ok(Request::new(service, operation, body, Encoding::Rest(route)))
     }
@@ -121,18 +139,21 @@ fn decompress(signing_name: &str, head: &Parts, body: &Bytes) -> Result<Bytes, E
 fn form_version(wire: Wire) -> Option<&'static str> {
     match wire {
         Wire::Query(version) | Wire::Ec2(version) => Some(version),
-        Wire::Json(..) | Wire::Rest => None,
+        Wire::Json(..) | Wire::Rest | Wire::Xml(_) => None,
     }
 }
 
 fn find_operation(service: Service, name: &str) -> Result<&'static Operation, Error> {
     let operation = service.operations().iter().find(|operation| operation.name == name);
     let unknown = || unmapped(format!("{} has no known operation {}", service.name, quote(name)));
-    require_mapping(operation.ok_or_else(unknown)?)
+    require_mapping(service, operation.ok_or_else(unknown)?)
 }
 
-pub(super) fn require_mapping(operation: &Operation) -> Result<&Operation, Error> {
-    if operation.confidence == "guess" {
+pub(super) fn require_mapping(
+    service: Service,
+    operation: &Operation,
+) -> Result<&Operation, Error> {
+    if operation.confidence == "guess" && !service.is_long_tail(operation) {
         let name = &operation.name;
         return Err(unmapped(format!("{name} is not in the service authorization reference")));
     }
@@ -258,6 +279,29 @@ impl Request {
         }
     }
 
+    pub(super) fn is_long_tail(&self) -> bool {
+        self.service.is_long_tail(self.operation)
+    }
+
+    /// Returns whether the request's `permissions` are a check by action only, which needs
+    /// development mode.
+    pub fn is_action_only(&self, permissions: &[Permission]) -> bool {
+        self.is_long_tail()
+            && (self.service() == "ec2"
+                || self.service.is_xml()
+                || self.operation.confidence == "guess"
+                || permissions.iter().any(Permission::has_unknown_resource))
+    }
+
+    /// Returns all top-level members, wherever they were sent.
+    pub(super) fn members(&self) -> Result<impl Iterator<Item = (&String, &Value)>, Error> {
+        let outside = match &self.encoding {
+            Encoding::Rest(route) => Some(&route.members),
+            _ => None,
+        };
+        Ok(self.body.map()?.iter().chain(outside.into_iter().flatten()))
+    }
+
     /// Makes the changes that are needed only if the upstream is moto.
     pub fn adapt_to_moto(&mut self) {
         self.is_for_moto = true;
@@ -356,6 +400,7 @@ impl Request {
                 let (content_type, body) = match &route.payload {
                     rest::Payload::Empty => return finish(head, Bytes::new()),
                     rest::Payload::Json => ("application/json", json.to_json().into()),
+                    rest::Payload::Xml(bytes) => ("application/xml", bytes.clone()),
                     rest::Payload::Opaque(bytes) => ("application/octet-stream", bytes.clone()),
                 };
                 finish(head.header(CONTENT_TYPE, content_type), body)

@@ -37,7 +37,7 @@ impl ErrorFormat {
         let fits = |wire: Wire| match wire {
             Wire::Json(..) => has_target,
             Wire::Query(_) | Wire::Ec2(_) => !has_target && !head.uri.path().starts_with("/v2/"),
-            Wire::Rest => !has_target,
+            Wire::Rest | Wire::Xml(_) => !has_target,
         };
         let services = Service::all().filter(|service| service.signing_name == signing_name);
         let wires = services.flat_map(|s| s.wires.iter().map(move |wire| (s, *wire)));
@@ -55,7 +55,7 @@ impl ErrorFormat {
             _ if head.headers.contains_key(cbor::PROTOCOL_HEADER) => Protocol::Cbor,
             Wire::Json(..) if service.wires.len() > 1 => Protocol::QueryCompatible,
             Wire::Json(version, _) => Protocol::Json(version),
-            Wire::Query(version) => Protocol::Query(version),
+            Wire::Query(version) | Wire::Xml(version) => Protocol::Query(version),
             Wire::Ec2(_) => Protocol::Ec2,
             Wire::Rest => Protocol::Rest,
         };
@@ -175,6 +175,8 @@ impl ErrorFormat {
         match (kind, self.service) {
             (ErrorKind::AccessDenied, "sns") => (403, "AuthorizationError"),
             (ErrorKind::InvalidRequest, "sns") => (400, "InvalidParameter"),
+            (ErrorKind::InvalidRequest, "cloudfront") => (400, "InvalidArgument"),
+            (ErrorKind::InvalidRequest, "route53") => (400, "InvalidInput"),
             _ => query_code(kind),
         }
     }

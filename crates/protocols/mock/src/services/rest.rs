@@ -1,4 +1,4 @@
-//! Routes REST-JSON requests by their method, path and query.
+//! Routes REST requests by their method, path and query.
 
 use bytes::Bytes;
 use http::{Method, request::Parts};
@@ -40,6 +40,8 @@ impl Route {
 pub(super) enum Payload {
     Empty,
     Json,
+    /// A rebuilt document.
+    Xml(Bytes),
     /// Bytes that the service does not interpret, such as a function's input.
     Opaque(Bytes),
 }
@@ -99,9 +101,11 @@ pub(super) fn parse(
 ) -> Result<(Service, &'static Operation, Route), Error> {
     // Older SDKs end some paths with a slash.
     let segments = head.uri.path().split_terminator('/').skip(1);
-    // API Gateway's tag operations end with an ARN that contains a path.
+    // These services' tag operations end with an ARN that contains a path.
     let has_arn = ["/tags/", "/v2/tags/"].iter().any(|start| head.uri.path().starts_with(start))
-        && services.iter().all(|service| service.signing_name == "apigateway");
+        && services
+            .iter()
+            .all(|service| matches!(service.signing_name, "apigateway" | "athena" | "eks"));
     let decode = |segment| decode_segment(segment, has_arn);
     let mut path: Vec<String> = segments.map(decode).collect::<Result<_, _>>()?;
     let mut candidates = Vec::new();
@@ -116,7 +120,7 @@ pub(super) fn parse(
         let (method, path) = (&head.method, quote(head.uri.path()));
         return Err(unmapped(format!("no known operation matches {method} {path}")));
     };
-    require_mapping(operation)?;
+    require_mapping(service, operation)?;
     if let ("lambda", "Invoke", [_, _, name, _]) = (service.name, &*operation.name, &mut *path) {
         pin_qualifier(name, query, body)?;
     }

@@ -61,6 +61,14 @@ pub(super) fn check(request: &Request) -> Result<(), Error> {
         ("lambda", _) if request.operation.locations.contains_key("VersionNumber") => {
             check_layer_version(text("VersionNumber")?)?;
         }
+        // moto ignores the type, so a zone could be tagged as a health check, whose ID is a UUID.
+        ("route53", "ChangeTagsForResource" | "ListTagsForResource") => {
+            let id = text("ResourceId")?;
+            let kind = if id.contains('-') { "healthcheck" } else { "hostedzone" };
+            if text("ResourceType")? != kind {
+                return Err(names::ambiguous(id));
+            }
+        }
         ("secretsmanager", "RotateSecret") => {
             check_lambda_type(text("RotationLambdaARN")?, &["function"])?;
         }

@@ -19,7 +19,7 @@ use super::{
 /// The most permissions in one request. A DynamoDB transaction has up to 100 items.
 pub(super) const PERMISSIONS_MAX: usize = 256;
 /// The most bytes of condition keys and values in all permissions of one request.
-const CONTEXT_BYTES_MAX: usize = 1 << 20;
+pub(super) const CONTEXT_BYTES_MAX: usize = 1 << 20;
 
 pub(super) type Context = BTreeMap<String, Vec<String>>;
 
@@ -135,6 +135,9 @@ impl<'a> Evaluator<'a> {
                 return Err(names::out_of_scope(account).into());
             }
         }
+        if self.request.is_long_tail() {
+            return self.unreviewed_permissions();
+        }
         let (mut permissions, mut context_bytes) = (self.partiql_permissions()?, 0);
         for rule in &self.request.operation.rules {
             let Some(excluded) = self.applies(rule)? else { continue };
@@ -170,7 +173,7 @@ impl<'a> Evaluator<'a> {
 
     /// Returns `None` if a rule does not apply. Otherwise, returns the number of list elements
     /// that its condition excludes.
-    fn applies(&self, rule: &Rule) -> Result<Option<usize>, Error> {
+    pub(super) fn applies(&self, rule: &Rule) -> Result<Option<usize>, Error> {
         let Some(when) = &rule.when else { return Ok(Some(0)) };
         let selected = self.request.select(when.trim_start_matches(['?', '!']))?;
         let is_unset = |value: &Value| value.is_empty() || *value == Value::Bool(false);
@@ -296,7 +299,7 @@ impl<'a> Evaluator<'a> {
         Ok(context)
     }
 
-    fn values(&self, source: &str) -> Result<Vec<String>, Stop> {
+    pub(super) fn values(&self, source: &str) -> Result<Vec<String>, Stop> {
         let (reference, mut values) = (Reference::parse(source)?, Vec::new());
         for path in reference.paths.split(',') {
             for value in self.request.values(path)? {
@@ -310,7 +313,12 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Adds one condition key for each tag or other entry.
-    fn add_entries(&self, prefix: &str, path: &str, context: &mut Context) -> Result<(), Error> {
+    pub(super) fn add_entries(
+        &self,
+        prefix: &str,
+        path: &str,
+        context: &mut Context,
+    ) -> Result<(), Error> {
         for map in self.request.values(path)? {
             let entries = map.entries()?;
             // The names of condition keys are not case-sensitive.

@@ -257,9 +257,12 @@ impl Usage {
                 if record.action_only {
                     self.action_only.insert(&format!("{} {}", record.service, record.operation));
                 }
-                let (action, resource) = (permission.action.clone(), permission.resource.clone());
-                let context = BTreeMap::new();
-                self.observations.record(&Permission { action, resource, context });
+                let (action, resource) = (&permission.action, &permission.resource);
+                let prefix = resource.strip_suffix('*').filter(|_| record.action_only);
+                self.observations.record(&match prefix {
+                    Some(prefix) => Permission::on_unknown_resource(action, prefix),
+                    None => Permission::new(action, resource),
+                });
                 if permission.effect == Effect::ExplicitDeny {
                     self.explicitly_denied_actions.insert(&permission.action);
                 }
