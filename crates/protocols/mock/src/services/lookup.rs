@@ -10,7 +10,7 @@ use tidegate_gateway_protocol::{Error, ErrorKind};
 
 use super::{
     invalid,
-    probe::sns_request,
+    probe::{query_request, sns_request},
     request::{json_call, json_request},
     rewrite::{child_text, parse_xml},
     unmapped,
@@ -46,6 +46,8 @@ pub(super) enum Subject {
     Subscriptions { topic: String, token: Option<String> },
     /// The attributes of the subscription with this ARN.
     Subscription(String),
+    /// The response to an EC2 operation with these parameters, as returned by [`flatten`].
+    Ec2(&'static str, Vec<(&'static str, String)>),
 }
 
 /// The result of a look-up. The empty key maps to the ARN or to the table's partition key, and an
@@ -82,6 +84,10 @@ impl Subject {
             Self::Subscription(arn) => {
                 sns_request("GetSubscriptionAttributes", &[("SubscriptionArn", arn.as_str())])
             }
+            Self::Ec2(operation, parameters) => {
+                let pairs: Vec<_> = parameters.iter().map(|(k, v)| (*k, v.as_str())).collect();
+                query_request(operation, "2016-11-15", &pairs)
+            }
             Self::Secret(id) => {
                 json_call("secretsmanager", "DescribeSecret", &json!({ "SecretId": id }))
             }
@@ -101,6 +107,7 @@ impl Subject {
             Self::Subscriptions { topic: arn, .. } | Self::Subscription(arn) => {
                 return Error::service(404, "NotFound", format!("{arn} does not exist"));
             }
+            Self::Ec2(..) => ("InvalidID", "The resource does not exist".into()),
             Self::Secret(_) => (
                 "ResourceNotFoundException",
                 "Secrets Manager can't find the specified secret.".into(),
@@ -122,7 +129,10 @@ impl Subject {
             return self.parse(body).map_err(|_| unknown());
         }
         let is_for_sns = matches!(self, Self::Subscriptions { .. } | Self::Subscription(_));
-        if status == StatusCode::NOT_FOUND && is_for_sns {
+        let is_missing_in_ec2 = matches!(self, Self::Ec2(..))
+            && flatten(body)
+                .is_ok_and(|f| f.get("Errors.Error.Code").is_some_and(|c| c.contains("NotFound")));
+        if (status == StatusCode::NOT_FOUND && is_for_sns) || is_missing_in_ec2 {
             return Err(self.not_found());
         }
         let code = error_code(body).filter(|_| status.is_client_error()).ok_or_else(unknown)?;
@@ -139,6 +149,7 @@ impl Subject {
         let body = || Value::parse(bytes);
         let arn = match self {
             Self::Subscriptions { .. } | Self::Subscription(_) => return subscriptions(bytes),
+            Self::Ec2(..) => return flatten(bytes),
             Self::KeyRegions(_) => return key_regions(body()?.required("KeyMetadata")?),
             Self::KeyAliases(_) => return aliases(&body()?),
             Self::Table(_) => return partition_keys(body()?.required("Table")?),
@@ -150,6 +161,26 @@ impl Subject {
         };
         Ok([(String::new(), arn.text()?.to_owned())].into())
     }
+}
+
+/// Maps the path of each text in an EC2 response to that text, as in `subnetSet.1.vpcId`.
+fn flatten(body: &[u8]) -> Result<Found, Error> {
+    let (document, mut found) = (parse_xml(body)?, Found::new());
+    let mut pending = vec![(String::new(), document.root_element())];
+    while let Some((prefix, parent)) = pending.pop() {
+        for (index, node) in parent.children().filter(Node::is_element).enumerate() {
+            let path = match node.tag_name().name() {
+                "item" => format!("{prefix}{}", index + 1),
+                name => format!("{prefix}{name}"),
+            };
+            if node.first_element_child().is_some() {
+                pending.push((format!("{path}."), node));
+            } else if let Some(text) = node.text() {
+                found.insert(path, text.to_owned());
+            }
+        }
+    }
+    Ok(found)
 }
 
 pub(super) fn key_error(code: &'static str) -> Error {
