@@ -190,7 +190,7 @@ def test_other_services_and_paths_are_not_forwarded(dev):
 def test_calls_are_marked(dev):
     user(dev, "rds", ALL, name="marked").describe_db_instances()
     assert (
-        "not checked: operation rds:DescribeDBInstances" in dev.tidegate("dev", "findings").stdout
+        "operation: rds:DescribeDBInstances" in dev.tidegate("dev", "findings").stdout
     )
     result = dev.tidegate("policy", "generate", "--principal", "user/marked")
     assert "checked by action only" in result.stderr

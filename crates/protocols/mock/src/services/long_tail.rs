@@ -57,7 +57,7 @@ impl Evaluator<'_> {
             // moto splits such a text without checking that it starts with `arn`.
             Value::String(text) => match *text.splitn(6, ':').collect::<Vec<_>>() {
                 [_, _, service, region, account, _]
-                    if service != "iam" && is_account_id(account) =>
+                    if (service, region) != ("iam", "") && is_account_id(account) =>
                 {
                     let is_local = service != self.request.service.signing_name
                         || ["", self.scope.region].contains(&region);
@@ -139,7 +139,13 @@ impl Evaluator<'_> {
             let context = &mut permission.context;
             let result = match key.strip_suffix('*') {
                 Some(prefix) => self.add_entries(prefix, source, context).map_err(Stop::Error),
-                None => self.values(source).map(|values| {
+                None => self.values(source).map(|mut values| {
+                    // The key is an ARN, but moto accepts any text that ends with the name.
+                    if key == "ecs:cluster" {
+                        let name = values.first().and_then(|text| text.rsplit('/').next());
+                        let resource = format!("cluster/{}", name.unwrap_or("default"));
+                        values = vec![names::arn(self.scope, "ecs", &resource)];
+                    }
                     context.extend((!values.is_empty()).then(|| (key.clone(), values)));
                 }),
             };

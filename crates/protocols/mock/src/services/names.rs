@@ -61,6 +61,8 @@ pub(super) fn punctuation(prefix: &str) -> &'static str {
     match service_of(prefix).unwrap_or_default() {
         "dynamodb" | "lambda" | "sns" | "sqs" => "-_.",
         "s3" if prefix.ends_with(':') => "-.",
+        // moto ignores everything up to the last slash.
+        "ecs" => "-_.:",
         "kms" => "-_/",
         "apigateway" => "-_./+@$*()",
         // moto ignores everything up to the last slash in the name of an event bus.
