@@ -37,6 +37,7 @@ mod dynamodb;
 mod expression;
 mod form;
 mod function_references;
+mod instance_profiles;
 pub mod inventory;
 pub mod kms;
 mod long_tail;

@@ -31,6 +31,7 @@ pub(super) enum Conversion {
     Name,
     Parameter,
     Path,
+    Profile,
     Qualifier,
     Queue,
     Secret,
@@ -43,7 +44,7 @@ pub(super) enum Conversion {
 impl Conversion {
     /// Returns whether the result is a complete, checked resource, which replaces the template.
     pub(super) fn returns_resource(self) -> bool {
-        matches!(self, Self::Ciphertext | Self::Key | Self::KeyId | Self::Secret)
+        matches!(self, Self::Ciphertext | Self::Key | Self::KeyId | Self::Profile | Self::Secret)
     }
 
     pub(super) fn parse(name: &str) -> Result<Self, Error> {
@@ -108,7 +109,8 @@ impl<'a> Evaluator<'a> {
         member: &str,
         value: &Value,
     ) -> Result<Option<String>, Stop> {
-        let (scope, text) = (self.scope, value.scalar()?);
+        let text = if conversion == Conversion::Profile { "" } else { value.scalar()? };
+        let scope = self.scope;
         let converted = match conversion {
             Conversion::Bool => {
                 // The JSON string "false" is true in a dynamically typed upstream.
@@ -143,6 +145,7 @@ impl<'a> Evaluator<'a> {
                 arn
             }
             Conversion::Function => names::function(scope, text, None)?,
+            Conversion::Profile => self.instance_profile(value)?,
             Conversion::Queue => names::queue(scope, text)?.to_owned(),
             Conversion::Topic => {
                 let (topic, id) = text.rsplit_once(':').ok_or_else(|| names::ambiguous(text))?;
