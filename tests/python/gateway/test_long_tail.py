@@ -183,15 +183,15 @@ def test_other_services_and_paths_are_not_forwarded(dev):
     ]:
         request = AWSRequest("POST", dev.endpoint("n1")["gateway"] + path, data=body)
         SigV4Auth(Credentials(*dev.keys), service, "us-east-1").add_auth(request)
-        response = requests.post(request.url, body, headers=dict(request.headers))
+        response = requests.post(
+            request.url, body, headers=dict(request.headers), verify=dev.profile["ca"]
+        )
         assert message in response.text, path
 
 
 def test_calls_are_marked(dev):
     user(dev, "rds", ALL, name="marked").describe_db_instances()
-    assert (
-        "operation: rds:DescribeDBInstances" in dev.tidegate("dev", "findings").stdout
-    )
+    assert "operation: rds:DescribeDBInstances" in dev.tidegate("dev", "findings").stdout
     result = dev.tidegate("policy", "generate", "--principal", "user/marked")
     assert "checked by action only" in result.stderr
     user(dev, "rds", *json.loads(result.stdout)["Statement"]).describe_db_instances()
