@@ -195,3 +195,24 @@ def test_calls_are_marked(dev):
     result = dev.tidegate("policy", "generate", "--principal", "user/marked")
     assert "checked by action only" in result.stderr
     user(dev, "rds", *json.loads(result.stdout)["Statement"]).describe_db_instances()
+
+
+def test_names_and_arns_are_interchangeable(dev):
+    ecs, containers = user(dev, "ecs", ALL), [{"name": "a", "image": "a", "memory": 1}]
+    cluster = ecs.create_cluster(clusterName="web")["cluster"]["clusterArn"]
+    ecs.register_task_definition(family="web", containerDefinitions=containers)
+    ecs.create_service(cluster=cluster, serviceName="web", taskDefinition="web:1", desiredCount=0)
+    ecs = user(dev, "ecs", ALL, DENY | {"Condition": {"ArnEquals": {"ecs:cluster": cluster}}})
+    with denied("explicit deny"):
+        ecs.delete_service(cluster="x/web", service="web")
+
+
+def test_unreviewed_ec2_operations(dev):
+    tags = [{"ResourceType": "transit-gateway", "Tags": [{"Key": "a", "Value": "b"}]}]
+    ec2 = user(dev, "ec2", {"Action": "ec2:*"})
+    ec2.create_transit_gateway(TagSpecifications=tags)
+    with denied("iam:PassRole"):
+        ec2.import_image(RoleName="admin")
+    ec2 = user(dev, "ec2", {"Action": "ec2:CreateTransitGateway"})
+    with denied("ec2:CreateTags"):
+        ec2.create_transit_gateway(TagSpecifications=tags)

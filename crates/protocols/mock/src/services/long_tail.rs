@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use tidegate_gateway_protocol::{Error, Permission, Scope};
-use tidegate_policy::catalog;
+use tidegate_policy::catalog::{self, ValueType};
 
 use super::{
     accounts::is_account_id,
@@ -121,6 +121,8 @@ impl Evaluator<'_> {
                 prefixes.insert(prefix);
             }
         }
+        // No request acts on AWS's own resources, such as EKS's access policies.
+        prefixes.retain(|prefix| prefix.split(':').nth(4) != Some("aws"));
         let on_prefixes = prefixes.iter().map(|p| Permission::on_unknown_resource(action, p));
         let may_have_none = known.is_none() || prefixes.is_empty();
         on_prefixes.chain(may_have_none.then(|| Permission::new(action, "*"))).collect()
@@ -152,6 +154,14 @@ impl Evaluator<'_> {
             match result {
                 Err(Stop::Error(_)) => permission.set_unknown(key),
                 result => result?,
+            }
+            // AWS would resolve a name to the ARN that the key needs.
+            let mut values = permission.context.get(key).into_iter().flatten();
+            if values.any(|value| !value.starts_with("arn:"))
+                && catalog::condition_key(key).is_some_and(|k| k.value_type == ValueType::Arn)
+            {
+                permission.context.remove(key);
+                permission.set_unknown(key);
             }
         }
         add_distinct(all, permission);

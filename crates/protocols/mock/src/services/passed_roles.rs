@@ -55,7 +55,7 @@ impl Evaluator<'_> {
                 return items.iter().try_for_each(|item| self.find_roles(name, item, found));
             }
             Value::Map(_) | Value::String(_) if is_profile => {
-                passed_to(self.pass_any_role(), Some("ec2"))
+                passed_to(Permission::new(PASS_ROLE, self.instance_profile(value)?), Some("ec2"))
             }
             Value::Map(_) | Value::String(_) if self.supplies_profile(name) => {
                 passed_to(self.pass_any_role(), Some("ec2"))

@@ -130,10 +130,14 @@ impl<'a> Evaluator<'a> {
     /// Returns the permissions in the order of the operation's rules. There is at least one.
     pub(super) fn permissions(&self) -> Result<Vec<Permission>, Stop> {
         // These members select another account's resource by its name alone.
-        for member in ["QueueOwnerAWSAccountId", "registryId", "CatalogId"] {
-            if let Some(account) = self.request.text(member)?.filter(|a| *a != self.scope.account) {
-                return Err(names::out_of_scope(account).into());
-            }
+        let member = match self.request.service() {
+            "ecr" => "registryId",
+            "glue" if self.request.body.map()?.contains_key("CatalogID") => "CatalogID",
+            "glue" => "CatalogId",
+            _ => "QueueOwnerAWSAccountId",
+        };
+        if let Some(account) = self.request.text(member)?.filter(|a| *a != self.scope.account) {
+            return Err(names::out_of_scope(account).into());
         }
         if self.request.is_long_tail() {
             return self.unreviewed_permissions();
