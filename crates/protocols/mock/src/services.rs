@@ -41,6 +41,7 @@ mod instance_profiles;
 pub mod inventory;
 pub mod kms;
 mod long_tail;
+mod launch;
 mod lookup;
 mod missing_secrets;
 mod names;

@@ -171,11 +171,12 @@ fn flatten(body: &[u8]) -> Result<Found, Error> {
         for (index, node) in parent.children().filter(Node::is_element).enumerate() {
             let path = match node.tag_name().name() {
                 "item" => format!("{prefix}{}", index + 1),
+                "groupId" if prefix.ends_with("groupSet.") => format!("{prefix}{}", index + 1),
                 name => format!("{prefix}{name}"),
             };
             if node.first_element_child().is_some() {
                 pending.push((format!("{path}."), node));
-            } else if let Some(text) = node.text() {
+            } else if let Some(text) = node.text().or(path.ends_with(".noDevice").then_some("")) {
                 found.insert(path, text.to_owned());
             }
         }

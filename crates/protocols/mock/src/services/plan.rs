@@ -9,11 +9,12 @@ use tidegate_gateway_protocol::{Error, Permission, Scope};
 use super::{
     attributes, aws_owned,
     convert::{Evaluator, bind_encryption_contexts},
+    launch,
     lookup::{Found, Stop, Subject},
     missing_secrets::MissingSecrets,
     policy::{self, PolicyOperation},
     redaction,
-    request::Request,
+    request::{Encoding, Request},
     restrictions, unmapped,
     value::Value,
 };
@@ -144,8 +145,9 @@ fn step(
         failure: RefCell::default(),
         pinned: RefCell::default(),
     };
-    let result = evaluator
-        .permissions()
+    let is_launch = (request.service(), request.operation()) == ("ec2", "RunInstances");
+    let result = if is_launch { launch::permissions(&evaluator) } else { evaluator.permissions() };
+    let result = result
         .and_then(|permissions| Ok((policy::classify(&evaluator, &permissions)?, permissions)));
     let (mut pinned, failure) = (evaluator.pinned.into_inner(), evaluator.failure.into_inner());
     match result {
@@ -157,7 +159,10 @@ fn step(
             let parameters = redaction::parameters(&request, &permissions)?;
             let policy = request.operation.policy.as_ref().and_then(|rule| rule.member.as_deref());
             let binds_contexts = request.binds_encryption_contexts();
-            if let Value::Map(members) = &mut request.body {
+            if is_launch {
+                request.body = Value::Map(pinned);
+                request.encoding = Encoding::Form(launch::flatten("", &request.body));
+            } else if let Value::Map(members) = &mut request.body {
                 members.extend(pinned);
                 if binds_contexts {
                     bind_encryption_contexts(members);
