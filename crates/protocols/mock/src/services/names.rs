@@ -7,6 +7,9 @@ use super::{invalid, quote, unmapped};
 use crate::references::service_of;
 
 const IDENTIFIER_BYTES_MAX: usize = 2048;
+/// The types of RDS resources that moto finds by an identifier in any case.
+const LOWERCASE_RDS_TYPES: &str =
+    "cluster cluster-pg cluster-snapshot db deployment global-cluster og pg snapshot subgrp";
 
 pub(super) fn ambiguous(text: &str) -> Error {
     invalid(format!("The resource identifier {} is malformed or ambiguous", quote(text)))
@@ -95,6 +98,22 @@ pub(super) fn check_arn(scope: Scope<'_>, service: &str, text: &str) -> Result<(
         _ => true,
     };
     if is_valid { Ok(()) } else { Err(ambiguous(text)) }
+}
+
+/// Converts an RDS ARN to lowercase if its type's identifiers are not case-sensitive.
+pub(super) fn fold_rds_case(arn: &mut String) -> Result<(), Error> {
+    let lower = arn.to_ascii_lowercase();
+    let resource = ArnRef::parse(&lower).and_then(|parsed| parsed.resource.split_once(':'));
+    let Some((kind, name)) = resource else { return Ok(()) };
+    // moto also finds a resource by its ARN in capitals, or by the last field of any ARN.
+    let has_fields = name.contains(':') && !matches!(kind, "cluster-snapshot" | "og" | "snapshot");
+    if has_fields || name.contains("arn:") {
+        return Err(ambiguous(arn));
+    }
+    if LOWERCASE_RDS_TYPES.split(' ').any(|known| known == kind) {
+        *arn = lower;
+    }
+    Ok(())
 }
 
 /// Returns the name in a queue URL of the form `SCHEME://HOST/ACCOUNT/NAME`.

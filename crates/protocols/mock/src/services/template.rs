@@ -179,8 +179,15 @@ impl<'a> Evaluator<'a> {
     /// that its condition excludes.
     pub(super) fn applies(&self, rule: &Rule) -> Result<Option<usize>, Error> {
         let Some(when) = &rule.when else { return Ok(Some(0)) };
-        let selected = self.request.select(when.trim_start_matches(['?', '!']))?;
-        let is_unset = |value: &Value| value.is_empty() || *value == Value::Bool(false);
+        let reference = Reference::parse(when.trim_start_matches(['?', '!']))?;
+        let selected = self.request.select(reference.paths)?;
+        let is_unset = |value: &Value| match value {
+            // The Query protocol has only strings, and `false` can also be a name.
+            Value::String(text) if reference.conversion == Some(Conversion::Bool) => {
+                text == "false"
+            }
+            _ => value.is_empty() || *value == Value::Bool(false),
+        };
         let is_absent = |s: &&Selected<'_>| s.value.as_deref().is_none_or(is_unset);
         let absent = selected.iter().filter(is_absent).count();
         Ok(match (when.starts_with('?'), absent < selected.len()) {
@@ -222,6 +229,9 @@ impl<'a> Evaluator<'a> {
                 }
             }
             resources = next;
+        }
+        if service == "rds" {
+            resources.iter_mut().try_for_each(|found| names::fold_rds_case(&mut found.arn))?;
         }
         Ok(resources)
     }
