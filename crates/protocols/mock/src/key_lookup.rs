@@ -13,7 +13,7 @@ use tidegate_gateway_protocol::{
     condition_keys::{Values, tags},
 };
 
-use crate::services::{add_token, json_text};
+use crate::services::{Property, add_token, json_text};
 
 /// The most requests for one look-up. A resource has up to 50 tags, and a page at least 10.
 const PAGES_MAX: usize = 8;
@@ -49,6 +49,7 @@ enum Subject {
     Tags(String),
     /// The path of an API Gateway resource, and optionally that of a stage that overrides its tags.
     ApiTags(Vec<String>),
+    Ec2(Property),
     KeyAliases,
     KeyMetadata,
 }
@@ -103,12 +104,18 @@ impl KeyLookup {
         if !permission.has_resource() && (is_tag || is_metadata || pattern == ALIASES) {
             return with(Subject::Nothing, "", LookupTarget::default());
         }
+        let is_ec2 = ArnRef::parse(arn)?.service == "ec2";
+        let property = if is_ec2 { Some(Property::new(permission, pattern)?) } else { None };
+        let arn = property.as_ref().map_or(arn, |property| property.arn.as_str());
         let ArnRef { service, region, account, resource, .. } = ArnRef::parse(arn)?;
         let target = LookupTarget {
             service: if service == "cloudwatch" { "monitoring" } else { service }.to_owned(),
             region: region.to_owned(),
             account: account.to_owned(),
         };
+        if let Some(property) = &property {
+            return with(Subject::Ec2(property.clone()), "", target);
+        }
         if service == "kms" && (is_tag || is_metadata || pattern == ALIASES) {
             let subject = match resource.strip_prefix("key/") {
                 None => Subject::Nothing,
@@ -147,7 +154,7 @@ impl KeyLookup {
     /// Sets the account of a resource whose ARN has none, which is then the caller's.
     #[must_use]
     pub fn for_caller(mut self, account: &str) -> Self {
-        if matches!(self.subject, Subject::ApiTags(_)) {
+        if matches!(self.subject, Subject::ApiTags(_) | Subject::Ec2(_)) {
             account.clone_into(&mut self.target.account);
         }
         self
@@ -177,6 +184,9 @@ impl KeyLookup {
         let escaped = utf8_percent_encode(arn, URI_RESERVED);
         Some(match (&self.subject, self.target.service.as_str()) {
             (Subject::Nothing, _) => return None,
+            (Subject::Ec2(property), _) => http::Request::post("/")
+                .header("content-type", "application/x-www-form-urlencoded")
+                .body(Bytes::from(property.form())),
             (Subject::ApiTags(paths), _) => {
                 http::Request::get(paths.get(self.pages)?).body(Bytes::new())
             }
@@ -230,6 +240,10 @@ impl KeyLookup {
     }
 
     fn read(&mut self, status: StatusCode, body: &[u8]) -> Option<Progress> {
+        if let Subject::Ec2(property) = &self.subject {
+            self.values = Some(property.read(&self.target.account, status, body)?);
+            return Some(Progress::Done);
+        }
         let service = self.target.service.as_str();
         let text = str::from_utf8(body).ok()?;
         let json: Value = serde_json::from_str(text).unwrap_or_default();

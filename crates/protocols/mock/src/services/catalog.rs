@@ -12,11 +12,12 @@ const OPERATIONS: &str = include_str!("../../data/operations.jsonl");
 
 const DEFAULT: [&str; 7] = ["dynamodb", "kms", "lambda", "secretsmanager", "sns", "sqs", "ssm"];
 /// The services that are also enabled by default, but only on a cluster in development mode.
-pub(super) const DEVELOPMENT: [&str; 7] = [
+pub(super) const DEVELOPMENT: [&str; 8] = [
     "apigateway",
     "apigatewayv2",
     "cloudformation",
     "cloudwatch",
+    "ec2",
     "events",
     "logs",
     "stepfunctions",
@@ -228,7 +229,7 @@ pub struct Services {
 impl Default for Services {
     fn default() -> Self {
         Self {
-            enabled: [DEFAULT, DEVELOPMENT].concat(),
+            enabled: DEFAULT.into_iter().chain(DEVELOPMENT).collect(),
             development_only: DEVELOPMENT.to_vec(),
             has_all: false,
             allow_http_subscriptions: false,
@@ -270,13 +271,19 @@ impl Services {
                 if rule.action.starts_with("apigateway:") && !operation.opaque {
                     keys.extend(["aws:RequestTag/*", "aws:TagKeys"].map(str::to_owned));
                 }
+                // These permissions declare their own unknown keys, which depend on the resource.
+                if rule.service() == "ec2" && operation.confidence == "hand" {
+                    keys = vec!["*".to_owned()];
+                    all.push((operation.name.as_str(), "ec2:CreateTags", keys.clone()));
+                }
                 all.push((operation.name.as_str(), rule.action.as_str(), keys));
             }
         }
         all
     }
 
-    /// Enables a service on any cluster. Only the default services' mappings have been reviewed.
+    /// Enables a service on any cluster, except that EC2 always needs development mode.
+    /// Only the default services' mappings have been reviewed.
     pub fn enable(&mut self, name: &str) -> Result<(), Error> {
         let Some(name) = Self::known().find(|known| *known == name) else {
             let known = Self::known().collect::<Vec<_>>().join(", ");
@@ -285,7 +292,7 @@ impl Services {
         if !self.enabled.contains(&name) {
             self.enabled.push(name);
         }
-        self.development_only.retain(|other| *other != name);
+        self.development_only.retain(|other| *other != name || name == "ec2");
         Ok(())
     }
 

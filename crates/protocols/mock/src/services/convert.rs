@@ -22,6 +22,7 @@ pub(super) enum Conversion {
     Bool,
     Bus,
     Ciphertext,
+    Ec2,
     Function,
     IfAlias,
     Key,
@@ -122,7 +123,7 @@ impl<'a> Evaluator<'a> {
                 text.to_owned()
             }
             Conversion::Name if text.contains(':') => return Err(names::ambiguous(text).into()),
-            Conversion::Name => text.to_owned(),
+            Conversion::Ec2 | Conversion::Name => text.to_owned(),
             Conversion::Alias => {
                 let name = text.strip_prefix("alias/").ok_or_else(|| names::ambiguous(text))?;
                 names::check(name, "-_/")?.to_owned()

@@ -148,6 +148,7 @@ fn step(
     let is_launch = (request.service(), request.operation()) == ("ec2", "RunInstances");
     let result = if is_launch { launch::permissions(&evaluator) } else { evaluator.permissions() };
     let result = result
+        .and_then(|permissions| evaluator.complete_ec2(permissions))
         .and_then(|permissions| Ok((policy::classify(&evaluator, &permissions)?, permissions)));
     let (mut pinned, failure) = (evaluator.pinned.into_inner(), evaluator.failure.into_inner());
     match result {

@@ -4,7 +4,7 @@ use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::Error;
 
 use super::{
-    aws_owned, invalid,
+    aws_owned, ec2, invalid,
     kms::AWS_ALIAS,
     names,
     request::{Encoding, Request},
@@ -21,6 +21,7 @@ pub(super) fn check(request: &Request) -> Result<(), Error> {
     let text = |member| request.text(member).map(Option::unwrap_or_default);
     check_tags(request)?;
     match (request.service(), request.operation()) {
+        ("ec2", _) => ec2::check(request)?,
         ("kms", "CreateKey")
             if request
                 .member("KeySpec")?

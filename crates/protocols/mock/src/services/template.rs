@@ -253,8 +253,13 @@ impl<'a> Evaluator<'a> {
                     absent += usize::from(path.contains("[]."));
                     continue;
                 };
-                if resources.len() == PERMISSIONS_MAX {
+                if resources.len() >= PERMISSIONS_MAX {
                     return Err(too_many().into());
+                }
+                if reference.conversion == Some(Conversion::Ec2) {
+                    let arns = self.ec2_resources(prefix, path, value.text()?)?;
+                    resources.extend(arns.into_iter().map(|arn| Resource { arn, element }));
+                    continue;
                 }
                 let text = match reference.conversion {
                     Some(conversion) => {

@@ -222,7 +222,7 @@ fn only_a_service_that_is_enabled_by_name_works_outside_development_mode() {
     services.enable("logs").unwrap();
     assert_eq!(services.enabled().len(), Services::known().count());
     for (name, expected) in
-        [("sqs", false), ("ec2", false), ("logs", false), ("events", true), ("kinesis", true)]
+        [("sqs", false), ("ec2", true), ("logs", false), ("events", true), ("kinesis", true)]
     {
         assert_eq!(services.requires_development(name), expected, "{name}");
     }

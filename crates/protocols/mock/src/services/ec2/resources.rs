@@ -1,0 +1,155 @@
+//! Converts EC2's IDs, names, addresses and associations to the ARNs that they stand for.
+
+use tidegate_gateway_protocol::{Error, Scope};
+
+use crate::services::{
+    convert::Evaluator,
+    lookup::{Found, Stop, Subject},
+    names, quote, unmapped,
+};
+
+/// The prefixes of IDs, with the resource types in ARNs.
+const TYPES: &str = "acl:network-acl ami:image cagw:carrier-gateway cgw:customer-gateway \
+    dopt:dhcp-options eigw:egress-only-internet-gateway eipalloc:elastic-ip eni:network-interface \
+    fl:vpc-flow-log h:dedicated-host i:instance igw:internet-gateway lt:launch-template \
+    nat:natgateway pcx:vpc-peering-connection pl:prefix-list rtb:route-table \
+    scr:subnet-cidr-reservation sg:security-group sgr:security-group-rule \
+    sir:spot-instances-request snap:snapshot subnet:subnet tgw:transit-gateway \
+    tgw-attach:transit-gateway-attachment tgw-rtb:transit-gateway-route-table vgw:vpn-gateway \
+    vol:volume vpc:vpc vpce:vpc-endpoint vpce-svc:vpc-endpoint-service vpn:vpn-connection";
+
+/// The members that identify resources indirectly. Each row has the type in the template, the
+/// member, the error if nothing matches, the operation that lists the candidates, the fields that
+/// can have the member's value, and the fields with the IDs of the resources.
+const LINKS: [&str; 15] = [
+    "elastic-ip AssociationId InvalidAssociationID.NotFound DescribeAddresses associationId \
+     allocationId,networkInterfaceId",
+    "elastic-ip PublicIp InvalidAddress.NotFound DescribeAddresses publicIp \
+     allocationId,networkInterfaceId",
+    "instance AssociationId InvalidAssociationID.NotFound DescribeIamInstanceProfileAssociations \
+     associationId instanceId",
+    "instance VolumeId InvalidVolume.NotFound DescribeVolumes volumeId \
+     volumeId,attachmentSet.instanceId",
+    "key-pair KeyPairId InvalidKeyPair.NotFound DescribeKeyPairs keyPairId keyName",
+    "launch-template LaunchTemplateName InvalidLaunchTemplateName.NotFoundException \
+     DescribeLaunchTemplates launchTemplateName launchTemplateId",
+    "network-acl AssociationId InvalidAssociationID.NotFound DescribeNetworkAcls \
+     associationSet.networkAclAssociationId associationSet.subnetId",
+    "network-interface AttachmentId InvalidAttachmentID.NotFound DescribeNetworkInterfaces \
+     attachment.attachmentId networkInterfaceId,attachment.instanceId",
+    "route-table AssociationId InvalidAssociationID.NotFound DescribeRouteTables \
+     associationSet.routeTableAssociationId \
+     routeTableId,associationSet.subnetId,associationSet.gatewayId",
+    "security-group GroupName InvalidGroup.NotFound DescribeSecurityGroups groupName groupId",
+    "subnet AssociationId InvalidSubnetCidrBlockAssociationID.NotFound DescribeSubnets \
+     ipv6CidrBlockAssociationSet.associationId subnetId",
+    "volume InstanceId InvalidInstanceID.NotFound DescribeVolumes attachmentSet.instanceId \
+     volumeId",
+    "vpc AssociationId InvalidVpcCidrBlockAssociationID.NotFound DescribeVpcs \
+     cidrBlockAssociationSet.associationId,ipv6CidrBlockAssociationSet.associationId vpcId",
+    "vpc IsDefault VPCIdNotSpecified DescribeVpcs isDefault vpcId",
+    "vpc VpcPeeringConnectionId InvalidVpcPeeringConnectionID.NotFound \
+     DescribeVpcPeeringConnections vpcPeeringConnectionId accepterVpcInfo.vpcId",
+];
+
+fn type_of(id: &str) -> Option<&'static str> {
+    let prefix = names::check(id, "-").ok()?.rsplit_once('-')?.0;
+    TYPES.split(' ').find_map(|entry| entry.strip_prefix(prefix)?.strip_prefix(':'))
+}
+
+pub(in crate::services) fn arn(scope: Scope<'_>, kind: &str, id: &str) -> String {
+    let account = if matches!(kind, "image" | "snapshot") { "" } else { scope.account };
+    names::arn(Scope { account, ..scope }, "ec2", &format!("{kind}/{id}"))
+}
+
+/// Returns the resource type and the ID in an ARN. Both are empty for `*`.
+pub(super) fn split(arn: &str) -> (&str, &str) {
+    arn.splitn(6, ':').nth(5).and_then(|resource| resource.split_once('/')).unwrap_or_default()
+}
+
+/// Returns the values of comma-separated fields in a listing, each with its list indexes.
+pub(super) fn fields<'a>(found: &'a Found, wanted: &str) -> Vec<(Vec<&'a str>, &'a str)> {
+    let mut values = Vec::new();
+    for (path, value) in found {
+        let segments = path.split('.').skip(1).filter(|segment| *segment != "instancesSet");
+        let (indexes, words): (Vec<&str>, Vec<&str>) =
+            segments.partition(|segment| segment.parse::<usize>().is_ok());
+        if wanted.split(',').any(|field| field.split('.').eq(words.iter().copied())) {
+            values.push((indexes, value.as_str()));
+        }
+    }
+    values
+}
+
+impl Evaluator<'_> {
+    /// Returns the ARNs that the value of a member stands for. `prefix` is the start of an ARN with
+    /// the expected type, or empty if an ID can have any type.
+    pub(in crate::services) fn ec2_resources(
+        &self,
+        prefix: &str,
+        path: &str,
+        text: &str,
+    ) -> Result<Vec<String>, Stop> {
+        let (kind, member) = match split(prefix).0 {
+            "" if text.starts_with("key-") => ("key-pair", "KeyPairId"),
+            kind => (kind, path.rsplit('.').next().unwrap_or(path)),
+        };
+        if let Some(arns) = self.follow_link(kind, member, text)? {
+            return Ok(arns);
+        }
+        let is_name = matches!(kind, "key-pair" | "placement-group");
+        names::check(text, if is_name { "-_./+=@,:#$() " } else { "-_" })?;
+        if kind.is_empty() {
+            let unknown = || unmapped(format!("the type of {} is not known", quote(text)));
+            return Ok(vec![arn(self.scope, type_of(text).ok_or_else(unknown)?, text)]);
+        }
+        // moto would take any other text for a group's name.
+        if kind == "security-group" && type_of(text) != Some(kind) {
+            let message = format!("Invalid id: {} (expecting \"sg-...\")", quote(text));
+            return Err(Error::service(400, "InvalidGroupId.Malformed", message).into());
+        }
+        Ok(vec![format!("{prefix}{text}")])
+    }
+
+    /// Returns the resources of all matches, because moto's names and addresses are not unique.
+    /// Returns `None` if the member is not in [`LINKS`].
+    pub(super) fn follow_link(
+        &self,
+        kind: &str,
+        member: &str,
+        text: &str,
+    ) -> Result<Option<Vec<String>>, Stop> {
+        let start = format!("{kind} {member} ");
+        let row = LINKS.into_iter().find_map(|row| row.strip_prefix(start.as_str()));
+        let row: Vec<&'static str> = row.unwrap_or_default().split(' ').collect();
+        let &[code, operation, source, targets] = row.as_slice() else { return Ok(None) };
+        // moto splits only these listings into pages.
+        let query = match (kind, member) {
+            ("instance", "AssociationId") => vec![("AssociationId.1", text.to_owned())],
+            ("launch-template", _) => vec![("MaxResults", i32::MAX.to_string())],
+            _ => Vec::new(),
+        };
+        let mut arns = Vec::new();
+        if let Some(found) = self.look_up_all(Subject::Ec2(operation, query))? {
+            let mut matches = fields(found, source);
+            matches.retain(|(_, value)| *value == text);
+            for (indexes, id) in fields(found, targets) {
+                if matches.iter().any(|(at, _)| at.iter().zip(&indexes).all(|(a, b)| a == b)) {
+                    let own = type_of(id).filter(|_| kind != "key-pair");
+                    arns.push(arn(self.scope, own.unwrap_or(kind), id));
+                }
+            }
+            // An address outside a VPC has no allocation ID.
+            if kind == "elastic-ip"
+                && arns.iter().filter(|a| split(a).0 == kind).count() < matches.len()
+            {
+                arns.push(arn(self.scope, kind, names::check(text, "-.")?));
+            }
+        }
+        if arns.is_empty() {
+            let message = format!("No resource has the {member} {}", quote(text));
+            arns.push(self.fail(Error::service(400, code, message), arn(self.scope, kind, "*")));
+        }
+        Ok(Some(arns))
+    }
+}
