@@ -216,3 +216,61 @@ def test_unreviewed_ec2_operations(dev):
     ec2 = user(dev, "ec2", {"Action": "ec2:CreateTransitGateway"})
     with denied("ec2:CreateTags"):
         ec2.create_transit_gateway(TagSpecifications=tags)
+
+
+def test_redshift_checks_roles_groups_and_new_users(dev):
+    arn = f"arn:aws:redshift:{HOME_REGION}:{ACCOUNT}:"
+    to_redshift = {"StringEquals": {"iam:PassedToService": "redshift.amazonaws.com"}}
+    client = user(
+        dev,
+        "redshift",
+        {"Action": [f"redshift:{a}" for a in ("CreateCluster", "Get*", "Modify*", "Restore*")]},
+        {"Action": "redshift:JoinGroup", "Resource": arn + "dbgroup:c/readers"},
+        {"Action": "redshift:CreateClusterUser", "Resource": arn + "dbuser:c/new"},
+        {"Action": "iam:PassRole", "Resource": ROLE + "own", "Condition": to_redshift},
+    )
+    cluster, roles = {"ClusterIdentifier": "c"}, [ROLE + "own", ROLE + "admin"]
+    new = cluster | {"NodeType": "ra3.large", "MasterUsername": "a", "MasterUserPassword": "b"}
+    with denied("PassRole.*admin"):
+        client.create_cluster(**new, IamRoles=roles)
+    with denied("PassRole.*admin"):
+        client.modify_cluster_iam_roles(**cluster, AddIamRoles=roles)
+    with denied("PassRole.*admin"):
+        client.restore_from_cluster_snapshot(**cluster, SnapshotIdentifier="s", IamRoles=roles)
+    client.create_cluster(**new, IamRoles=roles[:1])
+
+    client.get_cluster_credentials(**cluster, DbUser="a", DbGroups=["readers"], AutoCreate=False)
+    client.get_cluster_credentials(**cluster, DbUser="new", DbGroups=[], AutoCreate=True)
+    with denied("JoinGroup.*admins"):
+        client.get_cluster_credentials(**cluster, DbUser="a", DbGroups=["readers", "admins"])
+    with denied("CreateClusterUser"):
+        client.get_cluster_credentials(**cluster, DbUser="a", AutoCreate=True)
+
+
+def test_rds_identifiers_are_not_case_sensitive(dev):
+    owner = user(dev, "rds", ALL | {"Resource": DB + "prod"})
+    owner.create_db_instance(DBInstanceIdentifier="Prod", DBInstanceClass="db.t3.micro", Engine="mysql")
+    other = user(dev, "rds", ALL, DENY | {"Resource": [DB + "prod", "arn:aws:rds:*:*:cluster:prod"]})
+    for name in "PROD", DB + "Prod", DB.upper() + "PROD", DB + "x:prod":
+        with denied(""):
+            other.stop_db_instance(DBInstanceIdentifier=name)
+        with denied(""):
+            other.list_tags_for_resource(ResourceName=name)
+    with denied("cluster:prod"):
+        other.delete_db_cluster(DBClusterIdentifier="PROD")
+
+
+def test_secondary_roles_and_resources_are_checked(dev):
+    destination = f"arn:aws:logs:{HOME_REGION}:{ACCOUNT}:destination:d"
+    statements = ALL, DENY | {"Resource": [ROLE + "admin", destination]}
+    with denied("PassRole"):
+        user(dev, "ssm", *statements).register_task_with_maintenance_window(
+            WindowId="mw-" + "0" * 17,
+            TaskArn="AWS-RunShellScript",
+            TaskType="RUN_COMMAND",
+            TaskInvocationParameters={"RunCommand": {"ServiceRoleArn": ROLE + "admin"}},
+        )
+    with denied(destination):
+        user(dev, "logs", *statements).put_subscription_filter(
+            logGroupName="g", filterName="f", filterPattern="", destinationArn=destination
+        )

@@ -87,7 +87,12 @@ impl Evaluator<'_> {
                 }
             }
             ("logs", "PutSubscriptionFilter") => {
-                self.require_own_account(request.body.required("destinationArn")?.text()?)?;
+                let arn = request.body.required("destinationArn")?.text()?;
+                self.require_own_account(arn)?;
+                if service_of(arn) == Some("logs") {
+                    names::check_arn(self.scope, "logs", arn)?;
+                    permissions.push(Permission::new("logs:PutSubscriptionFilter", arn));
+                }
             }
             // Given an identifier, moto reads the account's newest log group instead.
             ("logs", "DescribeLogStreams" | "FilterLogEvents" | "GetLogEvents") => {
