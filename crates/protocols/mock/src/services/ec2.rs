@@ -11,11 +11,11 @@ mod resources;
 use tidegate_gateway_protocol::{Error, Permission, Scope};
 use tidegate_policy::catalog;
 
-pub(super) use self::changes::check;
 pub(crate) use self::properties::Property;
-use self::{
-    changes::{has, key},
-    resources::{arn, split},
+use self::{changes::has, resources::split};
+pub(super) use self::{
+    changes::{check, key, tags},
+    resources::arn,
 };
 use super::{
     convert::Evaluator,

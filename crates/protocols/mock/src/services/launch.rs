@@ -2,16 +2,16 @@
 //!
 //! The launch template, the default subnet and the names of security groups are resolved here.
 //! The forwarded request contains the results, so the upstream launches what was authorized.
-//! The row in `operations.jsonl` only declares the keys that are absent unless they are set here.
 
 mod parameters;
 
-use tidegate_gateway_protocol::{Error, Permission, Scope};
+use tidegate_gateway_protocol::{Error, Permission};
 
 pub(super) use self::parameters::flatten;
 use self::parameters::{Tags, set, structure, text};
 use super::{
     convert::Evaluator,
+    ec2::{self, key},
     invalid,
     lookup::{Stop, Subject},
     names, quote,
@@ -20,9 +20,8 @@ use super::{
 };
 
 const RUN: &str = "ec2:RunInstances";
-/// EC2's limit on the tags of a resource, and a bound on each tag's size.
-const TAGS_MAX: usize = 50;
-const TAG_BYTES_MAX: usize = 2048;
+/// Bounds the work that one request causes in the upstream.
+const INSTANCES_MAX: u32 = 1000;
 
 /// A condition key, the path of its value, and its default. An empty default leaves it absent.
 type Key = (&'static str, &'static str, &'static str);
@@ -71,10 +70,6 @@ struct Launch<'e, 'a> {
     permissions: Vec<Permission>,
 }
 
-fn key(name: &str, value: &str) -> (String, Vec<String>) {
-    (format!("ec2:{name}"), vec![value.to_owned()])
-}
-
 fn read_keys(value: &Value, keys: &[Key]) -> Result<Context, Error> {
     let mut context = Context::new();
     for &(name, path, default) in keys {
@@ -89,6 +84,9 @@ fn read_keys(value: &Value, keys: &[Key]) -> Result<Context, Error> {
 /// Returns the permissions of a launch, and pins all its parameters.
 pub(super) fn permissions(evaluator: &Evaluator<'_>) -> Result<Vec<Permission>, Stop> {
     let mut merged = parameters::normalize("", &evaluator.request.body)?;
+    if !matches!(text(&merged, "MinCount")?.unwrap_or("1").parse::<u32>(), Ok(1..=INSTANCES_MAX)) {
+        return Err(invalid(format!("MinCount must be from 1 to {INSTANCES_MAX}")).into());
+    }
     let mut launch = Launch {
         evaluator,
         requested: merged.clone(),
@@ -98,7 +96,8 @@ pub(super) fn permissions(evaluator: &Evaluator<'_>) -> Result<Vec<Permission>, 
     };
     launch.apply_template(&mut merged)?;
     parameters::add_tags(&mut launch.tags, &launch.requested)?;
-    set(&mut merged, "TagSpecification", parameters::tag_specifications(&launch.tags));
+    let tags = launch.tags.iter().map(|(kind, tags)| parameters::tag_specification(kind, tags));
+    set(&mut merged, "TagSpecification", Value::List(tags.collect()));
     let zone = launch.add_network(&mut merged)?;
     launch.add_volumes(&merged, &zone)?;
     launch.add_instance(&merged, zone)?;
@@ -110,9 +109,7 @@ pub(super) fn permissions(evaluator: &Evaluator<'_>) -> Result<Vec<Permission>, 
 
 impl Launch<'_, '_> {
     fn arn(&self, kind: &str, id: &str) -> String {
-        let scope = self.evaluator.scope;
-        let account = if matches!(kind, "image" | "snapshot") { "" } else { scope.account };
-        names::arn(Scope { account, ..scope }, "ec2", &format!("{kind}/{id}"))
+        ec2::arn(self.evaluator.scope, kind, id)
     }
 
     /// Returns whether the request itself has a member, as opposed to its template.
@@ -130,19 +127,10 @@ impl Launch<'_, '_> {
     ) -> Result<(), Error> {
         let is_inherited = self.template_arn.is_some() && !is_override;
         keys.extend(self.template_arn.iter().map(|arn| key("LaunchTemplate", arn)));
-        keys.extend([
-            key("IsLaunchTemplateResource", &is_inherited.to_string()),
-            key("Region", self.evaluator.scope.region),
-        ]);
+        keys.extend([key("IsLaunchTemplateResource", &is_inherited.to_string())]);
         let resource = self.arn(kind, id);
         if let Some(tags) = self.tags.get(kind).filter(|_| id == "*") {
-            let is_long = tags.iter().any(|(k, v)| k.len() + v.len() > TAG_BYTES_MAX);
-            if tags.len() > TAGS_MAX || is_long {
-                return Err(invalid("A resource has too many tags, or a tag is too long"));
-            }
-            require_distinct(tags.keys().map(String::as_str))?;
-            keys.extend(tags.iter().map(|(k, v)| (format!("aws:RequestTag/{k}"), vec![v.clone()])));
-            keys.insert("aws:TagKeys".to_owned(), tags.keys().cloned().collect());
+            keys.extend(ec2::tags(&parameters::tag_specification(kind, tags))?);
             let mut tagging = Permission::new("ec2:CreateTags", &resource);
             tagging.context.extend(keys.clone());
             tagging.context.extend([key("CreateAction", "RunInstances")]);
@@ -264,6 +252,11 @@ impl Launch<'_, '_> {
         let is_override = self.overrides("NetworkInterface");
         let id = text(interface, "NetworkInterfaceId")?;
         let existing = id.map(|id| self.get(INTERFACE, id)).transpose()?;
+        // moto would take the interface away from its instance.
+        if existing.as_ref().is_some_and(|found| has(found, "Status", "in-use")) {
+            let error = Error::service(400, "InvalidNetworkInterface.InUse", "Interface in use");
+            self.evaluator.fail(error, ());
+        }
         let sources = [existing.as_ref(), Some(merged), Some(&*interface), primary];
         let named = sources.into_iter().flatten().find_map(|v| text(v, "SubnetId").transpose());
         let named = named.transpose()?;
@@ -278,10 +271,7 @@ impl Launch<'_, '_> {
             self.overrides("SubnetId") || (named.is_none() && self.overrides("Placement"));
         self.add("subnet", &subnet_id, is_override || selects_subnet, keys.clone())?;
 
-        keys.extend([
-            key("Subnet", &self.arn("subnet", &subnet_id)),
-            key("NetworkInterfaceID", id.unwrap_or("*")),
-        ]);
+        keys.extend([key("Subnet", &self.arn("subnet", &subnet_id))]);
         let default = text(&subnet, "MapPublicIpOnLaunch")?;
         let default = default.filter(|_| id.is_none() && primary.is_none());
         let is_public = text(interface, "AssociatePublicIpAddress")?.or(default);
@@ -350,7 +340,6 @@ impl Launch<'_, '_> {
                 parameters::inherit(&mut volume, &snapshot);
             }
             keys.extend(read_keys(&volume, &VOLUME_KEYS)?);
-            keys.extend([key("VolumeID", "*")]);
             self.add("volume", "*", is_override, keys)?;
         }
         Ok(())
@@ -370,12 +359,10 @@ impl Launch<'_, '_> {
         ] {
             let Some(id) = text(merged, path)? else { continue };
             names::check(id, if kind == "image" { "-" } else { "-_./+=@,:#$() " })?;
-            let mut own = Context::new();
             if kind == "placement-group" {
                 keys.extend([key("PlacementGroup", &self.arn(kind, id))]);
-                own.extend([key("PlacementGroupName", id)]);
             }
-            self.add(kind, id, text(&self.requested, path)?.is_some(), own)?;
+            self.add(kind, id, text(&self.requested, path)?.is_some(), Context::new())?;
         }
         if let Some(market) = text(merged, "InstanceMarketOptions.MarketType")? {
             // moto launches a Spot Instance for any market type.
@@ -396,7 +383,7 @@ impl Launch<'_, '_> {
             self.permissions.push(Permission { context, ..Permission::new("iam:PassRole", &arn) });
         }
         keys.extend(read_keys(merged, &INSTANCE_KEYS)?);
-        keys.extend([key("InstanceID", "*"), key("RootDeviceType", "ebs")]);
+        keys.extend([key("RootDeviceType", "ebs")]);
         self.add("instance", "*", false, keys)
     }
 }

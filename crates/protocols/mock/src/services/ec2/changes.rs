@@ -32,7 +32,7 @@ pub(super) fn has(list: &str, word: &str) -> bool {
     list.split(' ').any(|known| known == word)
 }
 
-pub(super) fn key(name: &str, value: &str) -> (String, Vec<String>) {
+pub(in crate::services) fn key(name: &str, value: &str) -> (String, Vec<String>) {
     (format!("ec2:{name}"), vec![value.to_owned()])
 }
 
@@ -72,7 +72,7 @@ fn check_value(name: &str, value: &str) -> Result<(), Error> {
 }
 
 /// Returns the keys for the list of tags in a structure.
-fn tags(parent: &Value) -> Result<Context, Error> {
+pub(in crate::services) fn tags(parent: &Value) -> Result<Context, Error> {
     let (mut context, mut keys) = (Context::new(), Vec::new());
     for tag in parent.items("Tag")? {
         let name = tag.required("Key")?.text()?;

@@ -105,9 +105,6 @@ pub(super) fn add_tags(tags: &mut Tags, parameters: &Value) -> Result<(), Error>
         let kind = specification.required("ResourceType")?.text()?;
         for tag in specification.items("Tag")? {
             let (key, value) = (tag.required("Key")?.text()?, text(tag, "Value")?.unwrap_or(""));
-            if key.to_ascii_lowercase().starts_with("aws:") {
-                return Err(invalid("Tag keys starting with 'aws:' are reserved for internal use"));
-            }
             tags.entry(kind.to_owned()).or_default().insert(key.to_owned(), value.to_owned());
         }
     }
@@ -118,15 +115,11 @@ pub(super) fn structure<const N: usize>(members: [(&str, &str); N]) -> Value {
     Value::Map(members.map(|(name, text)| (name.to_owned(), Value::String(text.to_owned()))).into())
 }
 
-pub(super) fn tag_specifications(tags: &Tags) -> Value {
-    let specifications = tags.iter().map(|(kind, tags)| {
-        let tags =
-            tags.iter().map(|(k, v)| structure([("Key", k.as_str()), ("Value", v.as_str())]));
-        let mut specification = structure([("ResourceType", kind.as_str())]);
-        set(&mut specification, "Tag", Value::List(tags.collect()));
-        specification
-    });
-    Value::List(specifications.collect())
+pub(super) fn tag_specification(kind: &str, tags: &BTreeMap<String, String>) -> Value {
+    let tags = tags.iter().map(|(k, v)| structure([("Key", k.as_str()), ("Value", v.as_str())]));
+    let mut specification = structure([("ResourceType", kind)]);
+    set(&mut specification, "Tag", Value::List(tags.collect()));
+    specification
 }
 
 /// Returns the form parameters of a tree. `prefix` is empty or ends with a period.
