@@ -5,12 +5,14 @@
 
 use std::{
     fs, io,
+    path::Path,
     process::{ExitStatus, Stdio},
     task::Poll,
     time::Duration,
 };
 
 use rustix::process::{self, Pid, Signal, WaitOptions};
+use tidegate_files::InputDir;
 use tokio::{
     process::{Child, Command},
     signal::unix::{self, SignalKind},
@@ -22,6 +24,7 @@ const SIGNAL_GRACE: Duration = Duration::from_secs(30);
 /// Time between SIGTERM and SIGKILL for the processes that the command leaves behind.
 const EXIT_GRACE: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const LISTING_ATTEMPTS: usize = 5;
 const REAP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Listeners for the signals that would otherwise end this process.
@@ -67,8 +70,11 @@ fn parse_stat(stat: &str) -> Option<Process> {
 
 /// Returns the descendants of this process, without the subtrees of `excluded`.
 fn descendants(excluded: &[Pid]) -> Vec<Process> {
-    let mut others: Vec<Process> = (fs::read_dir("/proc").into_iter().flatten().flatten())
-        .filter_map(|entry| fs::read(entry.path().join("stat")).ok())
+    let root = Path::new("/proc");
+    // A listing fails if a process exits just before the type of its entry is read.
+    let entries = (0..LISTING_ATTEMPTS).find_map(|_| InputDir::open(root).ok()?.entries(root).ok());
+    let mut others: Vec<Process> = (entries.into_iter().flatten())
+        .filter_map(|entry| fs::read(entry.path.join("stat")).ok())
         .filter_map(|stat| parse_stat(&String::from_utf8_lossy(&stat)))
         .filter(|other| !excluded.contains(&other.pid))
         .collect();
