@@ -15,7 +15,7 @@ pub mod files;
 pub mod http;
 mod init;
 mod login;
-mod metadata;
+pub mod metadata;
 pub mod ports;
 pub mod profile;
 pub mod redact;

@@ -26,24 +26,30 @@ pub(crate) const CONTAINER_CREDENTIALS_PATH: &str = "/v2/credentials";
 
 /// The machine attributes that the service reports.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MachineInfo {
+pub struct MachineInfo {
     /// If empty, the region's first zone is reported.
-    pub(crate) availability_zone: String,
+    pub availability_zone: String,
     /// Accepted host names in addition to IP addresses and `localhost`.
-    pub(crate) names: Vec<String>,
+    pub names: Vec<String>,
     /// Empty if unknown.
-    pub(crate) hostname: String,
+    pub hostname: String,
     /// MAC address of the first interface, such as `02:42:ac:11:00:02`. Empty if unknown.
-    pub(crate) mac: String,
-    pub(crate) instance_type: String,
+    pub mac: String,
+    pub instance_type: String,
 }
 
 /// Serves the `IMDSv2` and container credentials endpoints for one workload.
-pub(crate) struct MetadataHandler {
+pub struct MetadataHandler {
     tokens: SessionTokens,
     machine: MachineInfo,
     /// The token that containers must present. `None` disables their endpoint.
     container_token: Option<String>,
+}
+
+impl core::fmt::Debug for MetadataHandler {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("MetadataHandler").finish_non_exhaustive()
+    }
 }
 
 fn not_found() -> HttpResponse {
@@ -96,12 +102,12 @@ fn container_credentials(w: &Workload) -> Value {
 
 impl MetadataHandler {
     /// Creates a handler with no session tokens.
-    pub(crate) fn new(machine: MachineInfo, container_token: Option<String>) -> Self {
+    pub fn new(machine: MachineInfo, container_token: Option<String>) -> Self {
         Self { tokens: SessionTokens::default(), machine, container_token }
     }
 
     /// Handles a request. `now` is monotonic time, and `new_token` generates a random token.
-    pub(crate) fn handle(
+    pub fn handle(
         &mut self,
         request: &HttpRequest,
         state: &CredentialState,

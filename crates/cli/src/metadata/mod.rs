@@ -7,5 +7,7 @@ mod handler;
 mod source;
 mod tokens;
 
-pub(crate) use handler::{CONTAINER_CREDENTIALS_PATH, MachineInfo, MetadataHandler};
-pub(crate) use source::{CredentialSource, CredentialState};
+pub(crate) use handler::CONTAINER_CREDENTIALS_PATH;
+pub use handler::{MachineInfo, MetadataHandler};
+pub(crate) use source::CredentialSource;
+pub use source::{CredentialState, Workload};

@@ -25,20 +25,20 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// An instance and its role credentials. Times are Unix milliseconds on the issuing node's clock.
 #[derive(Clone)]
-pub(crate) struct Workload {
-    pub(crate) account_id: String,
-    pub(crate) instance_id: String,
-    pub(crate) region: String,
-    pub(crate) partition: String,
-    pub(crate) role_name: String,
-    pub(crate) role_arn: String,
-    pub(crate) instance_profile_arn: String,
-    pub(crate) instance_profile_id: String,
-    pub(crate) access_key_id: String,
-    pub(crate) secret_access_key: String,
-    pub(crate) session_token: String,
-    pub(crate) issued: u64,
-    pub(crate) expires: u64,
+pub struct Workload {
+    pub account_id: String,
+    pub instance_id: String,
+    pub region: String,
+    pub partition: String,
+    pub role_name: String,
+    pub role_arn: String,
+    pub instance_profile_arn: String,
+    pub instance_profile_id: String,
+    pub access_key_id: String,
+    pub secret_access_key: String,
+    pub session_token: String,
+    pub issued: u64,
+    pub expires: u64,
 }
 
 impl core::fmt::Debug for Workload {
@@ -49,7 +49,7 @@ impl core::fmt::Debug for Workload {
 
 /// The availability of credentials.
 #[derive(Clone, Debug)]
-pub(crate) enum CredentialState {
+pub enum CredentialState {
     /// There are no valid credentials, and no node is reachable.
     Waiting(String),
     /// The cluster denied the request.

@@ -208,7 +208,7 @@ impl<'a> Importer<'a> {
             Change::MoveUser { user, path } => {
                 change!(&self.nodes, UpdateUserRequest { user_name: user, new_path: path })
             }
-            Change::CreateInstanceProfile { .. } | Change::Command(_) => return None,
+            Change::Command(_) => return None,
         })
     }
 

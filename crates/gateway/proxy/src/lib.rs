@@ -59,5 +59,5 @@ pub use config::{
     UpstreamConfig, required_policy,
 };
 pub use import::{ImportError, Importer};
-pub use mock::{AccountSessions, StackCopier};
+pub use mock::{DevAccounts, StackCopier};
 pub use server::Server;

@@ -5,6 +5,7 @@
 
 mod actor;
 mod findings;
+mod instance_profiles;
 mod key_lookup;
 mod kms;
 mod notifications;
@@ -24,9 +25,10 @@ use tidegate_gateway_protocol::{
     signature::{PendingSignature, Signature},
 };
 use tidegate_mock_protocol::services::StackRequest;
+use tidegate_model::AccountState;
 
 pub(crate) use self::findings::search as findings;
-pub use self::stacks::{AccountSessions, StackCopier};
+pub use self::stacks::{DevAccounts, StackCopier};
 use crate::{
     authorize::Signer,
     body::{ClientBody, Response},
@@ -47,6 +49,9 @@ pub(crate) trait StackObserver: Send + Sync {
         request: &'a StackRequest,
         execution: Execution<'a>,
     ) -> Execution<'a>;
+
+    /// Returns the latest state of an account, which has its instance profiles.
+    fn account<'a>(&'a self, id: &'a str) -> Pending<'a, AccountState>;
 }
 
 /// The state that all requests to a mock share.

@@ -8,7 +8,10 @@ use std::{collections::BTreeSet, fmt, net::SocketAddr, sync::Arc, time::Duration
 use futures::future::BoxFuture;
 use tidegate_base::Timeout;
 use tidegate_gateway_protocol::{Error, condition_keys::ConditionKeys, s3::Profile};
-use tidegate_mock_protocol::{role_aliases::RoleAlias, services::inventory::Finding};
+use tidegate_mock_protocol::{
+    role_aliases::{Instance, RoleAlias},
+    services::inventory::Finding,
+};
 use tidegate_net::{
     connection_limiter::ConnectionLimiter,
     platform::{Listener, Platform, TokioPlatform},
@@ -199,6 +202,17 @@ impl Server {
         regions: &'a BTreeSet<String>,
     ) -> BoxFuture<'a, Result<Vec<RoleAlias>, Error>> {
         Box::pin(copier.role_aliases(&self.gateway, accounts, regions))
+    }
+
+    /// Finds an EC2 instance by its ID or ARN. Fails unless it has a role.
+    pub fn instance<'a>(
+        &'a self,
+        copier: &'a StackCopier,
+        accounts: &'a [String],
+        regions: &'a BTreeSet<String>,
+        wanted: &'a str,
+    ) -> BoxFuture<'a, Result<Instance, String>> {
+        Box::pin(copier.instance(&self.gateway, accounts, regions, wanted))
     }
 
     /// Waits until a node has answered for the first time.

@@ -7,10 +7,11 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use tidegate_base::ArnRef;
 use tidegate_model::{
-    Command, EntityKind,
+    Command, EntityKind, ResourceKind,
     command::{Attach, CreateGroup, CreatePolicy, CreateRole, CreateUser, Membership, PutInline},
     ids::{IdKind, unique_id},
     record::Tag,
+    resource::{ChangeResource, InstanceProfile, Resource, ResourceBody, ResourceChange},
 };
 
 /// A user, role or group, by name.
@@ -53,6 +54,10 @@ pub enum Item {
     Inline(Entity, String),
     /// A user's membership in a group.
     Member { user: String, group: String },
+    /// An instance profile, by name.
+    InstanceProfile(String),
+    /// The role of an instance profile.
+    ProfileRole { profile: String, role: String },
     /// A bucket, by name.
     Bucket(String),
     /// The policy of the resource with this ARN.
@@ -105,6 +110,10 @@ impl Item {
             Self::Member { user, group } => {
                 [Entity::User(user.clone()), Entity::Group(group.clone())].map(Self::Entity).into()
             }
+            Self::ProfileRole { profile, role } => vec![
+                Self::InstanceProfile(profile.clone()),
+                Self::Entity(Entity::Role(role.clone())),
+            ],
             _ => Vec::new(),
         }
     }
@@ -114,6 +123,13 @@ impl Item {
         let Content { document, path, description, boundary, session_seconds, tags } =
             content.clone();
         let tags = tags.into_iter().map(|(key, value)| Tag { key, value }).collect();
+        let change_profile = |name, change| {
+            Command::ChangeResource(ChangeResource::new(
+                ResourceKind::InstanceProfile,
+                name,
+                change,
+            ))
+        };
         Some(match self.clone() {
             Self::Policy(arn) => {
                 let (path, name) = content.policy_path_and_name(&arn);
@@ -150,6 +166,15 @@ impl Item {
             Self::Member { user, group } => {
                 Command::Membership(Membership { group, user, member: true })
             }
+            Self::InstanceProfile(name) => {
+                let id = unique_id(IdKind::InstanceProfile, entropy);
+                let body = Some(ResourceBody::InstanceProfile(InstanceProfile::default()));
+                let new = Resource { name: name.clone(), path, id, body, ..Resource::default() };
+                change_profile(name, ResourceChange::Create(new))
+            }
+            Self::ProfileRole { profile, role } => {
+                change_profile(profile, ResourceChange::Add(role))
+            }
             Self::Bucket(_) | Self::ResourcePolicy(_) | Self::Resource(_) | Self::Statement(..) => {
                 return None;
             }
@@ -167,6 +192,10 @@ impl fmt::Display for Item {
             }
             Self::Member { user, group } => write!(f, "the member {user} of the group {group}"),
             Self::Policy(arn) => write!(f, "the policy {arn}"),
+            Self::InstanceProfile(name) => write!(f, "the instance profile {name}"),
+            Self::ProfileRole { profile, role } => {
+                write!(f, "the role {role} of the instance profile {profile}")
+            }
             Self::Bucket(name) => write!(f, "the bucket {name}"),
             Self::ResourcePolicy(arn) | Self::Resource(arn) => write!(f, "the policy of {arn}"),
             Self::Statement(arn, _) => write!(f, "a permission of {arn}"),

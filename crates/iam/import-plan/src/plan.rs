@@ -3,12 +3,10 @@
 use tidegate_authn::Secret;
 use tidegate_base::UnixMillis;
 use tidegate_model::{
-    Command, ResourceKind,
+    Command,
     command::UpdateUser,
     compliance::{ChangeUserStatus, StatusChange, StatusUpdate},
-    ids::{IdKind, unique_id},
     record::AccountPlacement,
-    resource::{ChangeResource, InstanceProfile, Resource, ResourceBody, ResourceChange},
 };
 
 use crate::{
@@ -86,8 +84,6 @@ pub struct AccessKey {
 pub enum Change {
     /// Creates an item.
     Create(Item, Content),
-    /// Creates an instance profile without a role.
-    CreateInstanceProfile { name: String, path: String },
     /// Creates an access key.
     CreateAccessKey(AccessKey),
     /// Sets the time at which a user loses access.
@@ -117,17 +113,6 @@ impl Change {
     pub fn command(&self, entropy: &[u8; 16]) -> Option<Command> {
         Some(match self.clone() {
             Self::Create(item, content) => item.command(&content, entropy)?,
-            Self::CreateInstanceProfile { name, path } => {
-                let create = ResourceChange::Create(Resource {
-                    name: name.clone(),
-                    path,
-                    id: unique_id(IdKind::InstanceProfile, entropy),
-                    body: Some(ResourceBody::InstanceProfile(InstanceProfile::default())),
-                    ..Resource::default()
-                });
-                let kind = ResourceKind::InstanceProfile;
-                Command::ChangeResource(ChangeResource::new(kind, name, create))
-            }
             Self::CreateAccessKey(_) => return None,
             Self::SetEndDate { user, date } => {
                 let update = StatusUpdate { end_date: Some(date.0), ..StatusUpdate::default() };

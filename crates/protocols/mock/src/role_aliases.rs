@@ -1,20 +1,49 @@
-//! Finds the role that a user means by a function's name or by a logical ID.
+//! Finds the role that a user means by a function's name, an instance or a logical ID.
 
 use std::fmt;
 
 use tidegate_base::ArnRef;
 
-use crate::references::function_name;
+use crate::{references::function_name, services::InstanceProfile};
 
 /// The length of the hash that the CDK appends to a logical ID.
 const CDK_HASH_DIGITS: usize = 8;
 
-/// A function, or a role of a stack.
+/// An EC2 instance in the mock that has a role.
+#[derive(Clone, Debug)]
+pub struct Instance {
+    /// The instance's ARN.
+    pub arn: String,
+    /// The instance's ID.
+    pub id: String,
+    /// The account's ID.
+    pub account: String,
+    /// The region.
+    pub region: String,
+    /// The availability zone.
+    pub zone: String,
+    /// The instance type.
+    pub kind: String,
+    /// The associated profile.
+    pub profile: InstanceProfile,
+    /// The ARN of the profile's role.
+    pub role: String,
+}
+
+/// Returns the ID if `text` is the ID or ARN of an instance.
+pub fn instance_id(text: &str) -> Option<&str> {
+    let id =
+        ArnRef::parse(text).map_or(Some(text), |arn| arn.resource.strip_prefix("instance/"))?;
+    let digits = id.strip_prefix("i-")?;
+    (matches!(digits.len(), 8 | 17) && digits.bytes().all(|b| b.is_ascii_hexdigit())).then_some(id)
+}
+
+/// A function, or a role or instance of a stack.
 #[derive(Clone, Debug)]
 pub struct RoleAlias {
-    /// The ARN of the function or role.
+    /// The ARN of the function, role or instance.
     pub arn: String,
-    /// The ARN of the role that it stands for.
+    /// The ARN of the role that it stands for. It is empty for an instance.
     pub role: String,
     /// `STACK/LOGICAL_ID`, if a stack created it.
     pub path: Option<String>,

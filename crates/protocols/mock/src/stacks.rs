@@ -51,13 +51,14 @@ impl Member {
 pub struct Reply(String);
 
 impl Reply {
-    /// Builds a request for `cloudformation`, `iam` or `sns`.
+    /// Builds a request for `cloudformation`, `ec2`, `iam` or `sns`.
     pub fn request(
         service: &str,
         action: &str,
         parameters: &[(&str, &str)],
     ) -> Result<http::Request<Bytes>, Error> {
         let version = match service {
+            "ec2" => "2016-11-15",
             "iam" => "2010-05-08",
             "sns" => "2010-03-31",
             _ => "2010-05-15",
@@ -89,6 +90,11 @@ impl Reply {
     /// Returns the text of the first element with this name, or an empty one.
     pub fn text(&self, name: &str) -> String {
         self.find(name, |node| node.text().unwrap_or_default().to_owned())
+    }
+
+    /// Returns the texts in the first element with this name.
+    pub fn structure(&self, name: &str) -> Member {
+        self.find(name, member)
     }
 
     /// Returns the elements of the first list with this name.

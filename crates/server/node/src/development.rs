@@ -1,10 +1,13 @@
 //! Credentials for the services in the process of a development cluster, and for its tests.
 
+use std::sync::Arc;
+
 use tidegate_api::consistency::{Consistency, ReadView};
 use tidegate_authn::{Secret, Session, SessionAttributes, SessionKind};
 use tidegate_base::{AccountId, Timeout};
 use tidegate_cluster::{Cluster, attestation::wait_until_registered};
-use tidegate_model::{ids, node_local::ROOT_ENTITY};
+use tidegate_controllers::bootstrap::system_envelope;
+use tidegate_model::{AccountState, Command, ids, node_local::ROOT_ENTITY};
 use tidegate_net::platform::random_id;
 use tidegate_replica::GroupId;
 use tidegate_service::{AssumeRoleAsService, AssumedRole, Impersonation, Reason, ServiceError};
@@ -36,23 +39,43 @@ impl core::fmt::Debug for ServiceSession {
     }
 }
 
-/// Issues sessions of any account's root user, for the changes that a stack makes.
+/// Access to any account of a development cluster, for the mock's stacks and instances.
 #[derive(Debug)]
 pub struct SessionIssuer(pub(crate) std::sync::Weak<Cluster>);
 
 impl SessionIssuer {
-    /// Issues a session that is limited to `policy`. Fails outside development mode.
-    pub fn issue(
-        &self,
-        account: &str,
-        policy: &'static str,
-    ) -> futures::future::BoxFuture<'static, Result<ServiceSession, ServiceError>> {
-        let (cluster, account) = (self.0.upgrade(), account.parse::<AccountId>());
-        Box::pin(async move {
-            let stopped = || ServiceError::new(Reason::NotReady, "the node has stopped");
-            let account = account.map_err(ServiceError::internal)?;
-            service_session(&*cluster.ok_or_else(stopped)?, Some(account), "root", policy).await
-        })
+    /// Fails outside development mode.
+    fn open(&self, account: &str) -> Result<(Arc<Cluster>, AccountId), ServiceError> {
+        let stopped = || ServiceError::new(Reason::NotReady, "the node has stopped");
+        let cluster = self.0.upgrade().ok_or_else(stopped)?;
+        if !cluster.views.load().directory.cluster().is_some_and(|found| found.development) {
+            let message = "the cluster was not created in development mode";
+            return Err(ServiceError::new(Reason::DevelopmentOnly, message));
+        }
+        Ok((cluster, account.parse::<AccountId>().map_err(ServiceError::internal)?))
+    }
+
+    /// Issues a session of the account's root user that is limited to `policy`.
+    pub async fn issue(&self, account: &str, policy: &str) -> Result<ServiceSession, ServiceError> {
+        let (cluster, account) = self.open(account)?;
+        service_session(&cluster, Some(account), "root", policy).await
+    }
+
+    /// Returns the account's latest state.
+    pub async fn state(&self, account: &str) -> Result<AccountState, ServiceError> {
+        let (cluster, account) = self.open(account)?;
+        let view = latest_view(&cluster).await;
+        let state = view.account(account)?;
+        Ok(AccountState::clone(state))
+    }
+
+    /// Applies a command to the account, and returns its consistency token.
+    pub async fn apply(&self, account: &str, command: Command) -> Result<String, ServiceError> {
+        let (cluster, account) = self.open(account)?;
+        let (view, number) = (cluster.views.load(), account.as_u64());
+        let commands = [system_envelope(number, command)];
+        let positions = seed::propose(&cluster, view.group_of(account)?, number, &commands).await?;
+        cluster.token(&view, positions)
     }
 }
 

@@ -7,6 +7,7 @@
 
 mod commands;
 mod credentials;
+mod instances;
 
 use std::{io, sync::Arc, time::Instant};
 
@@ -16,6 +17,7 @@ use tokio::{
     sync::{Mutex, watch},
 };
 
+pub(crate) use self::instances::MetadataServices;
 use super::{DevCluster, DevError, denials, gateway::DevGateways};
 use tidegate_cli::{
     faults::FaultError,
@@ -32,6 +34,7 @@ pub(crate) struct AdminState {
     pub(crate) status: serde_json::Value,
     /// Set to `true` to shut the process down. `tidegate dev run` has none.
     pub(crate) stop: Option<watch::Sender<bool>>,
+    pub(crate) metadata: MetadataServices,
 }
 
 /// Builds an error response. `code` uses the same reason names as gRPC errors.

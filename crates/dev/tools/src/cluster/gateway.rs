@@ -24,7 +24,10 @@ use tidegate_gateway::{
     TlsIdentity, UpstreamConfig, required_policy,
 };
 use tidegate_gateway_protocol::s3::Profile as UpstreamKind;
-use tidegate_mock_protocol::{role_aliases::RoleAlias, services::Services};
+use tidegate_mock_protocol::{
+    role_aliases::{Instance, RoleAlias},
+    services::Services,
+};
 use tidegate_node::Node;
 
 use self::access_log::{AccessLog, DEV_ACCESS_LOG_BYTES_MAX};
@@ -217,6 +220,13 @@ impl DevGateways {
         let running = self.servers.first().zip(self.stack_copier.as_ref());
         let (server, copier) = running.ok_or("the gateway is not running")?;
         server.role_aliases(copier, accounts, &self.regions()).await.map_err(|e| e.to_string())
+    }
+
+    /// Finds an EC2 instance of `accounts` by its ID or ARN.
+    pub(super) async fn instance(&self, accounts: &[String], id: &str) -> Result<Instance, String> {
+        let running = self.servers.first().zip(self.stack_copier.as_ref());
+        let (server, copier) = running.ok_or("the gateway is not running")?;
+        server.instance(copier, accounts, &self.regions(), id).await
     }
 
     /// Returns the home region, and every region that requests have used.

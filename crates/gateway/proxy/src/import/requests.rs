@@ -44,7 +44,7 @@ pub(super) fn create_policy(arn: &str, content: &Content) -> iam::CreatePolicyRe
     }
 }
 
-/// Returns the write that creates an item, unless the item belongs in the resource registry.
+/// Returns the write that creates an item, if IAM's gRPC API has one.
 pub(crate) fn create<'a>(
     nodes: &'a Nodes,
     item: &Item,
@@ -103,7 +103,12 @@ pub(crate) fn create<'a>(
         Item::Member { user, group } => {
             change!(nodes, AddUserToGroupRequest { user_name: user, group_name: group })
         }
-        Item::Bucket(_) | Item::ResourcePolicy(_) | Item::Resource(_) | Item::Statement(..) => {
+        Item::InstanceProfile(_)
+        | Item::ProfileRole { .. }
+        | Item::Bucket(_)
+        | Item::ResourcePolicy(_)
+        | Item::Resource(_)
+        | Item::Statement(..) => {
             return None;
         }
     })

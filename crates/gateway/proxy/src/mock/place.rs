@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::Request;
 use tidegate_gateway_protocol::{Error, Scope, signature::Destination};
-use tidegate_mock_protocol::services::Probe;
+use tidegate_mock_protocol::{services::Probe, stacks::Reply};
 
 use crate::{
     body::Response,
@@ -45,6 +45,17 @@ impl<'a> Place<'a> {
         request: Request<Bytes>,
     ) -> Result<http::Response<Bytes>, Error> {
         self.gateway.upstream.collect(self.send(service, request).await?).await
+    }
+
+    /// Calls an operation in the Query protocol. Returns `None` if the entity does not exist.
+    pub(crate) async fn query(
+        self,
+        service: &str,
+        action: &str,
+        parameters: &[(&str, &str)],
+    ) -> Result<Option<Reply>, Error> {
+        let request = Reply::request(service, action, parameters)?;
+        Reply::read(action, &self.fetch(service, request).await?)
     }
 
     /// Returns whether `service` has the resource.

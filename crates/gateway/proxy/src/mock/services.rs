@@ -27,7 +27,7 @@ use crate::{
     authorize::{self, Signer},
     body::{self, ClientBody, Response},
     config::PARTITION,
-    mock::{StackObserver, kms, object_keys, place::Place, references},
+    mock::{StackObserver, instance_profiles, kms, object_keys, place::Place, references},
     state::{Gateway, RequestContext, now},
 };
 
@@ -91,6 +91,7 @@ pub(crate) async fn handle(
     let scope = Scope { partition: PARTITION, region: call.region, account: &signer.account_id };
     let mut step = request.resolve(scope)?;
     loop {
+        let profiles = call.resolve_profiles(&mut step).await?;
         step = match step {
             Step::Lookup(lookup) => {
                 let response = call.fetch(lookup.request()?).await?;
@@ -121,7 +122,7 @@ pub(crate) async fn handle(
                     let execution = Box::pin(call.execute_for_stack(templates, request));
                     return execution.await.map(body::buffered);
                 }
-                return call.execute(*plan).await;
+                return call.execute(*plan, &profiles).await;
             }
         };
     }
@@ -227,7 +228,29 @@ impl Call<'_> {
         Ok(())
     }
 
-    async fn execute(&self, plan: Plan) -> Result<Response, Error> {
+    /// Replaces the instance profiles in a step's permissions with their roles. Returns their ARNs.
+    async fn resolve_profiles(&self, step: &mut Step<'_>) -> Result<Vec<String>, Error> {
+        if !step.passes_profile() {
+            return Ok(Vec::new());
+        }
+        let Some(observer) = self.stack_observer else {
+            let message = "Only the gateway of `tidegate dev` supports instance profiles.";
+            return step
+                .resolve_profiles(|_| Err(Error::service(400, "UnsupportedOperation", message)));
+        };
+        let account = observer.account(&self.signer.account_id).await?;
+        step.resolve_profiles(|name| Ok(instance_profiles::find(&account, name)))
+    }
+
+    async fn execute(&self, plan: Plan, profiles: &[String]) -> Result<Response, Error> {
+        if let (Some(first), Profile::Moto) = (profiles.first(), self.gateway.upstream.profile) {
+            for arn in profiles {
+                self.place().show_profile(arn).await?;
+            }
+            let (operation, response) = (plan.parsed.operation(), self.fetch(plan.request).await?);
+            let response = self.place().finish_association(operation, first, response).await?;
+            return Ok(body::buffered(response));
+        }
         if let Some(missing) = &plan.missing_secrets {
             if !missing.needs_upstream() {
                 return missing.respond(None, now()).map(body::buffered);

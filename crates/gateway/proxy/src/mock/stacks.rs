@@ -30,20 +30,28 @@ use tidegate_mock_protocol::{
     },
     stacks::{Doubt, Reply, Stack},
 };
+use tidegate_model::{AccountState, Command};
 
 use crate::{
     ClusterConfig, StartError,
     mock::{Execution, StackObserver, place::Place},
     nodes::Nodes,
+    state::Pending,
 };
 use write::Writer;
 
 /// The most roles outside a stack that one request can refer to.
 const MENTIONED_ROLES_MAX: usize = 100;
 
-/// Returns credentials that can change the IAM entities of the account with this ID.
-pub type AccountSessions =
-    Box<dyn Fn(&str) -> BoxFuture<'static, Result<Credentials, String>> + Send + Sync>;
+/// The accounts of a development cluster in this process, by ID.
+pub trait DevAccounts: Send + Sync {
+    /// Returns credentials that can change an account's IAM entities.
+    fn session<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Credentials, String>>;
+    /// Returns an account's latest state.
+    fn state<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<AccountState, String>>;
+    /// Makes a change that the gRPC API lacks, and returns its consistency token.
+    fn apply<'a>(&'a self, id: &'a str, command: Command) -> BoxFuture<'a, Result<String, String>>;
+}
 
 /// A part of a stack that Tidegate does not have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -135,7 +143,7 @@ impl State {
 pub struct StackCopier {
     cluster: ClusterConfig,
     registry: Nodes,
-    sessions: AccountSessions,
+    accounts: Box<dyn DevAccounts>,
     path: PathBuf,
     state: tokio::sync::Mutex<State>,
     report: parking_lot::Mutex<Report>,
@@ -162,7 +170,7 @@ impl StackCopier {
     /// its state in the file `path`, and ignores that of another cluster.
     pub fn new(
         cluster: ClusterConfig,
-        sessions: AccountSessions,
+        accounts: Box<dyn DevAccounts>,
         cluster_id: String,
         path: PathBuf,
     ) -> Result<Self, StartError> {
@@ -173,7 +181,7 @@ impl StackCopier {
         Ok(Self {
             registry: Nodes::standalone(&cluster)?,
             cluster,
-            sessions,
+            accounts,
             path,
             report: state.report().into(),
             state: state.into(),
@@ -212,6 +220,9 @@ impl StackCopier {
                 writer.show_role_to_moto(role).await?;
             }
             let creates = request.changes_resources() && request.operation() != "DeleteStack";
+            if creates {
+                place.show_profiles(&self.account(place.account).await?).await?;
+            }
             let existing = if creates { place.existing().await.ok() } else { None };
             let response = execution.await;
             // A request that fails can leave resources behind, because moto does not roll back.
@@ -240,9 +251,15 @@ impl StackCopier {
             Error::new(ErrorKind::Unavailable, format!("Stacks cannot be copied: {cause}"))
         };
         let id = place.account.parse::<u64>().map_err(|error| failed(error.to_string()))?;
-        let credentials = (self.sessions)(place.account).await.map_err(failed)?;
+        let credentials = self.accounts.session(place.account).await.map_err(failed)?;
         let iam = Nodes::standalone(&ClusterConfig { credentials, ..self.cluster.clone() });
-        Ok(Writer::new(place, id, iam.map_err(|error| failed(error.to_string()))?, &self.registry))
+        Ok(Writer::new(
+            place,
+            id,
+            iam.map_err(|error| failed(error.to_string()))?,
+            &self.registry,
+            &*self.accounts,
+        ))
     }
 }
 
@@ -254,6 +271,11 @@ impl StackObserver for StackCopier {
         execution: Execution<'a>,
     ) -> Execution<'a> {
         Box::pin(self.around(place, request, execution))
+    }
+
+    fn account<'a>(&'a self, id: &'a str) -> Pending<'a, AccountState> {
+        let failed = |cause: String| Error::new(ErrorKind::Unavailable, cause);
+        Box::pin(async move { self.accounts.state(id).await.map_err(failed) })
     }
 }
 

@@ -1,8 +1,33 @@
 //! Instance profiles in requests. Passing a profile needs `iam:PassRole` on its role.
 
-use tidegate_gateway_protocol::Error;
+use tidegate_gateway_protocol::{Error, Permission};
 
-use super::{convert::Evaluator, names, value::Value};
+use super::{
+    convert::Evaluator,
+    form, names,
+    plan::{Failure, Step},
+    request::form_request,
+    value::Value,
+};
+
+const ARN_PARAMETER: &str = "IamInstanceProfile.Arn";
+
+/// An instance profile in Tidegate.
+#[derive(Clone, Debug)]
+pub struct InstanceProfile {
+    /// The ARN, with the path.
+    pub arn: String,
+    /// The unique ID.
+    pub id: String,
+    /// The ARN of its role.
+    pub role: Option<String>,
+}
+
+/// Returns the name, with its path if that was given, of the profile that a permission passes.
+fn passed(permission: &Permission) -> Option<&str> {
+    let arn = names::parse_arn(&permission.resource).ok()?;
+    arn.resource.strip_prefix("instance-profile/").filter(|_| permission.action == "iam:PassRole")
+}
 
 /// Returns EC2's error for a profile that cannot be used. Terraform retries on its text.
 fn invalid_profile(text: &str) -> Error {
@@ -33,4 +58,85 @@ impl Evaluator<'_> {
             None => Ok(format!("{prefix}{path}")),
         }
     }
+}
+
+impl Step<'_> {
+    /// Returns whether the step needs [`Self::resolve_profiles`] before it can be decided.
+    pub fn passes_profile(&self) -> bool {
+        let permissions = match self {
+            Self::Lookup(_) => return false,
+            Self::Ready(plan) => &plan.permissions,
+            Self::Failed(failure) => &failure.permissions,
+        };
+        permissions.iter().any(|permission| passed(permission).is_some())
+    }
+
+    /// Replaces each passed profile with its role, and returns the ARNs of the profiles. `find`
+    /// takes a name. If a profile cannot be used, the step becomes a failure.
+    pub fn resolve_profiles(
+        &mut self,
+        find: impl Fn(&str) -> Result<Option<InstanceProfile>, Error>,
+    ) -> Result<Vec<String>, Error> {
+        let (permissions, mut pairs) = match self {
+            Self::Lookup(_) => return Ok(Vec::new()),
+            Self::Failed(failure) => (&mut failure.permissions, Vec::new()),
+            Self::Ready(plan) => {
+                let is_form = plan.parsed.service() == "ec2";
+                let body = str::from_utf8(plan.request.body()).ok().filter(|_| is_form);
+                let pairs = form::decode(body.unwrap_or_default())?;
+                (&mut plan.permissions, pairs)
+            }
+        };
+        let has_arn = pairs.iter().any(|(name, value)| name == ARN_PARAMETER && !value.is_empty());
+        let arns = match replace_profiles(permissions, has_arn, find) {
+            Ok(arns) => arns,
+            Err(error) => {
+                let permissions = std::mem::take(permissions);
+                *self = Self::Failed(Box::new(Failure { permissions, error }));
+                return Ok(Vec::new());
+            }
+        };
+        // Names are case-sensitive in moto, and it fails if it gets both a name and an ARN.
+        let count = pairs.len();
+        pairs.retain(|(name, _)| !name.starts_with("IamInstanceProfile."));
+        if let (Self::Ready(plan), [arn]) = (self, arns.as_slice())
+            && pairs.len() < count
+        {
+            pairs.push((ARN_PARAMETER.to_owned(), arn.clone()));
+            plan.request = form_request(&pairs)?;
+        }
+        Ok(arns)
+    }
+}
+
+fn replace_profiles(
+    permissions: &mut Vec<Permission>,
+    has_arn: bool,
+    find: impl Fn(&str) -> Result<Option<InstanceProfile>, Error>,
+) -> Result<Vec<String>, Error> {
+    let passes: Vec<_> = permissions.extract_if(.., |found| passed(found).is_some()).collect();
+    let mut arns = Vec::new();
+    for pass in passes {
+        let (given, path) = (pass.resource.as_str(), passed(&pass).unwrap_or_default());
+        let is_arn = has_arn || path.contains('/');
+        let InstanceProfile { arn, role, .. } = find(path.rsplit('/').next().unwrap_or(path))?
+            .filter(|found| !is_arn || found.arn.eq_ignore_ascii_case(given))
+            .ok_or_else(|| invalid_profile(if is_arn { given } else { path }))?;
+        for (key, values) in permissions.iter_mut().flat_map(|other| &mut other.context) {
+            if ["ec2:InstanceProfile", "ec2:NewInstanceProfile"].contains(&key.as_str())
+                && *values == [given]
+            {
+                *values = vec![arn.clone()];
+            }
+        }
+        let resource = role.ok_or_else(|| {
+            let message = format!("IAM Instance Profile \"{arn}\" has no associated IAM Roles");
+            Error::service(400, "InvalidParameterValue", message)
+        })?;
+        // A denial names the first permission that fails, so only a caller who has all the others
+        // learns the role.
+        permissions.push(Permission { resource, ..pass });
+        arns.push(arn);
+    }
+    Ok(arns)
 }

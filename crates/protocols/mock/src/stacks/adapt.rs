@@ -13,8 +13,9 @@ use super::{
 /// The entry in a nested stack's parameters that stands in for its name, which is random.
 pub(super) const NESTED_NAME: &str = "Tidegate::StackName";
 /// The types whose generated names can be too long, with the name's property and maximum length.
-const NAMES: [(&str, &str, usize); 7] = [
+const NAMES: [(&str, &str, usize); 8] = [
     ("AWS::Events::Rule", "Name", 64),
+    ("AWS::IAM::InstanceProfile", "InstanceProfileName", 128),
     ("AWS::IAM::ManagedPolicy", "ManagedPolicyName", 128),
     ("AWS::IAM::Role", "RoleName", 64),
     ("AWS::IAM::User", "UserName", 64),
@@ -96,6 +97,10 @@ fn properties<'a>(
             }
             new.insert(property.into(), generated_name(stack, id, limit, extension)?);
         }
+    }
+    // moto cannot change a profile's role, and does not know the roles outside the stack.
+    if kind == "AWS::IAM::InstanceProfile" {
+        new.insert("Roles".into(), Value::Sequence(Vec::new()));
     }
     // moto fails on `AWS::NoValue` in this list. The policies are copied from the client's text.
     if kind == "AWS::IAM::Role"

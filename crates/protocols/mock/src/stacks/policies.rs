@@ -144,6 +144,14 @@ impl<'a> Policies<'a> {
                 let attach = |holder| (Slot::Attachment(holder, id.clone()), String::new());
                 *policies = self.holders(all).into_iter().map(attach).collect();
             }
+            "AWS::IAM::InstanceProfile" => {
+                for holder in self.holders(all) {
+                    if let Holder::Role(role) = holder {
+                        let slot = Slot::ProfileRole { profile: id.clone(), role };
+                        policies.push((slot, String::new()));
+                    }
+                }
+            }
             "AWS::KMS::Key" => *document = self.document(all.get("KeyPolicy"), &Doubt::Keys),
             "AWS::Lambda::Permission" => policies.extend(self.permission(name, all)),
             "AWS::S3::Bucket" if *is_own => {

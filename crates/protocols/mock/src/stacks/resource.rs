@@ -50,6 +50,8 @@ pub enum Slot {
     Attachment(Holder, String),
     /// An inline policy with this name.
     Inline(Holder, String),
+    /// The role of an instance profile. It has no document.
+    ProfileRole { profile: String, role: String },
     /// The policy of the resource with this ARN.
     Resource(String),
     /// A function's ARN, and the ID of a statement in its policy.

@@ -24,11 +24,10 @@ const INERT: [&str; 3] = [
     "AWS::CloudFormation::WaitCondition",
     "AWS::CloudFormation::WaitConditionHandle",
 ];
-/// The types that moto creates, but that are not copied.
-const NOT_COPIED: [&str; 2] = ["AWS::IAM::AccessKey", "AWS::IAM::InstanceProfile"];
 /// The properties that affect access, and that moto ignores.
-const IGNORED: [(&str, &str); 4] = [
+const IGNORED: [(&str, &str); 5] = [
     ("AWS::ApiGateway::RestApi", "Body BodyS3Location"),
+    ("AWS::EC2::Instance", "LaunchTemplate"),
     ("AWS::IAM::User", "Groups LoginProfile PermissionsBoundary Tags"),
     ("AWS::Lambda::Function", "DeadLetterConfig"),
     ("AWS::S3::Bucket", "NotificationConfiguration"),
@@ -158,7 +157,7 @@ impl Stack {
         if kind.starts_with("Custom::") {
             self.omit(name, format!("the effects of {kind} {name} are unknown"));
         }
-        if NOT_COPIED.contains(&kind) {
+        if kind == "AWS::IAM::AccessKey" {
             self.omit(name, format!("{kind} {name} exists only in moto"));
         }
         for ignored in words(&IGNORED, kind) {

@@ -11,11 +11,12 @@ use super::{
 };
 
 /// The service of each type, and the resource in its ARN. `{}` is the name.
-const ARNS: [(&str, &str, &str); 15] = [
+const ARNS: [(&str, &str, &str); 16] = [
     ("AWS::DynamoDB::Table", "dynamodb", "table/{}"),
     ("AWS::ECR::Repository", "ecr", "repository/{}"),
     ("AWS::Events::EventBus", "events", "event-bus/{}"),
     ("AWS::Events::Rule", "events", "rule/{}"),
+    ("AWS::IAM::InstanceProfile", "iam", "instance-profile/{}"),
     ("AWS::IAM::Role", "iam", "role/{}"),
     ("AWS::IAM::User", "iam", "user/{}"),
     ("AWS::KMS::Key", "kms", "key/{}"),
@@ -80,7 +81,9 @@ pub(super) fn resolve(
             let id = if is_bus { property("Name") } else { Some(id.clone()) };
             let Some(id) = id.filter(|id| !id.is_empty() && !is_placeholder(id)) else { continue };
             let prefix = match kind.as_str() {
-                "AWS::IAM::Role" | "AWS::IAM::User" => property("Path"),
+                "AWS::IAM::InstanceProfile" | "AWS::IAM::Role" | "AWS::IAM::User" => {
+                    property("Path")
+                }
                 "AWS::Events::Rule" => property("EventBusName").map(|bus| {
                     let bus = bus.rsplit(":event-bus/").next().filter(|bus| *bus != "default");
                     format!("{}/", bus.unwrap_or_default())

@@ -6,10 +6,15 @@ use serde::Deserialize;
 use serde_json::json;
 use tidegate_base::{Timeout, UnixMillis};
 use tidegate_cli::http::HttpResponse;
-use tidegate_mock_protocol::{references::LAMBDA, role_aliases::RoleAlias};
-use tidegate_node::{AssumeRoleAsService, PrincipalCredentials};
+use tidegate_mock_protocol::{
+    references::LAMBDA,
+    role_aliases::{Instance, RoleAlias, instance_id},
+};
+use tidegate_model::resource::EC2;
+use tidegate_node::{AssumeRoleAsService, Node, PrincipalCredentials};
 
-use super::{AdminState, commands::parse_body, error_response};
+use super::{AdminState, commands::parse_body, error_response, instances};
+use crate::cluster::DevCluster;
 
 /// How long to wait for a new access key to reach all nodes. A test may have partitioned some.
 const PROPAGATION_TIMEOUT: Timeout = Timeout::from_secs(10);
@@ -23,6 +28,54 @@ struct Body {
     role: Option<String>,
     service: Option<String>,
     session_name: Option<String>,
+    #[serde(default)]
+    imds: bool,
+}
+
+/// The role of a function, instance or logical ID, with the defaults for its session.
+#[derive(Default)]
+struct Target {
+    role: String,
+    service: Option<&'static str>,
+    session_name: Option<String>,
+    region: Option<String>,
+    instance: Option<Instance>,
+}
+
+/// Finds the role that `wanted` stands for.
+async fn resolve(cluster: &DevCluster, node: &Node, wanted: &str) -> Result<Target, HttpResponse> {
+    let mut arn = wanted.to_owned();
+    if instance_id(wanted).is_none() {
+        let request = AssumeRoleAsService { role: wanted, service: None, session_name: None };
+        let error = node.assume_role_as_service(request).await.err();
+        let missing = error.filter(|error| error.reason.row().0 == "NO_SUCH_ENTITY");
+        let Some((missing, gateways)) = missing.zip(cluster.gateways()) else {
+            return Ok(Target { role: arn, ..Target::default() });
+        };
+        let all = gateways.role_aliases(&node.account_ids().await).await;
+        let alias = select(all, wanted, &missing.to_string())
+            .map_err(|(code, message)| failure((code, true), &message))?;
+        if instance_id(&alias.arn).is_none() {
+            return Ok(Target {
+                service: alias.function().map(|_| LAMBDA),
+                // A function's name can be shorter than a session's.
+                session_name: alias.function().map(|(name, _)| format!("{name:_<2.64}")),
+                region: alias.function().map(|(_, region)| region.to_owned()),
+                role: alias.role,
+                instance: None,
+            });
+        }
+        arn = alias.arn;
+    }
+    let found = instances::find(cluster, &arn).await;
+    let found = found.map_err(|message| error_response(404, "NO_SUCH_ENTITY", &message))?;
+    Ok(Target {
+        role: found.role.clone(),
+        service: Some(EC2),
+        session_name: Some(found.id.clone()),
+        region: Some(found.region.clone()),
+        instance: Some(found),
+    })
 }
 
 pub(super) async fn issue(state: &AdminState, body: &[u8]) -> HttpResponse {
@@ -35,30 +88,28 @@ pub(super) async fn issue(state: &AdminState, body: &[u8]) -> HttpResponse {
         return error_response(503, "NOT_READY", "the cluster is not running");
     };
     let (service, session_name) = (body.service.as_deref(), body.session_name.as_deref());
-    let mut region = None;
+    let target = match &body.role {
+        Some(role) => match resolve(&cluster, node, role).await {
+            Ok(target) => target,
+            Err(response) => return response,
+        },
+        None => Target::default(),
+    };
+    let metadata = match target.instance {
+        _ if !body.imds => None,
+        Some(instance) => match state.metadata.start(&state.cluster, instance).await {
+            Ok(url) => Some(url),
+            Err(error) => return error_response(500, "INTERNAL", &error.to_string()),
+        },
+        None => return error_response(400, "VALIDATION_ERROR", "`imds` needs an EC2 instance"),
+    };
     let result = match (&body.principal, &body.role) {
         (Some(arn), None) if service.or(session_name).is_none() => node.impersonate(arn).await,
-        (None, Some(role)) => {
-            let request = AssumeRoleAsService { role, service, session_name };
-            let mut issued = node.assume_role_as_service(request).await;
-            if let (Err(error), Some(gateways)) = (&issued, cluster.gateways())
-                && error.reason.row().0 == "NO_SUCH_ENTITY"
-            {
-                let all = gateways.role_aliases(&node.account_ids().await).await;
-                let alias = match select(all, role, &error.to_string()) {
-                    Ok(alias) => alias,
-                    Err((code, message)) => return failure((code, true), &message),
-                };
-                region = alias.function().map(|(_, region)| region.to_owned());
-                // A function's name can be shorter than a session's.
-                let function = alias.function().map(|(name, _)| format!("{name:_<2.64}"));
-                let request = AssumeRoleAsService {
-                    role: &alias.role,
-                    service: service.or(function.is_some().then_some(LAMBDA)),
-                    session_name: session_name.or(function.as_deref()),
-                };
-                issued = node.assume_role_as_service(request).await;
-            }
+        (None, Some(_)) => {
+            let service = service.or(target.service);
+            let session_name = session_name.or(target.session_name.as_deref());
+            let request = AssumeRoleAsService { role: &target.role, service, session_name };
+            let issued = node.assume_role_as_service(request).await;
             issued.map(|issued| PrincipalCredentials::Session(Box::new(issued)))
         }
         _ => {
@@ -69,10 +120,8 @@ pub(super) async fn issue(state: &AdminState, body: &[u8]) -> HttpResponse {
     match result {
         Ok(PrincipalCredentials::AccessKey(key, token)) => {
             if let Some(token) = &token {
-                join_all(
-                    cluster.nodes().iter().map(|n| n.covers(token, PROPAGATION_TIMEOUT.get())),
-                )
-                .await;
+                let timeout = PROPAGATION_TIMEOUT.get();
+                join_all(cluster.nodes().iter().map(|node| node.covers(token, timeout))).await;
             }
             let body = json!({
                 "AccessKeyId": key.id,
@@ -88,7 +137,8 @@ pub(super) async fn issue(state: &AdminState, body: &[u8]) -> HttpResponse {
                 "SessionToken": issued.token,
                 "Expiration": UnixMillis(issued.session.expires).to_string(),
                 "Arn": issued.arn,
-                "Region": region,
+                "Region": target.region,
+                "MetadataEndpoint": metadata,
             });
             HttpResponse::json(200, &body)
         }

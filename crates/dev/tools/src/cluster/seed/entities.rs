@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use tidegate_import_plan::{Change, Content, Entity, Item};
 use tidegate_model::{
-    Command, ResourceKind,
+    Command,
     compliance::{ChangeUserStatus, ControlOperation, ControlUpdate, StatusChange},
-    resource::{ChangeResource, ResourceChange, StoredDefinition},
+    resource::StoredDefinition,
 };
 use tidegate_policy::catalog::{DefinitionError, ServiceDefinition};
 use toml::Spanned;
@@ -232,11 +232,10 @@ pub(super) struct InstanceProfile {
 impl InstanceProfile {
     pub(super) fn translate(&self, all: &mut Translator<'_>) {
         let (name, path) = (self.name.get_ref().clone(), self.path.clone());
-        all.add(&self.name, Change::CreateInstanceProfile { name: name.clone(), path });
+        let content = Content { path, ..Content::default() };
+        all.add(&self.name, Change::Create(Item::InstanceProfile(name.clone()), content));
         if !self.role.is_empty() {
-            let role = ResourceChange::Add(self.role.clone());
-            let change = ChangeResource::new(ResourceKind::InstanceProfile, name, role);
-            all.add(&self.name, Command::ChangeResource(change));
+            all.add(&self.name, Item::ProfileRole { profile: name, role: self.role.clone() });
         }
     }
 }

@@ -42,13 +42,16 @@ pub(super) struct DevEnvArgs {
     principal: Option<String>,
     /// Use a session of this role, as the service that the role trusts would get it
     ///
-    /// Also accepts a Lambda function, whose region is then selected, or the logical ID of a role
-    /// or function, as `ID` or `STACK/ID`.
+    /// Also accepts a Lambda function or an EC2 instance's ID, whose region is then selected, or
+    /// the logical ID of a role, function or instance, as `ID` or `STACK/ID`.
     #[arg(long, value_name = "NAME_OR_ARN")]
     role: Option<String>,
     /// Service that assumes the role, such as lambda.amazonaws.com [default: the only trusted one]
     #[arg(long, value_name = "NAME", requires = "role")]
     service: Option<String>,
+    /// Have clients get the credentials of the instance in --role from a local metadata service
+    #[arg(long, requires = "role", conflicts_with = "service")]
+    imds: bool,
 }
 
 /// Calls the profile's admin endpoint, with `POST` if there is a body. Returns the response body
@@ -104,11 +107,13 @@ async fn variables(
     globals: &GlobalOptions,
 ) -> Result<environment::Variables, BoxError> {
     let (status, admin) = admin_request(globals, "/status", None).await?;
-    let (mut credentials, mut region) = (None, None);
+    let (mut credentials, mut region, mut metadata) = (None, None, None);
     if args.role.is_some() || args.principal.is_some() {
+        let DevEnvArgs { principal, role, service, imds, .. } = args;
         let request =
-            json!({ "principal": args.principal, "role": args.role, "service": args.service });
+            json!({ "principal": principal, "role": role, "service": service, "imds": imds });
         let (body, _) = admin_request(globals, "/credentials", Some(request)).await?;
+        metadata = text(&body, "MetadataEndpoint").ok().map(str::to_owned);
         region = text(&body, "Region").ok().map(str::to_owned);
         credentials = Some(Credentials {
             access_key_id: text(&body, "AccessKeyId")?.to_owned(),
@@ -132,6 +137,11 @@ async fn variables(
     let data = Path::new(text(&status, "data")?);
     if is_local && text(&status, "gateway").is_ok() && data.is_dir() {
         isolation::isolate(&mut variables, data);
+        if let Some(url) = metadata {
+            isolation::use_metadata_service(&mut variables, data, &url);
+        }
+    } else if args.imds {
+        return Err("--imds needs a cluster on this machine".into());
     }
     Ok(variables)
 }

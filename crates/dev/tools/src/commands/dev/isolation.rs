@@ -6,6 +6,8 @@ use tidegate_cli::{commands::environment::Variables, profile::Endpoint};
 use tidegate_files::{Access, InputDir, OutputDir};
 
 const CONFIG_FILE: &str = "aws-config";
+/// The configuration without a credential process, which would precede the metadata service.
+const IMDS_CONFIG_FILE: &str = "aws-config-imds";
 const CREDENTIALS_FILE: &str = "aws-credentials";
 /// A client that names the `default` profile ignores the credentials in its environment. This
 /// script returns them, so that such a client follows `dev env --role` instead of staying root.
@@ -23,11 +25,12 @@ const SELECTORS: [&str; 7] =
 /// Writes the files that replace those in `~/.aws`.
 pub(super) fn write_files(dir: &Path, endpoint: &Endpoint) -> io::Result<()> {
     let Endpoint { region, gateway, .. } = endpoint;
-    let config = format!(
-        "[default]\nregion = {region}\nendpoint_url = {gateway}\n\
-         credential_process = /bin/sh -c '. \"$AWS_CONFIG_FILE.sh\"'\n"
-    );
+    let common = format!("[default]\nregion = {region}\nendpoint_url = {gateway}\n");
+    let config = format!("{common}credential_process = /bin/sh -c '. \"$AWS_CONFIG_FILE.sh\"'\n");
+    // A client that loses the endpoint's variable must not fall back to the machine's own service.
+    let for_imds = format!("{common}ec2_metadata_service_endpoint = http://127.0.0.1:1\n");
     let output = OutputDir::open(dir, Access::Private)?;
+    output.replace(IMDS_CONFIG_FILE, for_imds.as_bytes())?;
     output.replace(CONFIG_FILE, config.as_bytes())?;
     output.replace(format!("{CONFIG_FILE}.sh"), CREDENTIAL_SCRIPT.as_bytes())?;
     output.replace(CREDENTIALS_FILE, b"")
@@ -58,6 +61,22 @@ pub(super) fn isolate(variables: &mut Variables, dir: &Path) {
             set(name, format!("{hosts},127.0.0.1").trim_start_matches(',').to_owned());
         }
     }
+}
+
+/// Makes the metadata service at `url` the only source of credentials in isolated `variables`.
+pub(super) fn use_metadata_service(variables: &mut Variables, dir: &Path, url: &str) {
+    let config = dir.join(IMDS_CONFIG_FILE).display().to_string();
+    let changes = [
+        ("AWS_ACCESS_KEY_ID", ""),
+        ("AWS_SECRET_ACCESS_KEY", ""),
+        ("AWS_SESSION_TOKEN", ""),
+        ("AWS_CONFIG_FILE", config.as_str()),
+        ("AWS_EC2_METADATA_DISABLED", "false"),
+        ("AWS_EC2_METADATA_SERVICE_ENDPOINT", url),
+        // The service queries moto, which can take longer than the default of one second.
+        ("AWS_METADATA_SERVICE_TIMEOUT", "30"),
+    ];
+    variables.extend(changes.map(|(name, value)| (name.to_owned(), value.to_owned())));
 }
 
 /// Returns the proxy variables with which Terraform reaches S3 Control at `ACCOUNT.localhost`, even

@@ -167,6 +167,7 @@ impl Server {
             profile: profile.clone(),
             status,
             stop,
+            metadata: admin::MetadataServices::default(),
         };
         let listener = admin::bind(&admin).await?;
         // The admin endpoint stays open until exit: `tidegate dev stop` waits for it to close.

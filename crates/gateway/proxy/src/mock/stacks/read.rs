@@ -41,6 +41,7 @@ fn to_item((slot, document): &(Slot, String)) -> (Item, Content) {
     let item = match slot.clone() {
         Slot::Attachment(holder, arn) => Item::Attachment(entity(holder), arn),
         Slot::Inline(holder, name) => Item::Inline(entity(holder), name),
+        Slot::ProfileRole { profile, role } => Item::ProfileRole { profile, role },
         Slot::Resource(arn) => Item::ResourcePolicy(arn),
         Slot::Statement(arn, id) => Item::Statement(arn, id),
     };
@@ -48,18 +49,12 @@ fn to_item((slot, document): &(Slot, String)) -> (Item, Content) {
 }
 
 impl Place<'_> {
-    /// Returns `None` if the entity does not exist.
-    async fn iam(self, action: &str, parameters: &[(&str, &str)]) -> Result<Option<Reply>, Error> {
-        Reply::read(action, &self.fetch("iam", Reply::request("iam", action, parameters)?).await?)
-    }
-
     pub(crate) async fn cloudformation(
         self,
         action: &str,
         parameters: &[(&str, &str)],
     ) -> Result<Reply, Error> {
-        let request = Reply::request("cloudformation", action, parameters)?;
-        let reply = Reply::read(action, &self.fetch("cloudformation", request).await?)?;
+        let reply = self.query("cloudformation", action, parameters).await?;
         reply.ok_or_else(|| failed(format!("{action} failed in moto with status 404")))
     }
 
@@ -187,6 +182,13 @@ impl Place<'_> {
         let mut own = match kind.as_str() {
             "AWS::IAM::Role" => self.entity(Entity::Role(id.clone())).await?,
             "AWS::IAM::User" => self.entity(Entity::User(id.clone())).await?,
+            "AWS::IAM::InstanceProfile" => {
+                let name = [("InstanceProfileName", id.as_str())];
+                self.query("iam", "GetInstanceProfile", &name).await?.map(|reply| {
+                    let content = Content { path: reply.text("Path"), ..Content::default() };
+                    (Item::InstanceProfile(id.clone()), content)
+                })
+            }
             "AWS::IAM::ManagedPolicy" => Some(bare(Item::Policy(id.clone()))),
             "AWS::S3::Bucket" => {
                 let exists = moto::is_in_account(&self.gateway.upstream, id, self.account).await?;
@@ -229,7 +231,7 @@ impl Place<'_> {
     async fn entity(self, entity: Entity) -> Result<Option<(Item, Content)>, Error> {
         let (noun, name) = entity.parts();
         let (action, member) = (format!("Get{noun}"), format!("{noun}Name"));
-        let Some(reply) = self.iam(&action, &[(&member, name)]).await? else {
+        let Some(reply) = self.query("iam", &action, &[(&member, name)]).await? else {
             return Ok(None);
         };
         let tag = |tag: &Member| (tag.get("Key").to_owned(), tag.get("Value").to_owned());
@@ -299,7 +301,9 @@ impl Account {
         let mut unread = Vec::new();
         for (key, (name, resource, is_current)) in resources {
             let kind = &resource.kind;
-            let is_deleted = is_policy(kind) && !resource.is_retained && !is_current;
+            // moto does not delete a profile that it has failed to update.
+            let follows_template = is_policy(kind) || kind == "AWS::IAM::InstanceProfile";
+            let is_deleted = follows_template && !resource.is_retained && !is_current;
             let items = if is_deleted { Ok(Vec::new()) } else { place.items(resource).await };
             match items {
                 Ok(items) => self.record(key, items, arn, name),

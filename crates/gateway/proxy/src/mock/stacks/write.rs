@@ -14,13 +14,18 @@ use tidegate_mock_protocol::{
     services::{inventory::Verdict, placeholder_role},
     stacks::{Doubt, with_statement},
 };
+use tidegate_model::{
+    Command, ResourceKind,
+    resource::{ChangeResource, ResourceChange},
+};
 use tidegate_proto::{common::v1::ErrorReason, iam::v1 as iam, resource::v1 as registry};
 
-use super::{Account, Content, Entity, Entry, Item, Omission, Place};
+use super::{Account, Content, DevAccounts, Entity, Entry, Item, Omission, Place};
 use crate::{
     buckets::rejection,
     config::s3_arn,
     import::requests::{self, change},
+    mock::instance_profiles,
     nodes::{Nodes, STRONG},
 };
 
@@ -55,13 +60,20 @@ pub(super) struct Writer<'a> {
     account_id: u64,
     iam: Nodes,
     registry: &'a Nodes,
+    accounts: &'a dyn DevAccounts,
     /// The tokens of the last changes to the account and to the registry.
     tokens: [Option<String>; 2],
 }
 
 impl<'a> Writer<'a> {
-    pub(super) fn new(place: Place<'a>, account_id: u64, iam: Nodes, registry: &'a Nodes) -> Self {
-        Self { place, account_id, iam, registry, tokens: [None, None] }
+    pub(super) fn new(
+        place: Place<'a>,
+        account_id: u64,
+        iam: Nodes,
+        registry: &'a Nodes,
+        accounts: &'a dyn DevAccounts,
+    ) -> Self {
+        Self { place, account_id, iam, registry, accounts, tokens: [None, None] }
     }
 
     /// Gives moto's own IAM a role that a template mentions, if the account has it. moto rejects a
@@ -88,6 +100,28 @@ impl<'a> Writer<'a> {
         Ok(response)
     }
 
+    async fn apply(&mut self, command: Command) -> Result<(), Failure> {
+        let token = self.accounts.apply(self.place.account, command).await;
+        self.tokens[0] = Some(token.map_err(|reason| Failure(Verdict::NotChecked, reason))?);
+        Ok(())
+    }
+
+    /// Removes an instance profile, or only its `role`, unless a client has already done so.
+    async fn remove_profile(&mut self, name: &str, role: Option<&str>) -> Result<(), Failure> {
+        let account = self.accounts.state(self.place.account).await;
+        let account = account.map_err(|reason| Failure(Verdict::NotChecked, reason))?;
+        let Some(found) = instance_profiles::find(&account, name) else { return Ok(()) };
+        let current =
+            found.role.as_deref().and_then(|arn| arn.rsplit('/').next()).unwrap_or_default();
+        let change = match role {
+            Some(role) if !role.eq_ignore_ascii_case(current) => return Ok(()),
+            Some(role) => ResourceChange::Remove(role.to_owned()),
+            None => ResourceChange::Delete(true),
+        };
+        let change = ChangeResource::new(ResourceKind::InstanceProfile, name.to_owned(), change);
+        self.apply(Command::ChangeResource(change)).await
+    }
+
     /// Creates or replaces an item.
     async fn put(&mut self, item: &Item, content: &Content, exists: bool) -> Result<(), Failure> {
         let document = &content.document;
@@ -96,6 +130,11 @@ impl<'a> Writer<'a> {
                 &self.iam,
                 UpdateAssumeRolePolicyRequest { role_name: name, policy_document: document }
             )),
+            Item::InstanceProfile(_) | Item::ProfileRole { .. } => {
+                let change = Change::Create(item.clone(), content.clone());
+                let Some(command) = change.command(&rand::random()) else { return Ok(()) };
+                return self.apply(command).await;
+            }
             Item::Bucket(name) => return self.adopt_bucket(name, document).await,
             Item::ResourcePolicy(arn) => {
                 return self.set_policy(arn, |_| Some(document.clone())).await;
@@ -128,6 +167,10 @@ impl<'a> Writer<'a> {
             }
             Item::Inline(Role(name), policy) => {
                 change!(&self.iam, DeleteRolePolicyRequest { role_name: name, policy_name: policy })
+            }
+            Item::InstanceProfile(name) => return self.remove_profile(name, None).await,
+            Item::ProfileRole { profile, role } => {
+                return self.remove_profile(profile, Some(role)).await;
             }
             Item::Bucket(name) => return self.set_policy(&s3_arn(name), |_| None).await,
             Item::ResourcePolicy(arn) if arn.starts_with(&s3_arn("")) => {
