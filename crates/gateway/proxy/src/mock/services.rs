@@ -67,6 +67,7 @@ pub(crate) async fn handle(
         request.adapt_to_moto();
     }
     request.operation().clone_into(&mut cx.record.operation);
+    cx.record.action_only = request.is_action_only(&[]);
     if let Some(feature) = request.development_feature() {
         cx.require_development(feature);
     }
