@@ -249,8 +249,12 @@ def test_redshift_checks_roles_groups_and_new_users(dev):
 
 def test_rds_identifiers_are_not_case_sensitive(dev):
     owner = user(dev, "rds", ALL | {"Resource": DB + "prod"})
-    owner.create_db_instance(DBInstanceIdentifier="Prod", DBInstanceClass="db.t3.micro", Engine="mysql")
-    other = user(dev, "rds", ALL, DENY | {"Resource": [DB + "prod", "arn:aws:rds:*:*:cluster:prod"]})
+    owner.create_db_instance(
+        DBInstanceIdentifier="Prod", DBInstanceClass="db.t3.micro", Engine="mysql"
+    )
+    other = user(
+        dev, "rds", ALL, DENY | {"Resource": [DB + "prod", "arn:aws:rds:*:*:cluster:prod"]}
+    )
     for name in "PROD", DB + "Prod", DB.upper() + "PROD", DB + "x:prod":
         with denied(""):
             other.stop_db_instance(DBInstanceIdentifier=name)
