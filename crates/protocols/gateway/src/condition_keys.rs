@@ -20,8 +20,10 @@ use crate::{Permission, s3, signature::Signature};
 pub type Values = BTreeMap<String, Vec<String>>;
 
 /// Keys that no mapping has to determine. A final `*` stands for any suffix.
-const ALWAYS_KNOWN: [&str; 21] = [
+const ALWAYS_KNOWN: [&str; 22] = [
     // Set by the node.
+    "ec2:roledelivery",
+    "ec2:sourceinstancearn",
     "kms:calleraccount",
     "s3:resourceaccount",
     // Set for each operation that has them.
@@ -36,9 +38,8 @@ const ALWAYS_KNOWN: [&str; 21] = [
     "s3:signatureversion",
     "s3:tlsversion",
     "s3:x-amz-content-sha256",
-    // Absent, because no request comes from an AWS service, an instance or an enclave.
+    // Absent, because no request comes from an AWS service or an enclave.
     "dynamodb:fis*",
-    "ec2:sourceinstancearn",
     "kms:recipientattestation:*",
     "lambda:eventsourcetoken",
     "lambda:invokedviafunctionurl",

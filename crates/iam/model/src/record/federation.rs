@@ -8,7 +8,7 @@ use super::caller::ContextEntry;
 messages! {
     /// The claims of a session's identity provider, as stored with the caller in the Raft log.
     Federation {
-        /// ARN of the provider.
+        /// ARN of the provider. Empty if the keys describe an EC2 instance in development mode.
         provider: String = (string, tag = "1");
         /// Condition keys, such as `saml:sub` or `accounts.google.com:aud`.
         keys: Vec<ContextEntry> = (message, repeated, tag = "2");
@@ -42,8 +42,10 @@ messages! {
 
 impl Federation {
     /// Adds the provider and its claims to a session's context.
-    pub(crate) fn add_claims(&self, session: SessionContext) -> SessionContext {
-        let session = session.with_federated_provider(&self.provider);
+    pub(crate) fn add_claims(&self, mut session: SessionContext) -> SessionContext {
+        if !self.provider.is_empty() {
+            session = session.with_federated_provider(&self.provider);
+        }
         self.keys
             .iter()
             .fold(session, |s, entry| s.with_claim(&entry.key, to_condition_value(&entry.values)))

@@ -258,7 +258,7 @@ fn issues_sessions_as_a_service_only_in_development_mode() {
             dot: Dot { origin, sequence: 100 },
         };
         fixture.view.directory.apply_record(&record).unwrap();
-        let request = AssumeRoleAsService { role: "function", service: None, session_name: None };
+        let request = AssumeRoleAsService { role: "function", ..Default::default() };
         let result =
             assume_role_as_service(&fixture.view, request, NOW, &mut |bytes| bytes.fill(9), &key());
         assert_eq!(result.map(drop).map_err(|error| error.reason), expected);

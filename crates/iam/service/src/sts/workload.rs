@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use tidegate_authn::ClusterKey;
+use tidegate_authn::{ClusterKey, FederationKey, SessionFederation};
 use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{AccountState, EntityKind, record::Role};
 use tidegate_policy::{Assumption, PolicyDocument, UnknownKeys};
@@ -27,7 +27,7 @@ const LISTED_ROLES_MAX: usize = 20;
 const SESSION_MILLIS: u64 = 12 * 60 * 60 * 1000;
 
 /// The parameters of [`assume_role_as_service`].
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct AssumeRoleAsService<'a> {
     /// The role's name or ARN.
     pub role: &'a str,
@@ -36,6 +36,9 @@ pub struct AssumeRoleAsService<'a> {
     pub service: Option<&'a str>,
     /// The session's name. The default is the role's name.
     pub session_name: Option<&'a str>,
+    /// The ARN of the EC2 instance that receives the session through version 2 of its metadata
+    /// service.
+    pub instance: Option<&'a str>,
 }
 
 /// Issues the session that a service would get for a role.
@@ -54,7 +57,7 @@ pub fn assume_role_as_service(
     let (state, role) = find_role(view, development_operator(view)?, request.role)?;
     let name = session_name(role, request.session_name)?;
     check_trust(view, state, role, request.service, &name, now)?;
-    issue_for_role(view, (state, role), &name, now, entropy, key)
+    issue_for_role(view, (state, role), &name, request.instance, now, entropy, key)
 }
 
 /// How a test can act as a principal.
@@ -99,7 +102,7 @@ pub fn impersonate(
     let name = arn.rsplit('/').nth(usize::from(session.is_some()));
     let role = &name.and_then(|name| state.role(name)).ok_or_else(missing)?.value;
     let name = session_name(role, session)?;
-    let issued = issue_for_role(view, (state, role), &name, now, entropy, key)?;
+    let issued = issue_for_role(view, (state, role), &name, None, now, entropy, key)?;
     Ok(Impersonation::Session(Box::new(issued)))
 }
 
@@ -123,13 +126,19 @@ fn issue_for_role(
     view: &View,
     (state, role): (&AccountState, &Role),
     name: &str,
+    instance: Option<&str>,
     now: UnixMillis,
     entropy: &mut dyn FnMut(&mut [u8]),
     key: &ClusterKey,
 ) -> Result<AssumedRole, ServiceError> {
     check_not_quarantined(view, state, &role.id, now)?;
     let arn = state.session_arn(&role.name, name);
-    let spec = SessionSpec::for_role(view, state, role, name, now, SESSION_MILLIS);
+    let mut spec = SessionSpec::for_role(view, state, role, name, now, SESSION_MILLIS);
+    spec.federation = instance.map(|instance| {
+        let keys = [("ec2:RoleDelivery", "2.0"), ("ec2:SourceInstanceARN", instance)]
+            .map(|(key, value)| FederationKey { key: key.into(), values: vec![value.into()] });
+        SessionFederation { provider: String::new(), keys: keys.into() }
+    });
     let IssuedSession { session, token } = issue(view, spec, entropy, key)?;
     Ok(AssumedRole { session, arn, token })
 }

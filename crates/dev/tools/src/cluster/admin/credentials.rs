@@ -46,7 +46,7 @@ struct Target {
 async fn resolve(cluster: &DevCluster, node: &Node, wanted: &str) -> Result<Target, HttpResponse> {
     let mut arn = wanted.to_owned();
     if instance_id(wanted).is_none() {
-        let request = AssumeRoleAsService { role: wanted, service: None, session_name: None };
+        let request = AssumeRoleAsService { role: wanted, ..Default::default() };
         let error = node.assume_role_as_service(request).await.err();
         let missing = error.filter(|error| error.reason.row().0 == "NO_SUCH_ENTITY");
         let Some((missing, gateways)) = missing.zip(cluster.gateways()) else {
@@ -95,6 +95,7 @@ pub(super) async fn issue(state: &AdminState, body: &[u8]) -> HttpResponse {
         },
         None => Target::default(),
     };
+    let instance = target.instance.as_ref().map(|instance| instance.arn.clone());
     let metadata = match target.instance {
         _ if !body.imds => None,
         Some(instance) => match state.metadata.start(&state.cluster, instance).await {
@@ -108,7 +109,8 @@ pub(super) async fn issue(state: &AdminState, body: &[u8]) -> HttpResponse {
         (None, Some(_)) => {
             let service = service.or(target.service);
             let session_name = session_name.or(target.session_name.as_deref());
-            let request = AssumeRoleAsService { role: &target.role, service, session_name };
+            let (role, instance) = (target.role.as_str(), instance.as_deref());
+            let request = AssumeRoleAsService { role, service, session_name, instance };
             let issued = node.assume_role_as_service(request).await;
             issued.map(|issued| PrincipalCredentials::Session(Box::new(issued)))
         }

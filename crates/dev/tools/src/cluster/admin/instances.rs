@@ -34,7 +34,12 @@ async fn workload(cluster: &Weak<Mutex<DevCluster>>, arn: &str) -> Result<Worklo
     let cluster = cluster.lock().await;
     let Instance { id, account, region, role, profile, .. } = find(&cluster, arn).await?;
     let node = cluster.nodes().first().ok_or("the cluster has stopped")?;
-    let request = AssumeRoleAsService { role: &role, service: Some(EC2), session_name: Some(&id) };
+    let request = AssumeRoleAsService {
+        role: &role,
+        service: Some(EC2),
+        session_name: Some(&id),
+        instance: Some(arn),
+    };
     let issued = node.assume_role_as_service(request).await.map_err(|error| error.to_string())?;
     Ok(Workload {
         account_id: account,

@@ -134,7 +134,9 @@ fn claims(
             sts_claim.insert(name.to_owned(), Value::Object(tags));
         }
     }
-    if let Some(federation) = &caller.reference.federation {
+    if let Some(federation) = &caller.reference.federation
+        && !federation.provider.is_empty()
+    {
         sts_claim.insert("federated_provider".to_owned(), json!(federation.provider));
     }
     if !caller.reference.source_identity.is_empty() {
