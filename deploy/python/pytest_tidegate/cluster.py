@@ -154,14 +154,13 @@ class Cluster:
         defaults = {"endpoint_url": url, "verify": variables["AWS_CA_BUNDLE"]}
         return session.client(service, **defaults | options)
 
-    def credentials(self, role: str, service: str | None = None) -> dict:
+    def credentials(self, role: str, service: str | None = None, imds: bool = False) -> dict:
         """Returns a session of a role for a service that it trusts, by default the only one.
 
-        `role` can also be a Lambda function, or the logical ID of a role or function.
+        `role` can also be a Lambda function, an EC2 instance's ID or a logical ID. With `imds`,
+        `MetadataEndpoint` is the URL of the instance's metadata service.
         """
-        return self.admin(
-            "/credentials", {"role": role} | ({"service": service} if service else {})
-        )
+        return self.admin("/credentials", {"role": role, "service": service, "imds": imds})
 
     def findings(self, strict: bool = False) -> list[dict]:
         """Returns the references that would not work on AWS. `strict` adds `not_checked()`."""

@@ -84,6 +84,15 @@ def _forget_default_session(monkeypatch) -> None:
         monkeypatch.setattr(boto3, "DEFAULT_SESSION", None)
 
 
+def _use_metadata_service(patch, cluster: Cluster, url: str) -> None:
+    for variable in _CREDENTIALS:
+        patch.delenv(variable)
+    patch.setenv("AWS_CONFIG_FILE", f"{cluster.environment()['AWS_CONFIG_FILE']}-imds")
+    patch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", url)
+    patch.setenv("AWS_EC2_METADATA_DISABLED", "false")
+    patch.setenv("AWS_METADATA_SERVICE_TIMEOUT", "30")
+
+
 def _with_regions(cluster: Cluster) -> Cluster:
     if cluster.region == cluster.home_region:
         message = "this fixture needs five nodes: request it as an argument, without --nodes 1"
@@ -143,13 +152,16 @@ def tidegate_gateway(tidegate) -> Cluster:
 
 @pytest.fixture
 def tidegate_role(tidegate):
-    """`with tidegate_role(name, service=None) as session` points AWS clients at a role's session."""
+    """`with tidegate_role(name, service=None) as session` points AWS clients at a role's session.
+
+    With `imds=True`, `name` is an EC2 instance, and clients use its metadata service.
+    """
 
     @contextlib.contextmanager
-    def assume(name: str, service: str | None = None):
+    def assume(name: str, service: str | None = None, imds: bool = False):
         import boto3
 
-        credentials = tidegate.credentials(name, service)
+        credentials = tidegate.credentials(name, service, imds)
         with pytest.MonkeyPatch.context() as patch:
             for variable, member in _CREDENTIALS.items():
                 patch.setenv(variable, credentials[member])
@@ -157,7 +169,12 @@ def tidegate_role(tidegate):
                 patch.setenv("AWS_REGION", region)
                 patch.setenv("AWS_DEFAULT_REGION", region)
             _forget_default_session(patch)
-            yield boto3.Session(*(credentials[member] for member in _CREDENTIALS.values()), region)
+            if imds:
+                _use_metadata_service(patch, tidegate, credentials["MetadataEndpoint"])
+            session = boto3.Session(*map(os.environ.get, _CREDENTIALS), region)
+            # After the block, the session would find the root user's credentials instead.
+            session.get_credentials()
+            yield session
 
     return assume
 
