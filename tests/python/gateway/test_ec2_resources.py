@@ -151,6 +151,8 @@ def test_each_attribute_and_each_tagged_resource_is_a_decision(aws):
     condition = {"StringEquals": {"ec2:Attribute": "InstanceType"}}
     grant(aws, {"Action": "ec2:Modify*", "Condition": condition}, {"Action": "ec2:CreateVpc"})
     assert send(aws, MODIFY + "&InstanceType=a&UserData.Value=YQ==") == "UnauthorizedOperation"
+    # moto would remove the instance's security groups.
+    assert send(aws, MODIFY + "&InstanceType=a") == "UnauthorizedOperation"
     assert send(aws, f"CreateVpc&{NEW_TAG}=vpc") == "UnauthorizedOperation"
 
 

@@ -170,9 +170,12 @@ impl Evaluator<'_> {
             let text = self.request.text(member)?.filter(|text| !text.is_empty());
             Ok(text.map_or(Ok(default), |text| names::check(text, "-"))?.to_owned())
         };
+        let encrypts = text("Encrypted", "")?.eq_ignore_ascii_case("true");
         let keys = match self.request.operation() {
             "CopyImage" | "CopySnapshot" | "CreateImage" | "RegisterImage" => {
-                vec![key("Owner", scope.account)]
+                let mut keys = vec![key("Owner", scope.account)];
+                keys.extend(encrypts.then(|| key("Encrypted", "true")));
+                keys
             }
             "CreateKeyPair" => match text("KeyType", "rsa")?.as_str() {
                 kind @ ("ed25519" | "rsa") => vec![key("KeyPairType", kind)],
@@ -182,9 +185,10 @@ impl Evaluator<'_> {
                 vec![key("Location", &text("Location", "regional")?)]
             }
             "CreateVolume" => {
-                let is_set = text("Encrypted", "")?.eq_ignore_ascii_case("true");
                 let mut keys = vec![key("VolumeType", &text("VolumeType", "gp2")?)];
-                keys.extend((is_set || !has_parent).then(|| key("Encrypted", &is_set.to_string())));
+                keys.extend(
+                    (encrypts || !has_parent).then(|| key("Encrypted", &encrypts.to_string())),
+                );
                 keys
             }
             "CreateVpcPeeringConnection" => {

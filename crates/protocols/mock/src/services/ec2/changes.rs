@@ -20,6 +20,10 @@ const ATTRIBUTES_MAX: usize = 16;
 const INSTANCE_ATTRIBUTES: &str = "disableApiStop disableApiTermination ebsOptimized enaSupport \
     instanceInitiatedShutdownBehavior instanceType kernel ramdisk sourceDestCheck sriovNetSupport \
     userData";
+/// The members that moto implements. Without one, it replaces the instance's security groups.
+const MOTO_ATTRIBUTES: &str = "Attribute BlockDeviceMapping[].Ebs.DeleteOnTermination \
+    DisableApiStop.Value DisableApiTermination.Value EbsOptimized.Value InstanceType.Value \
+    Kernel.Value SourceDestCheck.Value UserData.Value";
 /// The members of a modification that are not attributes, besides the ID of its resource.
 const NOT_ATTRIBUTES: &str = "Action ClientToken DryRun LaunchTemplateName UserGroup UserId Value \
     Version";
@@ -111,18 +115,24 @@ pub(super) fn attributes<'a>(
     request: &'a Request,
     id: &str,
 ) -> Result<Vec<(String, Option<&'a str>)>, Error> {
-    let mut all = Vec::new();
+    let (mut all, is_generic) = (Vec::new(), request.operation().ends_with("Attribute"));
+    let is_set = |path: &str| {
+        request.values(path).is_ok_and(|all| all.first().is_some_and(|v| v.text().is_ok()))
+    };
+    if request.operation() == "ModifyInstanceAttribute" && !MOTO_ATTRIBUTES.split(' ').any(is_set) {
+        all.push(("GroupId".to_owned(), None));
+    }
     for (name, value) in request.body.map()? {
         let (name, value) = match (name.as_str(), value) {
             (name, _) if has(NOT_ATTRIBUTES, name) => continue,
             (name, Value::String(text)) if name.ends_with("Id") && text == id => continue,
-            ("Attribute", _) => (names::check(value.text()?, "")?, request.member("Value")?),
+            ("Attribute", _) if is_generic => {
+                (names::check(value.text()?, "")?, request.member("Value")?)
+            }
             // moto shares the resource, whichever attribute the request names.
             ("OperationType", _) if id.starts_with("snap-") => ("CreateVolumePermission", None),
             ("OperationType", _) => ("LaunchPermission", None),
-            (name, Value::Map(map)) if request.operation().ends_with("Attribute") => {
-                (name, map.get("Value"))
-            }
+            (name, Value::Map(map)) if is_generic => (name, map.get("Value")),
             (name, _) => (name, Some(value)),
         };
         let (first, rest) = name.split_at_checked(1).unwrap_or_default();
