@@ -261,7 +261,7 @@ def test_rds_identifiers_are_not_case_sensitive(dev):
         with denied(""):
             other.list_tags_for_resource(ResourceName=name)
     with denied("cluster:prod"):
-        other.delete_db_cluster(DBClusterIdentifier="PROD")
+        other.stop_db_cluster(DBClusterIdentifier="PROD")
 
 
 def test_secondary_roles_and_resources_are_checked(dev):
