@@ -28,7 +28,8 @@ def aws(tidegate):
 
 
 def deny(aws, resource: str, condition=None, action="ec2:RunInstances") -> None:
-    statement = {"Effect": "Deny", "Action": action, "Resource": f"arn:aws:*:*:*:{resource}"}
+    prefix = "arn:aws:iam::*:" if action == "iam:PassRole" else "arn:aws:ec2:*:*:"
+    statement = {"Effect": "Deny", "Action": action, "Resource": prefix + resource}
     document = policy({"Action": "*"}, statement | ({"Condition": condition} if condition else {}))
     aws.iam.put_user_policy(UserName="u", PolicyName="p", PolicyDocument=document)
 
@@ -64,6 +65,9 @@ def test_every_way_to_select_a_subnet(aws):
     denied(aws, SubnetId=aws.a)
     denied(aws, NetworkInterfaces=[first, {"DeviceIndex": 1, "SubnetId": aws.a}])
     denied(aws, NetworkInterfaces=[first | {"NetworkInterfaceId": interface["NetworkInterfaceId"]}])
+    attached = launch(aws, SubnetId=aws.b)["NetworkInterfaces"][0]["NetworkInterfaceId"]
+    with pytest.raises(ClientError, match="InUse"):
+        launch(aws, NetworkInterfaces=[{"DeviceIndex": 0, "NetworkInterfaceId": attached}])
     assert launch(aws, Placement={"AvailabilityZone": HOME_REGION + "b"})["SubnetId"] == aws.b
     assert launch(aws, LaunchTemplate=template(aws, NetworkInterfaces=[first]))["SubnetId"] == aws.b
 
