@@ -65,9 +65,6 @@ def test_every_way_to_select_a_subnet(aws):
     denied(aws, SubnetId=aws.a)
     denied(aws, NetworkInterfaces=[first, {"DeviceIndex": 1, "SubnetId": aws.a}])
     denied(aws, NetworkInterfaces=[first | {"NetworkInterfaceId": interface["NetworkInterfaceId"]}])
-    attached = launch(aws, SubnetId=aws.b)["NetworkInterfaces"][0]["NetworkInterfaceId"]
-    with pytest.raises(ClientError, match="InUse"):
-        launch(aws, NetworkInterfaces=[{"DeviceIndex": 0, "NetworkInterfaceId": attached}])
     assert launch(aws, Placement={"AvailabilityZone": HOME_REGION + "b"})["SubnetId"] == aws.b
     assert launch(aws, LaunchTemplate=template(aws, NetworkInterfaces=[first]))["SubnetId"] == aws.b
 
@@ -126,3 +123,24 @@ def test_unchecked_and_missing_resources(aws):
     }.items():
         with pytest.raises(ClientError, match=code):
             launch(aws, **members)
+
+
+def test_an_interface_has_one_instance(aws):
+    deny(aws, "key-pair/*")
+    interface = aws.ec2.create_network_interface(SubnetId=aws.b)["NetworkInterface"]
+    interfaces = [{"DeviceIndex": 0, "NetworkInterfaceId": interface["NetworkInterfaceId"]}]
+    first = launch(aws, NetworkInterfaces=interfaces)
+    with pytest.raises(ClientError, match="InUse"):
+        launch(aws, NetworkInterfaces=interfaces)
+    aws.ec2.terminate_instances(InstanceIds=[first["InstanceId"]])
+    launch(aws, NetworkInterfaces=interfaces)
+
+
+def test_a_volume_has_the_size_of_its_snapshot(aws):
+    volume = aws.ec2.create_volume(Size=50, AvailabilityZone=HOME_REGION + "a")["VolumeId"]
+    snapshot = aws.ec2.create_snapshot(VolumeId=volume)["SnapshotId"]
+    mappings = [{"DeviceName": "/dev/sdf", "Ebs": {"SnapshotId": snapshot}}]
+    deny(aws, "volume/*", {"NumericEquals": {"ec2:VolumeSize": "50"}})
+    denied(aws, BlockDeviceMappings=mappings)
+    deny(aws, "key-pair/*")
+    launch(aws, BlockDeviceMappings=mappings)

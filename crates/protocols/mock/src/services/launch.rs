@@ -252,11 +252,7 @@ impl Launch<'_, '_> {
         let is_override = self.overrides("NetworkInterface");
         let id = text(interface, "NetworkInterfaceId")?;
         let existing = id.map(|id| self.get(INTERFACE, id)).transpose()?;
-        // moto would take the interface away from its instance.
-        if existing.as_ref().is_some_and(|found| has(found, "Status", "in-use")) {
-            let error = Error::service(400, "InvalidNetworkInterface.InUse", "Interface in use");
-            self.evaluator.fail(error, ());
-        }
+        existing.iter().try_for_each(|found| self.require_detached(found))?;
         let sources = [existing.as_ref(), Some(merged), Some(&*interface), primary];
         let named = sources.into_iter().flatten().find_map(|v| text(v, "SubnetId").transpose());
         let named = named.transpose()?;
@@ -289,6 +285,18 @@ impl Launch<'_, '_> {
         set(interface, "SecurityGroupId", Value::List(groups));
         set(interface, "SubnetId", Value::String(subnet_id));
         Ok(subnet)
+    }
+
+    /// Stops moto from taking an interface away from an instance that is not terminated.
+    fn require_detached(&self, interface: &Value) -> Result<(), Stop> {
+        let Some(id) = text(interface, "Attachment.InstanceId")? else { return Ok(()) };
+        let subject = Subject::Ec2("DescribeInstances", vec![("InstanceId.1", id.to_owned())]);
+        let state = "reservationSet.1.instancesSet.1.instanceState.name";
+        if !matches!(self.evaluator.look_up(subject, state)?, Ok("terminated")) {
+            let error = Error::service(400, "InvalidNetworkInterface.InUse", "Interface in use");
+            self.evaluator.fail(error, ());
+        }
+        Ok(())
     }
 
     fn default_subnet(&self, merged: &Value) -> Result<Value, Stop> {
