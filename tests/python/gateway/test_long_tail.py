@@ -173,7 +173,7 @@ def test_a_bucket_policy_can_name_an_origin_access_identity(dev):
 def test_other_services_and_paths_are_not_forwarded(dev):
     zones = "/2013-04-01/hostedzone"
     for service, path, body, message in [
-        ("route53", "/moto-api/reset", "", "no known operation"),
+        ("route53", "/moto-api/reset", "", "InvalidInput"),
         ("cloudfront", "/", "Action=CreateUser&Version=2010-05-08", "no known operation"),
         ("tagging", "/", "{}", "not supported"),
         ("route53", zones + "/..%2F..%2Fmoto-api%2Freset", "", "ambiguous"),
