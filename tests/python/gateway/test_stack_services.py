@@ -45,6 +45,7 @@ def lacks(action: str, resource: str, code=DENIED):
 
 def test_the_node_allows_them_only_in_development_mode(tidegate, stores):
     args = "--enable-all-services", "--enable-service", "events", "--audit-only"
+    args += "--enable-service", "route53", "--enable-service", "rds"
     with (
         production_cluster(tidegate, ONE_VOTER) as cluster,
         running_gateway(cluster, stores("moto"), *args) as gateway,
@@ -54,6 +55,10 @@ def test_the_node_allows_them_only_in_development_mode(tidegate, stores):
             gateway.client("logs", root).create_log_group(logGroupName=name)
         with fails(DENIED, "The service kinesis is available only"):
             gateway.client("kinesis", root).list_streams()
+        with fails("AccessDenied", "A check by action only is available only"):
+            gateway.client("route53", root).list_hosted_zones()
+        with fails("AccessDenied", "A check by action only is available only"):
+            gateway.client("rds", root).describe_db_instances()
         assert gateway.client("events", root).list_rules()["Rules"] == []
         gateway.client("sqs", root).list_queues()
 
