@@ -73,6 +73,23 @@ def test_no_policy_may_depend_on_an_unknown_resource(dev, statements, message):
         rds.describe_db_instances()
 
 
+def test_firehose_cannot_call_motos_own_api(dev):
+    firehose = user(dev, "firehose", ALL)
+    http = {"EndpointConfiguration": {"Url": "http://127.0.0.1:9/moto-api/reset"}}
+    backup = {"S3Configuration": {"RoleARN": ROLE + "a", "BucketARN": "arn:aws:s3:::backup"}}
+    with denied("--allow-http-subscriptions"):
+        firehose.create_delivery_stream(
+            DeliveryStreamName="a", HttpEndpointDestinationConfiguration=http | backup
+        )
+    with denied("--allow-http-subscriptions"):
+        firehose.update_destination(
+            DeliveryStreamName="a",
+            CurrentDeliveryStreamVersionId="1",
+            DestinationId="a",
+            HttpEndpointDestinationUpdate=http,
+        )
+
+
 def test_boundaries_and_session_policies_count(dev):
     document = policy(ALL, DENY | {"Resource": DB + "a"})
     arn = dev.client("iam").create_policy(PolicyName="b", PolicyDocument=document)["Policy"]["Arn"]

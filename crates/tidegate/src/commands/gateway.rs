@@ -98,7 +98,7 @@ pub(crate) struct GatewayArgs {
     /// Forward every known service, reviewed or not, if the cluster is in development mode
     #[arg(long, env = "TIDEGATE_GATEWAY_ENABLE_ALL_SERVICES")]
     enable_all_services: bool,
-    /// Allow SNS subscriptions with HTTP endpoints, which let subscribers run code in moto
+    /// Allow HTTP endpoints in SNS and Firehose, which let clients run code in moto
     #[arg(long, env = "TIDEGATE_GATEWAY_ALLOW_HTTP_SUBSCRIPTIONS")]
     allow_http_subscriptions: bool,
     /// Accept presigned S3 URLs and browser uploads with Signature Version 2

@@ -52,6 +52,17 @@ impl Services {
     /// Parses a [normalized head](tidegate_gateway_protocol::signature#the-normalized-head) and
     /// its body. `signing_name` is the service in the signature's credential scope.
     pub fn parse(&self, signing_name: &str, head: &Parts, body: &Bytes) -> Result<Request, Error> {
+        let request = self.identify(signing_name, head, body)?;
+        if !self.allow_http_subscriptions && request.is_http_subscription()? {
+            let message = "HTTP subscriptions make the upstream send requests to any address, \
+                 including its own. Start the gateway with --allow-http-subscriptions to \
+                 allow them.";
+            return Err(Error::new(ErrorKind::AccessDenied, message));
+        }
+        Ok(request)
+    }
+
+    fn identify(&self, signing_name: &str, head: &Parts, body: &Bytes) -> Result<Request, Error> {
         if body.len() > BODY_BYTES_MAX {
             return Err(Error::new(ErrorKind::TooLarge, "The request body exceeds 16 MiB"));
         }
@@ -95,12 +106,6 @@ impl Services {
                 return Err(unmapped(format!(
                     "{name} has no reviewed mapping; --enable-all-services checks it by action only"
                 )));
-            }
-            if !self.allow_http_subscriptions && request.is_http_subscription()? {
-                let message = "HTTP subscriptions make the upstream send requests to any address, \
-                     including its own. Start the gateway with --allow-http-subscriptions to \
-                     allow them.";
-                return Err(Error::new(ErrorKind::AccessDenied, message));
             }
             return Ok(request);
         }
@@ -339,8 +344,14 @@ impl Request {
     }
 
     fn is_http_subscription(&self) -> Result<bool, Error> {
-        Ok((self.service(), self.operation()) == ("sns", "Subscribe")
-            && matches!(self.text("Protocol")?, Some("http" | "https")))
+        Ok(match (self.service(), self.operation()) {
+            ("sns", "Subscribe") => matches!(self.text("Protocol")?, Some("http" | "https")),
+            ("firehose", _) => {
+                self.member("HttpEndpointDestinationConfiguration")?.is_some()
+                    || self.member("HttpEndpointDestinationUpdate")?.is_some()
+            }
+            _ => false,
+        })
     }
 
     /// Returns the service's name, as in [`Services::enabled`].

@@ -50,7 +50,7 @@ pub(super) struct DevGatewayArgs {
     /// Forward every known service, including those whose permissions have not been reviewed
     #[arg(long, requires = "backend")]
     enable_all_services: bool,
-    /// Allow SNS subscriptions with HTTP endpoints, which let subscribers run code in moto
+    /// Allow HTTP endpoints in SNS and Firehose, which let clients run code in moto
     #[arg(long, requires = "backend")]
     allow_http_subscriptions: bool,
     /// Accept and ignore S3 ACLs such as public-read, instead of rejecting them
