@@ -166,8 +166,28 @@ def test_requests_that_moto_would_misread_are_refused(aws):
         "CreateVolume&Size=1_000",
         "CreateTags&ResourceId.1={i}&Tag.1.Key=aws:a",
         "CreateSecurityGroup&GroupName=sg-1",
+        "DescribeSecurityGroups&Filter.1.Name=group-name&Filter.1.Value.1=(a*)*b",
     ]:
         assert send(aws, form) == "InvalidParameterValue", form
     assert send(aws, "RevokeSecurityGroupEgress&GroupId=web") == "InvalidGroupId.Malformed"
     assert send(aws, "DisassociateRouteTable&AssociationId=a") == "InvalidAssociationID.NotFound"
     assert send(aws, "CreateTransitGateway") == "UnauthorizedOperation"
+
+
+def test_attached_resources_stay_with_their_instance(aws):
+    grant(aws, {"Action": "ec2:*"})
+    assert send(aws, "AttachVolume&VolumeId={vol}&InstanceId=i-1&Device=a") == "VolumeInUse"
+    for form in "AttachNetworkInterface&InstanceId=i-1&DeviceIndex=1", "DeleteNetworkInterface":
+        assert send(aws, form + "&NetworkInterfaceId={eni}") == "InvalidNetworkInterface.InUse"
+    free = aws.user.create_network_interface(SubnetId=aws.ids["subnet"])["NetworkInterface"]
+    aws.user.delete_network_interface(NetworkInterfaceId=free["NetworkInterfaceId"])
+
+
+def test_look_ups_for_a_launch_are_bounded(aws):
+    grant(aws, {"Action": "ec2:*"})
+    launch = "RunInstances&ImageId={ami}&DryRun=true"
+    # As a regular expression, this name would not match itself.
+    aws.user.create_security_group(GroupName="(a*)*b", Description="d")
+    assert send(aws, launch + "&SecurityGroup.1=(a*)*b") == "DryRunOperation"
+    groups = "".join(f"&SecurityGroup.{n}=default" for n in range(1, 300))
+    assert send(aws, launch + groups) == "InvalidParameterValue"

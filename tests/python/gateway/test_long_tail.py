@@ -230,9 +230,11 @@ def test_unreviewed_ec2_operations(dev):
     ec2.create_transit_gateway(TagSpecifications=tags)
     with denied("iam:PassRole"):
         ec2.import_image(RoleName="admin")
-    ec2 = user(dev, "ec2", {"Action": "ec2:CreateTransitGateway"})
+    ec2 = user(dev, "ec2", {"Action": "ec2:CreateTransitGateway*"})
     with denied("ec2:CreateTags"):
         ec2.create_transit_gateway(TagSpecifications=tags)
+    with denied("ec2:CreateTags"):
+        ec2.create_transit_gateway_route_table(TransitGatewayId="tgw-1", TagSpecifications=tags)
 
 
 def test_redshift_checks_roles_groups_and_new_users(dev):

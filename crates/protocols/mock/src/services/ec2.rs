@@ -104,6 +104,7 @@ impl Evaluator<'_> {
             let message = "Request would have succeeded, but DryRun flag is set.";
             self.fail(Error::service(412, "DryRunOperation", message), ());
         }
+        self.check_attachment()?;
         Ok(complete)
     }
 

@@ -5,6 +5,8 @@
 
 mod parameters;
 
+use std::cell::Cell;
+
 use tidegate_gateway_protocol::{Error, Permission};
 
 pub(super) use self::parameters::flatten;
@@ -68,6 +70,8 @@ struct Launch<'e, 'a> {
     template_arn: Option<String>,
     tags: Tags,
     permissions: Vec<Permission>,
+    /// The number of descriptions that were read, including repeated ones.
+    reads: Cell<usize>,
 }
 
 fn read_keys(value: &Value, keys: &[Key]) -> Result<Context, Error> {
@@ -93,6 +97,7 @@ pub(super) fn permissions(evaluator: &Evaluator<'_>) -> Result<Vec<Permission>, 
         template_arn: None,
         tags: Tags::new(),
         permissions: Vec::new(),
+        reads: Cell::new(0),
     };
     launch.apply_template(&mut merged)?;
     parameters::add_tags(&mut launch.tags, &launch.requested)?;
@@ -148,6 +153,9 @@ impl Launch<'_, '_> {
         query: &[(&'static str, &str)],
         list: &str,
     ) -> Result<Vec<Value>, Stop> {
+        if self.reads.replace(self.reads.get() + 1) >= PERMISSIONS_MAX {
+            return Err(too_many().into());
+        }
         let subject = Subject::Ec2(action, query.iter().map(|&(k, v)| (k, v.to_owned())).collect());
         if self.evaluator.found.contains(&(subject.clone(), Err(subject.not_found()))) {
             return Ok(Vec::new());
@@ -252,7 +260,10 @@ impl Launch<'_, '_> {
         let is_override = self.overrides("NetworkInterface");
         let id = text(interface, "NetworkInterfaceId")?;
         let existing = id.map(|id| self.get(INTERFACE, id)).transpose()?;
-        existing.iter().try_for_each(|found| self.require_detached(found))?;
+        if let Some(found) = &existing {
+            let instance = text(found, "Attachment.InstanceId")?;
+            self.evaluator.require_detached(instance, "InvalidNetworkInterface.InUse")?;
+        }
         let sources = [existing.as_ref(), Some(merged), Some(&*interface), primary];
         let named = sources.into_iter().flatten().find_map(|v| text(v, "SubnetId").transpose());
         let named = named.transpose()?;
@@ -287,18 +298,6 @@ impl Launch<'_, '_> {
         Ok(subnet)
     }
 
-    /// Stops moto from taking an interface away from an instance that is not terminated.
-    fn require_detached(&self, interface: &Value) -> Result<(), Stop> {
-        let Some(id) = text(interface, "Attachment.InstanceId")? else { return Ok(()) };
-        let subject = Subject::Ec2("DescribeInstances", vec![("InstanceId.1", id.to_owned())]);
-        let state = "reservationSet.1.instancesSet.1.instanceState.name";
-        if !matches!(self.evaluator.look_up(subject, state)?, Ok("terminated")) {
-            let error = Error::service(400, "InvalidNetworkInterface.InUse", "Interface in use");
-            self.evaluator.fail(error, ());
-        }
-        Ok(())
-    }
-
     fn default_subnet(&self, merged: &Value) -> Result<Value, Stop> {
         let first = format!("{}a", self.evaluator.scope.region);
         let zone = text(merged, "Placement.AvailabilityZone")?;
@@ -313,7 +312,9 @@ impl Launch<'_, '_> {
     fn add_group(&mut self, name: &str, subnet: &Value, is_override: bool) -> Result<Value, Stop> {
         let id = name.starts_with("sg-").then(|| names::check(name, "-")).transpose()?;
         let filter = if id.is_some() { "group-id" } else { "group-name" };
-        let mut query = vec![("Filter.1.Name", filter), ("Filter.1.Value.1", name)];
+        // moto compiles a filter as a regular expression, which can block it for all clients.
+        let pattern = names::check(name, "-_./ ").unwrap_or("*");
+        let mut query = vec![("Filter.1.Name", filter), ("Filter.1.Value.1", pattern)];
         if let (None, Some(vpc)) = (id, text(subnet, "VpcId")?) {
             query.extend([("Filter.2.Name", "vpc-id"), ("Filter.2.Value.1", vpc)]);
         }

@@ -31,6 +31,10 @@ const BOOLEANS: &str = "AssignIpv6AddressOnCreation DisableApiStop DisableApiTer
     EbsOptimized EnableDnsHostnames EnableDnsSupport EnableNetworkAddressUsageMetrics \
     EnableResourceNameDnsARecordOnLaunch MapPublicIpOnLaunch MultiAttachEnabled SourceDestCheck";
 const INTEGERS: &str = "HttpPutResponseHopLimit Iops Size Throughput";
+/// The operations whose parameter is `TagSpecifications` instead of `TagSpecification`.
+const PLURAL_TAGS: &str = "CreateCapacityReservation CreateNetworkingFlexCostAllocationPolicy \
+    CreateTransitGatewayMeteringPolicy CreateTransitGatewayPolicyTable \
+    CreateTransitGatewayRouteTable CreateTransitGatewayVpcAttachment";
 
 pub(super) fn has(list: &str, word: &str) -> bool {
     list.split(' ').any(|known| known == word)
@@ -58,6 +62,13 @@ pub(in crate::services) fn check(request: &Request) -> Result<(), Error> {
             }
             ("CreateSecurityGroup", "GroupName") if value.starts_with("sg-") => {
                 return Err(invalid("Group names may not be in the format sg-*"));
+            }
+            // moto compiles these filters as regular expressions, which can block all clients.
+            ("DescribeSecurityGroupRules" | "DescribeSecurityGroups", _) => {
+                let choices = value.matches(['*', '+', '?', '{', '|']).count();
+                if choices > 3 || (choices > 0 && value.contains(')')) {
+                    return Err(invalid(format!("The filter {} is too complex", quote(value))));
+                }
             }
             _ => {}
         }
@@ -99,7 +110,9 @@ pub(in crate::services) fn tags(parent: &Value) -> Result<Context, Error> {
 /// Returns the keys for the tags of new resources, by resource type.
 pub(super) fn creation_tags(request: &Request) -> Result<BTreeMap<&str, Context>, Error> {
     let mut all = BTreeMap::new();
-    for specification in request.body.items("TagSpecification")? {
+    let is_plural = has(PLURAL_TAGS, request.operation());
+    let member = if is_plural { "TagSpecifications" } else { "TagSpecification" };
+    for specification in request.body.items(member)? {
         let kind = names::check(specification.required("ResourceType")?.text()?, "-")?;
         // moto often applies only the first.
         if all.insert(kind, tags(specification)?).is_some() {

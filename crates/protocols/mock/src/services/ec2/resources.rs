@@ -111,6 +111,43 @@ impl Evaluator<'_> {
         Ok(vec![format!("{prefix}{text}")])
     }
 
+    /// Stops moto from attaching or deleting a volume or an interface that an instance uses.
+    pub(super) fn check_attachment(&self) -> Result<(), Stop> {
+        let (member, operation, filter, code) = match self.request.operation() {
+            "AttachVolume" => ("VolumeId", "DescribeVolumes", "volume-id", "VolumeInUse"),
+            "AttachNetworkInterface" | "DeleteNetworkInterface" => (
+                "NetworkInterfaceId",
+                "DescribeNetworkInterfaces",
+                "network-interface-id",
+                "InvalidNetworkInterface.InUse",
+            ),
+            _ => return Ok(()),
+        };
+        let id = self.request.body.required(member)?.text()?;
+        let query = vec![("Filter.1.Name", filter.to_owned()), ("Filter.1.Value.1", id.to_owned())];
+        let Some(found) = self.look_up_all(Subject::Ec2(operation, query))? else { return Ok(()) };
+        let get = |names: &str| fields(found, names).first().map(|field| field.1);
+        if get("multiAttachEnabled") == Some("true") {
+            return Ok(());
+        }
+        self.require_detached(get("attachment.instanceId,attachmentSet.instanceId"), code)
+    }
+
+    /// Fails the request with `code` if a resource has an instance that is not terminated.
+    pub(in crate::services) fn require_detached(
+        &self,
+        instance: Option<&str>,
+        code: &'static str,
+    ) -> Result<(), Stop> {
+        let Some(id) = instance else { return Ok(()) };
+        let subject = Subject::Ec2("DescribeInstances", vec![("InstanceId.1", id.to_owned())]);
+        let state = "reservationSet.1.instancesSet.1.instanceState.name";
+        if !matches!(self.look_up(subject, state)?, Ok("terminated")) {
+            self.fail(Error::service(400, code, "The resource is attached to an instance"), ());
+        }
+        Ok(())
+    }
+
     /// Returns the resources of all matches, because moto's names and addresses are not unique.
     /// Returns `None` if the member is not in [`LINKS`].
     pub(super) fn follow_link(
