@@ -87,6 +87,14 @@ def test_a_profile_needs_pass_role_on_its_role(dev):
         ec2.replace_iam_instance_profile_association(AssociationId=association, **admin)
 
 
+def test_a_role_that_does_not_trust_ec2_is_a_finding(dev):
+    ec2 = dev.gateway_client("ec2")
+    wrong, right = launch(ec2, Name="function"), launch(ec2, Name="web")
+    found = dev.tidegate("dev", "findings", code=5).stdout
+    ec2.terminate_instances(InstanceIds=[wrong])
+    assert f"{wrong} -> " in found and right not in found
+
+
 def test_a_denial_does_not_describe_the_profile(dev):
     ec2 = user(dev, "outsider", {"Action": "ec2:*", "Resource": "arn:aws:ec2:*:*:image/*"})
     messages = set()

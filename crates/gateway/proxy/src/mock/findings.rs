@@ -48,6 +48,15 @@ pub(crate) async fn search(
     let stacks = copier.map(StackCopier::report).unwrap_or_default();
     let mut findings = stacks.findings.clone();
     let work = async {
+        for account in accounts {
+            for region in &regions {
+                if let Some(copier) = copier
+                    && gateway.namespace.check(account, region).is_ok()
+                {
+                    queue.extend(copier.instance_roles(Place { gateway, account, region }).await);
+                }
+            }
+        }
         for _ in 0..ITEMS_MAX {
             let Some(item) = queue.pop_front() else { break };
             findings.extend(examine(gateway, &stacks, item, &mut queue).await);

@@ -6,10 +6,21 @@ use bytes::Bytes;
 use http::Response;
 use tidegate_base::path_and_name;
 use tidegate_gateway_protocol::Error;
-use tidegate_mock_protocol::{services::InstanceProfile, stacks::Reply};
-use tidegate_model::{AccountState, EntityKind, ResourceKind, resource::ResourceBody};
+use tidegate_mock_protocol::{
+    references::Reference,
+    services::{
+        InstanceProfile,
+        inventory::{Finding, Item, Verdict},
+    },
+    stacks::Reply,
+};
+use tidegate_model::{
+    AccountState, EntityKind, ResourceKind,
+    resource::{EC2, ResourceBody},
+};
 
 use super::place::Place;
+use crate::config::PARTITION;
 
 const KIND: ResourceKind = ResourceKind::InstanceProfile;
 /// The tag that tells a placeholder from a profile that moto created for a stack.
@@ -28,6 +39,36 @@ pub(super) fn find(account: &AccountState, name: &str) -> Option<InstanceProfile
 }
 
 impl Place<'_> {
+    /// Returns a check for each instance with a profile: its role must trust EC2.
+    pub(super) async fn instance_roles(self, state: &AccountState) -> Result<Vec<Item>, String> {
+        // moto needs seconds to load EC2, which most applications do not use.
+        if state.resources(KIND).next().is_none() {
+            return Ok(Vec::new());
+        }
+        let reply = self.query("ec2", "DescribeIamInstanceProfileAssociations", &[]).await;
+        let reply = reply.map_err(|error| error.message)?.ok_or("moto rejected the request")?;
+        if !reply.text("nextToken").is_empty() {
+            return Err("there are too many".to_owned());
+        }
+        let Self { account, region, .. } = self;
+        let check = |id: &str, profile: &str| {
+            let instance = format!("arn:{PARTITION}:ec2:{region}:{account}:instance/{id}");
+            let finding =
+                |verdict, text| Finding::new(verdict, "instance-role", &instance, profile, text);
+            match profile.rsplit('/').next().and_then(|name| find(state, name)?.role) {
+                Some(role) => {
+                    Item::Check(Reference::role(EC2, &instance, &role), finding(Verdict::Wrong, ""))
+                }
+                None => Item::Finding(finding(
+                    Verdict::NotChecked,
+                    "The profile has no role in Tidegate",
+                )),
+            }
+        };
+        let all = reply.list("iamInstanceProfileAssociationSet");
+        Ok(all.iter().map(|found| check(found.get("instanceId"), found.get("arn"))).collect())
+    }
+
     /// Gives moto a placeholder for a profile, unless it has one with the same path.
     pub(super) async fn show_profile(self, arn: &str) -> Result<(), Error> {
         let parts = arn.split_once(":instance-profile").and_then(|(_, rest)| path_and_name(rest));

@@ -146,7 +146,7 @@ impl Evaluator<'_> {
             for (name, value) in attributes.iter().filter(|other| !is_single || *other == own) {
                 match value {
                     Some(value) => {
-                        variant.context.extend([key(&format!("Attribute/{name}"), value)])
+                        variant.context.extend([key(&format!("Attribute/{name}"), value)]);
                     }
                     None => variant.set_unknown(&format!("ec2:Attribute/{name}")),
                 }

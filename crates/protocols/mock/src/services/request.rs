@@ -76,7 +76,7 @@ impl Services {
                 format!("the service {} is not supported", quote(signing_name))
             } else {
                 let (service, names) = (quote(signing_name), names.join(" or "));
-                format!("the service {service} is not enabled; pass --enable-service {names}")
+                format!("the service {service} is not enabled; start with --enable-service {names}")
             }));
         }
         let body = &decompress(signing_name, head, body)?;

@@ -39,29 +39,7 @@ pub(super) fn check(request: &Request) -> Result<(), Error> {
         ("kms", "RetireGrant") if request.member("GrantToken")?.is_some() => {
             return Err(unmapped("the key of a GrantToken is not known; use KeyId and GrantId"));
         }
-        // With such an alias, `DeleteFunction` would delete a version other than the one named.
-        ("lambda", "CreateAlias")
-            if names::check(text("Name")?, "-_")?.bytes().all(|byte| byte.is_ascii_digit()) =>
-        {
-            return Err(invalid("The name of an alias cannot be a number"));
-        }
-        // moto stores such a configuration, and then fails to list any function.
-        ("lambda", "CreateFunction" | "UpdateFunctionConfiguration") if request.is_for_moto => {
-            if let Some(config) = request.member("VpcConfig")?
-                && !config.map()?.is_empty()
-                && !config.map()?.contains_key("SecurityGroupIds")
-            {
-                return Err(invalid("VpcConfig must have SecurityGroupIds"));
-            }
-        }
-        ("lambda", "ListTags" | "TagResource" | "UntagResource") => {
-            let types: &[&str] =
-                if request.is_for_moto { &MOTO_TAGGED_LAMBDA_TYPES } else { &TAGGED_LAMBDA_TYPES };
-            check_lambda_type(text("Resource")?, types)?;
-        }
-        ("lambda", _) if request.operation.locations.contains_key("VersionNumber") => {
-            check_layer_version(text("VersionNumber")?)?;
-        }
+        ("lambda", _) => check_lambda(request)?,
         // moto ignores the type, so a zone could be tagged as a health check, whose ID is a UUID.
         ("route53", "ChangeTagsForResource" | "ListTagsForResource") => {
             let id = text("ResourceId")?;
@@ -102,6 +80,37 @@ pub(super) fn check(request: &Request) -> Result<(), Error> {
         // moto stores such a name as it is, and then fails to list any parameter.
         ("ssm", "PutParameter") if text("Name")?.contains(':') => {
             return Err(names::ambiguous(text("Name")?));
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+fn check_lambda(request: &Request) -> Result<(), Error> {
+    let text = |member| request.text(member).map(Option::unwrap_or_default);
+    match request.operation() {
+        // With such an alias, `DeleteFunction` would delete a version other than the one named.
+        "CreateAlias"
+            if names::check(text("Name")?, "-_")?.bytes().all(|byte| byte.is_ascii_digit()) =>
+        {
+            return Err(invalid("The name of an alias cannot be a number"));
+        }
+        // moto stores such a configuration, and then fails to list any function.
+        "CreateFunction" | "UpdateFunctionConfiguration" if request.is_for_moto => {
+            if let Some(config) = request.member("VpcConfig")?
+                && !config.map()?.is_empty()
+                && !config.map()?.contains_key("SecurityGroupIds")
+            {
+                return Err(invalid("VpcConfig must have SecurityGroupIds"));
+            }
+        }
+        "ListTags" | "TagResource" | "UntagResource" => {
+            let types: &[&str] =
+                if request.is_for_moto { &MOTO_TAGGED_LAMBDA_TYPES } else { &TAGGED_LAMBDA_TYPES };
+            check_lambda_type(text("Resource")?, types)?;
+        }
+        _ if request.operation.locations.contains_key("VersionNumber") => {
+            check_layer_version(text("VersionNumber")?)?;
         }
         _ => {}
     }

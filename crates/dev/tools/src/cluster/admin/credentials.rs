@@ -102,7 +102,10 @@ pub(super) async fn issue(state: &AdminState, body: &[u8]) -> HttpResponse {
             Ok(url) => Some(url),
             Err(error) => return error_response(500, "INTERNAL", &error.to_string()),
         },
-        None => return error_response(400, "VALIDATION_ERROR", "`imds` needs an EC2 instance"),
+        None => {
+            let message = "a metadata service needs an EC2 instance: pass its ID as the role";
+            return error_response(400, "VALIDATION_ERROR", message);
+        }
     };
     let result = match (&body.principal, &body.role) {
         (Some(arn), None) if service.or(session_name).is_none() => node.impersonate(arn).await,

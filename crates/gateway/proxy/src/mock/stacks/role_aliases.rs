@@ -6,7 +6,10 @@ use serde_json::Value;
 use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::Error;
 use tidegate_import_plan::{Entity, Item};
-use tidegate_mock_protocol::role_aliases::{Instance, RoleAlias, instance_id};
+use tidegate_mock_protocol::{
+    role_aliases::{Instance, RoleAlias, instance_id},
+    services::inventory::{self, Finding, Verdict},
+};
 
 use super::StackCopier;
 use crate::{
@@ -87,6 +90,17 @@ impl StackCopier {
             }
         }
         Err(format!("the instance {wanted} does not exist"))
+    }
+
+    /// Returns the checks for the roles of the instances in one account and region.
+    pub(crate) async fn instance_roles(&self, place: Place<'_>) -> Vec<inventory::Item> {
+        let found =
+            async { place.instance_roles(&self.accounts.state(place.account).await?).await };
+        found.await.unwrap_or_else(|error| {
+            let message = format!("The instances in {} could not be listed: {error}", place.region);
+            let finding = Finding::new(Verdict::NotChecked, "search", place.account, "", message);
+            vec![inventory::Item::Finding(finding)]
+        })
     }
 
     async fn describe(&self, place: Place<'_>, id: &str) -> Result<Option<Instance>, String> {

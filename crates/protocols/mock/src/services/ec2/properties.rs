@@ -32,7 +32,7 @@ const DESCRIPTIONS: [(&str, &str, &str); 15] = [
     ("vpc-peering-connection", "DescribeVpcPeeringConnections", "VpcPeeringConnectionId.1"),
 ];
 
-/// The sources of the keys, as `KEY:FIELD,FIELD=DEFAULT>TYPE`. The first field with a value is used.
+/// The sources of the keys, as `KEY:FIELD,FIELD=DEFAULT>TYPE`. The first nonempty field is used.
 /// Without one, the key is absent if its default is empty, and unknown if it has no default. A type
 /// turns the value into an ARN.
 const KEYS: &str = "acceptervpc:accepterVpcInfo.vpcId>vpc \
