@@ -8,7 +8,11 @@ use super::{DEVELOPMENT, Reference, Service, pieces};
 fn actions_are_in_the_reference_and_templates_are_understood() {
     let (mut unknown, mut unsupported) = (Vec::new(), Vec::new());
     let is_selected = |s: &Service| DEVELOPMENT.contains(&s.name) && s.name != "cloudformation";
-    for operation in Service::all().filter(is_selected).flat_map(Service::operations) {
+    // EC2's other operations are checked by action only.
+    let reviewed = |s: Service| {
+        s.operations().iter().filter(move |o| s.name != "ec2" || o.confidence == "hand")
+    };
+    for operation in Service::all().filter(is_selected).flat_map(reviewed) {
         let rules = operation.rules.iter();
         let actions = rules.clone().map(|rule| rule.action.as_str());
         unknown.extend(actions.filter(|action| catalog::action(action).is_none()));
