@@ -181,3 +181,28 @@ def test_stacks_copy_and_use_profiles(dev):
     body = {"Resources": {"P": {"Type": "AWS::IAM::InstanceProfile", "Properties": properties}}}
     stacks.create_stack(StackName="again", TemplateBody=json.dumps(body))
     assert session(dev, launch(dev.gateway_client("ec2"), Name="direct")).startswith("web-role/")
+
+
+@pytest.mark.parametrize(
+    "zone",
+    ["eu-central-1b", "!Select [1, !GetAZs '']", "!Select [1, !GetAZs {Ref: 'AWS::Region'}]"],
+)
+def test_templates_can_have_user_data_and_select_zones(dev, zone):
+    template = f"""
+        Resources:
+          Vpc: {{Type: "AWS::EC2::VPC", Properties: {{CidrBlock: 10.0.0.0/16}}}}
+          Subnet:
+            Type: AWS::EC2::Subnet
+            Properties: {{VpcId: !Ref Vpc, CidrBlock: 10.0.0.0/24, AvailabilityZone: {zone}}}
+          Host:
+            Type: AWS::EC2::Instance
+            Properties:
+              ImageId: {IMAGE}
+              IamInstanceProfile: web
+              SubnetId: !Ref Subnet
+              UserData: !Base64
+                Fn::Sub: echo ${{AWS::Region}}
+    """
+    name = f"zones-{len(zone)}"
+    dev.gateway_client("cloudformation").create_stack(StackName=name, TemplateBody=template)
+    assert session(dev, f"{name}/Host").startswith("web-role/i-")

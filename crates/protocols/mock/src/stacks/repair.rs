@@ -90,7 +90,31 @@ fn repair_pattern(pattern: &mut String, variables: Option<&Value>, kinds: &Kinds
     *pattern = pieces.map(|piece| repaired(piece).unwrap_or_else(|| piece.to_owned())).collect();
 }
 
+fn substitution(pattern: String) -> Value {
+    Mapping::from_iter([("Fn::Sub".into(), pattern.into())]).into()
+}
+
+/// Returns whether a function's argument is another function. moto cannot read that in YAML's
+/// short form, such as `!Base64 {Fn::Sub: ...}`, so it needs the template in the long form.
+fn has_nested_function(value: &Value) -> bool {
+    match value {
+        Value::Sequence(all) => all.iter().any(has_nested_function),
+        Value::Mapping(all) => all.iter().any(|(key, inner)| {
+            key.as_str().is_some_and(|key| key.starts_with("Fn::")) && inner.is_mapping()
+                || has_nested_function(inner)
+        }),
+        _ => false,
+    }
+}
+
 fn repair_references(value: &mut Value, kinds: &Kinds) {
+    // moto does not evaluate this argument, and takes an empty one for us-east-1.
+    if let Some(region) = value.get("Fn::GetAZs")
+        && matches!(region.get("Ref").unwrap_or(region).as_str(), Some("" | "AWS::Region"))
+    {
+        *value = ('a'..='d').map(|zone| substitution(format!("${{AWS::Region}}{zone}"))).collect();
+        return;
+    }
     let name = match value.get("Ref").or(value.get("Fn::GetAtt")) {
         Some(Value::Sequence(parts)) => {
             parts.iter().map(Value::as_str).collect::<Option<Vec<_>>>().map(|all| all.join("."))
@@ -98,7 +122,7 @@ fn repair_references(value: &mut Value, kinds: &Kinds) {
         other => other.and_then(Value::as_str).map(str::to_owned),
     };
     if let Some(new) = name.and_then(|name| replacement(&name, kinds)) {
-        *value = Mapping::from_iter([("Fn::Sub".into(), new.into())]).into();
+        *value = substitution(new);
         return;
     }
     match value.get_mut("Fn::Sub") {
@@ -169,7 +193,7 @@ fn place(id: &Value, rest: &mut Mapping, sorted: &mut Mapping, depth: usize) {
     sorted.insert(id.clone(), resource);
 }
 
-/// Repairs a template. Returns whether it has changed.
+/// Repairs a template. Returns whether moto needs the result instead of the original text.
 pub(super) fn repair(tree: &mut Value) -> bool {
     let before = tree.clone();
     let Some(old) = before.get("Resources").and_then(Value::as_mapping) else { return false };
@@ -197,5 +221,5 @@ pub(super) fn repair(tree: &mut Value) -> bool {
     for (id, _) in log_groups.chain(old) {
         place(id, &mut rest, all, 0);
     }
-    !all.keys().eq(old.keys()) || *tree != before
+    !all.keys().eq(old.keys()) || *tree != before || has_nested_function(tree)
 }
