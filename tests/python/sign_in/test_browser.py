@@ -103,9 +103,7 @@ def login(window, spawn, args: list, env: dict, name: str = "") -> None:
 @pytest.fixture
 def env(cluster) -> dict:
     """The environment of a terminal that points at n5."""
-    env = dict(
-        re.findall(r"export (\w+)='(.*)'", cluster.tidegate("env", "--at", "n5").stdout)
-    )
+    env = dict(re.findall(r"export (\w+)='(.*)'", cluster.tidegate("env", "--at", "n5").stdout))
     env |= {
         "HOME": str(cluster.folder),
         "PATH": os.environ["PATH"],
