@@ -132,6 +132,13 @@ def test_cluster_and_moto_exit_together(tidegate, folder, victim):
     assert "AWS_ACCESS_KEY_ID=invalid" in dev(tidegate, "env", code=1).stdout
 
 
+def test_shows_why_moto_failed(tidegate, folder):
+    command = "aws stepfunctions validate-state-machine-definition --definition {}"
+    script = f'AWS_MAX_ATTEMPTS=1 {command} --endpoint-url "$AWS_ENDPOINT_URL" || exit 3'
+    result = dev(tidegate, "run", "--", "sh", "-c", script, code=3)
+    assert "moto's last exception: NotImplementedError" in result.stderr
+
+
 def test_reports_missing_programs(tidegate, folder):
     assert "pip install" in dev(tidegate, "run", "true", code=1, TIDEGATE_PYTHON="missing").stderr
     (folder / "sitecustomize.py").write_text("raise SystemExit")

@@ -38,6 +38,13 @@ fn not_installed(cause: &str) -> String {
     )
 }
 
+/// Returns the last exception that moto has logged in `dir`, if any.
+pub(crate) fn last_exception(dir: &Path) -> Option<String> {
+    let log = tidegate_files::read_text(&dir.join(LOG_FILE)).ok()?;
+    let (_, traceback) = log.rsplit_once("Traceback (most recent call last):\n")?;
+    traceback.lines().find(|line| !line.starts_with(' ')).map(str::to_owned)
+}
+
 impl Moto {
     /// Starts the process, with its log in `dir`.
     pub(crate) fn spawn(dir: &Path) -> Result<Self, BoxError> {

@@ -20,6 +20,7 @@ use crate::cluster::DevCluster;
 const PROPAGATION_TIMEOUT: Timeout = Timeout::from_secs(10);
 /// The most functions and logical IDs that an error lists.
 const LISTED_MAX: usize = 30;
+const NO_INSTANCE: &str = "a metadata service needs an EC2 instance: pass its ID as the role";
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -102,10 +103,7 @@ pub(super) async fn issue(state: &AdminState, body: &[u8]) -> HttpResponse {
             Ok(url) => Some(url),
             Err(error) => return error_response(500, "INTERNAL", &error.to_string()),
         },
-        None => {
-            let message = "a metadata service needs an EC2 instance: pass its ID as the role";
-            return error_response(400, "VALIDATION_ERROR", message);
-        }
+        None => return error_response(400, "VALIDATION_ERROR", NO_INSTANCE),
     };
     let result = match (&body.principal, &body.role) {
         (Some(arn), None) if service.or(session_name).is_none() => node.impersonate(arn).await,

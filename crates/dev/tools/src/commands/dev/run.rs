@@ -31,6 +31,7 @@ use super::{
 use crate::cluster::{
     denials,
     layout::{DevLayout, OPERATOR_ACCOUNT},
+    moto,
 };
 
 /// A shell reports death by a signal as this number plus the signal's.
@@ -108,6 +109,12 @@ async fn supervise(
     job.finish(signals).await;
     let status = status?;
     let code = status.code().unwrap_or(SIGNAL_EXIT_BASE + status.signal().unwrap_or(0));
+    // The log is about to be deleted, and it has the only explanation of moto's failures.
+    if code != 0
+        && let Some(exception) = moto::last_exception(layout.dir())
+    {
+        output::eprint(&format!("moto's last exception: {}\n", escape(&exception)));
+    }
     tokio::select! {
         biased;
         error = server.failed() => Err(error),
