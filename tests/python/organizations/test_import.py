@@ -266,7 +266,7 @@ def test_issues_credentials_despite_an_scp_that_denies_iam_and_sts(world, copy):
 def test_rejects_an_unknown_principal(world, copy):
     for principal in (arn(world, "app:user/ada"), "arn:aws:iam::999999999999:root"):
         result = copy.tidegate("dev", "env", "--principal", principal, code=1)
-        assert "does not exist" in result.stderr and not result.stdout
+        assert "does not exist" in result.stderr and "=invalid" in result.stdout
 
 
 def test_a_reset_restores_the_import(world, copy):
