@@ -132,6 +132,19 @@ def test_cluster_and_moto_exit_together(tidegate, folder, victim):
     assert "AWS_ACCESS_KEY_ID=invalid" in dev(tidegate, "env", code=1).stdout
 
 
+@pytest.mark.parametrize("is_root", [False, True])
+def test_suggests_generating_policies_only_if_one_is_missing(tidegate, folder, is_root):
+    (folder / "app.py").write_text(APPLICATION)
+    # The CDK makes this call, and no policy lets the root user assume a role.
+    as_root = """aws sts assume-role --role-arn arn:aws:iam::000000000001:role/app \
+        --role-session-name cdk --endpoint-url "$AWS_ENDPOINT_URL" """
+    as_role = f'eval "$(tidegate dev env --role app)"; {sys.executable} app.py test'
+    script = f"{sys.executable} app.py deploy; {as_root if is_root else as_role} || exit 3"
+    result = dev(tidegate, "run", "--", "sh", "-c", script, code=3)
+    assert "1 denial." in result.stderr
+    assert ("--write-policies" in result.stderr) != is_root
+
+
 def test_shows_why_moto_failed(tidegate, folder):
     command = "aws stepfunctions validate-state-machine-definition --definition {}"
     script = f'AWS_MAX_ATTEMPTS=1 {command} --endpoint-url "$AWS_ENDPOINT_URL" || exit 3'

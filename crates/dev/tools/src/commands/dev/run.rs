@@ -20,7 +20,7 @@ use tidegate_cli::{
     },
 };
 use tidegate_files::{Access, OutputDir};
-use tidegate_gateway_protocol::access_log::Outcome;
+use tidegate_gateway_protocol::access_log::{Effect, Outcome, Record};
 use tokio::process::Command;
 
 use super::{
@@ -163,8 +163,7 @@ async fn report(args: &RunArgs, layout: &DevLayout) -> Result<i32, BoxError> {
     };
     tidegate(&["dev", "denials"]).status().await?;
     let log = fs::read(layout.access_log_path())?;
-    if args.write_policies.is_none() && denials::records(&log).any(|r| r.outcome == Outcome::Denied)
-    {
+    if args.write_policies.is_none() && denials::records(&log).any(|r| lacks_permission(&r)) {
         eprintln!("To generate the missing policies, add --audit-only --write-policies DIR.");
     }
     let strict = args.strict.then_some("--strict");
@@ -186,6 +185,12 @@ async fn report(args: &RunArgs, layout: &DevLayout) -> Result<i32, BoxError> {
         }
     }
     Ok(if args.fail_on_findings { findings.code().unwrap_or(1) } else { 0 })
+}
+
+/// Returns whether a request was denied because no policy allows it.
+fn lacks_permission(record: &Record) -> bool {
+    record.outcome == Outcome::Denied
+        && record.permissions.iter().any(|p| p.needed && p.effect == Effect::ImplicitDeny)
 }
 
 /// Returns the file name for a caller's policy, and the ARN that matches all of its sessions.
