@@ -237,6 +237,19 @@ def test_unreviewed_ec2_operations(dev):
         ec2.create_transit_gateway_route_table(TransitGatewayId="tgw-1", TagSpecifications=tags)
 
 
+def test_unreviewed_ec2_operations_check_optional_resources(dev):
+    arns = ["arn:aws:ec2:*:*:subnet/subnet-1", "arn:aws:ec2:*:*:*/tgw-attach-1"]
+    ec2 = user(dev, "ec2", ALL, DENY | {"Resource": arns})
+    with denied("subnet/subnet-1"):
+        ec2.modify_transit_gateway_vpc_attachment(
+            TransitGatewayAttachmentId="tgw-attach-2", AddSubnetIds=["subnet-1"]
+        )
+    with denied("attachment/tgw-attach-1"):
+        ec2.enable_transit_gateway_route_table_propagation(
+            TransitGatewayRouteTableId="tgw-rtb-1", TransitGatewayAttachmentId="tgw-attach-1"
+        )
+
+
 def test_redshift_checks_roles_groups_and_new_users(dev):
     arn = f"arn:aws:redshift:{HOME_REGION}:{ACCOUNT}:"
     to_redshift = {"StringEquals": {"iam:PassedToService": "redshift.amazonaws.com"}}

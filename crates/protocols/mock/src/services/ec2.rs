@@ -75,6 +75,9 @@ impl Evaluator<'_> {
         if request.operation() == "ReleaseAddress" {
             all.retain(|permission| split(&permission.resource).0 == "elastic-ip");
         }
+        if request.is_long_tail() {
+            self.add_named_resources("", &request.body, &mut all)?;
+        }
         let mut complete = Vec::new();
         for mut permission in all.iter().cloned() {
             let is_own = permission.action.starts_with("ec2:");

@@ -1,11 +1,15 @@
 //! Converts EC2's IDs, names, addresses and associations to the ARNs that they stand for.
 
-use tidegate_gateway_protocol::{Error, Scope};
+use tidegate_gateway_protocol::{Error, Permission, Scope};
 
+use super::listed_keys;
 use crate::services::{
     convert::Evaluator,
     lookup::{Found, Stop, Subject},
-    names, quote, unmapped,
+    names, quote,
+    template::{PERMISSIONS_MAX, too_many},
+    unmapped,
+    value::Value,
 };
 
 /// The prefixes of IDs, with the resource types in ARNs.
@@ -109,6 +113,38 @@ impl Evaluator<'_> {
             return Err(Error::service(400, "InvalidGroupId.Malformed", message).into());
         }
         Ok(vec![format!("{prefix}{text}")])
+    }
+
+    /// Adds the resources in a member that the action supports, but that an unreviewed mapping
+    /// omits. Most mappings have only the required resources.
+    pub(super) fn add_named_resources(
+        &self,
+        name: &str,
+        value: &Value,
+        all: &mut Vec<Permission>,
+    ) -> Result<(), Error> {
+        // A peer can be in another account and region.
+        let is_id = (name.ends_with("Id") || name.ends_with("Ids")) && !name.starts_with("Peer");
+        match value {
+            Value::List(items) => {
+                items.iter().try_for_each(|item| self.add_named_resources(name, item, all))?;
+            }
+            Value::Map(members) => {
+                members.iter().try_for_each(|(k, v)| self.add_named_resources(k, v, all))?;
+            }
+            Value::String(id) if is_id => {
+                let Some(kind) = type_of(id) else { return Ok(()) };
+                let action = format!("ec2:{}", self.request.operation());
+                let mut permission = Permission::new(action.as_str(), arn(self.scope, kind, id));
+                let is_mapped = all.iter().any(|other| other.resource == permission.resource);
+                if !is_mapped && listed_keys(&permission).is_some() {
+                    self.declare_keys(&mut permission);
+                    all.push(permission);
+                }
+            }
+            _ => {}
+        }
+        if all.len() > PERMISSIONS_MAX { Err(too_many()) } else { Ok(()) }
     }
 
     /// Stops moto from attaching or deleting a volume or an interface that an instance uses.
