@@ -250,6 +250,26 @@ def test_unreviewed_ec2_operations_check_optional_resources(dev):
         )
 
 
+def test_spot_fleet_tags(dev):
+    def request(ec2, config: dict, launch: dict):
+        launch = {"ImageId": "ami-12c6146b", "InstanceType": "t2.small"} | launch
+        config = config | {"IamFleetRole": ROLE + "fleet", "LaunchSpecifications": [launch]}
+        config |= {"AllocationStrategy": "lowestPrice", "SpotPrice": "1", "TargetCapacity": 1}
+        return ec2.request_spot_fleet(SpotFleetRequestConfig=config)["SpotFleetRequestId"]
+
+    def tags(kind: str) -> dict:
+        return {"TagSpecifications": [{"ResourceType": kind, "Tags": [{"Key": "a", "Value": "b"}]}]}
+
+    ec2 = user(dev, "ec2", ALL, DENY | {"Action": "ec2:CreateTags"})
+    for config, launch in [(tags("spot-fleet-request"), {}), ({}, tags("instance"))]:
+        with denied("ec2:CreateTags"):
+            request(ec2, config, launch)
+    fleet = request(user(dev, "ec2", ALL), tags("spot-fleet-request"), {})
+    ec2 = user(dev, "ec2", ALL, DENY | {"Condition": {"StringEquals": {"aws:ResourceTag/a": "b"}}})
+    with denied("ec2:CancelSpotFleetRequests"):
+        ec2.cancel_spot_fleet_requests(SpotFleetRequestIds=[fleet], TerminateInstances=True)
+
+
 def test_redshift_checks_roles_groups_and_new_users(dev):
     arn = f"arn:aws:redshift:{HOME_REGION}:{ACCOUNT}:"
     to_redshift = {"StringEquals": {"iam:PassedToService": "redshift.amazonaws.com"}}

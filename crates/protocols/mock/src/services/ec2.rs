@@ -267,6 +267,32 @@ impl Evaluator<'_> {
                 return Err(too_many());
             }
         }
+        self.add_spot_fleet_tags(all)
+    }
+
+    /// Requires `ec2:CreateTags` for the tags of a Spot Fleet and of its instances.
+    fn add_spot_fleet_tags(&self, all: &mut Vec<Permission>) -> Result<(), Error> {
+        let mut specifications = changes::spot_fleet_tags(self.request)?;
+        specifications.retain(|(_, tags)| !tags.is_empty());
+        if specifications.is_empty() {
+            return Ok(());
+        }
+        if all.len() + specifications.len() > PERMISSIONS_MAX {
+            return Err(too_many());
+        }
+        for permission in all.iter_mut().filter(|p| p.action.starts_with("ec2:")) {
+            permission.set_unknown("aws:RequestTag/*");
+            permission.set_unknown("aws:TagKeys");
+        }
+        for (kind, tags) in specifications {
+            let mut permission = Permission::new("ec2:CreateTags", arn(self.scope, kind, "*"));
+            permission.context.extend(tags);
+            permission.context.extend([
+                key("CreateAction", self.request.operation()),
+                key("Region", self.scope.region),
+            ]);
+            add_distinct(all, permission);
+        }
         Ok(())
     }
 }

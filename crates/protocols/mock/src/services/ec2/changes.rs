@@ -122,6 +122,24 @@ pub(super) fn creation_tags(request: &Request) -> Result<BTreeMap<&str, Context>
     Ok(all)
 }
 
+/// Returns the resource type and the keys of each tag specification in a Spot Fleet's
+/// configuration. A type can occur once for each launch specification.
+pub(super) fn spot_fleet_tags(request: &Request) -> Result<Vec<(&str, Context)>, Error> {
+    let Some(config) = request.body.member("SpotFleetRequestConfig")? else {
+        return Ok(Vec::new());
+    };
+    let mut specifications: Vec<&Value> = config.items("TagSpecification")?.iter().collect();
+    for launch in config.items("LaunchSpecifications")? {
+        specifications.extend(launch.items("TagSpecificationSet")?);
+    }
+    let mut all = Vec::new();
+    for specification in specifications {
+        let kind = names::check(specification.required("ResourceType")?.text()?, "-")?;
+        all.push((kind, tags(specification)?));
+    }
+    Ok(all)
+}
+
 /// Returns the attributes that a request sets on the resource `id`. A value is `None` if it is a
 /// structure, is long, or must stay out of logs.
 pub(super) fn attributes<'a>(

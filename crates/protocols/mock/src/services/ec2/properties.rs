@@ -78,8 +78,9 @@ impl Property {
         let (kind, id) = split(arn);
         let (operation, query) = match key {
             None if !is_resource_tag(pattern) => return None,
-            // The ARNs of these types have a name, whereas tags are listed by ID.
-            None if !matches!(kind, "key-pair" | "placement-group") => (
+            // The ARNs of these types have a name, whereas tags are listed by ID. moto omits a Spot
+            // Fleet's initial tags from the listing.
+            None if !matches!(kind, "key-pair" | "placement-group" | "spot-fleet-request") => (
                 "DescribeTags",
                 vec![
                     ("Filter.1.Name", "resource-id".to_owned()),
