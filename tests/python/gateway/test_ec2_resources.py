@@ -164,6 +164,7 @@ def test_requests_that_moto_would_misread_are_refused(aws):
         f"CreateVpc&{NEW_TAG}=volume",
         "CreateVpc&TagSpecification.member.1.ResourceType=vpc",
         "CreateVolume&Size=1_000",
+        "CreateVolume&Size=1&AvailabilityZone={region}c&AvailabilityZoneId=euc1-az2",
         "CreateTags&ResourceId.1={i}&Tag.1.Key=aws:a",
         "CreateSecurityGroup&GroupName=sg-1",
         "DescribeSecurityGroups&Filter.1.Name=group-name&Filter.1.Value.1=(a*)*b",

@@ -63,6 +63,12 @@ pub(in crate::services) fn check(request: &Request) -> Result<(), Error> {
             ("CreateSecurityGroup", "GroupName") if value.starts_with("sg-") => {
                 return Err(invalid("Group names may not be in the format sg-*"));
             }
+            // moto ignores the ID, which would still satisfy a condition.
+            ("CreateVolume", "AvailabilityZoneId")
+                if pairs.iter().any(|pair| pair.0 == "AvailabilityZone") =>
+            {
+                return Err(invalid("Specify either AvailabilityZone or AvailabilityZoneId"));
+            }
             // moto compiles these filters as regular expressions, which can block all clients.
             ("DescribeSecurityGroupRules" | "DescribeSecurityGroups", _) => {
                 let choices = value.matches(['*', '+', '?', '{', '|']).count();
