@@ -184,6 +184,18 @@ def test_attached_resources_stay_with_their_instance(aws):
     aws.user.delete_network_interface(NetworkInterfaceId=free["NetworkInterfaceId"])
 
 
+def test_deleting_a_vpc_needs_permission_on_its_dhcp_options(aws):
+    vpc = aws.ec2.create_vpc(CidrBlock="10.9.0.0/16")["Vpc"]["VpcId"]
+    created = aws.ec2.create_dhcp_options(
+        DhcpConfigurations=[{"Key": "domain-name", "Values": ["example.com"]}]
+    )
+    aws.ec2.associate_dhcp_options(DhcpOptionsId=created["DhcpOptions"]["DhcpOptionsId"], VpcId=vpc)
+    grant(aws, {"Action": "ec2:DeleteVpc"})
+    assert send(aws, f"DeleteVpc&VpcId={vpc}") == "UnauthorizedOperation"
+    aws.ec2.associate_dhcp_options(DhcpOptionsId="default", VpcId=vpc)
+    aws.user.delete_vpc(VpcId=vpc)
+
+
 def test_look_ups_for_a_launch_are_bounded(aws):
     grant(aws, {"Action": "ec2:*"})
     launch = "RunInstances&ImageId={ami}&DryRun=true"

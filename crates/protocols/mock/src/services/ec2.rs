@@ -75,6 +75,9 @@ impl Evaluator<'_> {
         if request.operation() == "ReleaseAddress" {
             all.retain(|permission| split(&permission.resource).0 == "elastic-ip");
         }
+        if request.is_for_moto && request.operation() == "DeleteVpc" {
+            self.add_dhcp_deletion(&mut all)?;
+        }
         if request.is_long_tail() {
             self.add_named_resources("", &request.body, &mut all)?;
         }

@@ -147,6 +147,21 @@ impl Evaluator<'_> {
         if all.len() > PERMISSIONS_MAX { Err(too_many()) } else { Ok(()) }
     }
 
+    /// Requires permission to delete a VPC's DHCP options, which moto deletes with the VPC.
+    pub(super) fn add_dhcp_deletion(&self, all: &mut Vec<Permission>) -> Result<(), Stop> {
+        let id = names::check(self.request.body.required("VpcId")?.text()?, "-_")?;
+        let query =
+            vec![("Filter.1.Name", "vpc-id".to_owned()), ("Filter.1.Value.1", id.to_owned())];
+        let subject = Subject::Ec2("DescribeVpcs", query);
+        let Some(found) = self.look_up_all(subject)? else { return Ok(()) };
+        for (_, options) in fields(found, "dhcpOptionsId") {
+            if let Some(kind) = type_of(options) {
+                all.push(Permission::new("ec2:DeleteDhcpOptions", arn(self.scope, kind, options)));
+            }
+        }
+        Ok(())
+    }
+
     /// Stops moto from attaching or deleting a volume or an interface that an instance uses.
     pub(super) fn check_attachment(&self) -> Result<(), Stop> {
         let (member, operation, filter, code) = match self.request.operation() {
