@@ -33,15 +33,39 @@ const OPEN_FILES: u64 = 16_384;
 /// Arguments of `tidegate gateway`.
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub(crate) struct GatewayArgs {
     #[command(subcommand)]
     command: Option<GatewayCommand>,
     #[command(flatten)]
-    upstream: UpstreamArgs,
+    shared: SharedArgs,
     /// The only account that may use services other than S3, unless the upstream is moto
     #[arg(long, value_name = "ID", env = "TIDEGATE_GATEWAY_UPSTREAM_ACCOUNT")]
     upstream_account: Option<String>,
+    /// Forward a service whose permissions have not been reviewed (repeatable)
+    #[arg(
+        long,
+        value_name = "NAME",
+        env = "TIDEGATE_GATEWAY_ENABLE_SERVICE",
+        value_delimiter = ','
+    )]
+    enable_service: Vec<String>,
+    /// Forward every known service, reviewed or not, if the cluster is in development mode
+    #[arg(long, env = "TIDEGATE_GATEWAY_ENABLE_ALL_SERVICES")]
+    enable_all_services: bool,
+    /// Allow HTTP endpoints in SNS and Firehose, which let clients run code in moto
+    #[arg(long, env = "TIDEGATE_GATEWAY_ALLOW_HTTP_SUBSCRIPTIONS")]
+    allow_http_subscriptions: bool,
+    /// Log policy denials, but forward the requests anyway
+    #[arg(long, env = "TIDEGATE_GATEWAY_AUDIT_ONLY")]
+    audit_only: bool,
+}
+
+/// The arguments that `tidegate gateway` and `tidegate serve` share.
+#[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
+pub(super) struct SharedArgs {
+    #[command(flatten)]
+    upstream: UpstreamArgs,
     /// Address to listen on; port 0 picks a free port
     #[arg(
         long,
@@ -87,26 +111,9 @@ pub(crate) struct GatewayArgs {
     /// Accept and ignore S3 ACLs such as public-read, instead of rejecting them
     #[arg(long, env = "TIDEGATE_GATEWAY_IGNORE_ACLS")]
     ignore_acls: bool,
-    /// Forward a service whose permissions have not been reviewed (repeatable)
-    #[arg(
-        long,
-        value_name = "NAME",
-        env = "TIDEGATE_GATEWAY_ENABLE_SERVICE",
-        value_delimiter = ','
-    )]
-    enable_service: Vec<String>,
-    /// Forward every known service, reviewed or not, if the cluster is in development mode
-    #[arg(long, env = "TIDEGATE_GATEWAY_ENABLE_ALL_SERVICES")]
-    enable_all_services: bool,
-    /// Allow HTTP endpoints in SNS and Firehose, which let clients run code in moto
-    #[arg(long, env = "TIDEGATE_GATEWAY_ALLOW_HTTP_SUBSCRIPTIONS")]
-    allow_http_subscriptions: bool,
     /// Accept presigned S3 URLs and browser uploads with Signature Version 2
     #[arg(long, env = "TIDEGATE_GATEWAY_ALLOW_SIGNATURE_V2")]
     allow_signature_v2: bool,
-    /// Log policy denials, but forward the requests anyway
-    #[arg(long, env = "TIDEGATE_GATEWAY_AUDIT_ONLY")]
-    audit_only: bool,
     /// Fail requests if no node has state this recent [default: the nodes' limit]
     #[arg(long, value_name = "DURATION", env = "TIDEGATE_GATEWAY_MAX_STALENESS")]
     max_staleness: Option<humantime::Duration>,
@@ -242,12 +249,8 @@ fn cluster_config(globals: &GlobalOptions) -> Result<ClusterConfig, BoxError> {
     Ok(ClusterConfig { members, ca: profile.ca.clone(), credentials })
 }
 
-fn config(args: &GatewayArgs, globals: &GlobalOptions) -> Result<Config, BoxError> {
-    check_environment()?;
-    if globals.consistency.0.is_some() {
-        let message = "this command does not support --consistency; use --max-staleness";
-        return Err(UsageError(message.to_owned()).into());
-    }
+/// Returns the configuration that the shared arguments describe.
+pub(super) fn shared_config(args: &SharedArgs, cluster: ClusterConfig) -> Result<Config, BoxError> {
     let files = args.tls_cert.clone().zip(args.tls_key.clone());
     let tls = files.map(|(certificate, key)| TlsIdentity::Files { certificate, key });
     if tls.is_none() && !args.listen.ip().is_loopback() && !args.allow_http {
@@ -258,20 +261,11 @@ fn config(args: &GatewayArgs, globals: &GlobalOptions) -> Result<Config, BoxErro
         ))
         .into());
     }
-    let upstream =
-        UpstreamConfig { account: args.upstream_account.clone(), ..args.upstream.config()? };
     let listeners = vec![ListenerConfig { address: args.listen, tls }];
-    let mut config = Config::new(cluster_config(globals)?, upstream, listeners);
+    let mut config = Config::new(cluster, args.upstream.config()?, listeners);
     config.trusted_proxies =
         TrustedProxies::parse(&args.proxy_protocol_from).map_err(UsageError)?;
     config.http_proxies = args.trusted_proxies.clone().unwrap_or_default();
-    config.services.allow_http_subscriptions = args.allow_http_subscriptions;
-    if args.enable_all_services {
-        config.services.enable_all();
-    }
-    for name in &args.enable_service {
-        config.services.enable(name).map_err(|error| UsageError(error.message))?;
-    }
     if args.access_log != Path::new("-") {
         config.access_log = AccessLogTarget::File(args.access_log.clone());
     }
@@ -280,12 +274,30 @@ fn config(args: &GatewayArgs, globals: &GlobalOptions) -> Result<Config, BoxErro
         domains: args.domain.clone(),
         s3_region: args.s3_region.clone(),
         ignore_acls: args.ignore_acls,
-        audit_only: args.audit_only,
         allow_signature_v2: args.allow_signature_v2,
         max_staleness: args.max_staleness.map(Into::into),
         admin_listen: args.admin_listen,
         ..config
     })
+}
+
+fn config(args: &GatewayArgs, globals: &GlobalOptions) -> Result<Config, BoxError> {
+    check_environment()?;
+    if globals.consistency.0.is_some() {
+        let message = "this command does not support --consistency; use --max-staleness";
+        return Err(UsageError(message.to_owned()).into());
+    }
+    let mut config = shared_config(&args.shared, cluster_config(globals)?)?;
+    config.upstream.account.clone_from(&args.upstream_account);
+    config.audit_only = args.audit_only;
+    config.services.allow_http_subscriptions = args.allow_http_subscriptions;
+    if args.enable_all_services {
+        config.services.enable_all();
+    }
+    for name in &args.enable_service {
+        config.services.enable(name).map_err(|error| UsageError(error.message))?;
+    }
+    Ok(config)
 }
 
 /// Serves until SIGINT or SIGTERM.
@@ -316,7 +328,7 @@ async fn serve(args: &GatewayArgs, globals: &GlobalOptions) -> Result<ExitCode, 
                 if let Some(sentence) = server.unregistered_buckets().await {
                     eprintln!("{sentence}");
                 }
-                if args.print_ready {
+                if args.shared.print_ready {
                     output::print(&format!("ready {url}\n"))?;
                 }
             }
@@ -329,6 +341,6 @@ async fn serve(args: &GatewayArgs, globals: &GlobalOptions) -> Result<ExitCode, 
             _ = interrupt.recv() => break,
         }
     }
-    server.shutdown(*args.shutdown_delay, *args.shutdown_timeout).await;
+    server.shutdown(*args.shared.shutdown_delay, *args.shared.shutdown_timeout).await;
     Ok(ExitCode::SUCCESS)
 }
