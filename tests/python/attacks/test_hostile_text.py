@@ -126,7 +126,7 @@ OTHERS = {
     "prints only valid bucket names": "gateway adopt, gateway delete",
     "is a server, whose log is escaped": "agent, metadata, node",
     "does not read a tenant's data": "check, completions, demo, policy export-script, protocol, "
-    "sim",
+    "gateway probe, sim",
 }
 # The pages that need a query, or that no link leads to. The others are found by following links.
 PAGES = (
@@ -143,16 +143,19 @@ PAGES = (
     "/suggestions?kind=user",
     "/organization?account={account}&policy={scp}&hostile",
     "/organization?q={text}&from={text}&account={account}&policy={text}",
+    "/storage?after={text}",
+    "/storage/policy?name=hostile",
+    "/storage/policy?name={text}",
     "/live",
 )
 
 
 @pytest.fixture(scope="module")
 def cluster(tidegate):
-    with dev_cluster(
-        tidegate, nodes=1, cls=ConsoleCluster, log="warn,tidegate_api=debug,tidegate_service=debug"
-    ) as started:
-        yield started
+    with dev_cluster(tidegate, nodes=1, cls=ConsoleCluster, start=False) as cluster:
+        cluster.set_storage_url("https://s3.example.com")
+        cluster.start(log="warn,tidegate_api=debug,tidegate_service=debug")
+        yield cluster
 
 
 @pytest.fixture(scope="module")

@@ -58,6 +58,12 @@ class ConsoleCluster(Cluster):
         for node in self.node_names:
             wait_until(lambda: serves(node), f"{node} serves sign-ins")
 
+    def set_storage_url(self, url: str) -> None:
+        """Enables the Storage page. Call it before starting the cluster."""
+        for config in self.data.glob("n?.toml"):
+            section = f'[console]\nstorage_url = "{url}"'
+            config.write_text(config.read_text().replace("[console]", section))
+
     def console_url(self, node: str = "n1") -> str:
         return self.endpoint(node)["console"]
 

@@ -157,6 +157,16 @@ impl IdentityToken {
         self.claims.get("nonce")?.as_str()
     }
 
+    /// Returns the names of the claims that cannot be condition keys, because of their name, type
+    /// or length.
+    pub fn unusable_claims(&self) -> Vec<String> {
+        let unusable = self.claims.iter().filter(|(name, value)| {
+            let is_read = name.starts_with(TAGS_CLAIM) || *name == SOURCE_IDENTITY_CLAIM;
+            !is_read && (name.contains("://") || claim_values(value).is_none())
+        });
+        unusable.map(|(name, _)| name.clone()).collect()
+    }
+
     /// Returns a string member of an object-valued claim.
     pub fn nested_string(&self, claim: &str, member: &str) -> Option<&str> {
         self.claims.get(claim)?.get(member)?.as_str()

@@ -5,6 +5,7 @@
 
 mod actor;
 mod asserted;
+mod bucket;
 mod evaluate;
 mod gateway;
 mod plan;
@@ -29,6 +30,7 @@ use tidegate_replica::GroupId;
 pub use self::{
     actor::Actor,
     asserted::ExternalSubject,
+    bucket::BucketAction,
     evaluate::other_account,
     gateway::{GatewayDecision, check_gateway_key, decide_for_gateway},
     plan::{Plan, plan_resources},

@@ -41,8 +41,8 @@ mod trusted;
 mod view;
 
 pub use authenticate::{
-    Caller, authenticate, check, check_in, check_permissions, guardrails::guardrails,
-    unknown_key_error,
+    Caller, authenticate, authenticate_relayed, check, check_in, check_permissions,
+    guardrails::guardrails, unknown_key_error,
 };
 pub use bearer::{BearerToken, CALLER_CLAIM, STS_CLAIM};
 pub use caller_token::{open_caller_token, seal_caller_token};
@@ -50,10 +50,10 @@ pub use check_log::{CheckLog, PermissionCheck, StepMeter};
 pub use claims::claim_validator;
 pub use command::{authorize_command, encoded_condition_keys};
 pub use decide::{
-    ANONYMOUS, Actor, AuthorizationRequest, AuthorizationResponse, BATCH_REQUESTS_MAX, DetailLevel,
-    ExternalSubject, GatewayDecision, Plan, ProviderKeys, WebIdentity, check_can_query,
-    check_gateway_key, decide, decide_for_gateway, default_context_keys, detail_level,
-    explain_request, other_account, plan_resources, predict,
+    ANONYMOUS, Actor, AuthorizationRequest, AuthorizationResponse, BATCH_REQUESTS_MAX,
+    BucketAction, DetailLevel, ExternalSubject, GatewayDecision, Plan, ProviderKeys, WebIdentity,
+    check_can_query, check_gateway_key, decide, decide_for_gateway, default_context_keys,
+    detail_level, explain_request, other_account, plan_resources, predict,
 };
 pub use denial::{AUTHORIZATION_MESSAGE_MAX, Denial, decode_authorization_message};
 pub use error::{Reason, ServiceError};

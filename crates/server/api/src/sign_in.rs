@@ -8,6 +8,7 @@ mod audit;
 mod authenticator_app;
 mod broker;
 mod candidate;
+mod claims;
 mod credentials;
 mod derived;
 mod destination;

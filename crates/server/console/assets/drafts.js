@@ -232,7 +232,8 @@ function restoreAll() {
     if (isResponse && (draft.key === submission?.key || draft.isPreviewed)) resume(form, draft);
     else restore(form, draft);
   }
-  if (drafts.length > 0 && !isResponse && location.pathname === '/edit' && !one('#draft:not([readonly])')) {
+  const isEditor = ['/edit', '/storage/policy'].includes(location.pathname);
+  if (drafts.length > 0 && !isResponse && isEditor && !one('#draft:not([readonly])')) {
     showOrphan(preferOwn(drafts));
   }
 }

@@ -13,6 +13,8 @@ enum Requires {
     AnyResource(&'static str),
     /// An action on `*`, in the operator's account.
     Operator(&'static str),
+    /// No permission, but an S3 endpoint in the node's configuration.
+    Storage,
 }
 
 /// A page's path, label and required permission.
@@ -51,6 +53,7 @@ const IDENTITY: &[Tab] = &[
 ];
 
 const ACCESS: &[Tab] = &[
+    &[("/storage", "Storage", Requires::Storage)],
     &[("/policies", "Policies", Requires::List("iam:ListPolicies", "policy"))],
     &[("/resources", "Resources", Requires::Action("tidegate:ListResources"))],
     &[
@@ -98,6 +101,7 @@ impl Requires {
             Self::List(action, kind) => ctx.may(action, &ctx.arn(&format!("{kind}/*"))),
             Self::AnyResource(action) => ctx.is_offered(action),
             Self::Operator(action) => ctx.viewer.is_operator && ctx.may(action, "*"),
+            Self::Storage => !ctx.viewer.storage_url.is_empty(),
         }
     }
 }

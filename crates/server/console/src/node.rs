@@ -144,6 +144,8 @@ pub struct Viewer {
     pub switched_role: Option<SwitchedRole>,
     /// The console's origin, for links that users share.
     pub console_url: String,
+    /// The S3 endpoint for users, or empty if there is none.
+    pub storage_url: String,
 }
 
 impl Viewer {

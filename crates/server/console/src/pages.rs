@@ -23,6 +23,7 @@ pub(crate) mod policy;
 pub(crate) mod resources;
 pub(crate) mod services;
 pub(crate) mod simulator;
+pub(crate) mod storage;
 pub(crate) mod who_can;
 
 pub(crate) mod instance_profiles;

@@ -12,7 +12,8 @@ use crate::{
     pages::{
         accounts, audit, cluster, compliance, controls, create, deletion, development, editor,
         entity, home, instance_profiles, list, organization, password_policy, policy, propagation,
-        providers, report, resources, reviews, search, services, simulator, suggestions, who_can,
+        providers, report, resources, reviews, search, services, simulator, storage, suggestions,
+        who_can,
     },
     submit,
 };
@@ -46,6 +47,8 @@ const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/provider", "/providers", |v| Box::pin(providers::page(v))),
     ("/instance-profiles", "/instance-profiles", |v| Box::pin(instance_profiles::list(v))),
     ("/instance-profile", "/instance-profiles", |v| Box::pin(instance_profiles::page(v))),
+    ("/storage", "/storage", |v| Box::pin(storage::page(v))),
+    ("/storage/policy", "/storage", |v| Box::pin(editor::page(v))),
     ("/resources", "/resources", |v| Box::pin(resources::list(v))),
     ("/resource", "/resources", |v| Box::pin(resources::page(v))),
     ("/services", "/resources", |v| Box::pin(services::list(v))),

@@ -12,7 +12,7 @@ use crate::{
     pages::{
         accounts, controls, create, credentials, deletion, development, editor, exceptions,
         instance_profiles, password_policy, providers, quarantine, reviews, sign_in_settings,
-        user_security, user_status,
+        storage, user_security, user_status,
     },
     xml::Xml,
 };
@@ -92,6 +92,7 @@ pub(crate) async fn handle_form(ctx: &PageContext<'_>) -> Result<Outcome, Consol
         "SetSignInRules" => password_policy::set_rules(ctx).await,
         "PutSignInProvider" => sign_in_settings::put_provider(ctx).await,
         "DeleteSignInProvider" => sign_in_settings::delete_provider(ctx).await,
+        "PutBucketPolicy" => storage::put_policy(ctx).await,
         "PreviewControls" => controls::preview(ctx).await,
         "SetControls" => controls::set(ctx).await,
         "CreateControlException" => exceptions::create(ctx).await,

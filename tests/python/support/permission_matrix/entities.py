@@ -302,6 +302,14 @@ class Entities:
         statement = {"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": claim["arn"]}
         return claim | {"policy": json.dumps({"Version": "2012-10-17", "Statement": [statement]})}
 
+    def own_bucket(self) -> dict:
+        """Registers a bucket with a fixed name, and returns it with a harmless policy."""
+        arn = "arn:aws:s3:::own-bucket"
+        self.root.call("ResourceService/AdoptResource", {"arn": arn, "account_id": self.account})
+        deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:DeleteBucket", "Resource": arn}
+        policy = json.dumps({"Version": "2012-10-17", "Statement": [deny]})
+        return {"bucket_name": "own-bucket", "policy": policy}
+
     def instance(self) -> dict:
         """Registers an instance, and returns it with its secret."""
         return self.root.call_ok("InstanceService/RegisterInstance", role_name="Admin")

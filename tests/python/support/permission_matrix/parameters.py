@@ -583,6 +583,9 @@ def only_grpc(e: Entities) -> dict:
         ),
         "ResourceService/GetResource": lambda: {"arn": e.claim()["arn"]},
         "ResourceService/ListResources": dict,
+        "BucketService/ListAccessibleBuckets": dict,
+        "BucketService/GetBucketPolicy": lambda: {"bucket_name": e.own_bucket()["bucket_name"]},
+        "BucketService/PutBucketPolicy": e.own_bucket,
         "InstanceService/RegisterInstance": lambda: {"role_name": "Admin", "region": HOME_REGION},
         "InstanceService/ListInstances": dict,
         "InstanceService/DeregisterInstance": lambda: {

@@ -110,6 +110,9 @@ pub enum DeclaredMethod {
     ListQuarantines,
     LiftQuarantine,
     RevokeSessionsBefore,
+    ListAccessibleBuckets,
+    GetBucketPolicy,
+    PutBucketPolicy,
     ClaimResource,
     ConfirmResourceClaim,
     ActivateResource,
@@ -451,6 +454,15 @@ macro_rules! with_declaration {
     };
     (RevokeSessionsBefore, $callback:ident, $handler:path) => {
         $callback!("/tidegate.region.v1.QuarantineService/RevokeSessionsBefore", "region", unary $handler, Tidegate, RevokeSessionsBefore, Write, CustomAuthorization, Revocation)
+    };
+    (ListAccessibleBuckets, $callback:ident, $handler:path) => {
+        $callback!("/tidegate.resource.v1.BucketService/ListAccessibleBuckets", "resource", unary $handler, Tidegate, ListAccessibleBuckets, Read, Expensive(Reports))
+    };
+    (GetBucketPolicy, $callback:ident, $handler:path) => {
+        $callback!("/tidegate.resource.v1.BucketService/GetBucketPolicy", "resource", unary $handler, Tidegate, GetBucketPolicy, Read)
+    };
+    (PutBucketPolicy, $callback:ident, $handler:path) => {
+        $callback!("/tidegate.resource.v1.BucketService/PutBucketPolicy", "resource", unary $handler, Tidegate, PutBucketPolicy, Write)
     };
     (ClaimResource, $callback:ident, $handler:path) => {
         $callback!("/tidegate.resource.v1.ResourceService/ClaimResource", "resource", unary $handler, Tidegate, ClaimResource, Write, Delegated)
@@ -1900,6 +1912,33 @@ impl Operation for crate::region::v1::LiftQuarantineRequest {
 impl Operation for crate::region::v1::RevokeSessionsBeforeRequest {
     const PATH: &str = "/tidegate.region.v1.QuarantineService/RevokeSessionsBefore";
     type Response = crate::region::v1::RevokeSessionsBeforeResponse;
+}
+
+impl Operation for crate::resource::v1::ListAccessibleBucketsRequest {
+    const PATH: &str = "/tidegate.resource.v1.BucketService/ListAccessibleBuckets";
+    type Response = crate::resource::v1::ListAccessibleBucketsResponse;
+    fn token(response: &Self::Response) -> Option<&str> {
+        Some(response.consistency_metadata.as_ref()?.token.as_str())
+    }
+}
+
+impl Operation for crate::resource::v1::GetBucketPolicyRequest {
+    const PATH: &str = "/tidegate.resource.v1.BucketService/GetBucketPolicy";
+    type Response = crate::resource::v1::GetBucketPolicyResponse;
+    fn token(response: &Self::Response) -> Option<&str> {
+        Some(response.consistency_metadata.as_ref()?.token.as_str())
+    }
+}
+
+impl Operation for crate::resource::v1::PutBucketPolicyRequest {
+    const PATH: &str = "/tidegate.resource.v1.BucketService/PutBucketPolicy";
+    type Response = crate::resource::v1::PutBucketPolicyResponse;
+    fn request_id(&mut self) -> Option<&mut String> {
+        Some(&mut self.request_id)
+    }
+    fn token(response: &Self::Response) -> Option<&str> {
+        Some(response.metadata.as_ref()?.token.as_str())
+    }
 }
 
 impl Operation for crate::resource::v1::ClaimResourceRequest {

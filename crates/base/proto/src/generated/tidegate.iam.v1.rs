@@ -384,6 +384,15 @@ pub struct AccessKey {
     /// Last use of the key. Unset if it has never been used.
     #[prost(message, optional, tag = "20")]
     pub last_used: ::core::option::Option<LastUsed>,
+    /// True for a service account. See `ImportAccessKeyRequest`.
+    #[prost(bool, tag = "21")]
+    pub service_account: bool,
+    /// The policy that restricts a service account, if any.
+    #[prost(string, tag = "22")]
+    pub policy_document: ::prost::alloc::string::String,
+    /// When a service account expires, if it does.
+    #[prost(message, optional, tag = "23")]
+    pub end_date: ::core::option::Option<::prost_types::Timestamp>,
 }
 /// A newly created access key. Only a retry with the same credentials, within two minutes, returns
 /// the secret again.
@@ -639,6 +648,16 @@ pub struct ImportAccessKeyRequest {
     /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "6")]
     pub request_id: ::prost::alloc::string::String,
+    /// Import the key as a service account of the user. It works only through a gateway, and does not
+    /// count toward the user's two keys.
+    #[prost(bool, tag = "7")]
+    pub service_account: bool,
+    /// For a service account, a policy that must also allow each request. It cannot be changed.
+    #[prost(string, tag = "8")]
+    pub policy_document: ::prost::alloc::string::String,
+    /// For a service account, when it expires. It cannot be changed.
+    #[prost(message, optional, tag = "9")]
+    pub end_date: ::core::option::Option<::prost_types::Timestamp>,
 }
 /// Response message for `ImportAccessKey`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2476,7 +2495,7 @@ pub mod account_service_client {
         }
         /// Gives a user an access key that another system issued. Operators only. Repeating an import
         /// changes nothing. Fails with `ENTITY_ALREADY_EXISTS` if the ID belongs to another account or
-        /// user, or has another secret.
+        /// user, or has another secret or other restrictions.
         pub async fn import_access_key(
             &mut self,
             request: impl tonic::IntoRequest<super::ImportAccessKeyRequest>,
@@ -4210,6 +4229,9 @@ pub struct SignInProvider {
     /// SAML only: true if IdP-initiated sign-in is allowed.
     #[prost(bool, tag = "5")]
     pub allow_unsolicited: bool,
+    /// OIDC only: the scopes that a sign-in requests, separated by spaces.
+    #[prost(string, tag = "6")]
+    pub scopes: ::prost::alloc::string::String,
 }
 /// Request message for `GetSignInProfile`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4436,6 +4458,10 @@ pub struct PutSignInProviderRequest {
     /// Validate the request without applying it.
     #[prost(bool, tag = "7")]
     pub validate_only: bool,
+    /// OIDC only: the scopes to request, separated by spaces, such as `email groups`. `openid` is
+    /// always requested.
+    #[prost(string, tag = "8")]
+    pub scopes: ::prost::alloc::string::String,
 }
 /// Response message for `PutSignInProvider`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -111,7 +111,14 @@ verbs! {
             f("claim_id", "CLAIM_ID", ArgKind::Required, "Claim ID, as shown by `resource get`"),
         ] NO_LIST;
 
-    "user" "create" "Create a user" Iam/CreateUser [USER, PATH, BOUNDARY, TAGS] NO_LIST;
+    "user" "create" "Create a user\n\nWith --save-profile, also creates an access key."
+        Iam/CreateUser [
+            USER,
+            PATH,
+            BOUNDARY,
+            TAGS,
+            f("", "attach", ArgKind::LocalOption, "ARN of a managed policy to attach"),
+        ] NO_LIST;
     "user" "get" "Show a user" Iam/GetUser [USER_OR_CALLER] NO_LIST;
     "user" "update" "Change a user's name or path"
         Iam/UpdateUser [
@@ -251,6 +258,11 @@ verbs! {
             f("secret_access_key", "FILE", ArgKind::File,
                 "File containing the secret, or - for stdin"),
             f("inactive", "inactive", ArgKind::Flag, "Import the key as inactive"),
+            f("service_account", "service-account", ArgKind::Flag,
+                "Import the key as a service account, which works only through a gateway"),
+            f("policy_document", "policy", ArgKind::OptionalFileOption,
+                "File containing a policy that restricts the service account"),
+            f("end_date", "end-date", ArgKind::Option, "When the service account expires"),
         ] NO_LIST;
     "key" "set" "Activate or deactivate an access key"
         Iam/UpdateAccessKey [
@@ -296,6 +308,8 @@ verbs! {
             f("client_id", "client-id", ArgKind::Option, "OIDC: the console's client ID"),
             f("client_secret", "client-secret", ArgKind::OptionalFileOption,
                 "OIDC: file containing the client secret"),
+            f("scopes", "scopes", ArgKind::Option,
+                "OIDC: scopes to request besides openid, separated by spaces"),
             f("allow_unsolicited", "allow-unsolicited", ArgKind::Flag,
                 "SAML: allow IdP-initiated sign-in after the user confirms"),
         ] NO_LIST;

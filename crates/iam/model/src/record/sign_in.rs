@@ -180,6 +180,8 @@ messages! {
         sealed_secret: Vec<u8> = (bytes = "vec", tag = "6");
         /// SAML: `true` to accept unsolicited responses, which the provider initiates.
         allows_unsolicited: bool = (bool, tag = "7");
+        /// OIDC: the scopes to request in addition to `openid`.
+        scopes: Vec<String> = (string, repeated, tag = "8");
     }
 
     /// An assertion or ID token that has been used to create a session. The resource name is

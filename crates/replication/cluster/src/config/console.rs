@@ -19,9 +19,19 @@ pub struct ConsoleConfig {
     pub certificate: Option<PathBuf>,
     /// Path to the PEM private key of that certificate.
     pub key: Option<PathBuf>,
+    /// Replaces `listen.proxies` for the console's port. Only `tidegate serve` sets it.
+    #[serde(skip)]
+    pub proxies: Option<Vec<String>>,
+    /// Replaces `listen.trusted_proxies` for the console's port. Only `tidegate serve` sets it.
+    #[serde(skip)]
+    pub trusted_proxies: Option<String>,
     /// Previous host names of the console. Passkeys registered for them are abandoned.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub former_names: Vec<String>,
+    /// The S3 endpoint that the Storage page shows, such as `https://s3.example.com`. If it is
+    /// empty, the page is hidden.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub storage_url: String,
 }
 
 fn is_localhost(origin: &str) -> bool {
@@ -65,6 +75,19 @@ impl ConsoleConfig {
                 "console.certificate and console.key must be set together",
             );
         }
+        // Users paste it into configuration files, so it must contain nothing else.
+        let is_endpoint = Url::parse(&self.storage_url).is_ok_and(|url| {
+            let origin = url.origin().ascii_serialization();
+            let with_port = format!("{origin}:{}", url.port_or_known_default().unwrap_or_default());
+            matches!(url.scheme(), "http" | "https")
+                && [origin, with_port].contains(&self.storage_url)
+        });
+        if !(is_endpoint || self.storage_url.is_empty()) {
+            return invalid(
+                "console.storage_url",
+                "must be an origin such as https://s3.example.com, without a path",
+            );
+        }
         let is_origin = Url::parse(&self.url).is_ok_and(|url| {
             (url.scheme() == "https" || self.is_plain_http())
                 && url.domain().is_some()
@@ -95,6 +118,21 @@ mod tests {
         }
         for bad in ["", "http://iam.example", "https://iam.example/", "https://iam.example:443"] {
             assert!(with_url(bad).check("[::]:1").is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn storage_url_must_be_origin() {
+        let is_valid = |url: &str| {
+            ConsoleConfig { storage_url: url.to_owned(), ..ConsoleConfig::default() }
+                .check("")
+                .is_ok()
+        };
+        for valid in ["", "https://s3.example", "https://s3.example:443", "http://127.0.0.1:9000"] {
+            assert!(is_valid(valid), "{valid}");
+        }
+        for bad in ["s3.example", "ftp://s3.example", "https://s3.example/a", "https://s3\n.x"] {
+            assert!(!is_valid(bad), "{bad}");
         }
     }
 

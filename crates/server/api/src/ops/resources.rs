@@ -1,6 +1,7 @@
 //! The registry of resources behind a gateway. Only the operator's account can change it, and every
 //! account can read its own entries.
 
+pub(crate) mod buckets;
 mod policy;
 
 use tidegate_base::{AccountId, UnixMillis};

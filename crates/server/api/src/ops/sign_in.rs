@@ -174,6 +174,7 @@ pub(crate) async fn put_provider(
         arn: request.provider_arn,
         client_id: request.client_id,
         allows_unsolicited: request.allow_unsolicited,
+        scopes: providers::parse_scopes(&request.scopes)?,
         ..SignInProvider::default()
     };
     providers::resolve_endpoints(cx, &mut provider).await?;
@@ -284,6 +285,7 @@ fn to_provider(
         sign_in_url: format!("{origin}/signin/sso?account={account}&provider={name}"),
         redirect_url: providers::redirect_url(origin, account, name, provider),
         allow_unsolicited: provider.allows_unsolicited,
+        scopes: providers::scope(provider),
     }
 }
 

@@ -294,6 +294,11 @@ handlers! {
     GetResource => resources::get;
     ListResources => resources::list;
 
+    // BucketService
+    ListAccessibleBuckets => resources::buckets::list;
+    GetBucketPolicy => resources::buckets::get_policy;
+    PutBucketPolicy => resources::buckets::put_policy;
+
     // InactivityService
     ListInactiveIdentities => compliance::inactivity::list;
 

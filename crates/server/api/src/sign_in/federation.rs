@@ -26,7 +26,7 @@ use tidegate_service::{
 };
 
 use super::{
-    audit,
+    audit, claims,
     reply::{HandlerResult, busy, denied, invalid, page, redirect, with_query},
     request::hash,
     session::NewSession,
@@ -36,7 +36,7 @@ use crate::{
     ops::{
         federation::saml_metadata,
         iam::support::name_in,
-        sign_in::providers::{find_in_iam, redirect_url},
+        sign_in::providers::{find_in_iam, redirect_url, scope},
     },
     text::before,
 };
@@ -66,6 +66,10 @@ struct Assertion<'a> {
     session_name: &'a str,
     /// The ARNs of the roles that it may grant.
     roles: Vec<String>,
+    /// The prefix of the provider's condition keys.
+    key_prefix: &'a str,
+    /// What else an administrator needs to know if no role matches: a name and its values.
+    diagnosis: (&'a str, &'a [String]),
     is_unsolicited: bool,
     /// The path and fields with which the role selection form resubmits the response.
     resubmit: (&'a str, &'a [(&'a str, &'a str)]),
@@ -133,7 +137,7 @@ impl SelectedProvider {
                 sign_in_url,
                 &[
                     ("response_type", "code"),
-                    ("scope", "openid"),
+                    ("scope", &scope(&self.provider)),
                     ("client_id", client_id),
                     ("redirect_uri", redirect_url),
                     ("state", &id),
@@ -253,7 +257,10 @@ impl SelectedProvider {
             .filter_map(|role| Some((role.as_str(), self.assume(req, &assertion, role)?)))
             .unzip();
         let Some(AssumedRole { session: credentials, .. }) = assumed.pop() else {
-            return self.reject(req, asserted, denied(NO_ROLE));
+            let rejection = self.reject(req, asserted, denied(NO_ROLE));
+            let summary = claims::summarize(asserted, assertion.key_prefix, assertion.diagnosis);
+            req.cx.audit().note("federatedClaims", summary);
+            return rejection;
         };
         if choice.is_none() && (roles.len() > 1 || assertion.is_unsolicited) {
             audit::record_verified(req, self.state.id().as_u64(), self.identity(asserted));
@@ -407,6 +414,7 @@ pub(super) async fn saml(req: &StepContext<'_>) -> HandlerResult {
         .roles
         .iter()
         .filter_map(|(a, b)| if a == arn { Some(b) } else { (b == arn).then_some(a) });
+    let pairs: Vec<_> = response.roles.iter().map(|(a, b)| format!("{a},{b}")).collect();
     let assertion = Assertion {
         claims: ProviderAssertion {
             action: "sts:AssumeRoleWithSAML",
@@ -419,6 +427,8 @@ pub(super) async fn saml(req: &StepContext<'_>) -> HandlerResult {
         id: &response.assertion_id,
         session_name: &response.session_name,
         roles: roles.cloned().collect(),
+        key_prefix: "saml:",
+        diagnosis: ("Role", &pairs),
         is_unsolicited: response.in_response_to.is_none(),
         resubmit: (
             &format!("/signin/saml/{account}/{}", selected.name),
@@ -448,6 +458,7 @@ pub(super) async fn oidc(req: &StepContext<'_>) -> HandlerResult {
     if token.issuer() != issuer || token.nonce() != Some(id) {
         return Err(rejected("its issuer or nonce does not match the request").into());
     }
+    let unusable = token.unusable_claims();
     let validated = token
         .check(&resource.name, core::slice::from_ref(client_id), UnixMillis(req.now()))
         .map_err(rejected)?;
@@ -475,6 +486,8 @@ pub(super) async fn oidc(req: &StepContext<'_>) -> HandlerResult {
         id,
         session_name: &derived_session_name(arn, &identity.subject),
         roles: roles.map(|role| state.arn(EntityKind::Role, &role.path, &role.name)).collect(),
+        key_prefix: &format!("{}:", resource.name),
+        diagnosis: ("unusable claims", &unusable),
         is_unsolicited: false,
         resubmit: (
             req.parts.uri.path(),

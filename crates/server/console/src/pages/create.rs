@@ -1,6 +1,6 @@
 //! The guided flows that create a user or a role together with everything that it needs.
 
-mod controls;
+pub(super) mod controls;
 pub(crate) mod password;
 mod permissions;
 pub(crate) mod role;

@@ -3,7 +3,7 @@
 use tidegate_base::UnixMillis;
 use tidegate_proto::audit::v1::LookupEventsRequest;
 
-use super::{create::password::sign_in_link, user_status::MFA_ACTION};
+use super::{create::password::sign_in_link, storage, user_status::MFA_ACTION};
 use tidegate_service::inactivity::LastUse;
 
 use crate::{
@@ -14,6 +14,7 @@ use crate::{
     html::Html,
     humanize,
     layout::{DetailPage, Page},
+    node::AccessKey,
     section::{Row, Section},
     xml::Xml,
 };
@@ -165,14 +166,16 @@ async fn key_row(
 pub(crate) fn new_key_page(ctx: &PageContext<'_>, result: &Xml, token: &str) -> Page {
     let key = result.child("AccessKey");
     let mut section = Section::new("New access key");
-    section.rows = vec![
-        Row::new("Access key ID", key.get("AccessKeyId")),
-        Row::new("Secret access key", key.get("SecretAccessKey")),
-    ];
+    let (id, secret) = (key.get("AccessKeyId"), key.get("SecretAccessKey"));
+    section.rows = vec![Row::new("Access key ID", id), Row::new("Secret access key", secret)];
+    let mut sections = vec![section.into_html()];
+    if ctx.request.path == storage::PATH {
+        sections.push(storage::key_settings(ctx, Some(AccessKey { id, secret })));
+    }
     let heading = "Copy the secret access key now";
     let lead = "This is the only time it is shown. If you lose it, delete the key and create a \
         new one.";
-    DetailPage::new(heading, lead, vec![section.into_html()])
+    DetailPage::new(heading, lead, sections)
         .link(ctx.request.url_with("saved", token), "Done")
         .into()
 }

@@ -1,5 +1,5 @@
-//! The editor for managed, inline and trust policies. Shows lint findings next to the text and
-//! previews the draft's impact.
+//! The editor for managed, inline, trust and bucket policies. Shows lint findings next to the text
+//! and previews the draft's impact.
 
 mod comparison;
 mod impact;
@@ -26,6 +26,8 @@ use crate::{
 
 /// Maximum number of findings shown.
 const FINDINGS_MAX: usize = 30;
+/// Maximum size of a bucket policy, excluding whitespace.
+const BUCKET_POLICY_MAX: usize = 20 << 10;
 /// IAM's error code for conflicting writes.
 const CONFLICT_CODE: &str = "ConcurrentModification";
 
@@ -68,23 +70,24 @@ fn fix_label(finding: &Finding) -> Option<String> {
     })
 }
 
-/// Returns whether the draft exceeds the size limit of every policy type, which makes linting it
-/// pointless.
-fn is_too_long(draft: &str) -> bool {
+/// Returns whether the draft exceeds the size limit of every policy of its kind, which makes
+/// linting it pointless.
+fn is_too_long(draft: &str, kind: PolicyKind) -> bool {
+    let size_max = if kind == PolicyKind::Resource { BUCKET_POLICY_MAX } else { ROLE_INLINE_MAX };
     draft.len() > DOCUMENT_BYTES_MAX
-        || draft.chars().filter(|c| !c.is_whitespace()).count() > ROLE_INLINE_MAX
+        || draft.chars().filter(|c| !c.is_whitespace()).count() > size_max
 }
 
 /// Indents a draft. The parsed value is discarded, because it would lose duplicate keys, the order
 /// of keys and the original text of numbers.
-fn format_draft(draft: &str) -> Result<String, String> {
+fn format_draft(draft: &str, kind: PolicyKind) -> Result<String, String> {
     let too_long = || "The policy exceeds the maximum size.".to_owned();
-    if is_too_long(draft) {
+    if is_too_long(draft, kind) {
         return Err(too_long());
     }
     serde_json::from_str::<serde_json::Value>(draft)
         .map_err(|error| format!("The text is not valid JSON: {error}."))?;
-    Some(code::indent_json(draft)).filter(|text| !is_too_long(text)).ok_or_else(too_long)
+    Some(code::indent_json(draft)).filter(|text| !is_too_long(text, kind)).ok_or_else(too_long)
 }
 
 /// Applies the fix identified by `fix`, if any, and returns the text with its findings.
@@ -141,7 +144,9 @@ pub(crate) async fn check_base(ctx: &PageContext<'_>) -> Result<(), ConsoleError
 /// Shows the user's draft when the policy can no longer be read, so that the text is not lost.
 fn unsaved_draft_page(ctx: &PageContext<'_>, error: ConsoleError) -> Result<Page, ConsoleError> {
     let mut texts = ctx.request.form.iter().filter(|(field, _)| field.ends_with("PolicyDocument"));
-    let Some((_, draft)) = texts.next().filter(|(_, draft)| !is_too_long(draft)) else {
+    let Some((_, draft)) =
+        texts.next().filter(|(_, draft)| !is_too_long(draft, PolicyKind::Resource))
+    else {
         return Err(error);
     };
     let section = Section::new("Your draft").with_body(code::listing(draft, |_| false));
@@ -157,22 +162,25 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let saved = code::indent_if_minified(&target.text);
     let posted = ctx.request.form.iter().find(|(field, _)| *field == target.text_field);
     let draft = posted.map_or_else(|| saved.clone(), |(_, text)| text.to_owned());
-    let can_save = !ctx.is_denied(&format!("iam:{}", target.operation), target.arn.as_deref());
-    let (draft, format_error) = match ctx.request.form.has("format").then(|| format_draft(&draft)) {
+    let can_save = target.can_save(ctx);
+    let (kind, fix) = (target.kind(), ctx.posted("fix").to_owned());
+    let formatted = ctx.request.form.has("format").then(|| format_draft(&draft, kind));
+    let (draft, format_error) = match formatted {
         Some(Ok(formatted)) => (formatted, None),
         Some(Err(error)) => (draft, Some(error)),
         None => (draft, None),
     };
-    let (kind, fix) = (target.kind(), ctx.posted("fix").to_owned());
-    let (draft, findings, impact) = if is_too_long(&draft) {
+    let (draft, findings, impact) = if is_too_long(&draft, kind) {
         (draft, Vec::new(), Impact::unknown("The policy exceeds the maximum size."))
     } else if !can_save && draft != saved {
-        return Err(ConsoleError::missing_permission(&format!("iam:{}", target.operation)));
+        return Err(ConsoleError::missing_permission(&target.action()));
     } else {
         let services = ctx.viewer.services.clone();
         let (draft, findings) =
             ctx.compute(move || fix_and_lint(draft, kind, &fix, &services)).await?;
-        let impact = if draft == saved && target.name_field.is_none() {
+        let impact = if kind == PolicyKind::Resource {
+            Impact::unknown("Changes to a bucket policy are not previewed.")
+        } else if draft == saved && target.name_field.is_none() {
             Impact::none("No changes yet.")
         } else if ctx.request.form.has("findings_only") {
             Impact::unknown("Not compared yet.")

@@ -18,7 +18,8 @@ use crate::{
 /// A task's path, label and description.
 type Task = (&'static str, &'static str, &'static str);
 
-const TASKS: [Task; 6] = [
+const TASKS: [Task; 7] = [
+    ("/storage", "Connect to storage", "Your buckets, and settings for the AWS CLI and rclone"),
     ("/users/new", "Add a user", "With a generated password, a sign-in link and MFA"),
     ("/roles/new", "Create a role", "For another account, a GitHub workflow or an instance"),
     ("/users", "Manage users", "Passwords, access keys, policies and quarantines"),

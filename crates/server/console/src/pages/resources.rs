@@ -1,12 +1,14 @@
 //! The resources behind gateways: a list, and one resource's owner, policy and public status.
 
 use tidegate_base::ArnRef;
+use tidegate_policy::PrincipalKind;
 use tidegate_proto::resource::v1::{
     GetResourceRequest, GetResourceResponse, ListResourcesRequest, ListResourcesResponse,
     PublicAccessBlock, Resource,
 };
 use tidegate_service::ANONYMOUS;
 
+use super::storage;
 use crate::{
     access, code,
     command::Command,
@@ -127,6 +129,14 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     if ctx.is_allowed("iam:GetAccountAuthorizationDetails", "*") {
         let url = link("/who-can", &[("resource", &resource.arn)]);
         links.push((url, "Who has access?".to_owned()));
+    }
+    let is_own_bucket = resource.account_id == ctx.viewer.account.as_str()
+        && resource.state == ACTIVE
+        && ArnRef::parse(&resource.arn).is_some_and(|arn| arn.service == "s3");
+    // The root user can repair a policy that hides the bucket from the Storage page.
+    let is_root = ctx.viewer.principal.kind == PrincipalKind::Root;
+    if is_own_bucket && (is_root || ctx.may("s3:GetBucketPolicy", &resource.arn)) {
+        links.push((storage::policy_url(name), "Edit policy".to_owned()));
     }
     if let Some(block) = resource.public_access_block {
         sections.push(public_access_block(block));

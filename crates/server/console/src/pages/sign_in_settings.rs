@@ -10,6 +10,7 @@ use crate::{
     humanize::provider_name,
     node::ConsoleError,
     outcome::Outcome,
+    request::link,
     section::{Row, Section},
 };
 
@@ -62,6 +63,12 @@ pub(super) async fn section(ctx: &PageContext<'_>, arn: &str, audiences: Option<
             Row::new("Sign-in link", &*provider.sign_in_url),
             Row::new(redirect, &*provider.redirect_url),
         ]);
+        section.rows.extend(audiences.map(|_| Row::new("Scopes", &*provider.scopes)));
+    }
+    if !section.rows.is_empty() {
+        let text = "If no role matches, the event’s federatedClaims shows which claims arrived.";
+        let url = link("/audit", &[("action", "ConsoleLogin")]);
+        section.rows.push(Row::new("Sign-in events", text).linked_if_open(ctx, url));
     }
     let command =
         Command::new("tidegate sign-in put-provider").field("", "name", "").value("", arn);
@@ -79,18 +86,21 @@ pub(super) async fn section(ctx: &PageContext<'_>, arn: &str, audiences: Option<
             section.notes.push("To enable sign-in, first add its client ID as an audience.".into());
             return section.into_html();
         }
-        Some(audiences) => {
-            form.field(Field::choice("client_id", "Client ID", audiences))
-                .field(
-                    Field::new("client_secret", "Client secret (optional)", Input::Password)
-                        .optional(),
-                )
-                .command(
-                    command
-                        .field("--client-id ", "client_id", audiences.first().unwrap_or(&""))
-                        .flag("client_secret", "--client-secret secret.txt", false),
-                )
-        }
+        Some(audiences) => form
+            .field(Field::choice("client_id", "Client ID", audiences))
+            .field(
+                Field::new("client_secret", "Client secret (optional)", Input::Password).optional(),
+            )
+            .field(
+                Field::text("scopes", "Scopes besides openid, separated by spaces (optional)")
+                    .optional(),
+            )
+            .command(
+                command
+                    .field("--scopes ", "scopes", "")
+                    .field("--client-id ", "client_id", audiences.first().unwrap_or(&""))
+                    .flag("client_secret", "--client-secret secret.txt", false),
+            ),
         None => form
             .field(Field::flag("unsolicited", "Allow IdP-initiated sign-in (app tiles)", false))
             .command(command.flag("unsolicited", "--allow-unsolicited", false)),
@@ -105,6 +115,7 @@ pub(crate) async fn put_provider(ctx: &PageContext<'_>) -> Result<Outcome, Conso
         provider_arn: ctx.posted("arn").to_owned(),
         client_id: ctx.posted("client_id").to_owned(),
         client_secret: ctx.posted("client_secret").to_owned(),
+        scopes: ctx.posted("scopes").to_owned(),
         allow_unsolicited: ctx.request.form.has("unsolicited"),
         ..Default::default()
     };

@@ -72,6 +72,7 @@ impl Node for ConsoleAgent<'_> {
             now,
             switched_role: self.user.switched_role.clone(),
             console_url: self.cluster.config.console.url.clone(),
+            storage_url: self.cluster.config.console.storage_url.clone(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The audit record of a change that a gateway makes for its client.
+//! The audit record of a change that a gateway makes for its client, or could have made.
 
 use serde_json::Value;
 use tidegate_audit::{Event, alarms};
@@ -7,6 +7,16 @@ use tidegate_audit_log::Payer;
 use super::{Attribution, AuditRecord, Members};
 
 impl AuditRecord {
+    /// Records the request as one to `service`, for a change that a gateway can also make.
+    pub(crate) fn set_event_source(&self, service: &str) {
+        self.with_draft(|draft| service.clone_into(&mut draft.event.service));
+    }
+
+    /// Adds a resource that the request does not name by its ARN.
+    pub(crate) fn add_resource(&self, arn: &str) {
+        self.with_draft(|draft| draft.event.add_resource(arn));
+    }
+
     /// Moves the record to the account of a gateway's client, whose request `client` describes.
     /// The gateway's own permission checks are left out, because they belong to the operator.
     ///

@@ -30,7 +30,7 @@ const HOST_BYTES_MAX: usize = 253;
 /// The condition keys that depend on the gateway's connection or upstream.
 const GATEWAY_KEYS: [&str; 2] = ["s3:TlsVersion", "s3:locationconstraint"];
 
-static CONDITION_KEYS: LazyLock<ConditionKeys> =
+pub(crate) static CONDITION_KEYS: LazyLock<ConditionKeys> =
     LazyLock::new(|| ConditionKeys::new(Services::default().determined_keys(), Profile::Moto));
 
 fn denied(problem: impl std::fmt::Display) -> ServiceError {

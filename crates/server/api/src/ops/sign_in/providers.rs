@@ -1,5 +1,7 @@
 //! Resolves the endpoints of the identity providers that console users sign in with.
 
+use std::collections::BTreeSet;
+
 use tidegate_authn::Discovery;
 use tidegate_base::AccountId;
 use tidegate_model::{
@@ -14,6 +16,10 @@ use crate::{
     error::ApiError,
     ops::federation::{provider_name, saml_metadata},
 };
+
+/// The scope that every OIDC request has.
+const OPENID: &str = "openid";
+const SCOPES_BYTES_MAX: usize = 512;
 
 /// Finds the IAM OIDC or SAML provider with the given ARN.
 ///
@@ -43,6 +49,27 @@ pub(crate) fn redirect_url(
     format!("{origin}/{protocol}/{account}/{name}")
 }
 
+/// Parses scopes that are separated by spaces (RFC 6749, section 3.3). Leaves out `openid`.
+pub(super) fn parse_scopes(text: &str) -> Result<Vec<String>, ApiError> {
+    // A comma is valid in OAuth, but here it is almost always meant as a separator.
+    let is_valid = |c: char| c == ' ' || c.is_ascii_graphic() && !matches!(c, '"' | '\\' | ',');
+    if text.len() > SCOPES_BYTES_MAX || !text.chars().all(is_valid) {
+        return Err(ApiError::invalid(format!(
+            "Scopes must be separated by spaces, and have at most {SCOPES_BYTES_MAX} printable \
+             ASCII characters in total, without commas, double quotes or backslashes."
+        )));
+    }
+    let mut seen = BTreeSet::from([OPENID]);
+    Ok(text.split_whitespace().filter(|scope| seen.insert(scope)).map(str::to_owned).collect())
+}
+
+/// Returns the `scope` parameter of a request to the provider, which is empty for SAML.
+pub(crate) fn scope(provider: &SignInProvider) -> String {
+    let required = (!provider.issuer.is_empty()).then_some(OPENID);
+    let all = required.into_iter().chain(provider.scopes.iter().map(String::as_str));
+    all.collect::<Vec<_>>().join(" ")
+}
+
 /// Fills in the provider's endpoints. They are stored, so that an unauthenticated visit to the
 /// sign-in page causes no outbound request.
 pub(super) async fn resolve_endpoints(
@@ -64,14 +91,17 @@ pub(super) async fn resolve_endpoints(
             })?;
             provider.issuer = discovery.issuer;
         }
-        Some(ResourceBody::SamlProvider(saml)) if provider.client_id.is_empty() => {
+        Some(ResourceBody::SamlProvider(saml))
+            if provider.client_id.is_empty() && provider.scopes.is_empty() =>
+        {
             let metadata = saml_metadata::parse(saml).map_err(ApiError::internal)?;
             provider.sign_in_url = metadata.sign_in_url.unwrap_or_default();
         }
         _ => {
             return Err(ApiError::invalid(
                 "An OIDC provider requires one of its registered client IDs. A SAML provider \
-                 takes no client ID, and only SAML providers can send unsolicited responses.",
+                 takes no client ID or scopes, and only SAML providers can send unsolicited \
+                 responses.",
             ));
         }
     }

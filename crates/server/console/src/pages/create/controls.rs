@@ -172,11 +172,11 @@ struct Snippet<'a> {
 }
 
 /// Renders text with a button that copies it.
-pub(super) fn snippet(label: &str, text: &str) -> Html {
+pub(crate) fn snippet(label: &str, text: &str) -> Html {
     Html::render(&Snippet { label, text, is_secret: false })
 }
 
 /// Like [`snippet`], for text that the browser must not store.
-pub(super) fn secret_snippet(label: &str, text: &str) -> Html {
+pub(crate) fn secret_snippet(label: &str, text: &str) -> Html {
     Html::render(&Snippet { label, text, is_secret: true })
 }

@@ -4,11 +4,12 @@ use tidegate_base::Arn;
 use tidegate_policy::{PolicyKind, PolicySource};
 
 use crate::{
+    code,
     command::{Command, option},
     context::PageContext,
     kind::Kind,
     node::ConsoleError,
-    pages::{entity::Entity, policy},
+    pages::{entity::Entity, policy, storage},
 };
 
 /// The initial text of a new policy.
@@ -37,10 +38,15 @@ pub(super) struct Target {
     pub(super) existing_name: Option<String>,
     /// The error message, if listing the inline policies failed. The name is then assumed to exist.
     pub(super) list_error: Option<String>,
+    /// For a bucket's policy, whether the user can save it. The node decides that.
+    can_save_bucket: Option<bool>,
 }
 
 impl Target {
     pub(super) async fn read(ctx: &PageContext<'_>) -> Result<Self, ConsoleError> {
+        if ctx.request.path == storage::POLICY_PATH {
+            return Self::bucket(ctx).await;
+        }
         match (ctx.query("kind"), ctx.query("name")) {
             ("policy", "") => Ok(Self::new_policy()),
             ("policy", _) => Self::managed(&Entity::get(ctx, Kind::Policy).await?).await,
@@ -153,15 +159,57 @@ impl Target {
         Ok(target)
     }
 
-    pub(super) fn kind(&self) -> PolicyKind {
-        if matches!(self.source, Some(PolicySource::Trust(_))) {
-            PolicyKind::Trust
+    async fn bucket(ctx: &PageContext<'_>) -> Result<Self, ConsoleError> {
+        let (name, saved) = (ctx.query("name"), storage::get_policy(ctx).await?);
+        let (heading, text) = if !saved.policy.is_empty() {
+            (format!("Bucket policy for {name}"), saved.policy)
+        } else if saved.can_put_policy {
+            let arn = format!("arn:{}:s3:::{name}", ctx.viewer.partition);
+            let user = ctx.arn("user/example");
+            let example = format!(
+                r#"{{"Version":"2012-10-17","Statement":[{{"Effect":"Allow",
+                "Principal":{{"AWS":"{user}"}},"Action":["s3:ListBucket","s3:GetObject"],
+                "Resource":["{arn}","{arn}/*"]}}]}}"#
+            );
+            (format!("Create bucket policy for {name}"), code::indent_json(&example))
         } else {
-            PolicyKind::Identity
+            return Err(ConsoleError::new("NoSuchEntity", format!("{name} has no bucket policy.")));
+        };
+        Ok(Self {
+            heading,
+            back_url: storage::PATH.to_owned(),
+            text,
+            source: Some(PolicySource::Resource(name.into())),
+            operation: "PutBucketPolicy".to_owned(),
+            text_field: "PolicyDocument",
+            can_save_bucket: Some(saved.can_put_policy),
+            ..Self::default()
+        })
+    }
+
+    pub(super) fn kind(&self) -> PolicyKind {
+        match self.source {
+            Some(PolicySource::Trust(_)) => PolicyKind::Trust,
+            Some(PolicySource::Resource(_)) => PolicyKind::Resource,
+            _ => PolicyKind::Identity,
         }
     }
 
+    /// Returns the action that saving requires.
+    pub(super) fn action(&self) -> String {
+        let service = if self.kind() == PolicyKind::Resource { "s3" } else { "iam" };
+        format!("{service}:{}", self.operation)
+    }
+
+    pub(super) fn can_save(&self, ctx: &PageContext<'_>) -> bool {
+        self.can_save_bucket.unwrap_or_else(|| !ctx.is_denied(&self.action(), self.arn.as_deref()))
+    }
+
     pub(super) fn command(&self) -> Command {
+        if let Some(PolicySource::Resource(bucket)) = &self.source {
+            let command = Command::new("aws s3api put-bucket-policy").value("--bucket ", bucket);
+            return command.literal("--policy file://policy.json");
+        }
         let mut command = Command::iam(&self.operation);
         for (name, value) in &self.hidden_fields {
             command = if *name == "SetAsDefault" {
