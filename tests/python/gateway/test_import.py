@@ -9,11 +9,21 @@ import zipfile
 
 import pytest
 
-from support.gateway import Gateway, Identity, Tenant, running_gateway, running_store, unique
+from support.gateway import (
+    Gateway,
+    Identity,
+    Store,
+    Tenant,
+    running,
+    running_gateway,
+    running_store,
+    unique,
+)
 from support.store_import import CORS, is_allowed, object_requests, other_requests
 from support.tools import require
 
 KEYS = ("a", "secret/a")
+WEBHOOK = "arn:minio:sqs::test:webhook"
 
 
 def statement(effect: str, actions: str, *resources: str, **more) -> dict:
@@ -46,20 +56,24 @@ class Move:
         assert result.returncode == 0, result
         return result.stdout
 
-    def operator(self, *args, code=0) -> list[str]:
+    def operator(self, *args, code=0, key: Identity | None = None) -> list[str]:
         command = ("--at", "n1", "gateway", *args, "--upstream", self.store.url)
-        result = self.gateway.cluster.tidegate(*command, code=code, env=self.gateway.variables)
-        for key in (*self.keys.values(), self.store.admin):
-            assert key.secret not in result.stdout + result.stderr
+        env = dict(self.gateway.variables)
+        if key:
+            env["TIDEGATE_UPSTREAM_ACCESS_KEY_ID"] = key.key_id
+            env["TIDEGATE_UPSTREAM_SECRET_ACCESS_KEY"] = key.secret
+        result = self.gateway.cluster.tidegate(*command, code=code, env=env)
+        for known in (*self.keys.values(), self.store.admin):
+            assert known.secret not in result.stdout + result.stderr
         return (result.stdout + result.stderr).splitlines()
 
-    def run(self, *args, tenant: Tenant | None = None, export=None, code=0) -> list[str]:
+    def run(self, *args, tenant: Tenant | None = None, export=None, **options) -> list[str]:
         root, profile = (tenant or self.tenant).root, self.store.folder / "account.toml"
         keys = f'access_key_id = "{root.key_id}"\nsecret_access_key = "{root.secret}"\n'
         profile.touch(0o600)
         profile.write_text(keys + "endpoints = []\n")
         export = export or self.export
-        return self.operator("import", export, "--account-profile", profile, *args, code=code)
+        return self.operator("import", export, "--account-profile", profile, *args, **options)
 
     def differences(self, name: str | None, requests: list) -> tuple[set, set, int]:
         """Returns the requests that a key gains and loses, and the number that it keeps."""
@@ -74,11 +88,25 @@ class Move:
         return gained, lost, kept
 
 
+class NotifyingStore(Store):
+    """A MinIO with the notification target `WEBHOOK`."""
+
+    def spawn(self, *command, env: dict) -> None:
+        target = {
+            "MINIO_NOTIFY_WEBHOOK_ENABLE_test": "on",
+            "MINIO_NOTIFY_WEBHOOK_ENDPOINT_test": f"{self.url}/minio/health/live",
+        }
+        super().spawn(*command, env=env | target)
+
+
 @pytest.fixture(scope="module")
 def minio(gateway_cluster):
     """A MinIO with users and policies, before its import."""
     require("mc")
-    with running_store("minio") as store, running_gateway(gateway_cluster, store) as gateway:
+    with (
+        running(NotifyingStore, "minio") as store,
+        running_gateway(gateway_cluster, store) as gateway,
+    ):
         move = Move(gateway, Tenant(gateway_cluster))
         data, logs, public = move.buckets = unique("data"), unique("app") + "-logs", unique("pub")
         for bucket in move.buckets:
@@ -104,6 +132,7 @@ def populate_minio(move: Move) -> None:
     data = move.buckets[0]
     prefix = {"StringLike": {"s3:prefix": ["${aws:username}/*"]}}
     group = {"StringEquals": {"aws:groups": ["interns"]}}
+    secret = {"StringLike": {"s3:prefix": ["secret/*"]}}
     policies = {
         "home": [
             statement("Allow", "s3:*", f"{data}/${{aws:username}}/*"),
@@ -115,6 +144,7 @@ def populate_minio(move: Move) -> None:
             statement("Deny", "s3:ListBucket s3:GetBucketPolicy s3:DeleteObject", f"{data}/*"),
             statement("Deny", "s3:ListBucketVersions", data),
         ],
+        "no-listing": [statement("Deny", "s3:*", data, Condition=secret)],
         "no-interns": [statement("Deny", "s3:PutObject", f"{data}/*", Condition=group)],
     }
 
@@ -136,6 +166,8 @@ def populate_minio(move: Move) -> None:
         "wide": "wide",
         "narrow": "readwrite narrow",
         "intern": "readwrite no-interns",
+        "blind": "readwrite no-listing",
+        "quarantined": "readwrite",
         "idle": "",
         "disabled": "readwrite",
         "suspended": "readwrite",
@@ -160,6 +192,7 @@ def populate_minio(move: Move) -> None:
     only_admin = [{"Effect": "Allow", "Action": ["admin:Prometheus"]}]
     service_account("metrics", "staff", "--policy", "p.json", statements=only_admin)
     service_account("off", "staff")
+    service_account("stopped", "quarantined")
     service_account("orphan", "disabled")
     service_account("of-root", move.store.admin.key_id)
     admin("user", "svcacct", "disable", "m", "off")
@@ -196,7 +229,8 @@ def test_dry_run_lists_what_cannot_be_translated(minio, imported):
     assert imported["users"] == []
     for line in (
         "statement 4 omits s3:ListAllMyBuckets",
-        "user ada-app: would be imported",
+        "service account ada-app: would be imported",
+        "Run the gateway with --list-accessible-buckets",
         "policy no-interns: warning, statement 1 denies more, because StringEquals on aws:groups",
         "policy consoleAdmin: warning, statement 1 has actions that no gateway serves: admin:*",
         "policy diagnostics: left out, it has no effect at a gateway",
@@ -216,11 +250,13 @@ def test_existing_entities_are_not_merged(imported):
     assert imported["staff"] == []
     for line in (
         "group staff: skipped, the account has a different one with this name",
-        "user reader: skipped, its group staff is not imported",
+        "user staff: skipped, its group staff is not imported",
+        "service account reader: skipped, its user staff is skipped",
         "user wide: left out, it is excluded",
     ):
         assert line in imported["blocked"]
-    assert {"user reader: imported", "user ada-app: already imported"} <= set(imported["final"])
+    assert "service account reader: imported" in imported["final"]
+    assert "service account ada-app: already imported" in imported["final"]
 
 
 def minio_requests(move: Move) -> list[tuple]:
@@ -254,6 +290,61 @@ def test_minio_keys_keep_their_access(minio, imported, name):
 def test_minio_keys_without_access_gain_none(minio, imported, name):
     requests = [r for bucket in minio.buckets for r in object_requests(bucket, "a")]
     assert minio.differences(name, requests) == (set(), set(), 0)
+
+
+def test_an_object_s_acl_follows_the_permissions_on_its_bucket(minio, imported):
+    request = ("GET", f"/{minio.buckets[0]}/ada/a?acl")
+    assert minio.differences("ada", [request]) == (set(), set(), 0)
+    assert minio.differences("wide", [request]) == (set(), set(), 1)
+
+
+def test_a_deny_of_a_prefix_covers_its_multipart_uploads(minio, imported):
+    data = minio.buckets[0]
+    requests = [("GET", f"/{data}?uploads&prefix=secret%2Fa"), ("GET", f"/{data}?prefix=ada%2F")]
+    assert minio.differences("blind", requests) == (set(), set(), 1)
+
+
+def test_a_quarantine_of_a_user_stops_its_service_accounts(minio, imported):
+    request = (minio.gateway, minio.keys["stopped"], "GET", f"/{minio.buckets[0]}/a")
+    assert is_allowed(*request)
+    arn = minio.tenant.iam.get_user(UserName="quarantined")["User"]["Arn"]
+    minio.gateway.cluster.tidegate("quarantine", "add", arn, "--reason", "test")
+    assert not is_allowed(*request)
+
+
+def test_a_later_user_of_the_same_name_gets_no_service_account(minio, imported):
+    name, key_id = unique("user"), unique("app")
+    minio.tenant.iam.create_user(UserName=name, Path="/minio/")
+    user = {"secretKey": "one-secret", "status": "enabled"}
+    account = user | {"parent": name, "claims": {"sa-policy": "inherited-policy"}}
+    lines = minio.run(export=rewrite(minio, users={name: user}, svcaccts={key_id: account}))
+    assert f"service account {key_id}: left out, its user {name} was imported earlier" in lines
+    assert minio.tenant.iam.list_access_keys(UserName=name)["AccessKeyMetadata"] == []
+
+
+def test_dry_run_reports_notifications_and_replication(minio, imported):
+    source, copy, export = unique("source"), unique("copy"), rewrite(minio)
+    minio.tool("mc", "mb", "--with-versioning", f"m/{source}", f"m/{copy}")
+    minio.tool("mc", "event", "add", f"m/{source}", WEBHOOK)
+    remote = "http://{}:{}@{}/{}".format(*minio.store.admin.keys, minio.store.address, copy)
+    minio.tool("mc", "replicate", "add", f"m/{source}", "--remote-bucket", remote)
+    lines = [line for line in minio.run("--dry-run", export=export) if " rules" in line]
+    assert [line.split(" rules")[0] for line in lines] == [
+        f"bucket {source}: warning, has notification",
+        f"bucket {source}: warning, has replication",
+    ]
+
+    key = Identity(unique("gateway"), "gateway-secret")
+    settings = "s3:GetBucketNotification s3:GetReplicationConfiguration"
+    limited = document(statement("Allow", "s3:*", "*"), statement("Deny", settings, "*"))
+    (minio.store.folder / "p.json").write_text(json.dumps(limited))
+    minio.tool("mc", "admin", "policy", "create", "m", "limited", "p.json")
+    minio.tool("mc", "admin", "user", "add", "m", *key.keys)
+    minio.tool("mc", "admin", "policy", "attach", "m", "limited", "--user", key.key_id)
+    text = "\n".join(minio.run("--dry-run", export=export, key=key))
+    for setting in ("notification", "replication"):
+        assert f"bucket {copy}: warning, may have {setting} rules" in text
+    minio.tool("mc", "rb", "--force", f"m/{source}", f"m/{copy}")
 
 
 def test_root_keys_are_not_imported(minio, imported):

@@ -1,7 +1,6 @@
 //! Translates the output of `mc admin cluster iam export`, and MinIO's bucket policies.
 //!
-//! A service account becomes a user of its own, with its parent's policies and groups. Its session
-//! policy becomes the permissions boundary.
+//! A service account becomes a key of its parent that is restricted by its own policy.
 
 mod actions;
 mod conditions;
@@ -101,12 +100,20 @@ pub fn plan(export: &[u8], settings: &Settings<'_>) -> Result<Plan, ExportError>
     for name in export.groups.keys() {
         planner.attempt(&format!("group {name}"), |p, _| p.group(name));
     }
-    for (name, user) in &export.users {
-        planner.attempt(&format!("user {name}"), |p, subject| p.user(subject, name, user));
+    let mut users = BTreeMap::new();
+    for (name, stored) in &export.users {
+        planner.attempt(&format!("user {name}"), |p, subject| {
+            users.extend(p.user(subject, name, stored)?.map(|user| (name.as_str(), user)));
+            Ok(())
+        });
     }
     for (id, account) in &export.service_accounts {
         let subject = format!("service account {id}");
-        planner.attempt(&subject, |p, subject| p.service_account(subject, id, account));
+        let parent = users.get_mut(account.parent.as_str());
+        planner.attempt(&subject, |p, subject| p.service_account(subject, id, account, parent));
+    }
+    for (name, user) in users {
+        planner.attempt(&format!("user {name}"), |p, _| p.plan.add_user(user));
     }
     let external_users = export.user_mappings.keys().filter(|n| !export.users.contains_key(*n));
     let external_groups = export.group_mappings.keys().filter(|n| !export.groups.contains_key(*n));
@@ -177,13 +184,23 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// Gives `user` the access of the MinIO user `parent`.
-    fn inherit(&self, mut user: User, parent: &str, stored: &StoreUser) -> Result<User, String> {
-        user.is_active &= stored.status == "enabled";
-        user.tags.push((conditions::USER_TAG.to_owned(), parent.to_owned()));
-        user.policies = self.attached(self.export.user_mappings.get(parent))?;
+    /// Returns the user without its service accounts, or `None` if it is left out.
+    fn user(
+        &mut self,
+        subject: &str,
+        id: &str,
+        stored: &StoreUser,
+    ) -> Result<Option<User>, String> {
+        if let Some(reason) = self.settings.exclusion(id) {
+            self.plan.remark(Outcome::LeftOut, subject, reason);
+            return Ok(None);
+        }
+        let mut user = User::new(self.name("user", id), id, &stored.secret_key);
+        user.is_active = stored.status == "enabled";
+        user.tags.push((conditions::USER_TAG.to_owned(), id.to_owned()));
+        user.policies = self.attached(self.export.user_mappings.get(id))?;
         for (name, group) in &self.export.groups {
-            if group.members.iter().flatten().any(|member| member == parent) {
+            if group.members.iter().flatten().any(|member| member == id) {
                 let imported = self.groups.get(name.as_str());
                 user.groups
                     .insert(imported.ok_or(format!("its group {name} is not imported"))?.clone());
@@ -191,16 +208,7 @@ impl<'a> Planner<'a> {
                 user.is_active &= group.status == "enabled";
             }
         }
-        Ok(user)
-    }
-
-    fn user(&mut self, subject: &str, id: &str, stored: &StoreUser) -> Result<(), String> {
-        if let Some(reason) = self.settings.exclusion(id) {
-            self.plan.remark(Outcome::LeftOut, subject, reason);
-            return Ok(());
-        }
-        let user = User::new(self.name("user", id), id, &stored.secret_key);
-        self.plan.add_user(self.inherit(user, id, stored)?)
+        Ok(Some(user))
     }
 
     fn service_account(
@@ -208,26 +216,21 @@ impl<'a> Planner<'a> {
         subject: &str,
         id: &str,
         account: &ServiceAccount,
+        user: Option<&mut User>,
     ) -> Result<(), String> {
         let parent = account.parent.as_str();
         let end_date = end_date(account.expiration.as_deref())?;
-        let stored = match (self.settings.exclusion(id), self.export.users.get(parent)) {
-            (Some(reason), _) => Err(reason),
-            (_, None) => Err("it belongs to the root user or to an external identity"),
-            _ if self.settings.exclusion(parent).is_some() => Err("its parent is left out"),
-            _ if end_date.is_some_and(|date| date <= self.settings.now) => Err("it has expired"),
-            (_, Some(stored)) => Ok(stored),
+        let exclusion = match (self.settings.exclusion(id), self.export.users.get(parent)) {
+            (Some(reason), _) => Some(reason),
+            (_, None) => Some("it belongs to the root user or to an external identity"),
+            _ if self.settings.exclusion(parent).is_some() => Some("its parent is left out"),
+            _ => end_date.filter(|date| *date <= self.settings.now).map(|_| "it has expired"),
         };
-        let stored = match stored {
-            Ok(stored) => stored,
-            Err(reason) => {
-                self.plan.remark(Outcome::LeftOut, subject, reason);
-                return Ok(());
-            }
-        };
-        let is_active = matches!(account.status.as_str(), "on" | "enabled");
-        let user = User::new(self.name("user", id), id, &account.secret_key);
-        let mut user = self.inherit(User { is_active, end_date, ..user }, parent, stored)?;
+        if let Some(reason) = exclusion {
+            self.plan.remark(Outcome::LeftOut, subject, reason);
+            return Ok(());
+        }
+        let user = user.ok_or(format!("its user {parent} is not imported"))?;
         let is_inherited =
             |name: &String| self.groups.get(name.as_str()).is_some_and(|n| user.groups.contains(n));
         if account.claims.contains_key("roleArn")
@@ -236,15 +239,17 @@ impl<'a> Planner<'a> {
             return Err("it has a role or groups that its parent does not have".to_owned());
         }
         let inherits = account.claims.get("sa-policy").is_some_and(|v| v == "inherited-policy");
-        let document = account.session_policy.as_ref().filter(|policy| !policy::is_empty(policy));
-        if document.is_some() || !inherits {
-            let statements = document.map(|document| self.translate(subject, document));
-            let statements = statements.transpose()?.unwrap_or_default();
-            if statements.is_empty() {
-                self.plan.remark(Outcome::Warning, subject, "its own policy allows nothing");
+        let statements = match &account.session_policy {
+            Some(document) if !policy::is_empty(document) => {
+                Some(self.translate(subject, document)?)
             }
-            user.boundary = Some(self.plan.add_boundary(&format!("{id}-boundary"), &statements)?);
+            _ => (!inherits).then(Vec::new),
+        };
+        if statements.as_ref().is_some_and(Vec::is_empty) {
+            self.plan.remark(Outcome::Warning, subject, "its own policy allows nothing");
         }
-        self.plan.add_user(user)
+        let is_active = matches!(account.status.as_str(), "on" | "enabled");
+        let key = (id, account.secret_key.as_str());
+        user.add_service_account(key, is_active, end_date, statements.as_deref())
     }
 }

@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use tidegate_authn::Secret;
 use tidegate_base::{AccountId, UnixMillis, parse_date};
 use tidegate_import_plan::{
-    AccessKey, Change, Content, DryRun, Entity, Item, Outcome, Plan, Report, Step,
+    AccessKey, Change, Content, DryRun, Entity, Item, Outcome, Plan, Report, ServiceAccount, Step,
 };
-use tidegate_model::{GROUPS_PER_USER_MAX, MANAGED_POLICY_MAX, Quota, ids};
+use tidegate_model::{GROUPS_PER_USER_MAX, MANAGED_POLICY_MAX, Quota, SERVICE_ACCOUNTS_MAX, ids};
 use tidegate_policy::{PolicyDocument, PolicyKind, aws};
 
 /// The length of the longest user name. Groups and policies could have longer ones.
@@ -58,7 +58,7 @@ impl Settings<'_> {
     }
 }
 
-/// An IAM user with one access key.
+/// An IAM user with one access key of its own.
 #[derive(Clone, Debug)]
 pub(crate) struct User {
     /// The name.
@@ -77,8 +77,8 @@ pub(crate) struct User {
     pub(crate) policies: BTreeSet<String>,
     /// The names of the user's groups.
     pub(crate) groups: BTreeSet<String>,
-    /// The name of the policy that is the permissions boundary.
-    pub(crate) boundary: Option<String>,
+    /// The results of [`User::add_service_account`].
+    pub(crate) service_accounts: Vec<AccessKey>,
 }
 
 impl User {
@@ -92,16 +92,48 @@ impl User {
             tags: Vec::new(),
             policies: BTreeSet::new(),
             groups: BTreeSet::new(),
-            boundary: None,
+            service_accounts: Vec::new(),
         }
+    }
+
+    /// Adds a service account, unless the cluster would reject it. If it has `statements`, they
+    /// must also allow each request.
+    pub(crate) fn add_service_account(
+        &mut self,
+        (id, secret): (&str, &str),
+        is_active: bool,
+        end_date: Option<UnixMillis>,
+        statements: Option<&[Value]>,
+    ) -> Result<(), String> {
+        ids::check_custom_key_id(id)?;
+        ids::check_imported_secret(secret)?;
+        if self.service_accounts.len() >= SERVICE_ACCOUNTS_MAX {
+            return Err(format!("a user can have {SERVICE_ACCOUNTS_MAX} service accounts"));
+        }
+        let policy = match statements {
+            None => String::new(),
+            Some([]) => checked(&[json!({ "Effect": "Deny", "Action": "*", "Resource": "*" })])?,
+            Some(statements) => checked(statements)?,
+        };
+        if policy.len() > MANAGED_POLICY_MAX {
+            return Err("its policy is too large for IAM".to_owned());
+        }
+        self.service_accounts.push(AccessKey {
+            user: self.name.clone(),
+            id: id.to_owned(),
+            secret: Secret::new(secret.to_owned()),
+            is_active: is_active && self.is_active,
+            service_account: Some(ServiceAccount { policy, end_date }),
+        });
+        Ok(())
     }
 
     /// Returns the IAM path that the user has until its import is complete. It identifies what is
     /// being imported, so that an import never continues one from a different export.
     fn pending_path(&self) -> String {
-        let Self { key_id, tags, policies, groups, boundary, .. } = self;
+        let Self { key_id, tags, policies, groups, .. } = self;
         let end_date = self.end_date.map(|date| date.0);
-        let content = json!([key_id, self.is_active, end_date, tags, policies, groups, boundary]);
+        let content = json!([key_id, self.is_active, end_date, tags, policies, groups]);
         format!("/importing/{}/", short_hash(&content.to_string()))
     }
 }
@@ -213,20 +245,6 @@ impl Builder {
         Ok(documents.into_iter().enumerate().map(add).collect())
     }
 
-    /// Adds a policy that is to be a permissions boundary, and returns its name.
-    pub(crate) fn add_boundary(
-        &mut self,
-        name: &str,
-        statements: &[Value],
-    ) -> Result<String, String> {
-        let nothing = [json!({ "Effect": "Deny", "Action": "*", "Resource": "*" })];
-        let document = checked(if statements.is_empty() { &nothing } else { statements })?;
-        if document.len() > MANAGED_POLICY_MAX {
-            return Err("its policy is too large for a permissions boundary".to_owned());
-        }
-        Ok(self.add_policy(name, document))
-    }
-
     fn add_policy(&mut self, name: &str, document: String) -> String {
         let name = self.name("policy", name);
         let content = Content { document, ..Content::default() };
@@ -236,7 +254,7 @@ impl Builder {
     }
 
     /// Adds a user, unless the cluster would reject it. The user has a temporary path until it is
-    /// complete, and receives its key only after all of its restrictions.
+    /// complete, and receives its keys only after all of its restrictions.
     pub(crate) fn add_user(&mut self, user: User) -> Result<(), String> {
         ids::check_custom_key_id(&user.key_id)?;
         ids::check_imported_secret(user.secret.expose())?;
@@ -252,14 +270,14 @@ impl Builder {
         }
         let path = user.pending_path();
         let User { name, key_id: id, secret, is_active, tags, .. } = user;
-        let boundary = user.boundary.map(|policy| self.policy_arn(&policy)).unwrap_or_default();
-        let content = Content { path, boundary, tags, ..Content::default() };
+        let content = Content { path, tags, ..Content::default() };
         let mut changes = self.create(&Entity::User(name.clone()), content, &user.policies);
         let join = |group| Change::from(Item::Member { user: name.clone(), group });
         changes.extend(user.groups.into_iter().map(join));
         changes.extend(user.end_date.map(|date| Change::SetEndDate { user: name.clone(), date }));
-        let key = AccessKey { user: name.clone(), id, secret, is_active };
-        changes.push(Change::CreateAccessKey(key));
+        let key = AccessKey { user: name.clone(), id, secret, is_active, service_account: None };
+        // Service accounts are part of this step, so they never go to a later user of this name.
+        changes.extend([key].into_iter().chain(user.service_accounts).map(Change::CreateAccessKey));
         changes.push(Change::MoveUser { user: name, path: self.path.to_owned() });
         self.entities.push(Step { subject, changes });
         Ok(())

@@ -15,7 +15,6 @@ fn a_user_gets_its_key_after_all_restrictions() {
     let user = User {
         policies,
         groups: ["staff".to_owned()].into(),
-        boundary: Some(builder.add_boundary("limit", &[]).unwrap()),
         end_date: Some(UnixMillis(4_000_000_000_000)),
         ..User::new("ada".to_owned(), "ada", "a-secret-of-ada")
     };
@@ -23,9 +22,9 @@ fn a_user_gets_its_key_after_all_restrictions() {
     let plan = builder.finish();
     let steps = &plan.accounts[0].steps;
     let subjects: Vec<_> = steps.iter().map(|step| step.subject.as_str()).collect();
-    let expected = ["policy reads", "policy limit", "group staff", "user ada"];
+    let expected = ["policy reads", "group staff", "user ada"];
     assert_eq!(subjects, expected, "{}", plan.report);
-    let changes = steps[3].changes.as_slice();
+    let changes = steps[2].changes.as_slice();
     assert!(matches!(changes, [_, _, _, _, Change::CreateAccessKey(_), Change::MoveUser { .. }]));
     assert!(!format!("{plan:?}").contains("a-secret-of-ada"));
 }

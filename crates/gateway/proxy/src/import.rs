@@ -10,10 +10,11 @@ use std::{
     fmt,
 };
 
+use tidegate_base::UnixMillis;
 use tidegate_client::CallError;
 use tidegate_gateway_protocol::s3::Profile;
 use tidegate_import::{ExportError, Settings, garage, minio};
-use tidegate_import_plan::{Change, Content, Entity, Item, Outcome, Plan, Step};
+use tidegate_import_plan::{AccessKey, Change, Content, Entity, Item, Outcome, Plan, Step};
 use tidegate_proto::{
     compliance::v1::UpdateUserStatusRequest, iam::v1 as pb, sts::v1::GetCallerIdentityRequest,
 };
@@ -78,11 +79,16 @@ impl fmt::Debug for Importer<'_> {
     }
 }
 
-/// Returns the items that a step uses, including a permissions boundary.
-fn dependencies(step: &Step) -> Vec<Item> {
-    let boundaries = step.items().map(|(_, content)| &content.boundary).filter(|a| !a.is_empty());
-    let parents = step.items().flat_map(|(item, _)| item.parents());
-    boundaries.cloned().map(Item::Policy).chain(parents).collect()
+/// Returns the service accounts that a step imports with its user.
+fn service_accounts(step: &Step) -> impl Iterator<Item = &AccessKey> {
+    step.changes.iter().filter_map(|change| match change {
+        Change::CreateAccessKey(key) if key.service_account.is_some() => Some(key),
+        _ => None,
+    })
+}
+
+fn timestamp(date: UnixMillis) -> prost_types::Timestamp {
+    prost_types::Timestamp { seconds: (date.0 / 1000).cast_signed(), nanos: 0 }
 }
 
 impl<'a> Importer<'a> {
@@ -134,15 +140,42 @@ impl<'a> Importer<'a> {
         let mut skipped = BTreeMap::<Item, &str>::new();
         // The first item of each step is its policy, group or user.
         for step in plan.steps() {
-            let missing = dependencies(step).iter().find_map(|item| skipped.get(item).copied());
+            let dependencies: Vec<_> = step.items().flat_map(|(item, _)| item.parents()).collect();
+            let missing = dependencies.iter().find_map(|item| skipped.get(item).copied());
             let result = self.step(step, missing).await;
             let outcome = result.or_else(|error| rejection(error).map(Outcome::Skipped))?;
             if let (Outcome::Skipped(_), Some((item, _))) = (&outcome, step.items().next()) {
                 skipped.insert(item.clone(), step.subject.as_str());
             }
-            report(&step.subject, outcome);
+            report(&step.subject, outcome.clone());
+            for key in service_accounts(step) {
+                let outcome = match &outcome {
+                    Outcome::AlreadyImported if !self.has_key(key).await? => {
+                        Outcome::LeftOut(format!("its {} was imported earlier", step.subject))
+                    }
+                    // The step may have failed after this key.
+                    Outcome::Skipped(_) if self.has_key(key).await? => Outcome::AlreadyImported,
+                    Outcome::Skipped(_) => {
+                        Outcome::Skipped(format!("its {} is skipped", step.subject))
+                    }
+                    other => other.clone(),
+                };
+                report(&format!("service account {}", key.id), outcome);
+            }
         }
         Ok(())
+    }
+
+    async fn has_key(&self, key: &AccessKey) -> Result<bool, CallError> {
+        // The largest page holds all of a user's keys.
+        let request = pb::ListAccessKeysRequest {
+            user_name: key.user.clone(),
+            page_size: 1000,
+            consistency: Some(STRONG),
+            ..Default::default()
+        };
+        let keys = self.nodes.find(&request).await?.unwrap_or_default().access_keys;
+        Ok(keys.iter().any(|found| found.access_key_id == key.id))
     }
 
     /// Applies one step. `missing` is the subject of a skipped step that this one depends on.
@@ -189,19 +222,22 @@ impl<'a> Importer<'a> {
         Some(match change {
             Change::Create(item, content) => requests::create(&self.nodes, item, content)?,
             Change::CreateAccessKey(key) => {
+                let restrictions = key.service_account.clone().unwrap_or_default();
                 let request = pb::ImportAccessKeyRequest {
                     account_id: self.account.clone(),
                     user_name: key.user.clone(),
                     access_key_id: key.id.clone(),
                     secret_access_key: key.secret.expose().to_owned(),
                     inactive: !key.is_active,
+                    service_account: key.service_account.is_some(),
+                    policy_document: restrictions.policy,
+                    end_date: restrictions.end_date.map(timestamp),
                     ..Default::default()
                 };
                 send(&self.operator.nodes, request)
             }
             Change::SetEndDate { user, date } => {
-                let (user_name, seconds) = (user.clone(), (date.0 / 1000).cast_signed());
-                let end_date = Some(prost_types::Timestamp { seconds, nanos: 0 });
+                let (user_name, end_date) = (user.clone(), Some(timestamp(*date)));
                 let request = UpdateUserStatusRequest { user_name, end_date, ..Default::default() };
                 send(&self.nodes, request)
             }

@@ -72,7 +72,7 @@ fn facts(view: &View, account: &AccountState, now: UnixMillis) -> Facts {
             facts.disabled.insert(arn.clone());
         }
         let credentials = UserFacts {
-            access_keys: account.access_keys(&user.name).count(),
+            access_keys: account.own_access_keys(&user.name).count(),
             has_password: account.password(&user.name).is_some(),
             has_mfa: account.factor_count(&user.name) > 0,
             requires_mfa: account.requires_mfa(&user.id, now.0),

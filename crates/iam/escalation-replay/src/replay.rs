@@ -265,7 +265,7 @@ impl Sandbox {
     ) -> Result<(), ServiceError> {
         let state = self.account(account)?;
         match call {
-            Call::DeleteAccessKey => (state.access_keys(user).count()..ACCESS_KEYS_MAX)
+            Call::DeleteAccessKey => (state.own_access_keys(user).count()..ACCESS_KEYS_MAX)
                 .try_for_each(|_| {
                     let (command, _) = self.new_access_key(&state, user);
                     self.arrange(account, command)

@@ -140,7 +140,7 @@ impl Sandbox {
         let account = AccountId::in_arn(arn).ok_or_else(|| missing(arn))?.as_u64();
         let state = self.account(account)?;
         if let Some((EntityKind::User, user)) = state.find_entity_by_arn(arn) {
-            if state.access_keys(user).count() >= ACCESS_KEYS_MAX {
+            if state.own_access_keys(user).count() >= ACCESS_KEYS_MAX {
                 self.arrange(account, delete_access_key(&state, user))?;
             }
             let (command, credentials) = self.new_access_key(&state, user);
@@ -251,7 +251,7 @@ static KEY: LazyLock<Option<ClusterKey>> = LazyLock::new(|| {
 
 /// Returns the command that deletes one of the user's access keys.
 pub(crate) fn delete_access_key(state: &AccountState, user: &str) -> Command {
-    let id = state.access_keys(user).next().map(|key| key.id.clone()).unwrap_or_default();
+    let id = state.own_access_keys(user).next().map(|key| key.id.clone()).unwrap_or_default();
     let user = user.to_owned();
     Command::UpdateAccessKey(UpdateAccessKey { user, id, active: false, delete: true })
 }

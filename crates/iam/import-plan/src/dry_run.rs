@@ -3,7 +3,7 @@
 use tidegate_model::{
     AccountState, CallerRef, Command, Envelope, GroupState, Quota, Rejection, RejectionKind,
     SetQuota,
-    command::{CreateAccessKey, InitAccount, caller_kind},
+    command::{CreateAccessKey, ImportAccessKey, InitAccount, caller_kind},
     record::AccountPlacement,
 };
 use tidegate_replica::GroupId;
@@ -111,7 +111,18 @@ impl DryRun {
         self.changes += 1;
         let command = if let Change::CreateAccessKey(key) = change {
             let (user, id) = (key.user.clone(), key.id.clone());
-            Command::CreateAccessKey(CreateAccessKey { user, id, sealed_secret: vec![0; 64] })
+            let sealed_secret = vec![0; 64];
+            match &key.service_account {
+                None => Command::CreateAccessKey(CreateAccessKey { user, id, sealed_secret }),
+                Some(found) => Command::ImportAccessKey(ImportAccessKey {
+                    user,
+                    id,
+                    sealed_secret,
+                    is_service_account: true,
+                    policy: found.policy.clone(),
+                    ..ImportAccessKey::default()
+                }),
+            }
         } else {
             change.command(&self.changes.to_le_bytes()).ok_or_else(|| {
                 Rejection::new(RejectionKind::InvalidInput, "only a gateway can register it")

@@ -16,5 +16,5 @@ mod tests;
 
 pub use dry_run::{DryRun, envelope};
 pub use item::{Content, Entity, Item};
-pub use plan::{AccessKey, Change, Plan, PlannedAccount, Step};
+pub use plan::{AccessKey, Change, Plan, PlannedAccount, ServiceAccount, Step};
 pub use report::{Outcome, Remark, Report};

@@ -77,6 +77,17 @@ pub struct AccessKey {
     pub secret: Secret,
     /// False if the key must not work yet.
     pub is_active: bool,
+    /// Set if the key is a service account of its user.
+    pub service_account: Option<ServiceAccount>,
+}
+
+/// The restrictions of a key that works only through a gateway.
+#[derive(Clone, Debug, Default)]
+pub struct ServiceAccount {
+    /// A policy that must also allow each request, or empty for none.
+    pub policy: String,
+    /// The time at which the key expires.
+    pub end_date: Option<UnixMillis>,
 }
 
 /// One change to an account.

@@ -12,6 +12,9 @@ pub const GROUPS_PER_USER_MAX: usize = 10;
 pub const RENAMED_GROUP_USERS_MAX: usize = 10_000;
 /// Maximum number of access keys per user, including the root user.
 pub const ACCESS_KEYS_MAX: usize = 2;
+/// Maximum number of service accounts per user. One log entry rewrites all of them if the user is
+/// renamed.
+pub const SERVICE_ACCOUNTS_MAX: usize = 200;
 /// Maximum number of versions per managed policy.
 pub const VERSIONS_MAX: usize = 5;
 /// Maximum size of a managed policy in characters, excluding whitespace.

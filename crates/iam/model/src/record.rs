@@ -144,6 +144,22 @@ messages! {
         /// A random number that distinguishes an imported key from earlier keys with the same ID.
         /// It is 0 for a generated key.
         import_id: u64 = (uint64, tag = "193");
+        /// Set if the key is a service account of its user. No command changes it.
+        service_account: Option<Box<ServiceAccount>> = (message, optional, boxed, tag = "194");
+    }
+
+    /// The restrictions of an imported key that works only through a gateway. Such a key acts as
+    /// its user, so everything that stops or restricts the user applies to it.
+    ServiceAccount {
+        /// The user's unique ID.
+        owner_id: String = (string, tag = "1");
+        /// The IDs of the user's own keys at the time of the import. The service account derives
+        /// from them as a session would, so their quarantines cover it.
+        owner_keys: Vec<String> = (string, repeated, tag = "2");
+        /// A policy that must also allow each request, or empty for none.
+        policy: String = (string, tag = "3");
+        /// When the key expires, in milliseconds since the Unix epoch.
+        end_date: Option<u64> = (uint64, optional, tag = "4");
     }
 
     /// A period that the audit log does not cover, in milliseconds since the Unix epoch.

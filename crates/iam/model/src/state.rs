@@ -229,9 +229,14 @@ impl AccountState {
         self.policies.values()
     }
 
-    /// Returns a user's access keys. An empty name means the root user.
+    /// Returns a user's access keys, including service accounts. An empty name means the root user.
     pub fn access_keys<'a>(&'a self, user: &str) -> impl Iterator<Item = &'a Arc<AccessKey>> {
         self.indexes.access_keys(user.to_ascii_lowercase())
+    }
+
+    /// Like [`Self::access_keys`], without service accounts.
+    pub fn own_access_keys<'a>(&'a self, user: &str) -> impl Iterator<Item = &'a Arc<AccessKey>> {
+        self.access_keys(user).filter(|key| key.service_account.is_none())
     }
 
     /// Returns `true` if any access key has an inactivity warning.

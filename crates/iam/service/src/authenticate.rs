@@ -126,6 +126,36 @@ pub fn authenticate(
     now: UnixMillis,
     context: Context,
 ) -> Result<(Caller, CachedKey), ServiceError> {
+    let (state, reference, key) = look_up(view, cluster_key, cache, presented, now, false)?;
+    Ok((Caller::resolve(view, state, reference, now, context)?, key))
+}
+
+/// Like [`authenticate`], for a request that a gateway relays. Accepts a service account.
+///
+/// # Errors
+///
+/// Those of [`authenticate`].
+pub fn authenticate_relayed(
+    view: &View,
+    cluster_key: &ClusterKey,
+    cache: &SigningKeyCache,
+    presented: &RequestSignature,
+    now: UnixMillis,
+) -> Result<(Caller, CachedKey), ServiceError> {
+    let (state, reference, key) = look_up(view, cluster_key, cache, presented, now, true)?;
+    let resolved = state.resolve_relayed(&reference, now.0)?;
+    Ok((Caller::checked(view, state, reference, resolved, now, Context::default())?, key))
+}
+
+/// Returns the account, the credentials and the signing key that a signature names.
+fn look_up<'v>(
+    view: &'v View,
+    cluster_key: &ClusterKey,
+    cache: &SigningKeyCache,
+    presented: &RequestSignature,
+    now: UnixMillis,
+    is_relayed: bool,
+) -> Result<(&'v Arc<AccountState>, CallerRef, CachedKey), ServiceError> {
     let id = &presented.access_key_id;
     let account = view.directory.account_of_key(id).ok_or_else(|| unknown_key_error(id))?;
     // If the account is fenced, the key may be valid; this node just cannot verify it.
@@ -136,6 +166,11 @@ pub fn authenticate(
                 state.access_key(id).filter(|k| k.active).ok_or_else(|| unknown_key_error(id))?;
             // A read replica would otherwise report a voter's rejection as a signature mismatch.
             state.check_key_age(stored, now.0)?;
+            if !is_relayed {
+                stored.check_not_service_account()?;
+            }
+            let mut lineage = state.access_key_lineage(&stored.user);
+            lineage.extend(stored.service_account.iter().flat_map(|s| &s.owner_keys).cloned());
             let key = cache.get(presented, stored.secret_version(), || {
                 let plaintext =
                     cluster_key.open_secret(id, &stored.sealed_secret).map_err(|e| {
@@ -153,7 +188,7 @@ pub fn authenticate(
                 account: account.as_u64(),
                 access_key: id.clone(),
                 import_id: stored.import_id,
-                lineage: state.access_key_lineage(&stored.user),
+                lineage,
                 ..CallerRef::default()
             };
             (reference, key)
@@ -173,7 +208,7 @@ pub fn authenticate(
             (CallerRef { issuer, ..caller_ref_from_session(session) }, CachedKey::uncached(key))
         }
     };
-    Ok((Caller::resolve(view, state, reference, now, context)?, key))
+    Ok((state, reference, key))
 }
 
 impl Caller {
@@ -186,6 +221,18 @@ impl Caller {
         context: Context,
     ) -> Result<Self, ServiceError> {
         let resolved = state.resolve(&reference, now.0)?;
+        Self::checked(view, state, reference, resolved, now, context)
+    }
+
+    /// Creates a caller, unless it is quarantined, revoked or disabled.
+    fn checked(
+        view: &View,
+        state: &Arc<AccountState>,
+        reference: CallerRef,
+        resolved: Arc<ResolvedCaller>,
+        now: UnixMillis,
+        context: Context,
+    ) -> Result<Self, ServiceError> {
         check_caller_status(view, state, &reference, &resolved, now)?;
         let (account, state) = (state.id(), Arc::clone(state));
         let membership = view.membership(account);

@@ -174,7 +174,7 @@ pub(crate) async fn impersonate(
     };
     let state = view.account(account)?;
     let usable =
-        state.access_keys(&user).find(|k| k.active && state.check_key_age(k, now.0).is_ok());
+        state.own_access_keys(&user).find(|k| k.active && state.check_key_age(k, now.0).is_ok());
     if let Some(stored) = usable {
         let secret = key.open_secret(&stored.id, &stored.sealed_secret);
         let secret = String::from_utf8(secret.map_err(ServiceError::internal)?);

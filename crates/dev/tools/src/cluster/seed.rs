@@ -103,7 +103,13 @@ impl AccountSpec {
         }
         for (user, spec) in self.keys() {
             let (id, secret) = (spec.id.get_ref().clone(), Secret::new(spec.secret.clone()));
-            let key = AccessKey { user: user.to_owned(), id, secret, is_active: true };
+            let key = AccessKey {
+                user: user.to_owned(),
+                id,
+                secret,
+                is_active: true,
+                service_account: None,
+            };
             all.add(&spec.id, Change::CreateAccessKey(key));
         }
         all.changes

@@ -96,6 +96,10 @@ const OBJECT_ACTIONS: &[Row] = &[
     same("RestoreObject"),
 ];
 
+/// The object actions that MinIO decides by the bucket alone.
+pub(super) const OBJECT_ACLS: [&str; 4] =
+    ["s3:GetObjectAcl", "s3:GetObjectVersionAcl", "s3:PutObjectAcl", "s3:PutObjectVersionAcl"];
+
 /// The AWS actions that a statement decides.
 pub(super) struct Actions {
     pub(super) bucket: Vec<String>,

@@ -2,8 +2,7 @@
 
 use serde_json::Value;
 
-/// The tag with the name of the MinIO user. A service account has its parent's name, as it does in
-/// MinIO's `aws:username`.
+/// The tag with the name of the MinIO user, which can differ from its name in IAM.
 pub(super) const USER_TAG: &str = "minio-user";
 
 const STRING_OPERATORS: [&str; 6] = [

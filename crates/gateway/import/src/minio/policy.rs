@@ -15,6 +15,9 @@ use super::{
 use crate::plan::document;
 
 const ARN_PREFIX: &str = "arn:aws:s3:::";
+/// MinIO sets [`LISTING_KEYS`] for this action, but AWS and a gateway do not.
+const LIST_UPLOADS: &str = "s3:ListBucketMultipartUploads";
+const LISTING_KEYS: [&str; 2] = ["s3:prefix", "s3:delimiter"];
 
 /// An element with one value or a list.
 #[derive(Deserialize)]
@@ -149,7 +152,20 @@ impl Patterns {
         let bucket = actions.bucket.iter().filter(|action| {
             !has_bucket || matches!(action.as_str(), "s3:CreateBucket" | "s3:ListAllMyBuckets")
         });
-        bucket.chain(actions.object.iter().filter(|_| !has_objects)).cloned().collect()
+        let is_acl = |action: &str| actions::OBJECT_ACLS.contains(&action);
+        let object = actions.object.iter().filter(|action| !has_objects && !is_acl(action));
+        bucket.chain(object).cloned().collect()
+    }
+
+    /// Returns the patterns for all objects of the buckets, unless those are the object patterns.
+    fn whole_buckets(&self, is_restriction: bool) -> Option<BTreeSet<String>> {
+        // A wildcard within a name could also match a part of a key.
+        let is_exact = |name: &&String| !name.trim_end_matches('*').contains(['*', '?']);
+        let names = self.bucket.iter().filter(|name| is_restriction || is_exact(name));
+        let whole: BTreeSet<String> =
+            names.map(|n| if n.ends_with('*') { n.clone() } else { format!("{n}/*") }).collect();
+        let objects = self.object.iter().filter(|p| has_slash(p) || p.contains(['*', '?']));
+        (!objects.eq(&whole)).then_some(whole)
     }
 
     /// Returns whether one list of both kinds of patterns matches the same buckets and objects.
@@ -184,12 +200,13 @@ impl Statement {
             notes.push(format!("has actions that no gateway serves: {}", unserved.join(", ")));
         }
         let actions = Actions::new(&self.action, &self.not_action, is_deny);
-        let all = actions.all();
-        if all.is_empty() {
+        if actions.all().is_empty() {
             return Ok(Vec::new());
         }
         let (is_negated, patterns) = self.patterns(notes)?;
-        let Some(mut condition) = self.conditions(&all, notes) else { return Ok(Vec::new()) };
+        let Some(mut condition) = self.conditions(&actions.all(), notes) else {
+            return Ok(Vec::new());
+        };
         let mut omitted = BTreeSet::new();
         if is_bucket_policy {
             omitted = patterns.inapplicable(&actions, is_negated);
@@ -201,14 +218,9 @@ impl Statement {
             let equals = condition.entry("StringEquals").or_default();
             equals.insert("aws:PrincipalType".to_owned(), vec!["Anonymous".to_owned()]);
         }
-        let parts =
-            if actions.bucket.is_empty() || actions.object.is_empty() || !patterns.can_merge() {
-                vec![(actions.bucket, patterns.bucket), (actions.object, patterns.object)]
-            } else {
-                vec![(all, &patterns.bucket | &patterns.object)]
-            };
+        let parts = self.parts(actions, patterns, &condition, notes);
         let mut statements = Vec::new();
-        for (mut actions, patterns) in parts {
+        for (mut actions, patterns, condition) in parts {
             actions.retain(|action| !omitted.contains(action));
             if actions.is_empty() {
                 continue;
@@ -228,6 +240,43 @@ impl Statement {
             statements.push(elements.into_iter().collect());
         }
         Ok(statements)
+    }
+
+    /// Groups the actions by the patterns and conditions that their translation needs.
+    fn parts<'a>(
+        &self,
+        mut actions: Actions,
+        patterns: Patterns,
+        condition: &Conditions<'a>,
+        notes: &mut Vec<String>,
+    ) -> Vec<(Vec<String>, BTreeSet<String>, Conditions<'a>)> {
+        let is_deny = self.effect == Effect::Deny;
+        let mut parts = Vec::new();
+        let mut unlisted = condition.clone();
+        unlisted.retain(|_, keys| {
+            keys.retain(|key, _| !LISTING_KEYS.contains(&key.as_str()));
+            !keys.is_empty()
+        });
+        if unlisted != *condition && actions.bucket.iter().any(|action| action == LIST_UPLOADS) {
+            actions.bucket.retain(|action| action != LIST_UPLOADS);
+            let effect = if is_deny { "always denies" } else { "omits" };
+            notes.push(format!("{effect} {LIST_UPLOADS}, which has no prefix or delimiter in IAM"));
+            if is_deny {
+                parts.push((vec![LIST_UPLOADS.to_owned()], patterns.bucket.clone(), unlisted));
+            }
+        }
+        if let Some(whole) = patterns.whole_buckets(is_deny != self.resource.is_empty()) {
+            let is_acl = |action: &mut String| actions::OBJECT_ACLS.contains(&action.as_str());
+            let acls: Vec<String> = actions.object.extract_if(.., is_acl).collect();
+            parts.push((acls, whole, condition.clone()));
+        }
+        if actions.bucket.is_empty() || actions.object.is_empty() || !patterns.can_merge() {
+            parts.push((actions.bucket, patterns.bucket, condition.clone()));
+            parts.push((actions.object, patterns.object, condition.clone()));
+        } else {
+            parts.push((actions.all(), &patterns.bucket | &patterns.object, condition.clone()));
+        }
+        parts
     }
 
     /// Returns whether a principal matches the empty name, which anonymous requests have.

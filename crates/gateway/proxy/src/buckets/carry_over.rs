@@ -13,6 +13,20 @@ use super::{
 };
 use crate::{config::s3_arn, nodes::STRONG};
 
+/// The selector and root element of each setting that stays in the store, and what to expect of it.
+const STORE_SETTINGS: [(&str, &str, &str); 2] = [
+    (
+        "notification",
+        "NotificationConfiguration",
+        "their events will name the gateway's key and address, not the client's",
+    ),
+    (
+        "replication",
+        "ReplicationConfiguration",
+        "they keep copying objects directly between stores, where no policy applies",
+    ),
+];
+
 /// Access that the store itself grants to a bucket, and that a gateway does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreAccess {
@@ -67,6 +81,28 @@ impl Adopter {
             (false, Some(_)) => StoreAccess::Policy,
             (false, None) => StoreAccess::Private,
         })
+    }
+
+    /// Returns a warning for each setting of a `MinIO` bucket that keeps working in the store, out
+    /// of a gateway's sight, and for each such setting that cannot be read.
+    pub async fn store_warnings(&self, name: &str) -> Result<Vec<String>, AdoptError> {
+        let mut warnings = Vec::new();
+        if self.upstream.profile != Profile::Minio {
+            return Ok(warnings);
+        }
+        for (selector, root, effect) in STORE_SETTINGS {
+            let response = self.upstream.fetch(bucket::setting_request(name, selector)?).await?;
+            warnings.push(match bucket::is_configured(&response, root) {
+                Some(false) => continue,
+                Some(true) => format!("has {selector} rules in the store; {effect}"),
+                None => format!(
+                    "may have {selector} rules, which the gateway's key cannot read ({}); if so, \
+                     {effect}",
+                    response.status()
+                ),
+            });
+        }
+        Ok(warnings)
     }
 
     /// Copies a bucket's CORS rules from the store, unless the registry has rules for it.

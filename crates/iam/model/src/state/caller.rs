@@ -5,6 +5,7 @@ mod cache;
 pub(crate) mod escalation;
 pub(crate) mod origins;
 pub(crate) mod resolved;
+mod service_account;
 pub(crate) mod stamps;
 
 use std::{
@@ -24,7 +25,7 @@ use self::{
 use crate::{
     AccountState, CallerRef, EntityKind, Rejection, RejectionKind, ResolvedCaller,
     record::{
-        Tag,
+        AccessKey, Tag,
         caller::caller_kind,
         node_local::{CLOCK_SKEW_MAX_MILLIS, ROOT_ENTITY},
     },
@@ -112,15 +113,12 @@ impl AccountState {
     ///
     /// Returns `InvalidClientTokenId` if the access key is missing or inactive, the user or role
     /// does not exist, or the session has expired or ended. Returns `AccessKeyExpired` if the key
-    /// is too old.
+    /// is too old, and `AccessDenied` for a service account: see [`Self::resolve_relayed`].
     pub fn resolve(&self, caller: &CallerRef, now: u64) -> Result<Arc<ResolvedCaller>, Rejection> {
         match caller.kind {
             caller_kind::ROOT | caller_kind::USER => {
-                let key = self
-                    .access_key(&caller.access_key)
-                    .filter(|k| k.active && k.import_id == caller.import_id)
-                    .ok_or_else(|| invalid_token(&caller.access_key))?;
-                self.check_key_age(key, now)?;
+                let key = self.current_key(caller, now)?;
+                key.check_not_service_account()?;
                 if key.user.is_empty() {
                     return Ok(self.root());
                 }
@@ -147,6 +145,16 @@ impl AccountState {
             }
             _ => Err(invalid_token(&caller.access_key)),
         }
+    }
+
+    /// Returns the caller's long-term access key, if it is active and not too old.
+    fn current_key(&self, caller: &CallerRef, now: u64) -> Result<&AccessKey, Rejection> {
+        let key = self
+            .access_key(&caller.access_key)
+            .filter(|k| k.active && k.import_id == caller.import_id)
+            .ok_or_else(|| invalid_token(&caller.access_key))?;
+        self.check_key_age(key, now)?;
+        Ok(key)
     }
 
     /// Like [`Self::resolve`], even if the credentials have expired or are inactive. Use it only to

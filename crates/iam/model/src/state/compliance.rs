@@ -68,7 +68,7 @@ impl<'a> LockoutCheck<'a> {
         };
         let can_sign_in = self.account.password(name).is_some()
             && (!is_service || self.is_exempt(Control::ServiceSignIn, entity));
-        can_sign_in || self.account.access_keys(name).any(|key| is_usable(key))
+        can_sign_in || self.account.own_access_keys(name).any(|key| is_usable(key))
     }
 
     /// Returns `true` if the root user can authenticate.
@@ -309,8 +309,8 @@ impl AccountState {
         self.password(&user.name).is_some() && self.check_can_sign_in(&user.id, now).is_ok()
     }
 
-    /// Returns `true` if a key is active and has not reached the maximum age.
+    /// Returns `true` if a key is active, and has reached neither its end date nor the maximum age.
     pub fn is_key_usable(&self, key: &AccessKey, now: u64) -> bool {
-        key.active && !self.is_key_expired(key, self.controls(), now)
+        key.active && !key.has_ended(now) && !self.is_key_expired(key, self.controls(), now)
     }
 }

@@ -78,6 +78,16 @@ pub fn setting_request(bucket: &str, selector: &str) -> Result<Request<Bytes>, E
     request(Method::GET, Some(bucket), None, &[(selector, "")])
 }
 
+/// Returns whether a bucket has a setting, given the response to [`setting_request`] and the name
+/// of the setting's root element. Returns `None` if the response does not say.
+pub fn is_configured(response: &Response<Bytes>, root: &str) -> Option<bool> {
+    if response.status() == StatusCode::OK {
+        return Some(!Element::parse(response.body(), root)?.children.is_empty());
+    }
+    let error = Element::parse(response.body(), "Error")?;
+    (error.field("Code")?.strip_suffix("NotFoundError") == Some(root)).then_some(false)
+}
+
 /// Returns the request for [`exists`].
 pub fn head_request(bucket: &str) -> Result<Request<Bytes>, Error> {
     request(Method::HEAD, Some(bucket), None, &[])
@@ -114,8 +124,9 @@ pub fn delete_request(bucket: &str) -> Result<Request<Bytes>, Error> {
 pub fn contents_request(profile: Profile, bucket: &str) -> Result<Option<Request<Bytes>>, Error> {
     let selector = match profile {
         Profile::SeaweedFs => ("versions", ""),
+        Profile::Conservative(seen) if seen.has_versioning() => ("versions", ""),
         // Garage removes only the name if the bucket has another, as it does during a key rotation.
-        Profile::Conservative | Profile::Garage => ("list-type", "2"),
+        Profile::Conservative(_) | Profile::Garage => ("list-type", "2"),
         _ => return Ok(None),
     };
     request(Method::GET, Some(bucket), None, &[selector, ("max-keys", "1")]).map(Some)

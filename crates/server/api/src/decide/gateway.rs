@@ -16,7 +16,7 @@ use tidegate_net::{connection_limiter::source_key, fair_limiter};
 use tidegate_policy::{Budget, Context as Keys, Exhausted, UnknownKeys, WorkLimit};
 use tidegate_replica::GroupId;
 use tidegate_service::{
-    Actor, Caller, GatewayDecision, Reason, ServiceError, authenticate, check_gateway_key,
+    Actor, Caller, GatewayDecision, Reason, ServiceError, authenticate_relayed, check_gateway_key,
     decide_for_gateway,
 };
 
@@ -137,7 +137,7 @@ impl Client {
         };
         let view = ReadView::for_account(cluster, consistency, account, cx.remaining()).await?;
         let (keys, now) = (&api.relayed_signing_keys, cx.now());
-        let found = authenticate(&view, cluster.cluster_key(), keys, scope, now, Keys::default());
+        let found = authenticate_relayed(&view, cluster.cluster_key(), keys, scope, now);
         let (signer, key) = found.map_err(|error| match error.reason {
             Reason::NotReady => Failure::Node(match view.group_of(account) {
                 Ok(group) => cx.forward_to(group),

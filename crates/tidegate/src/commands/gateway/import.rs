@@ -74,6 +74,10 @@ pub(super) async fn run(args: &ImportArgs, globals: &GlobalOptions) -> Result<Ex
     }
     let Progress { imported, unchanged, skipped } = progress;
     let label = Outcome::imported(args.dry_run);
+    output::print(
+        "Run the gateway with --list-accessible-buckets, so that users can list the buckets that \
+         they can use.\n",
+    )?;
     output::print(&format!(
         "{imported} {label}, {unchanged} already imported, {skipped} skipped\n"
     ))?;
@@ -102,6 +106,9 @@ async fn import_bucket(
             progress.add(subject, Outcome::Skipped(reason));
             return Ok(());
         }
+    }
+    for text in adopter.store_warnings(name).await? {
+        progress.add(subject, Outcome::Warning(text));
     }
     let (outcome, notes) =
         adopter.import_policy(name, account, args.allow_public, args.dry_run).await?;

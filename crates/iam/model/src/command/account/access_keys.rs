@@ -1,15 +1,32 @@
 //! Access key commands.
 
+use tidegate_policy::PolicyKind;
+
 use super::{Apply, ApplyContext, ApplyResult, iam};
 use crate::{
-    ACCESS_KEYS_MAX, AccountState, Key, Rejection, Reply, RequiredPermission, TargetResource, ids,
-    record::AccessKey,
+    ACCESS_KEYS_MAX, AccountState, Key, MANAGED_POLICY_MAX, Rejection, Reply, RequiredPermission,
+    SERVICE_ACCOUNTS_MAX, TargetResource,
+    command::content::Content,
+    ids,
+    record::{AccessKey, ServiceAccount},
+    validate,
 };
 
 /// Checks that `user`, a lowercase name, has room for another key, and that `id` is unused.
-fn check_can_add(account: &AccountState, user: &str, id: &str) -> Result<(), Rejection> {
-    if account.access_keys(user).count() >= ACCESS_KEYS_MAX {
-        return Err(Rejection::limit("AccessKeysPerUser", ACCESS_KEYS_MAX));
+fn check_can_add(
+    account: &AccountState,
+    user: &str,
+    id: &str,
+    is_service_account: bool,
+) -> Result<(), Rejection> {
+    let (quota, max) = if is_service_account {
+        ("ServiceAccountsPerUser", SERVICE_ACCOUNTS_MAX)
+    } else {
+        ("AccessKeysPerUser", ACCESS_KEYS_MAX)
+    };
+    let keys = account.access_keys(user);
+    if keys.filter(|key| key.service_account.is_some() == is_service_account).count() >= max {
+        return Err(Rejection::limit(quota, max));
     }
     if account.access_key(id).is_some() {
         return Err(Rejection::exists("AccessKey", id));
@@ -22,6 +39,11 @@ impl AccessKey {
     pub fn secret_version(&self) -> u64 {
         if self.import_id == 0 { self.created } else { self.import_id }
     }
+
+    /// Returns `true` for a service account that is past its end date.
+    pub fn has_ended(&self, now: u64) -> bool {
+        self.service_account.as_ref().and_then(|found| found.end_date).is_some_and(|end| now >= end)
+    }
 }
 
 impl Apply for CreateAccessKey {
@@ -31,7 +53,7 @@ impl Apply for CreateAccessKey {
 
     fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
         let user = cx.owner_name(&self.user)?;
-        check_can_add(cx.account, &user, &self.id)?;
+        check_can_add(cx.account, &user, &self.id, false)?;
         let key = AccessKey {
             id: self.id.clone(),
             user,
@@ -59,8 +81,26 @@ impl ImportAccessKey {
     pub fn check(&self, account: &AccountState) -> Result<String, Rejection> {
         ids::check_custom_key_id(&self.id).map_err(Rejection::invalid)?;
         let user = account.require_user(&self.user)?.value.name.to_ascii_lowercase();
-        check_can_add(account, &user, &self.id)?;
+        check_can_add(account, &user, &self.id, self.is_service_account)?;
+        if !self.is_service_account && (!self.policy.is_empty() || self.end_date.is_some()) {
+            return Err(Rejection::invalid("Only a service account has a policy or an end date."));
+        }
+        if !self.policy.is_empty() {
+            let too_long = || Rejection::limit("PolicySize", MANAGED_POLICY_MAX);
+            if self.policy.len() > MANAGED_POLICY_MAX {
+                return Err(too_long());
+            }
+            validate::document(&self.policy, PolicyKind::Session, MANAGED_POLICY_MAX, too_long)?;
+        }
         Ok(user)
+    }
+
+    /// Returns `true` if `key` has the restrictions that this command requests.
+    pub fn has_same_restrictions(&self, key: &AccessKey) -> bool {
+        let stored = key.service_account.as_ref();
+        self.is_service_account == stored.is_some()
+            && self.policy == stored.map_or("", |found| found.policy.as_str())
+            && self.end_date == stored.and_then(|found| found.end_date)
     }
 }
 
@@ -77,14 +117,22 @@ impl Apply for ImportAccessKey {
 
     fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
         let is_own_account = cx.caller.is_some_and(|caller| caller.account == cx.account_id);
+        let user = self.check(cx.account)?;
+        let service_account = ServiceAccount {
+            owner_id: cx.account.require_user(&user)?.value.id.clone(),
+            owner_keys: cx.account.own_access_keys(&user).map(|key| key.id.clone()).collect(),
+            policy: self.policy.clone(),
+            end_date: self.end_date,
+        };
         let key = AccessKey {
             id: self.id.clone(),
-            user: self.check(cx.account)?,
+            user,
             active: self.active,
             sealed_secret: self.sealed_secret.clone(),
             created: cx.time,
             creators: if is_own_account { &cx.creators } else { &self.creators }.clone(),
             import_id: self.import_id,
+            service_account: self.is_service_account.then(|| Box::new(service_account)),
             ..AccessKey::default()
         };
         cx.changes.put(Key::AccessKey(cx.account_id, self.id.clone()), &key);
@@ -95,6 +143,10 @@ impl Apply for ImportAccessKey {
         self.sealed_secret.clear();
         self.creators.clear();
         self.import_id = 0;
+    }
+
+    fn content(&self) -> Content<'_> {
+        Content { document: &self.policy, ..Content::default() }
     }
 }
 
@@ -158,6 +210,12 @@ messages! {
         /// The key's creators if the caller is in another account, which this Raft group cannot
         /// read.
         creators: Vec<String> = (string, repeated, tag = "6");
+        /// `true` to import the key as a [`ServiceAccount`].
+        is_service_account: bool = (bool, tag = "7");
+        /// See [`ServiceAccount::policy`].
+        policy: String = (string, tag = "8");
+        /// See [`ServiceAccount::end_date`].
+        end_date: Option<u64> = (uint64, optional, tag = "9");
     }
 
     /// Activates, deactivates or deletes an access key.

@@ -34,6 +34,8 @@ pub(super) static PRINCIPALS: PrincipalCache = PrincipalCache::new(BYTES_MAX);
 pub(super) enum PrincipalKey<'a> {
     /// A user's lowercase name.
     User(Cow<'a, str>),
+    /// A user's lowercase name, and the policy of one of its service accounts.
+    ServiceAccount(Cow<'a, str>, Cow<'a, str>),
     /// A role's lowercase name, a session name, and the session policies if there are any.
     Session(Cow<'a, str>, Cow<'a, str>, Option<Cow<'a, [String]>>),
 }
@@ -43,6 +45,7 @@ impl PrincipalKey<'_> {
         let own = |text: Cow<'_, str>| Cow::Owned(text.into_owned());
         match self {
             Self::User(name) => PrincipalKey::User(own(name)),
+            Self::ServiceAccount(name, text) => PrincipalKey::ServiceAccount(own(name), own(text)),
             Self::Session(role, session, policies) => {
                 let policies = policies.map(|texts| Cow::Owned(texts.into_owned()));
                 PrincipalKey::Session(own(role), own(session), policies)
@@ -53,6 +56,7 @@ impl PrincipalKey<'_> {
     fn heap_bytes(&self) -> usize {
         match self {
             Self::User(name) => name.len(),
+            Self::ServiceAccount(name, text) => name.len() + text.len(),
             Self::Session(role, session, policies) => {
                 let texts = policies.as_deref().unwrap_or_default();
                 role.len() + session.len() + texts.iter().map(String::len).sum::<usize>()

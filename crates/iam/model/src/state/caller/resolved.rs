@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 
 use tidegate_policy::{
     Action, Budget, CompiledPolicy, ComposedPolicies, Context, Decision, Guardrails, PolicySet,
-    PolicySource, Principal, Request, authorize,
+    PolicySource, PolicyType, Principal, Request, ResourceFacts, authorize,
 };
 
 use crate::record::{UserStatus, compliance::StatusDenial};
@@ -32,6 +32,8 @@ pub struct ResolvedCaller {
     pub policies: PolicySet,
     /// The status in a user's record.
     pub(super) status: Option<Box<UserStatus>>,
+    /// `true` if the session policy is a service account's, which no resource policy can waive.
+    pub(super) is_service_account: bool,
     index: Arc<PolicyIndex>,
 }
 
@@ -77,14 +79,14 @@ impl Drop for Composed {
 impl ResolvedCaller {
     /// Creates a caller from a principal and its policies.
     pub fn new(principal: Principal, policies: PolicySet) -> Self {
-        Self { principal, policies, status: None, index: Arc::default() }
+        Self { principal, policies, status: None, is_service_account: false, index: Arc::default() }
     }
 
     /// Returns a caller with a different principal that shares these policies and their index.
     #[must_use]
     pub fn with_principal(&self, principal: Principal) -> Self {
         let (policies, index) = (self.policies.clone(), Arc::clone(&self.index));
-        Self { principal, policies, status: self.status.clone(), index }
+        Self { principal, policies, status: self.status.clone(), index, ..*self }
     }
 
     /// Rejects a user who is disabled or past their end date. Any other principal passes.
@@ -145,14 +147,34 @@ impl ResolvedCaller {
         resource: Option<&Arc<CompiledPolicy>>,
         request: &Request<'_>,
     ) -> Decision {
-        match self.composed() {
+        let decision = match self.composed() {
             Some(composed) => composed.authorize_within(guardrails, resource, request),
             None if resource.is_none() => guardrails.authorize(&self.policies, request),
             None => {
                 let set = PolicySet { resource: resource.cloned(), ..self.policies.clone() };
                 guardrails.authorize(&set, request)
             }
+        };
+        if self.is_service_account && resource.is_some() && decision.is_allowed() {
+            return self.session_denial(&guardrails.request(request)).unwrap_or(decision);
         }
+        decision
+    }
+
+    /// Evaluates the session policies alone, and returns the decision unless they allow `request`.
+    fn session_denial(&self, request: &Request<'_>) -> Option<Decision> {
+        let facts =
+            request.resource_facts.map(|f| ResourceFacts { policy_must_allow: false, ..f.clone() });
+        let request = Request {
+            resource_account: None,
+            owner: request.resource_account.or(request.owner),
+            resource_facts: facts.as_ref(),
+            ..*request
+        };
+        let identity = self.policies.session.clone().unwrap_or_default();
+        let decision = authorize(&PolicySet { identity, ..PolicySet::default() }, &request);
+        (!decision.is_allowed())
+            .then_some(Decision { policy_type: Some(PolicyType::Session), ..decision })
     }
 
     /// Counts a decision, and returns the combined index once it is worth building.

@@ -33,6 +33,7 @@ pub(crate) async fn import(
     if request.user_name.is_empty() {
         return Err(ApiError::invalid("a user name is required: root keys cannot be imported"));
     }
+    let end_date = request.end_date.as_ref().map(wire::parse_timestamp).transpose()?;
     let mut key = ImportAccessKey {
         user: request.user_name,
         id: request.access_key_id,
@@ -40,6 +41,9 @@ pub(crate) async fn import(
         active: !request.inactive,
         import_id: u64::from_be_bytes(cx.random()).max(1),
         creators: creators_in_account(&caller.reference, &caller.resolved, account.as_u64()),
+        is_service_account: request.service_account,
+        policy: request.policy_document,
+        end_date: end_date.map(|date| date.0),
     };
     if account == caller.account {
         cx.authorize_command_as(&caller, &Command::ImportAccessKey(key.clone()))?;
@@ -94,7 +98,8 @@ async fn strong_view(cx: &ClusterContext, account: AccountId) -> Result<ReadView
 /// Returns `true` if the user already has this key.
 ///
 /// # Errors
-/// `EntityAlreadyExists` if the account has a key with this ID and another user or secret.
+/// `EntityAlreadyExists` if the account has a key with this ID and another user, secret or
+/// restrictions.
 fn is_imported(
     cx: &ClusterContext,
     account: &AccountState,
@@ -102,7 +107,9 @@ fn is_imported(
     secret: &str,
 ) -> Result<bool, ServiceError> {
     let Some(stored) = account.access_key(&key.id) else { return Ok(false) };
-    let conflict = if stored.user.eq_ignore_ascii_case(&key.user) {
+    let conflict = if !stored.user.eq_ignore_ascii_case(&key.user) {
+        "belongs to another user"
+    } else if key.has_same_restrictions(stored) {
         let stored = cx.open_secret(account.id(), &key.id, &stored.sealed_secret)?;
         // Comparing hashes keeps the duration from revealing the secret.
         if payload_hash(&stored) == payload_hash(secret.as_bytes()) {
@@ -110,7 +117,7 @@ fn is_imported(
         }
         "has another secret"
     } else {
-        "belongs to another user"
+        "has other restrictions"
     };
     let message = format!("The access key {} already exists and {conflict}.", key.id);
     Err(ServiceError::new(Reason::EntityAlreadyExists, message))

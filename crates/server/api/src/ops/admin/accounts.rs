@@ -255,6 +255,6 @@ fn to_access_key(key: AccessKey) -> pb::AccessKey {
         status: if key.active { "Active" } else { "Inactive" }.to_owned(),
         // A reserved account's key has no creation date yet.
         create_date: wire::optional_time(key.created),
-        last_used: None,
+        ..pb::AccessKey::default()
     }
 }

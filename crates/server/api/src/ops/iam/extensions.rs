@@ -32,6 +32,18 @@ pub(crate) fn policy(fields: Fields, policy: &record::Policy, revision: u64) -> 
     etag(fields, revision).with_extension("Description", &*policy.description)
 }
 
+/// Extends the `AccessKeyMetadata` of a service account.
+pub(crate) fn service_account(fields: Fields, key: &record::AccessKey) -> Fields {
+    let Some(found) = &key.service_account else { return fields };
+    let fields = fields
+        .with_extension("ServiceAccount", true)
+        .with_extension("PolicyDocument", &*found.policy);
+    match found.end_date {
+        Some(date) => fields.with_extension("EndDate", UnixMillis(date)),
+        None => fields,
+    }
+}
+
 /// Adds the document of a `PolicyVersion`.
 pub(crate) fn document(fields: Fields, document: &str) -> Fields {
     fields.with_extension("Document", document)

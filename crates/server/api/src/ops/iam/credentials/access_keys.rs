@@ -52,7 +52,8 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
     let keys = account.access_keys(&name).map(|k| (k.id.clone(), k));
     let activity = cx.activity(&view, &account);
     page_with(cx, input, "AccessKeyMetadata", keys, |k| {
-        extensions::last_used(shapes::access_key(&account, k), activity.last_use(&k.id, k.created))
+        let fields = extensions::service_account(shapes::access_key(&account, k), k);
+        extensions::last_used(fields, activity.last_use(&k.id, k.created))
     })
 }
 

@@ -93,7 +93,7 @@ fn report_line(
     }
     columns.extend(password_columns);
     columns.push((account.factor_count(user) > 0).to_string());
-    let mut keys = account.access_keys(user);
+    let mut keys = account.own_access_keys(user);
     columns.extend(key_columns(activity, keys.next().map(|k| &**k)));
     columns.extend(key_columns(activity, keys.next().map(|k| &**k)));
     let mut certificates = account.owned_by(ResourceKind::SigningCertificate, user);
