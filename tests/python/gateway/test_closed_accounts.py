@@ -97,6 +97,8 @@ def test_operator_deletes_a_bucket_with_its_contents(gateway):
         org.s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     for key in ("key", "a/b/c", " a+b %2F&\u00e9 "):
         org.s3.put_object(Bucket=bucket, Key=key, Body=b"more")
+    if gateway.store.kind != "rclone":
+        org.s3.put_object(Bucket=bucket, Key="Icon\r")
     org.s3.delete_object(Bucket=bucket, Key="key")
     org.s3.create_multipart_upload(Bucket=bucket, Key="unfinished")
     delete = ("gateway", "delete", bucket)

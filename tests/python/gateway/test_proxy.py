@@ -380,6 +380,7 @@ def test_the_log_names_the_principal_and_the_deciding_statement(gateway, tenant)
     assert f"<Message>{message}</Message>" in response.body.decode().replace("&quot;", '"')
     entry = record(gateway, response)
     assert entry.pop("time").endswith("Z") and entry.pop("duration_ms") > 0
+    assert (entry.pop("bytes_in"), entry.pop("bytes_out")) == (0, len(response.body))
     statement = {"policy": f"user/{user.name}/Own", "index": 1, "sid": "NoSecrets"}
     read = {"action": "s3:GetObject", "resource": f"{arn}/secret", "effect": "explicit_deny"}
     listing = {"action": "s3:ListBucket", "resource": arn, "effect": "implicit_deny"}

@@ -1,11 +1,12 @@
 """Options that need another permission, and resources whose ARNs have no account."""
 
-from support.gateway import REGION, unique
+from support.gateway import REGION, on_stores, unique
 from support.gateway_services import DENIED, create_table, fails
 
 IMAGES = "/aws/service/ami-amazon-linux-latest"
 
 
+@on_stores("seaweedfs")
 def test_comparing_an_etag_needs_permission_to_read(gateway, shared_tenant):
     item = {"Bucket": gateway.create_bucket(shared_tenant.root), "Key": "a"}
     writes = ["s3:PutObject", "s3:DeleteObject"]

@@ -172,7 +172,7 @@ def test_a_write_once_policy_prevents_overwrites(gateway, bucket, shared_tenant)
             gateway.request(user, "PUT", f"/{bucket}/key", copy | {"if-none-match": value})
             assert gateway.store.get(bucket, "key") == b"original"
     created = gateway.request(user, "PUT", f"/{bucket}/new", {"if-none-match": "*"})
-    assert created.status == (403 if gateway.store.kind == "garage" else 200)
+    assert created.status == (501 if gateway.store.kind == "garage" else 200)
 
 
 @on_stores("moto")

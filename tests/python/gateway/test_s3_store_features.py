@@ -126,7 +126,7 @@ def test_an_error_that_precedes_the_end_of_an_upload(gateway, bucket, shared_ten
 @on_stores(*STORES)
 def test_an_invalid_key_fails_only_its_own_deletion(gateway, s3, bucket):
     invalid = [
-        ({"Key": "tab\t"}, "InvalidArgument"),
+        ({"Key": "delete\x7f"}, "InvalidArgument"),
         ({"Key": "x" * 1025}, "KeyTooLongError"),
         ({"Key": "kept", "VersionId": "../a"}, "InvalidArgument"),
         ({"Key": "kept", "ETag": "1"}, "NotImplemented"),

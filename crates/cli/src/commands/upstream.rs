@@ -2,7 +2,10 @@
 
 use clap::ValueEnum;
 use tidegate_authn::Secret;
-use tidegate_gateway_protocol::{s3::Profile, signature::UpstreamKey};
+use tidegate_gateway_protocol::{
+    s3::{IgnorableHeader, Profile},
+    signature::UpstreamKey,
+};
 
 use super::report::UsageError;
 
@@ -30,7 +33,28 @@ impl From<UpstreamKind> for Profile {
             UpstreamKind::Seaweedfs => Self::SeaweedFs,
             UpstreamKind::Minio => Self::Minio,
             UpstreamKind::Rclone => Self::Rclone,
-            UpstreamKind::Other => Self::Conservative,
+            UpstreamKind::Other => Self::UNPROBED,
+        }
+    }
+}
+
+/// The values of `--ignore-header`.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum IgnoredHeader {
+    /// If-Match and If-None-Match in writes. Concurrent writers can overwrite each other
+    ConditionalWrites,
+    /// Server-side encryption with AES256. Objects are stored unencrypted
+    Aes256,
+    /// Tags on an upload. Objects are stored without them
+    UploadTags,
+}
+
+impl From<&IgnoredHeader> for IgnorableHeader {
+    fn from(header: &IgnoredHeader) -> Self {
+        match header {
+            IgnoredHeader::ConditionalWrites => Self::ConditionalWrites,
+            IgnoredHeader::Aes256 => Self::Aes256,
+            IgnoredHeader::UploadTags => Self::UploadTags,
         }
     }
 }

@@ -68,6 +68,12 @@ impl Decisions {
         self.verdicts.get(permission).is_some_and(|verdict| verdict.is_permitted)
     }
 
+    /// Returns whether `permission` is denied only because no statement allows it.
+    pub(crate) fn lacks_only_allow(&self, permission: &Permission) -> bool {
+        let verdict = self.verdicts.get(permission);
+        verdict.is_some_and(|found| found.effect == Effect::ImplicitDeny && !found.is_permitted)
+    }
+
     /// Returns the permissions that were decided.
     pub(crate) fn permissions(&self) -> Vec<Permission> {
         self.verdicts.keys().cloned().collect()
@@ -116,6 +122,17 @@ pub(crate) async fn decide(
     signature: Option<&Signature>,
     required: &[Permission],
     optional: Option<&Permission>,
+) -> Result<Decisions, Error> {
+    decide_all(cx, signature, required, optional.map(std::slice::from_ref).unwrap_or_default())
+        .await
+}
+
+/// Like [`decide`], with any number of optional permissions. Nodes do not record those.
+pub(crate) async fn decide_all(
+    cx: &mut RequestContext,
+    signature: Option<&Signature>,
+    required: &[Permission],
+    optional: &[Permission],
 ) -> Result<Decisions, Error> {
     let permissions: Vec<&Permission> = required.iter().chain(optional).collect();
     let time = now();

@@ -112,6 +112,8 @@ pub(crate) fn timed_out(_: tokio::time::error::Elapsed) -> Error {
 pub(crate) struct ClientBody {
     incoming: Incoming,
     is_finished: bool,
+    /// The number of bytes that have been read.
+    pub(crate) received: u64,
     /// The share of the budget, which is held until the request ends.
     reserved: Reservation,
     /// Set once the body is being buffered.
@@ -121,7 +123,7 @@ pub(crate) struct ClientBody {
 impl ClientBody {
     pub(crate) fn new(incoming: Incoming, reserved: Reservation) -> Self {
         let is_finished = incoming.is_end_stream();
-        Self { incoming, is_finished, reserved, deadline: None }
+        Self { incoming, is_finished, received: 0, reserved, deadline: None }
     }
 
     /// Returns whether the whole body has been received.
@@ -139,6 +141,7 @@ impl ClientBody {
             })?;
             self.is_finished = frame.is_none() || self.incoming.is_end_stream();
             if let Some(Ok(data)) = frame.map(Frame::into_data) {
+                self.received += data.len() as u64;
                 return Ok(Some(data));
             }
         }

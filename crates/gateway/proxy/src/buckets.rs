@@ -3,6 +3,7 @@
 mod adopt;
 mod carry_over;
 mod lifecycle;
+mod listing;
 mod orphans;
 mod registry;
 mod reservation;
@@ -16,16 +17,16 @@ use http::{StatusCode, request::Parts};
 use tidegate_gateway_protocol::{
     Error, Permission,
     access_log::Outcome,
-    s3::{
-        Forward, Head, Operation, Request, bucket,
-        store::{Inventory, Status},
-    },
+    s3::{Forward, Head, Operation, Request, bucket},
     signature::Signature,
 };
 use tidegate_proto::resource::v1::Resource;
 
 use self::registry::{Claim, is_active, is_deleted};
-pub(crate) use self::{adopt::describe_unregistered, carry_over::rejection, upload::UploadTarget};
+pub(crate) use self::{
+    adopt::describe_unregistered, carry_over::rejection, listing::list_accessible,
+    upload::UploadTarget,
+};
 pub use self::{
     adopt::{AdoptError, AdoptOutcome, Adopter},
     carry_over::{PolicyOutcome, StoreAccess},
@@ -35,11 +36,9 @@ use crate::{
     authorize::{self, Decisions, Signer},
     body::{self, Response},
     config::s3_arn,
-    moto,
-    namespace::{Namespace, only_s3},
+    namespace::only_s3,
     s3_replies::{access_denied, denial, no_such_bucket, region},
     state::{Gateway, RequestContext},
-    store::status_in,
 };
 
 /// Executes an authorized `CreateBucket`, `DeleteBucket`, `ListBuckets` or
@@ -67,7 +66,7 @@ pub(crate) async fn forward(
             let mock = gateway.moto().ok_or_else(only_s3)?;
             mock.put_notifications(cx, &forward, owner, is_owner).await?
         }
-        _ => list(&cx.gateway, &forward, signer(decisions)?).await?,
+        _ => listing::list_all(&cx.gateway, &forward, signer(decisions)?).await?,
     };
     Ok(body::buffered(response))
 }
@@ -150,35 +149,6 @@ pub(crate) async fn listed_owner(gateway: &Gateway, forward: &Forward) -> Result
     }
     let resource = gateway.nodes.resource(&bucket_arn(forward.head()), false).await?;
     Ok(resource.ok_or_else(no_such_bucket)?.account_id)
-}
-
-async fn list(
-    gateway: &Gateway,
-    forward: &Forward,
-    signer: &Signer,
-) -> Result<http::Response<Bytes>, Error> {
-    let Gateway { nodes, upstream, .. } = gateway;
-    let owned = registry::list(nodes, &signer.account_id, authorize::consistency(gateway)).await;
-    let owned = owned.map_err(|error| nodes.unavailable(&error))?;
-    let mut response = upstream.fetch(forward.upstream_request()?).await?;
-    if gateway.namespace == Namespace::Separate {
-        // The first listing has only the buckets in moto's default account, such as adopted ones.
-        let request = moto::in_account(forward.upstream_request()?, &signer.account_id)?;
-        let created = upstream.fetch(request).await?;
-        let merged = bucket::merge_listings(&response, &created)?;
-        *response.body_mut() = merged;
-        *response.body_mut() = moto::with_reassigned(upstream, &response, &owned).await?;
-    }
-    let mut inventory = Inventory::new(upstream.profile);
-    if response.status().is_success() {
-        inventory.add(&response)?;
-    }
-    let (head, listing) = response.into_parts();
-    let owns = |name: &str| {
-        owned.get(name).is_some_and(|found| status_in(&inventory, found) == Status::Bound)
-    };
-    let listing = forward.filter_response(head.status, listing, &signer.account_id, owns)?;
-    Ok(http::Response::from_parts(head, listing))
 }
 
 /// Returns the current registration of a bucket that an authorized request changes.

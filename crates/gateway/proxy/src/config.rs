@@ -11,7 +11,10 @@ use tidegate_base::{AccountId, ArnRef};
 use tidegate_client::{Credentials, Members};
 pub(crate) use tidegate_gateway_protocol::registry::PARTITION;
 use tidegate_gateway_protocol::{
-    access_log::Record, registry::domain_arn, s3::Profile, signature::UpstreamKey,
+    access_log::Record,
+    registry::domain_arn,
+    s3::{IgnorableHeader, Profile},
+    signature::UpstreamKey,
 };
 use tidegate_mock_protocol::services::Services;
 use tidegate_net::{forwarded::HttpProxies, proxy_protocol::TrustedProxies};
@@ -58,6 +61,7 @@ pub fn required_policy(domains: &[String], is_audit_only: bool) -> String {
 
 /// The settings of a gateway.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the settings are independent")]
 pub struct Config {
     /// The nodes that decide requests.
     pub cluster: ClusterConfig,
@@ -78,10 +82,16 @@ pub struct Config {
     pub http_url: Option<Uri>,
     /// The host names whose subdomains are S3 buckets.
     pub domains: Vec<String>,
+    /// The host name of a console on the same machine, whose cookies must be protected.
+    pub console_host: Option<String>,
     /// The only region that S3 requests may be signed for. Defaults to any region.
     pub s3_region: Option<String>,
     /// Accept and ignore the S3 ACLs that would grant access, instead of rejecting them.
     pub ignore_acls: bool,
+    /// The S3 headers that are dropped, instead of rejected, where the upstream lacks them.
+    pub ignored_headers: Vec<IgnorableHeader>,
+    /// Show a caller without `s3:ListAllMyBuckets` its account's buckets that it can list.
+    pub list_accessible_buckets: bool,
     /// The services other than S3 that are forwarded.
     pub services: Services,
     /// The Python interpreter that expands SAM templates. Only `tidegate dev` sets it.
@@ -115,8 +125,11 @@ impl Config {
             http_url: None,
             write_address: None,
             domains: Vec::new(),
+            console_host: None,
             s3_region: None,
             ignore_acls: false,
+            ignored_headers: Vec::new(),
+            list_accessible_buckets: false,
             services: Services::default(),
             sam_python: None,
             audit_only: false,
@@ -191,6 +204,8 @@ pub struct UpstreamConfig {
     pub url: Uri,
     /// The kind of upstream. It is detected by default.
     pub kind: Option<Profile>,
+    /// The file from a [`Probe`](crate::Probe). It applies only to an unrecognized store.
+    pub profile: Option<PathBuf>,
     /// The region that the upstream's S3 expects. It is detected by default.
     pub region: Option<String>,
     /// The file of CAs for HTTPS. Defaults to those of the operating system.
@@ -204,7 +219,7 @@ pub struct UpstreamConfig {
 impl UpstreamConfig {
     /// Returns settings that detect the kind and region, and have no key.
     pub fn new(url: Uri) -> Self {
-        Self { url, kind: None, region: None, ca: None, key: None, account: None }
+        Self { url, kind: None, profile: None, region: None, ca: None, key: None, account: None }
     }
 }
 
@@ -247,7 +262,7 @@ pub enum AccessLogTarget {
     Sink(RecordSink),
 }
 
-/// A function that receives each record before the response is sent, and so must be fast.
+/// A function that receives each record before the response is complete, and so must be fast.
 #[derive(Clone)]
 pub struct RecordSink(pub(crate) Arc<dyn Fn(Record) + Send + Sync>);
 

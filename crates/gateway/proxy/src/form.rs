@@ -35,7 +35,7 @@ pub(crate) async fn handle(
         return Ok(response);
     }
     let headers = response.into_parts().0.headers;
-    Ok(body::buffered(reply.response(&gateway.origin(&cx.peer), headers)))
+    Ok(body::buffered(reply.response(&gateway.client_origin(&cx.peer, raw), headers)))
 }
 
 async fn read_fields(reader: &mut Reader, body: &mut ClientBody) -> Result<(), Error> {

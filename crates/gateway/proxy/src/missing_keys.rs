@@ -9,7 +9,7 @@ use tidegate_gateway_protocol::{
 use tidegate_proto::gateway::v1::AuthorizeSignedRequestResponse;
 
 /// The most look-ups of one kind for one request. Further keys remain unknown.
-const KEY_LOOKUPS_MAX: usize = 32;
+pub(crate) const KEY_LOOKUPS_MAX: usize = 32;
 
 /// The index of a permission, and the pattern of one of its unknown keys.
 type Slot = (usize, String);

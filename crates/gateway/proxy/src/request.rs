@@ -21,11 +21,12 @@ use tracing::{Instrument, field::Empty};
 use crate::{
     authorize,
     body::{self, ClientBody, Response},
-    cors, form,
+    console_host, cors, form,
     namespace::only_s3,
     relay, s3,
     s3_replies::version_2_region,
     state::{Gateway, RequestContext, is_access_key_id, now},
+    telemetry::Usage,
 };
 
 /// Requests in progress, including those whose client has disconnected. It is twice the
@@ -48,7 +49,8 @@ pub(crate) async fn handle(
         Err(error) => (peer, Err(Error::new(ErrorKind::InvalidRequest, error.to_string()))),
     };
     let mut slot = gateway.requests.reservation(peer.address);
-    let (head, incoming) = request.into_parts();
+    let (mut head, incoming) = request.into_parts();
+    console_host::remove_cookies(&gateway.config, &mut head.headers);
     let mut body = ClientBody::new(incoming, gateway.body_budget.reservation(peer.address));
     let claim = Claim::read(&head);
     let service = claim.as_ref().map(|claim| claim.service.as_str());
@@ -70,7 +72,7 @@ pub(crate) async fn handle(
         route(&mut cx, &head, service, &mut body).await
     };
     let result = serve.instrument(span.clone()).await;
-    let RequestContext { gateway, peer, mut record, .. } = cx;
+    let RequestContext { gateway, peer, tenancy, mut record, .. } = cx;
     let result = match result {
         Ok(response) if record.service == S3 && response.status().as_u16() >= 400 => {
             gateway.upstream.identify_error(response, &record.request_id).await
@@ -94,6 +96,7 @@ pub(crate) async fn handle(
         headers.extend(cors_headers.unwrap_or_default());
         headers.insert(VARY, HeaderValue::from_static(protocol::cors::VARY));
     }
+    console_host::sandbox(&gateway.config, &head.headers, headers);
     headers.remove(CONNECTION);
     if !body.is_finished() {
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
@@ -104,8 +107,9 @@ pub(crate) async fn handle(
     span.record("outcome", record.outcome.name());
     span.record("status", record.status);
     gateway.metrics.observe(&record);
-    gateway.access_log.append(record);
-    response
+    record.bytes_in = body.received;
+    let usage = Usage { gateway, account: tenancy.map(|tenancy| tenancy.account), record };
+    if head.method == Method::HEAD { response } else { usage.measure(response) }
 }
 
 fn new_context(

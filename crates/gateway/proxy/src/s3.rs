@@ -53,8 +53,12 @@ pub(crate) async fn handle(
     let mut payload = Payload::new(&gateway, parts, signature, body, file)?;
     let expected_owners = expected_owners(&head);
     let mut request = read_request(cx, raw, head, &mut payload).await?;
-    let store_region = gateway.config.s3_region.as_ref().unwrap_or(&gateway.upstream.region);
-    request.locate(PARTITION, region(&gateway, signature), store_region);
+    request.locate(PARTITION, region(&gateway, signature), region(&gateway, None));
+    if request.head().operation() == Operation::ListBuckets
+        && let Some(response) = Box::pin(buckets::list_accessible(cx, &request, signature)).await?
+    {
+        return Ok(response);
+    }
     let permissions: Vec<_> = request.permissions().cloned().collect();
     let existence = request.existence_permission().cloned();
     let decisions = authorize::decide(cx, signature, &permissions, existence.as_ref()).await?;
@@ -62,9 +66,10 @@ pub(crate) async fn handle(
         return Box::pin(buckets::unregistered(cx, request, signature, &decisions)).await;
     }
 
+    let is_batch = request.head().operation() == Operation::DeleteObjects;
     let outcome = request.authorize(|permission| decisions.permits(permission));
     // A client that is allowed nothing must not be able to test who owns a bucket.
-    if !matches!(outcome, Outcome::Denied(_) | Outcome::Respond(_)) {
+    if !matches!((&outcome, is_batch), (Outcome::Denied(_), _) | (Outcome::Respond(_), true)) {
         check_owners(&gateway, &expected_owners).await?;
         if cx.signed.is_some() {
             // A node would reject the write, but only after the upstream had been changed.
@@ -102,8 +107,7 @@ pub(crate) async fn handle(
     {
         return Box::pin(buckets::forward(cx, forward, signature, &decisions)).await;
     }
-    let region = region(&gateway, signature);
-    let response = execute(cx, &mut forward, &decisions, payload, region).await?;
+    let response = execute(cx, parts, &mut forward, &decisions, payload, signature).await?;
     let existence = existence.filter(|_| response.status() == StatusCode::NOT_FOUND);
     let result = filter(&gateway, &forward, response).await;
     match existence {
@@ -118,7 +122,9 @@ fn read_head(
     parts: &Parts,
     signature: Option<&Signature>,
 ) -> Result<Head, Error> {
-    let head = Head::parse(parts, &cx.gateway.config.domains, cx.gateway.upstream.profile)?;
+    let Gateway { config, upstream, .. } = &*cx.gateway;
+    let head =
+        Head::parse_ignoring(parts, &config.domains, upstream.profile, &config.ignored_headers)?;
     if cx.record.operation.is_empty() {
         head.operation().name().clone_into(&mut cx.record.operation);
     }
@@ -219,10 +225,11 @@ async fn check_owners(gateway: &Gateway, expected: &[(String, String)]) -> Resul
 /// Sends an authorized request, and replaces the upstream's region and address in the response.
 async fn execute(
     cx: &RequestContext,
+    parts: &Parts,
     forward: &mut Forward,
     decisions: &Decisions,
     payload: Payload<'_>,
-    region: &str,
+    signature: Option<&Signature>,
 ) -> Result<Response, Error> {
     let (gateway, peer) = (&*cx.gateway, &cx.peer);
     multipart::check(gateway, forward, payload.algorithm()).await?;
@@ -244,7 +251,7 @@ async fn execute(
         }
         Operation::HeadBucket => {
             let mut response = upstream.send(request).await?;
-            if let Ok(region) = HeaderValue::from_str(region) {
+            if let Ok(region) = HeaderValue::from_str(region(gateway, signature)) {
                 response.headers_mut().insert("x-amz-bucket-region", region);
             }
             Ok(response)
@@ -253,7 +260,7 @@ async fn execute(
             Box::pin(multipart::create(gateway, forward, request)).await
         }
         Operation::CompleteMultipartUpload => {
-            let location = format!("{}{}", gateway.origin(peer), request.uri().path());
+            let location = format!("{}{}", gateway.client_origin(peer, parts), parts.uri.path());
             let response = upstream.fetch(request).await?;
             let response =
                 response.map(|body| forward.correct_completion(&body).map_or(body, Bytes::from));
@@ -290,6 +297,7 @@ async fn stream_copy(
 fn with_location(body: &[u8], location: &str) -> Option<Bytes> {
     let (before, rest) = str::from_utf8(body).ok()?.split_once("<Location>")?;
     let (_, after) = rest.split_once("</Location>")?;
+    let location = tidegate_base::xml::escape_content(location);
     Some(format!("{before}<Location>{location}</Location>{after}").into())
 }
 

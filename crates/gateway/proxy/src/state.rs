@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::{Uri, request::Parts, uri::Authority};
+use http::{Uri, header::HOST, request::Parts, uri::Authority};
 use parking_lot::Mutex;
 use tidegate_base::{Tenancy, Timeout};
 use tidegate_gateway_protocol::{
@@ -135,6 +135,19 @@ impl Gateway {
         let url = self.config.http_url.as_ref().filter(|_| !peer.is_secure()).unwrap_or(&self.url);
         let authority = url.authority().map_or("", Authority::as_str);
         format!("{}://{authority}", url.scheme_str().unwrap_or_default())
+    }
+
+    /// Returns the scheme, host and port that a client sent a validated S3 request to.
+    pub(crate) fn client_origin(&self, peer: &PeerIdentity, head: &Parts) -> String {
+        let origin = self.origin(peer);
+        let header = head.headers.get(HOST).and_then(|host| host.to_str().ok());
+        let Some(host) = header.or(head.uri.authority().map(Authority::as_str)) else {
+            return origin;
+        };
+        // Only the configured URL shows that a proxy which is not trusted terminates TLS.
+        let is_secure =
+            peer.is_secure() || (origin.starts_with("https:") && !peer.is_plaintext_behind_proxy());
+        format!("{}://{host}", if is_secure { "https" } else { "http" })
     }
 }
 

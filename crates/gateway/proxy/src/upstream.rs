@@ -2,6 +2,7 @@
 
 mod connection;
 mod probe;
+mod profile_file;
 mod response;
 
 use std::{
@@ -42,6 +43,7 @@ use crate::{
     telemetry::Metrics,
 };
 use connection::{Connector, TimedConnector};
+pub(crate) use response::element;
 
 /// Maximum size of a response that is buffered.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
@@ -126,7 +128,7 @@ impl Upstream {
             session_token: None,
         };
         let mut upstream = Self {
-            profile: config.kind.unwrap_or_default(),
+            profile: config.kind.unwrap_or(Profile::UNPROBED),
             region: config.region.clone().unwrap_or_else(|| DEFAULT_REGION.into()),
             scheme,
             authority,
@@ -137,6 +139,9 @@ impl Upstream {
             failure_log: LogThrottle::default(),
         };
         upstream.probe(config).await?;
+        if let Some(path) = &config.profile {
+            Box::pin(upstream.apply_profile(path)).await?;
+        }
         Ok(upstream)
     }
 
@@ -237,11 +242,13 @@ impl Upstream {
         self.accept(&request, response.map_err(|error| self.failed(&error))?).await
     }
 
-    /// Reads a response of the upstream into memory.
+    /// Reads a response of the upstream into memory. That of a real store must not be an object.
     pub(crate) async fn collect(&self, response: Response) -> Result<http::Response<Bytes>, Error> {
         let (head, body) = response.into_parts();
         match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
-            Ok(body) => Ok(http::Response::from_parts(head, body.to_bytes())),
+            Ok(body) => {
+                Ok(http::Response::from_parts(head, self.profile.repair_xml(body.to_bytes())))
+            }
             Err(error) => Err(self.failed(&*error)),
         }
     }

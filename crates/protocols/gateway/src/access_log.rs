@@ -38,6 +38,12 @@ pub struct Record {
     pub error: Option<String>,
     /// The time until the response's head was ready, in milliseconds.
     pub duration_ms: f64,
+    /// The bytes of the request's body that were read, including any `aws-chunked` framing.
+    #[serde(default)]
+    pub bytes_in: u64,
+    /// The bytes of the response's body that were passed to the connection.
+    #[serde(default)]
+    pub bytes_out: u64,
     /// The number of earlier records that could not be written since the previous line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_records: Option<u64>,

@@ -25,8 +25,8 @@
 //!
 //! # Differences from AWS
 //!
-//! - Keys with control characters are rejected, as are keys that the upstream's [`Profile`] does
-//!   not store under their own name.
+//! - Keys with control characters other than a tab or carriage return are rejected, as are keys
+//!   that the upstream's [`Profile`] does not store under their own name.
 //! - The gateway verifies checksums itself, because only some stores do. See [`multipart`].
 //! - Operations that [`Operation`] does not list are rejected with `NotImplemented`.
 
@@ -37,6 +37,7 @@ mod checksums;
 mod copy;
 pub mod cors;
 mod document;
+mod empty_listing;
 mod encryption;
 mod error;
 mod fields;
@@ -44,6 +45,7 @@ pub mod form;
 mod forward;
 mod garage;
 mod head;
+mod ignorable;
 mod ignored;
 pub mod kms;
 pub mod local;
@@ -53,6 +55,7 @@ pub mod notifications;
 mod null_versions;
 mod operation;
 mod permissions;
+pub mod probed;
 mod profile;
 pub mod purge;
 pub mod remnants;
@@ -71,6 +74,7 @@ pub use copy::StreamedCopy;
 pub use error::{ErrorResponse, encode_error, with_request_id};
 pub use forward::{Forward, UploadCheck};
 pub use head::{BucketRef, Head};
+pub use ignorable::IgnorableHeader;
 pub use operation::{BodyKind, Handling, Operation};
 pub(crate) use permissions::determined_keys;
 pub use profile::Profile;

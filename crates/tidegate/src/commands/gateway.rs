@@ -3,10 +3,12 @@
 mod adopt;
 mod delete;
 mod import;
+mod probe;
 
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
+    pin::{Pin, pin},
     process::ExitCode,
 };
 
@@ -17,15 +19,16 @@ use tidegate_cli::{
     commands::{
         GlobalOptions, output,
         report::UsageError,
-        upstream::{KEY_ID_VARIABLE, SECRET_VARIABLE, UpstreamKind, upstream_key},
+        shutdown_signal,
+        upstream::{IgnoredHeader, KEY_ID_VARIABLE, SECRET_VARIABLE, UpstreamKind, upstream_key},
     },
-    profile,
+    profile::{self, Profile},
 };
 use tidegate_gateway::{
     AccessLogTarget, ClusterConfig, Config, ListenerConfig, Server, TlsIdentity, UpstreamConfig,
 };
 use tidegate_net::{forwarded::HttpProxies, proxy_protocol::TrustedProxies};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Enough for every client connection, its upstream connection, and the rest of the process.
 const OPEN_FILES: u64 = 16_384;
@@ -33,6 +36,7 @@ const OPEN_FILES: u64 = 16_384;
 /// Arguments of `tidegate gateway`.
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub(crate) struct GatewayArgs {
     #[command(subcommand)]
     command: Option<GatewayCommand>,
@@ -58,6 +62,9 @@ pub(crate) struct GatewayArgs {
     /// Log policy denials, but forward the requests anyway
     #[arg(long, env = "TIDEGATE_GATEWAY_AUDIT_ONLY")]
     audit_only: bool,
+    /// Show a caller without `s3:ListAllMyBuckets` the buckets of its account that it can list
+    #[arg(long, env = "TIDEGATE_GATEWAY_LIST_ACCESSIBLE_BUCKETS")]
+    list_accessible_buckets: bool,
 }
 
 /// The arguments that `tidegate gateway` and `tidegate serve` share.
@@ -73,13 +80,13 @@ pub(super) struct SharedArgs {
         env = "TIDEGATE_GATEWAY_LISTEN",
         default_value = "127.0.0.1:7480"
     )]
-    listen: SocketAddr,
+    pub(super) listen: SocketAddr,
     /// Certificate chain for HTTPS, in PEM format; reloaded when it changes
     #[arg(long, value_name = "FILE", env = "TIDEGATE_GATEWAY_TLS_CERT", requires = "tls_key")]
-    tls_cert: Option<PathBuf>,
+    pub(super) tls_cert: Option<PathBuf>,
     /// Private key of the certificate, in PEM format
     #[arg(long, value_name = "FILE", env = "TIDEGATE_GATEWAY_TLS_KEY", requires = "tls_cert")]
-    tls_key: Option<PathBuf>,
+    pub(super) tls_key: Option<PathBuf>,
     /// Allow plain HTTP on an address other than loopback
     #[arg(long, env = "TIDEGATE_GATEWAY_ALLOW_HTTP")]
     allow_http: bool,
@@ -90,27 +97,36 @@ pub(super) struct SharedArgs {
         env = "TIDEGATE_GATEWAY_PROXY_PROTOCOL_FROM",
         value_delimiter = ','
     )]
-    proxy_protocol_from: Vec<String>,
+    pub(super) proxy_protocol_from: Vec<String>,
     /// HTTP proxies and their headers: x-forwarded=CIDR,... or forwarded=CIDR,...
     #[arg(
         long,
         value_name = "HEADERS=CIDR,...",
         env = "TIDEGATE_GATEWAY_TRUSTED_PROXIES",
-        requires = "url"
+        requires = "url",
+        value_parser = |text: &str| text.parse::<HttpProxies>().map(|_| text.to_owned())
     )]
-    trusted_proxies: Option<HttpProxies>,
+    pub(super) trusted_proxies: Option<String>,
     /// URL that clients use [default: from --listen]
     #[arg(long, env = "TIDEGATE_GATEWAY_URL")]
-    url: Option<Uri>,
+    pub(super) url: Option<Uri>,
     /// Host name whose subdomains are S3 buckets (repeatable)
     #[arg(long, value_name = "NAME", env = "TIDEGATE_GATEWAY_DOMAIN", value_delimiter = ',')]
-    domain: Vec<String>,
+    pub(super) domain: Vec<String>,
     /// The only region that S3 requests may be signed for [default: any]
     #[arg(long, value_name = "REGION", env = "TIDEGATE_GATEWAY_S3_REGION")]
     s3_region: Option<String>,
     /// Accept and ignore S3 ACLs such as public-read, instead of rejecting them
     #[arg(long, env = "TIDEGATE_GATEWAY_IGNORE_ACLS")]
     ignore_acls: bool,
+    /// Ignore these S3 headers where the store lacks them, instead of rejecting them (repeatable)
+    #[arg(
+        long,
+        value_name = "KIND",
+        value_delimiter = ',',
+        env = "TIDEGATE_GATEWAY_IGNORE_HEADER"
+    )]
+    ignore_header: Vec<IgnoredHeader>,
     /// Accept presigned S3 URLs and browser uploads with Signature Version 2
     #[arg(long, env = "TIDEGATE_GATEWAY_ALLOW_SIGNATURE_V2")]
     allow_signature_v2: bool,
@@ -161,6 +177,9 @@ struct UpstreamArgs {
     /// Kind of upstream; `other` is the strictest [default: detected]
     #[arg(long, value_name = "KIND", env = "TIDEGATE_GATEWAY_UPSTREAM_KIND")]
     upstream_kind: Option<UpstreamKind>,
+    /// Features of an unrecognized store, from `tidegate gateway probe`
+    #[arg(long, value_name = "FILE", env = "TIDEGATE_GATEWAY_UPSTREAM_PROFILE")]
+    upstream_profile: Option<PathBuf>,
     /// Region that the upstream expects [default: detected, or us-east-1]
     #[arg(long, value_name = "REGION", env = "TIDEGATE_GATEWAY_UPSTREAM_REGION")]
     upstream_region: Option<String>,
@@ -174,6 +193,7 @@ impl UpstreamArgs {
         Ok(UpstreamConfig {
             url: self.address.clone().ok_or("--upstream is required")?,
             kind: self.upstream_kind.map(Into::into),
+            profile: self.upstream_profile.clone(),
             region: self.upstream_region.clone(),
             ca: self.upstream_ca.clone(),
             key: upstream_key()?,
@@ -193,6 +213,8 @@ enum GatewayCommand {
         #[arg(long)]
         audit_only: bool,
     },
+    /// Test which features an unrecognized store has, and write its profile
+    Probe(Box<probe::ProbeArgs>),
     /// Assign buckets that already exist in the upstream to an account
     Adopt(Box<adopt::AdoptArgs>),
     /// Delete buckets of closed accounts from the upstream
@@ -210,25 +232,32 @@ pub(crate) async fn run(args: GatewayArgs, globals: &GlobalOptions) -> Result<Ex
             output::print(&format!("{policy}\n"))?;
             Ok(ExitCode::SUCCESS)
         }
+        Some(GatewayCommand::Probe(ref args)) => Box::pin(probe::run(args)).await,
         Some(GatewayCommand::Adopt(ref args)) => Box::pin(adopt::run(args, globals)).await,
         Some(GatewayCommand::Delete(ref args)) => Box::pin(delete::run(args, globals)).await,
         Some(GatewayCommand::Import(ref args)) => Box::pin(import::run(args, globals)).await,
-        None => Box::pin(serve(&args, globals)).await,
+        None => {
+            // Registered first, because SIGHUP would otherwise terminate a gateway that is starting.
+            let mut hangups = signal(SignalKind::hangup())?;
+            let (config, stop) = (config(&args, globals)?, pin!(shutdown_signal()));
+            Box::pin(serve(config, &args.shared, &mut hangups, stop)).await?;
+            Ok(ExitCode::SUCCESS)
+        }
     }
 }
 
 /// Rejects a mistyped variable, which would otherwise leave a restriction silently off.
-fn check_environment() -> Result<(), UsageError> {
-    let command = GatewayArgs::augment_args(clap::Command::new("gateway"));
+pub(super) fn check_environment(command: &clap::Command) -> Result<(), UsageError> {
+    let prefixes = ["TIDEGATE_GATEWAY_", "TIDEGATE_UPSTREAM_", "TIDEGATE_SERVE_"];
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
-        let is_ours =
-            ["TIDEGATE_GATEWAY_", "TIDEGATE_UPSTREAM_"].iter().any(|p| text.starts_with(p));
+        let is_ours = prefixes.iter().any(|p| text.starts_with(p));
         let is_known = [KEY_ID_VARIABLE, SECRET_VARIABLE].contains(&&*text)
             || command.get_arguments().any(|arg| arg.get_env() == Some(name.as_os_str()));
         if is_ours && !is_known && !is_service_link(&text) {
             return Err(UsageError(format!(
-                "unknown environment variable {text}; see `tidegate gateway --help`"
+                "unknown environment variable {text}; see `tidegate {} --help`",
+                command.get_name()
             )));
         }
     }
@@ -242,10 +271,14 @@ fn is_service_link(name: &str) -> bool {
 }
 
 fn cluster_config(globals: &GlobalOptions) -> Result<ClusterConfig, BoxError> {
-    let profile = profile::read(&globals.profile)?;
+    profile_config(&profile::read(&globals.profile)?, &globals.at)
+}
+
+/// Returns the connection to the nodes of `profile` that `at` selects.
+pub(super) fn profile_config(profile: &Profile, at: &str) -> Result<ClusterConfig, BoxError> {
     let credentials =
         profile.access_key().ok_or("the gateway needs a profile with an access key")?;
-    let members = profile::members(&profile, &globals.at)?;
+    let members = profile::members(profile, at)?;
     Ok(ClusterConfig { members, ca: profile.ca.clone(), credentials })
 }
 
@@ -265,7 +298,7 @@ pub(super) fn shared_config(args: &SharedArgs, cluster: ClusterConfig) -> Result
     let mut config = Config::new(cluster, args.upstream.config()?, listeners);
     config.trusted_proxies =
         TrustedProxies::parse(&args.proxy_protocol_from).map_err(UsageError)?;
-    config.http_proxies = args.trusted_proxies.clone().unwrap_or_default();
+    config.http_proxies = args.trusted_proxies.as_deref().unwrap_or_default().parse()?;
     if args.access_log != Path::new("-") {
         config.access_log = AccessLogTarget::File(args.access_log.clone());
     }
@@ -274,6 +307,7 @@ pub(super) fn shared_config(args: &SharedArgs, cluster: ClusterConfig) -> Result
         domains: args.domain.clone(),
         s3_region: args.s3_region.clone(),
         ignore_acls: args.ignore_acls,
+        ignored_headers: args.ignore_header.iter().map(Into::into).collect(),
         allow_signature_v2: args.allow_signature_v2,
         max_staleness: args.max_staleness.map(Into::into),
         admin_listen: args.admin_listen,
@@ -282,7 +316,7 @@ pub(super) fn shared_config(args: &SharedArgs, cluster: ClusterConfig) -> Result
 }
 
 fn config(args: &GatewayArgs, globals: &GlobalOptions) -> Result<Config, BoxError> {
-    check_environment()?;
+    check_environment(&GatewayArgs::augment_args(clap::Command::new("gateway")))?;
     if globals.consistency.0.is_some() {
         let message = "this command does not support --consistency; use --max-staleness";
         return Err(UsageError(message.to_owned()).into());
@@ -290,6 +324,7 @@ fn config(args: &GatewayArgs, globals: &GlobalOptions) -> Result<Config, BoxErro
     let mut config = shared_config(&args.shared, cluster_config(globals)?)?;
     config.upstream.account.clone_from(&args.upstream_account);
     config.audit_only = args.audit_only;
+    config.list_accessible_buckets = args.list_accessible_buckets;
     config.services.allow_http_subscriptions = args.allow_http_subscriptions;
     if args.enable_all_services {
         config.services.enable_all();
@@ -300,17 +335,21 @@ fn config(args: &GatewayArgs, globals: &GlobalOptions) -> Result<Config, BoxErro
     Ok(config)
 }
 
-/// Serves until SIGINT or SIGTERM.
-async fn serve(args: &GatewayArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    // Registered first, because SIGHUP would otherwise terminate a gateway that is starting.
-    let mut hangup = signal(SignalKind::hangup())?;
-    let config = config(args, globals)?;
+/// Serves until `stop` completes.
+pub(super) async fn serve(
+    config: Config,
+    args: &SharedArgs,
+    hangups: &mut Signal,
+    mut stop: Pin<&mut impl Future<Output = Result<(), BoxError>>>,
+) -> Result<(), BoxError> {
     if rlimit::increase_nofile_limit(OPEN_FILES).is_ok_and(|limit| limit < OPEN_FILES) {
         tracing::warn!("the limit on open files is below {OPEN_FILES}");
     }
-    let server = Server::start(config).await?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    let server = tokio::select! {
+        biased;
+        result = &mut stop => return result,
+        server = Server::start(config) => server?,
+    };
     let url = server.urls().join(" ");
     eprintln!("Listening on {url}");
     if let Some(url) = server.admin_url() {
@@ -328,19 +367,18 @@ async fn serve(args: &GatewayArgs, globals: &GlobalOptions) -> Result<ExitCode, 
                 if let Some(sentence) = server.unregistered_buckets().await {
                     eprintln!("{sentence}");
                 }
-                if args.shared.print_ready {
+                if args.print_ready {
                     output::print(&format!("ready {url}\n"))?;
                 }
             }
-            _ = hangup.recv() => {
+            _ = hangups.recv() => {
                 if let Err(error) = server.reload() {
                     tracing::error!(error = &error as &dyn std::error::Error, "failed to reload");
                 }
             }
-            _ = terminate.recv() => break,
-            _ = interrupt.recv() => break,
+            result = &mut stop => break result?,
         }
     }
-    server.shutdown(*args.shared.shutdown_delay, *args.shared.shutdown_timeout).await;
-    Ok(ExitCode::SUCCESS)
+    server.shutdown(*args.shutdown_delay, *args.shutdown_timeout).await;
+    Ok(())
 }

@@ -23,7 +23,7 @@ use tidegate_gateway::{
     AccessLogTarget, ClusterConfig, Config, ListenerConfig, RecordSink, Server, StackCopier,
     TlsIdentity, UpstreamConfig, required_policy,
 };
-use tidegate_gateway_protocol::s3::Profile as UpstreamKind;
+use tidegate_gateway_protocol::s3::{IgnorableHeader, Profile as UpstreamKind};
 use tidegate_mock_protocol::{
     role_aliases::{Instance, RoleAlias},
     services::Services,
@@ -57,6 +57,7 @@ pub(crate) struct GatewayOptions {
     pub(crate) domains: Vec<String>,
     pub(crate) audit_only: bool,
     pub(crate) ignore_acls: bool,
+    pub(crate) ignored_headers: Vec<IgnorableHeader>,
     pub(crate) allow_signature_v2: bool,
 }
 
@@ -169,6 +170,7 @@ impl DevGateways {
             sam_python: Some(crate::python::interpreter()),
             audit_only: self.options.audit_only,
             ignore_acls: self.options.ignore_acls,
+            ignored_headers: self.options.ignored_headers.clone(),
             allow_signature_v2: self.options.allow_signature_v2,
             access_log: AccessLogTarget::Sink(sink),
             ..Config::new(cluster, self.options.upstream.clone(), listeners)

@@ -2,7 +2,7 @@
 
 use tidegate_gateway_protocol::s3::{Operation, Profile};
 
-use crate::{namespace::Namespace, state::Gateway};
+use crate::{Config, namespace::Namespace, state::Gateway};
 
 pub(super) fn sentences(gateway: &Gateway) -> Vec<String> {
     let (config, upstream) = (&gateway.config, &gateway.upstream);
@@ -22,12 +22,7 @@ pub(super) fn sentences(gateway: &Gateway) -> Vec<String> {
             services.unreviewed().join(", ")
         ));
     }
-    let kind = match upstream.profile {
-        Profile::Conservative => "an unrecognized store, so the strictest profile applies",
-        profile => profile.name(),
-    };
-    let (host, region) = (upstream.s3().host, &upstream.region);
-    sentences.push(format!("The upstream at {host} is {kind} (S3 region {region})."));
+    describe_upstream(gateway, &mut sentences);
 
     let verb = if config.audit_only { "evaluated" } else { "enforced" };
     let supported = Operation::ALL.iter().filter(|known| upstream.profile.supports(**known));
@@ -55,9 +50,7 @@ pub(super) fn sentences(gateway: &Gateway) -> Vec<String> {
             "A change of a policy or key applies once it has reached the gateway's node.".into()
         }
     });
-    if config.ignore_acls {
-        sentences.push("ACLs are accepted and ignored: `public-read` makes nothing public.".into());
-    }
+    sentences.extend(ignored_headers(config));
     if config.s3_region.is_none() {
         sentences.push(
             "S3 accepts signatures for any region, so clients choose aws:RequestedRegion.".into(),
@@ -70,4 +63,27 @@ pub(super) fn sentences(gateway: &Gateway) -> Vec<String> {
             .into(),
     );
     sentences
+}
+
+fn ignored_headers(config: &Config) -> impl Iterator<Item = String> {
+    let acls = "ACLs are accepted and ignored: `public-read` makes nothing public.";
+    let others = config.ignored_headers.iter().map(|header| {
+        let (name, consequence) = (header.name(), header.consequence());
+        format!("WARNING: --ignore-header {name}: where the store lacks it, {consequence}.")
+    });
+    config.ignore_acls.then(|| acls.to_owned()).into_iter().chain(others)
+}
+
+fn describe_upstream(gateway: &Gateway, sentences: &mut Vec<String>) {
+    let (config, upstream) = (&gateway.config, &gateway.upstream);
+    let kind = match upstream.profile {
+        Profile::UNPROBED => "an unrecognized store, so the strictest profile applies",
+        Profile::Conservative(_) => "an unrecognized store, with the features in its profile file",
+        profile => profile.name(),
+    };
+    let (host, region) = (upstream.s3().host, &upstream.region);
+    sentences.push(format!("The upstream at {host} is {kind} (S3 region {region})."));
+    if config.upstream.profile.is_some() && !upstream.profile.is_unrecognized() {
+        sentences.push(format!("--upstream-profile is ignored: {kind} has a built-in profile."));
+    }
 }

@@ -1,5 +1,8 @@
-//! Prometheus metrics. A client cannot choose the value of any label.
+//! Prometheus metrics. Every label has a bounded number of values.
 
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text::encode},
     metrics::{
@@ -14,6 +17,14 @@ use tidegate_gateway_protocol::access_log::{Outcome, Record};
 use tidegate_mock_protocol::services::Services;
 use tidegate_net::{telemetry::metrics::CertificateLabel, tls::ReloadStatus};
 
+/// The most accounts with their own series. Those that appear later share the label `other`.
+const ACCOUNTS_MAX: usize = 1_000;
+
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+struct AccountLabel {
+    account: String,
+}
+
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct RequestLabels {
     service: &'static str,
@@ -26,6 +37,10 @@ pub(crate) struct Metrics {
     registry: Registry,
     requests: Family<RequestLabels, Counter>,
     request_duration: Histogram,
+    received_bytes: Family<AccountLabel, Counter>,
+    sent_bytes: Family<AccountLabel, Counter>,
+    /// The accounts that have their own series. `None` stands for clients without a signer.
+    accounts: Mutex<BTreeMap<Option<u64>, AccountLabel>>,
     pub(crate) decision_duration: Histogram,
     pub(crate) upstream_duration: Histogram,
     pub(crate) node_failures: Counter,
@@ -58,6 +73,9 @@ impl Metrics {
         let metrics = Self {
             requests: add(r, "requests", "Requests by service, outcome and HTTP status"),
             request_duration: add_duration(r, "request_seconds", "Time until a response starts"),
+            received_bytes: add(r, "received_bytes", "Request body bytes by signer's account"),
+            sent_bytes: add(r, "sent_bytes", "Response body bytes by signer's account"),
+            accounts: Mutex::default(),
             decision_duration: add_duration(r, "decision_seconds", "Time to obtain a decision"),
             upstream_duration: add_duration(r, "upstream_seconds", "Time the upstream takes"),
             node_failures: add(r, "node_failures", "Calls that a node could not answer"),
@@ -101,11 +119,46 @@ impl Metrics {
         self.request_duration.observe(record.duration_ms / 1000.0);
     }
 
+    /// Counts the bytes of a request for the `account` of its verified signer.
+    pub(crate) fn count_bytes(&self, account: Option<u64>, record: &Record) {
+        let mut accounts = self.accounts.lock();
+        let is_named =
+            account.is_none() || accounts.len() < ACCOUNTS_MAX || accounts.contains_key(&account);
+        let other;
+        let label = if is_named {
+            &*accounts.entry(account).or_insert_with(|| AccountLabel {
+                account: account.map_or("none".into(), |id| format!("{id:012}")),
+            })
+        } else {
+            other = AccountLabel { account: "other".into() };
+            &other
+        };
+        self.received_bytes.get_or_create(label).inc_by(record.bytes_in);
+        self.sent_bytes.get_or_create(label).inc_by(record.bytes_out);
+    }
+
     /// Returns all metrics in Prometheus's text format.
     pub(crate) fn encode(&self) -> String {
         let mut text = String::new();
         // Writing to a string cannot fail.
         let _ = encode(&mut text, &self.registry);
         text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn further_accounts_share_a_series() {
+        let (metrics, record) = (Metrics::new(), Record { bytes_out: 1, ..Record::default() });
+        for account in (0..ACCOUNTS_MAX as u64 + 5).chain([0]) {
+            metrics.count_bytes(Some(account), &record);
+        }
+        let text = metrics.encode();
+        assert_eq!(text.matches("sent_bytes_total{").count(), ACCOUNTS_MAX + 1);
+        assert!(text.contains("sent_bytes_total{account=\"other\"} 5\n"));
+        assert!(text.contains("sent_bytes_total{account=\"000000000000\"} 2\n"));
     }
 }

@@ -45,7 +45,7 @@ pub(super) fn check_headers(head: &Head) -> Result<(), Error> {
     let is_ignored = match profile {
         Profile::Moto | Profile::Rclone => has_key || has_source_key,
         // Objects that the store has already encrypted remain readable.
-        Profile::Conservative => has_key && !head.operation.is_read(),
+        Profile::Conservative(_) => has_key && !head.operation.is_read(),
         _ => false,
     };
     if is_ignored { Err(profile.unsupported("A customer-provided key")) } else { Ok(()) }
@@ -85,7 +85,7 @@ pub(super) fn check_configuration(profile: Profile, root: &Element) -> Result<()
     check_algorithm(profile, algorithm)
 }
 
-fn check_algorithm(profile: Profile, algorithm: &str) -> Result<(), Error> {
+pub(super) fn check_algorithm(profile: Profile, algorithm: &str) -> Result<(), Error> {
     use Profile::{Minio, Moto, SeaweedFs};
     let is_applied = match algorithm {
         "AES256" | "aws:kms" => matches!(profile, Moto | SeaweedFs | Minio),

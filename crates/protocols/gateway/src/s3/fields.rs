@@ -136,8 +136,12 @@ pub(super) fn parameter_value(profile: Profile, name: &str, value: &str) -> Resu
         "versionId" => profile.check_version(value)?,
         "uploadId" => profile.check_upload_id(value)?,
         "version-id-marker" | "upload-id-marker" if !value.is_empty() => check_id(name, value)?,
+        // Such a listing is not forwarded.
+        "prefix" if profile.excludes_prefix(value) => {}
         "prefix" | "start-after" | "key-marker" => profile.check_prefix(value)?,
         "marker" => profile.check_marker(value)?,
+        // It is checked with the other markers.
+        "continuation-token" if profile.uses_keys_as_tokens() => {}
         _ if value.chars().any(|c| c.is_ascii_control()) => return Err(invalid_value(name, value)),
         _ => {}
     }
@@ -334,7 +338,6 @@ pub(super) fn header_value(
             if tags.is_empty() {
                 return Ok(None);
             }
-            profile.require(Feature::Tagging, name)?;
             check_tags(&tags)?;
             return Ok(Some(encode_query(&tags)));
         }

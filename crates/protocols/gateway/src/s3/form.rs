@@ -102,7 +102,8 @@ impl Reader {
         let mut headers = headers(&fields)?;
         headers.extend(head.headers.get(HOST).map(|host| (HOST, host.clone())));
         head.headers = headers;
-        Ok(Upload { head, signature, file, reply: Reply::new(&fields, bucket, key) })
+        let reply = Reply::new(&fields, bucket, key, target.to_owned());
+        Ok(Upload { head, signature, file, reply })
     }
 }
 

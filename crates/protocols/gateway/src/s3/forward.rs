@@ -126,7 +126,8 @@ impl Forward {
     }
 
     /// Keeps a copy from inheriting properties that no condition has been checked against: the
-    /// storage class on `MinIO`, and also the tags on an unrecognized store.
+    /// storage class on `MinIO`, and also the tags on an unrecognized store that cannot look
+    /// them up.
     pub fn pin_copy_defaults(&mut self) {
         let Head { operation: Operation::CopyObject, profile, headers, .. } = &mut self.head else {
             return;
@@ -134,7 +135,7 @@ impl Forward {
         if profile.may_be_minio() {
             headers.entry("x-amz-storage-class".into()).or_insert_with(|| "STANDARD".into());
         }
-        if *profile == Profile::Conservative {
+        if profile.is_unrecognized() && !profile.has(Feature::Tagging) {
             headers.insert("x-amz-tagging-directive".into(), "REPLACE".into());
         }
     }
@@ -207,11 +208,30 @@ impl Forward {
             operation == Operation::ListBuckets
                 || self.lists_owners()
                 || !self.denied_objects.is_empty()
+                || self.has_unescaped_keys()
                 || (operation.lists_objects() && !self.head.profile.confines_listings())
         } else {
             status == StatusCode::NOT_FOUND
                 && (self.hides_missing_key || self.missing_configuration().is_some())
         }
+    }
+
+    /// Returns whether a successful response can need [`Profile::repair_xml`].
+    fn has_unescaped_keys(&self) -> bool {
+        let Head { profile, operation, .. } = self.head;
+        let is_plain = operation.lists_objects() && self.head.value("encoding-type").is_none();
+        profile == Profile::Garage && (is_plain || operation == Operation::DeleteObjects)
+    }
+
+    /// Returns whether a bucket has the prefix of `ListBuckets`, and follows its token.
+    pub fn requests_bucket(&self, name: &str) -> bool {
+        let value = |parameter| self.head.value(parameter).unwrap_or_default();
+        name > value("continuation-token") && name.starts_with(value("prefix"))
+    }
+
+    /// Returns the most buckets in a page of `ListBuckets`.
+    pub fn bucket_limit(&self) -> usize {
+        self.head.value("max-buckets").and_then(|n| n.parse().ok()).unwrap_or(usize::MAX)
     }
 
     /// Returns the error code for a missing configuration, which Garage omits and Terraform needs.
@@ -291,19 +311,16 @@ impl Forward {
     ) -> Option<Bytes> {
         let listing = Element::parse(body, "ListAllMyBucketsResult")?;
         let prefix = self.head.value("prefix");
-        let after = self.head.value("continuation-token").unwrap_or_default();
-        let limit = self.head.value("max-buckets").and_then(|n| n.parse().ok());
         let mut buckets: Vec<_> = listing
             .all("Buckets")
             .flat_map(|buckets| buckets.all("Bucket"))
             .filter_map(|bucket| Some((bucket.field("Name")?, bucket.field("CreationDate"))))
-            .filter(|(name, _)| *name > after && name.starts_with(prefix.unwrap_or_default()))
-            .filter(|(name, _)| owns(name))
+            .filter(|(name, _)| self.requests_bucket(name) && owns(name))
             .collect();
         buckets.sort_unstable();
         buckets.dedup_by_key(|(name, _)| *name);
         let total = buckets.len();
-        buckets.truncate(limit.unwrap_or(total));
+        buckets.truncate(self.bucket_limit());
         let token = buckets.last().map(|(name, _)| *name).filter(|_| buckets.len() < total);
 
         let children = buckets.iter().map(|(name, created)| {

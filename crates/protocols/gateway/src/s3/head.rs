@@ -6,6 +6,7 @@ use super::{
     encryption,
     error::{bad_request, invalid_argument, not_implemented},
     fields::{self, Treatment},
+    ignorable::IgnorableHeader,
     ignored,
     operation::{BodyKind, Operation, Target, browser_upload},
     profile::Profile,
@@ -50,6 +51,17 @@ impl Head {
     /// `domains` are the gateway's host names, without ports. A request to a subdomain of one is
     /// virtual-hosted, and any other request is path-style.
     pub fn parse(parts: &Parts, domains: &[String], profile: Profile) -> Result<Self, Error> {
+        Self::parse_ignoring(parts, domains, profile, &[])
+    }
+
+    /// Like [`Self::parse`], but drops the `ignored` headers where the upstream would not apply
+    /// them.
+    pub fn parse_ignoring(
+        parts: &Parts,
+        domains: &[String],
+        profile: Profile,
+        ignored: &[IgnorableHeader],
+    ) -> Result<Self, Error> {
         let (query, mut headers) = read_fields(parts)?;
         let (bucket, key) = uri::parse_target(parts, domains)?;
         let source = take_copy_source(&mut headers)?;
@@ -80,7 +92,7 @@ impl Head {
         head.check_names(query.contains_key("versionId"))?;
         head.add_parameters(query)?;
         head.confine_markers()?;
-        head.add_headers(headers)?;
+        head.add_headers(headers, ignored)?;
         head.check_lock()?;
         encryption::check_headers(&head)?;
         profile.require(operation.definition().feature, operation.name())?;
@@ -175,11 +187,12 @@ impl Head {
             matches!(self.operation, Operation::PutObjectLegalHold | Operation::PutObjectRetention)
                 || self.headers.keys().any(|name| name.starts_with("x-amz-object-lock-"));
         let is_marker = self.key().is_some_and(|key| key.ends_with('/'));
-        if locks && is_marker && matches!(self.profile, Profile::Minio | Profile::SeaweedFs) {
+        let may_be = |profile| self.profile == profile || self.profile.is_unrecognized();
+        if locks && is_marker && (may_be(Profile::Minio) || may_be(Profile::SeaweedFs)) {
             return Err(self.profile.unsupported("Object Lock for a key that ends with a slash"));
         }
-        if locks && self.profile == Profile::Moto {
-            if self.operation == Operation::CreateMultipartUpload {
+        if locks && may_be(Profile::Moto) {
+            if self.profile == Profile::Moto && self.operation == Operation::CreateMultipartUpload {
                 return Err(self.profile.unsupported("Object Lock for a multipart upload"));
             }
             let has = |name: &str| self.headers.contains_key(name);
@@ -188,9 +201,9 @@ impl Head {
             }
         }
         let is_null_version = self.value("versionId") == Some("null");
-        if locks && self.profile == Profile::SeaweedFs && is_null_version {
+        if locks && may_be(Profile::SeaweedFs) && is_null_version {
             return Err(not_implemented(
-                "SeaweedFS cannot lock the version ID null; omit it to lock the current version",
+                "The store cannot lock the version ID null; omit it to lock the current version",
             ));
         }
         Ok(())
@@ -198,6 +211,7 @@ impl Head {
 
     fn add_parameters(&mut self, query: Fields) -> Result<(), Error> {
         let (operation, selector) = (self.operation, self.operation.definition().selector);
+        let is_empty = query.get("prefix").is_some_and(|text| self.profile.excludes_prefix(text));
         for (name, value) in query {
             if !fields::accepts_parameter(operation, &name) {
                 if ignored::is_ignored(operation, &name) {
@@ -212,7 +226,9 @@ impl Head {
                     not_implemented(format!("The gateway does not support {name:?} in the query"))
                 });
             }
-            if value.is_empty() && fields::has_default(&name) {
+            // A position has no effect on an empty listing, and is as invalid as its prefix.
+            let is_position = matches!(name.as_str(), "key-marker" | "marker" | "start-after");
+            if (value.is_empty() && fields::has_default(&name)) || (is_empty && is_position) {
                 continue;
             }
             let mut value = fields::parameter_value(self.profile, &name, &value)?;
@@ -263,8 +279,8 @@ impl Head {
         if name == "key-marker" {
             rest
         } else if rest.is_empty() && prefix.ends_with('/') {
-            // It would list the parent directory. A space is the lowest character of a valid key.
-            " "
+            // It would list the parent directory. A tab is the lowest character of a valid key.
+            "\t"
         } else if self.value("delimiter") == Some("/") {
             // It would list the contents of a common prefix.
             rest.split_inclusive('/').next().unwrap_or(rest)
@@ -273,20 +289,31 @@ impl Head {
         }
     }
 
-    fn add_headers(&mut self, headers: Vec<(String, String)>) -> Result<(), Error> {
+    fn add_headers(
+        &mut self,
+        headers: Vec<(String, String)>,
+        ignored: &[IgnorableHeader],
+    ) -> Result<(), Error> {
         let mut seen = Fields::new();
         for (name, value) in headers {
-            let destination = match fields::header_treatment(self.operation, &name) {
-                Treatment::Forward => &mut self.headers,
-                Treatment::Retain => &mut self.retained,
+            let is_forwarded = match fields::header_treatment(self.operation, &name) {
+                Treatment::Forward => true,
+                Treatment::Retain => false,
                 Treatment::Ignore => continue,
                 Treatment::Reject => return Err(fields::rejected_header(self.operation, &name)),
             };
             uri::insert_once(&mut seen, &name, String::new())?;
-            if let Some(value) = fields::header_value(self.profile, self.operation, &name, &value)?
-            {
-                destination.insert(name, value);
+            let value = fields::header_value(self.profile, self.operation, &name, &value)?;
+            let Some(value) = value else { continue };
+            match IgnorableHeader::find(self, &name, &value) {
+                Some(kind) if ignored.contains(&kind) => continue,
+                Some(kind) => {
+                    let subject = format!("The header {name} of {}", self.operation.name());
+                    return Err(kind.rejection(self.profile, &subject));
+                }
+                None => {}
             }
+            if is_forwarded { &mut self.headers } else { &mut self.retained }.insert(name, value);
         }
         Ok(())
     }

@@ -1,13 +1,16 @@
 //! The operations and names that are safe to forward to each kind of upstream.
 //!
-//! The profiles record the results of `testdata/s3/probe.py` for the versions named below.
+//! The profiles record the results of `tidegate gateway probe` and `testdata/s3/probe.py` for the
+//! versions named below.
 
+use bytes::Bytes;
 use tidegate_base::xml;
 
 use super::{
     error::{bad_request, invalid_argument, no_such_upload, not_implemented},
     garage, minio,
     operation::{Feature, Operation},
+    probed::{Capabilities, Capability},
     uri::is_bucket_name,
 };
 use crate::Error;
@@ -18,12 +21,11 @@ const ID_BYTES_MAX: usize = 1024;
 pub(super) const MARKER_PREFIX: &str = "tidegate-store-";
 
 /// A kind of upstream.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Profile {
     /// An unknown store. It has the restrictions of all other profiles, and its listings are
-    /// checked against the requested prefix.
-    #[default]
-    Conservative,
+    /// checked against the requested prefix. A probe can add the features of [`Capability`].
+    Conservative(Capabilities),
     /// moto 5.2.7.
     Moto,
     /// Garage 2.2.0.
@@ -37,14 +39,16 @@ pub enum Profile {
 }
 
 impl Profile {
-    /// All profiles.
+    /// An unknown store that has not been probed.
+    pub const UNPROBED: Self = Self::Conservative(Capabilities::NONE);
+    /// All built-in profiles.
     pub const ALL: [Self; 6] =
-        [Self::Conservative, Self::Moto, Self::Garage, Self::SeaweedFs, Self::Minio, Self::Rclone];
+        [Self::UNPROBED, Self::Moto, Self::Garage, Self::SeaweedFs, Self::Minio, Self::Rclone];
 
     /// Returns the name for use in settings and messages.
     pub fn name(self) -> &'static str {
         match self {
-            Self::Conservative => "conservative",
+            Self::Conservative(_) => "conservative",
             Self::Moto => "moto",
             Self::Garage => "garage",
             Self::SeaweedFs => "seaweedfs",
@@ -67,6 +71,19 @@ impl Profile {
 
     pub(super) fn has(self, feature: Feature) -> bool {
         use Profile::{Garage, Minio, Moto, SeaweedFs};
+        if let Self::Conservative(seen) = self {
+            return match feature {
+                Feature::Local | Feature::Core => true,
+                Feature::Versioning | Feature::VersionListing => seen.has_versioning(),
+                Feature::Lifecycle | Feature::Expiry => seen.has(Capability::Lifecycle),
+                Feature::Tagging => seen.has(Capability::Tags),
+                Feature::Lock | Feature::ReadRetention => {
+                    seen.has(Capability::ObjectLock) && seen.has_versioning()
+                }
+                Feature::PartCopy => seen.has(Capability::PartCopy),
+                _ => false,
+            };
+        }
         match feature {
             Feature::Local | Feature::Core => true,
             Feature::PartCopy | Feature::Lifecycle | Feature::VersionListing => {
@@ -95,12 +112,21 @@ impl Profile {
         not_implemented(format!("{name} is not supported in front of {}", self.description()))
     }
 
+    /// Returns whether the store is unrecognized, whether or not it has been probed.
+    pub fn is_unrecognized(self) -> bool {
+        matches!(self, Self::Conservative(_))
+    }
+
+    fn was_seen(self, capability: Capability) -> bool {
+        matches!(self, Self::Conservative(seen) if seen.has(capability))
+    }
+
     pub(super) fn may_be_minio(self) -> bool {
-        matches!(self, Self::Conservative | Self::Minio)
+        matches!(self, Self::Conservative(_) | Self::Minio)
     }
 
     fn description(self) -> &'static str {
-        if self == Self::Conservative { "an unrecognized store" } else { self.name() }
+        if self.is_unrecognized() { "an unrecognized store" } else { self.name() }
     }
 
     /// Returns whether the upstream rejects an upload ID that it did not issue for the key.
@@ -110,7 +136,7 @@ impl Profile {
     pub(super) fn verifies_upload_id(self, operation: Operation) -> bool {
         use Operation::{CompleteMultipartUpload, UploadPartCopy};
         match self {
-            Self::Conservative | Self::Moto => false,
+            Self::Conservative(_) | Self::Moto => false,
             Self::SeaweedFs => !matches!(operation, UploadPartCopy | CompleteMultipartUpload),
             Self::Garage | Self::Minio | Self::Rclone => true,
         }
@@ -139,12 +165,12 @@ impl Profile {
     /// Garage ends a listing at the first key that lacks the prefix. An empty page would show that
     /// there is a key between the token and the prefix, and a binary search would find its name.
     pub(super) fn check_token(self, token: &str, prefix: &str) -> Result<(), Error> {
-        if token.is_empty() || !matches!(self, Self::Conservative | Self::Garage) {
+        if token.is_empty() || !matches!(self, Self::Conservative(_) | Self::Garage) {
             return Ok(());
         }
         match garage::token_key(token) {
             Some(key) if key.as_str() >= prefix => Ok(()),
-            None if self == Self::Conservative => Ok(()),
+            None if self.is_unrecognized() => Ok(()),
             _ => Err(invalid_argument("Invalid continuation-token specified")),
         }
     }
@@ -152,7 +178,7 @@ impl Profile {
     /// Returns whether the upstream is told the checksum algorithm of a multipart upload. An
     /// unrecognized store could then require each part's checksum, but may not read trailers.
     pub(super) fn accepts_multipart_checksums(self) -> bool {
-        !matches!(self, Self::Conservative | Self::Rclone)
+        !matches!(self, Self::Conservative(_) | Self::Rclone)
     }
 
     /// Returns whether the upstream stores a checksum that arrives in a trailer.
@@ -177,16 +203,17 @@ impl Profile {
                     operation == CopyObject
                         || (name == "if-match" && operation == CompleteMultipartUpload)
                 }
-                Conservative | Garage | Rclone => true,
+                Conservative(seen) => !seen.enforces(operation, name),
+                Garage | Rclone => true,
             },
             "delimiter" => self == Rclone && value != "/",
             // They return a full page, or one key in the case of Garage.
             "max-keys" if value == "0" => matches!(
                 (self, operation),
-                (Conservative | Garage | Rclone, _) | (SeaweedFs, ListObjectVersions)
+                (Conservative(_) | Garage | Rclone, _) | (SeaweedFs, ListObjectVersions)
             ),
             "x-amz-metadata-directive" => self == Rclone,
-            "x-amz-server-side-encryption-customer-algorithm" => self == Conservative,
+            "x-amz-server-side-encryption-customer-algorithm" => self.is_unrecognized(),
             "x-amz-storage-class" => matches!(self, Garage | Rclone) && value != "STANDARD",
             "x-amz-website-redirect-location" => matches!(self, Minio | SeaweedFs),
             _ => false,
@@ -203,9 +230,18 @@ impl Profile {
         }
     }
 
+    /// Escapes the carriage returns in the upstream's XML. Garage writes them literally, so a parser
+    /// would read line feeds, and get the name of another object.
+    pub fn repair_xml(self, body: Bytes) -> Bytes {
+        if self != Self::Garage || !body.contains(&b'\r') {
+            return body;
+        }
+        body.split(|byte| *byte == b'\r').collect::<Vec<_>>().join(b"&#13;".as_slice()).into()
+    }
+
     /// Returns whether the upstream reads a form-encoded object as request parameters.
     pub(super) fn parses_forms(self) -> bool {
-        matches!(self, Self::Conservative | Self::Moto)
+        matches!(self, Self::Conservative(_) | Self::Moto)
     }
 
     /// Returns whether a continuation token is a plain key, which can override the prefix.
@@ -215,7 +251,7 @@ impl Profile {
 
     /// Returns whether a listing stays within its prefix, regardless of the marker.
     pub(super) fn confines_listings(self) -> bool {
-        !matches!(self, Self::Conservative | Self::SeaweedFs)
+        !matches!(self, Self::Conservative(_) | Self::SeaweedFs)
     }
 
     pub(super) fn check_bucket(self, name: &str) -> Result<(), Error> {
@@ -223,11 +259,11 @@ impl Profile {
         let is_reserved = match name {
             "v20180820" => true,
             _ if is_marker(name) => true,
-            "latest" | "favicon.ico" => matches!(self, Self::Conservative | Self::Moto),
-            _ if name.starts_with("moto-api") => matches!(self, Self::Conservative | Self::Moto),
+            "latest" | "favicon.ico" => matches!(self, Self::Conservative(_) | Self::Moto),
+            _ if name.starts_with("moto-api") => matches!(self, Self::Conservative(_) | Self::Moto),
             "minio" | "crossdomain.xml" => self.may_be_minio(),
             "status" | "healthz" | "buckets" | "get-table" | "namespaces" | "tables" | "tag" => {
-                matches!(self, Self::Conservative | Self::SeaweedFs)
+                matches!(self, Self::Conservative(_) | Self::SeaweedFs)
             }
             _ => false,
         };
@@ -255,7 +291,9 @@ impl Profile {
         if key.bytes().all(|b| b == b'/') {
             return Err(self.unsafe_key(key, "no name"));
         }
-        if key.ends_with('/') && matches!(self, Self::Conservative | Self::SeaweedFs | Self::Rclone)
+        if key.ends_with('/')
+            && matches!(self, Self::Conservative(_) | Self::SeaweedFs | Self::Rclone)
+            && !self.was_seen(Capability::DirectoryMarkers)
         {
             return Err(self.unsafe_key(key, "a trailing slash"));
         }
@@ -268,27 +306,39 @@ impl Profile {
             return Err(bad_request("KeyTooLongError", "Your key is too long"));
         }
         let resolves_paths = !matches!(self, Self::Moto | Self::Garage);
-        let has_filer_layout = matches!(self, Self::Conservative | Self::SeaweedFs);
+        let has_filer_layout = matches!(self, Self::Conservative(_) | Self::SeaweedFs);
         // Parts and old versions are files that an ordinary key could address.
         let is_internal = |segment: &str| segment == ".uploads" || segment.ends_with(".versions");
-        let problem = if key.chars().any(|c| c.is_ascii_control() || !xml::is_char(c)) {
+        // The other stores keep tabs and carriage returns. They must not disguise a segment,
+        // because MinIO trims them when it looks for `..`.
+        let is_tested = !matches!(self, Self::Conservative(_) | Self::Rclone);
+        let is_kept = |c: char| is_tested && matches!(c, '\t' | '\r');
+        let stripped = key.contains(is_kept).then(|| key.replace(is_kept, ""));
+        let path = stripped.as_deref().unwrap_or(key);
+        let problem = if path.chars().any(|c| c.is_ascii_control() || !xml::is_char(c)) {
             "a control character"
-        } else if self != Self::Moto && key.starts_with('/') {
+        } else if self != Self::Moto && path.starts_with('/') {
             "a leading slash"
-        } else if resolves_paths && key.contains("//") {
+        } else if resolves_paths && path.contains("//") {
             "consecutive slashes"
-        } else if resolves_paths && key.split('/').any(|segment| matches!(segment, "." | "..")) {
+        } else if resolves_paths && path.split('/').any(|segment| matches!(segment, "." | "..")) {
             "a dot segment"
-        } else if has_filer_layout && key.contains('\\') {
+        } else if has_filer_layout && path.contains('\\') {
             "a backslash"
-        } else if (has_filer_layout && key.split('/').any(is_internal))
-            || (self.may_be_minio() && key.split('/').any(minio::is_reserved_segment))
+        } else if (has_filer_layout && path.split('/').any(is_internal))
+            || (self.may_be_minio() && path.split('/').any(minio::is_reserved_segment))
         {
             "a reserved segment"
         } else {
             return Ok(());
         };
         Err(self.unsafe_key(key, problem))
+    }
+
+    /// Returns whether no valid key starts with `prefix`. That is not so for every invalid prefix:
+    /// `.` is the start of `.profile`.
+    pub(super) fn excludes_prefix(self, prefix: &str) -> bool {
+        self.check_prefix(prefix).is_err() && self.check_prefix(&format!("{prefix}x")).is_err()
     }
 
     /// Checks the position at which a listing continues. For a versioned object, `SeaweedFS`
@@ -307,7 +357,8 @@ impl Profile {
 
     pub(super) fn check_version(self, version: &str) -> Result<(), Error> {
         check_id("version ID", version)?;
-        if self == Self::Minio && !minio::is_version_id(version) {
+        let has_uuids = self == Self::Minio || self.was_seen(Capability::UuidVersioning);
+        if has_uuids && !minio::is_version_id(version) {
             return Err(invalid_argument("Invalid version ID specified"));
         }
         // A store without versioning can ignore the ID and act on the current object.

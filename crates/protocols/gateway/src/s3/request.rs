@@ -42,7 +42,8 @@ pub enum Outcome {
         /// The bucket policy or XML configuration. It is empty if the operation has no body.
         body: Bytes,
     },
-    /// Respond with status 200 and this XML body: every key of `DeleteObjects` has failed.
+    /// Respond with status 200 and this XML body: every key of `DeleteObjects` has failed, or no
+    /// key can have the prefix of a listing.
     Respond(Bytes),
     /// Ask the upstream whether the upload ID belongs to the key.
     CheckUpload(UploadCheck),
@@ -120,6 +121,9 @@ impl Request {
         }
         if self.head.operation.handling() == Handling::Local {
             return Outcome::Local { head: self.head, body: self.document.to_bytes() };
+        }
+        if self.head.lists_nothing() {
+            return Outcome::Respond(self.head.empty_listing());
         }
         let mut denied_objects = self.invalid_objects;
         if let Document::Xml(root) = &mut self.document

@@ -25,6 +25,10 @@ pub(super) struct CopySource {
 impl CopySource {
     pub(super) fn parse(value: &str) -> Result<Self, Error> {
         let invalid = || invalid_argument("The copy source must be bucket/key[?versionId=id]");
+        // A signature does not tell an unencoded tab from a space.
+        if value.contains('\t') {
+            return Err(invalid());
+        }
         let (path, query) = value.split_once('?').unwrap_or((value, ""));
         let mut query = parse_query(query)?;
         let version = query.remove("versionId");
@@ -38,7 +42,7 @@ impl CopySource {
     }
 
     pub(super) fn encode(&self) -> String {
-        let path = format!("{}/{}", self.bucket, utf8_percent_encode(&self.key, PATH));
+        let path = format!("{}/{}", self.bucket, encode_key(&self.key));
         match &self.version {
             Some(version) => format!("{path}?versionId={version}"),
             None => path,
@@ -77,6 +81,10 @@ pub(super) fn encode_query(fields: &Fields) -> String {
     let pairs: Vec<_> =
         fields.iter().map(|(k, v)| format!("{}={}", encode(k), encode(v))).collect();
     pairs.join("&")
+}
+
+pub(super) fn encode_key(key: &str) -> String {
+    utf8_percent_encode(key, PATH).to_string()
 }
 
 /// Returns the ARN of a bucket, or of an object in it.

@@ -5,7 +5,7 @@ use tidegate_cli::{
     BoxError,
     commands::{
         report::UsageError,
-        upstream::{UpstreamKind, upstream_key},
+        upstream::{IgnoredHeader, UpstreamKind, upstream_key},
     },
 };
 use tidegate_gateway::UpstreamConfig;
@@ -56,6 +56,9 @@ pub(super) struct DevGatewayArgs {
     /// Accept and ignore S3 ACLs such as public-read, instead of rejecting them
     #[arg(long, requires = "backend")]
     ignore_acls: bool,
+    /// Ignore these S3 headers where the store lacks them, instead of rejecting them (repeatable)
+    #[arg(long, value_name = "KIND", value_delimiter = ',', requires = "backend")]
+    ignore_header: Vec<IgnoredHeader>,
     /// Accept presigned S3 URLs and browser uploads with Signature Version 2
     #[arg(long, requires = "backend")]
     allow_signature_v2: bool,
@@ -87,6 +90,7 @@ impl DevGatewayArgs {
             domains: self.domain.clone(),
             audit_only: self.audit_only,
             ignore_acls: self.ignore_acls,
+            ignored_headers: self.ignore_header.iter().map(Into::into).collect(),
             allow_signature_v2: self.allow_signature_v2,
         })
     }

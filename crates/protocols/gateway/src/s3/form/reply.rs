@@ -7,7 +7,7 @@ use http::{
 };
 
 use crate::s3::{
-    uri::{Fields, encode_query, encode_target},
+    uri::{Fields, encode_query},
     xml::Element,
 };
 
@@ -16,13 +16,15 @@ use crate::s3::{
 pub struct Reply {
     bucket: String,
     key: String,
+    /// The object's path on the host that the form was sent to.
+    path: String,
     status: StatusCode,
     redirect: Option<String>,
 }
 
 impl Reply {
     /// Reads the fields. As in AWS, an unsupported status or a malformed URL is ignored.
-    pub(super) fn new(fields: &Fields, bucket: String, key: String) -> Self {
+    pub(super) fn new(fields: &Fields, bucket: String, key: String, path: String) -> Self {
         let status = match fields.get("success_action_status").map(String::as_str) {
             Some("200") => StatusCode::OK,
             Some("201") => StatusCode::CREATED,
@@ -33,16 +35,15 @@ impl Reply {
             HeaderValue::from_str(text).is_ok() && text.parse().is_ok_and(scheme)
         };
         let redirect = fields.get("success_action_redirect").or_else(|| fields.get("redirect"));
-        Self { bucket, key, status, redirect: redirect.filter(is_url).cloned() }
+        Self { bucket, key, path, status, redirect: redirect.filter(is_url).cloned() }
     }
 
     /// Builds the response from the `headers` of a successful `PutObject`. `origin` is the
-    /// gateway's scheme, host and port.
+    /// scheme, host and port that the client used.
     pub fn response(&self, origin: &str, mut headers: HeaderMap) -> Response<Bytes> {
         let (bucket, key) = (self.bucket.as_str(), self.key.as_str());
         let etag = headers.get(ETAG).and_then(|etag| etag.to_str().ok()).unwrap_or_default();
-        let path = encode_target(Some(bucket), Some(key), &Fields::new());
-        let (mut location, mut response) = (format!("{origin}{path}"), Response::default());
+        let (mut location, mut response) = (format!("{origin}{}", self.path), Response::default());
         *response.status_mut() = self.status;
         if let Some(url) = &self.redirect {
             let (url, fragment) = url.split_at(url.find('#').unwrap_or(url.len()));

@@ -47,6 +47,12 @@ fn aliasing_keys_are_rejected_wherever_they_occur() {
         }
         for profile in Profile::ALL {
             for request in &requests {
+                if request.contains("?prefix=") && profile.excludes_prefix(key) {
+                    let outcome = parse(profile, request).unwrap().authorize(|_| true);
+                    assert!(!accepting.contains(&profile), "{profile:?}: {request}");
+                    assert!(matches!(outcome, Outcome::Respond(_)), "{profile:?}: {request}");
+                    continue;
+                }
                 let is_rejected = classify(profile, request) == "InvalidArgument";
                 assert_eq!(is_rejected, !accepting.contains(&profile), "{profile:?}: {request}");
                 let is_valid = parse(profile, request).is_ok_and(|r| r.invalid_objects.is_empty());
@@ -83,7 +89,7 @@ fn sub_resources_that_an_upstream_ignores_are_not_forwarded() {
             GET /bucket/k?id=1&id=2 => GetObject",
         );
     }
-    for profile in [Rclone, Conservative] {
+    for profile in [Rclone, Profile::UNPROBED] {
         check(
             profile,
             "DELETE /bucket?encryption => NotImplemented
@@ -162,7 +168,7 @@ fn an_unrecognized_store_reads_but_does_not_write_with_encryption() {
     let customer = "x-amz-server-side-encryption-customer";
     let key = format!("{customer}-algorithm: AES256|{customer}-key: a|{customer}-key-md5: b");
     check(
-        Conservative,
+        Profile::UNPROBED,
         &format!(
             "PUT /bucket/k|x-amz-server-side-encryption: AES256 => NotImplemented
             PUT /bucket/k|{key} => NotImplemented
@@ -285,7 +291,7 @@ fn multipart_checksums_reach_only_known_upstreams() {
         "POST /bucket/k?uploads|x-amz-checksum-algorithm: CRC32|x-amz-checksum-type: COMPOSITE",
         "PUT /bucket/k?uploadId=1&partNumber=1|x-amz-checksum-crc32: y/Q5Jg==",
     ] {
-        for (profile, is_kept) in [(Conservative, false), (Rclone, false), (Garage, true)] {
+        for (profile, is_kept) in [(Profile::UNPROBED, false), (Rclone, false), (Garage, true)] {
             let request = match parse(profile, text).unwrap().authorize(|_| true) {
                 Outcome::CheckUpload(check) => check.0,
                 outcome => forward(outcome),
