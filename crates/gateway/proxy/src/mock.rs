@@ -122,12 +122,11 @@ mod tests {
     fn a_real_store_has_no_mock() {
         let is_attached =
             |profile, namespace: &Namespace| attach(profile, namespace, None).is_some();
-        for profile in [Profile::Conservative, Profile::Garage, Profile::Minio, Profile::SeaweedFs]
-        {
+        for profile in [Profile::UNPROBED, Profile::Garage, Profile::Minio, Profile::SeaweedFs] {
             assert!(!is_attached(profile, &Namespace::Unassigned));
         }
         let assigned = Namespace::Shared { account: "123456789012".into(), region: None };
-        assert!(is_attached(Profile::Conservative, &assigned));
+        assert!(is_attached(Profile::UNPROBED, &assigned));
         assert!(is_attached(Profile::Moto, &Namespace::Unassigned));
     }
 }

@@ -90,10 +90,13 @@ impl Upstream {
         if is_server("werkzeug") && self.get_unsigned("/moto-api/").await?.status().is_success() {
             return Ok(Profile::Moto);
         }
-        Ok(Profile::Conservative)
+        Ok(Profile::UNPROBED)
     }
 
-    async fn get_unsigned(&self, path: &str) -> Result<http::Response<String>, StartError> {
+    pub(super) async fn get_unsigned(
+        &self,
+        path: &str,
+    ) -> Result<http::Response<String>, StartError> {
         let mut request = Request::new(body::full(Bytes::new()));
         *request.uri_mut() = self.uri(path).map_err(|error| self.unreachable(&error))?;
         self.read(request).await

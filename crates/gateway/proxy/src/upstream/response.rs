@@ -51,7 +51,7 @@ fn is_public(name: &HeaderName) -> bool {
 }
 
 /// Returns the text of the first XML element with this name.
-pub(super) fn element<'a>(document: &'a str, name: &str) -> Option<&'a str> {
+pub(crate) fn element<'a>(document: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = document.split_once(&format!("<{name}>"))?;
     Some(rest.split_once('<')?.0)
 }

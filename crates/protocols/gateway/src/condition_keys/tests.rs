@@ -35,7 +35,7 @@ fn tags_and_inventory_fields_are_the_only_unknown_keys_of_s3() {
     };
     let tags = ["aws:resourcetag/*", "s3:buckettag/*", "s3:existingobjecttag/*"];
     assert_eq!(unknown(Profile::Minio), tags);
-    assert_eq!(unknown(Profile::Conservative), tags);
+    assert_eq!(unknown(Profile::UNPROBED), tags);
     assert_eq!(unknown(Profile::Garage), [""; 0]);
     assert_eq!(unknown(Profile::Moto)[3..], ["s3:inventoryaccessibleoptionalfields"]);
 }
@@ -55,7 +55,7 @@ fn object_tags_are_read_from_the_requested_version() {
     let object = target(&get, tag, moto).unwrap();
     assert!(object.starts_with("/photos/a%20b%3F?tagging") && object.ends_with("&versionId=v1"));
     assert!(target(&get, "s3:buckettag/*", moto).unwrap().starts_with("/photos?tagging"));
-    assert_eq!(target(&get, tag, Profile::Conservative), None);
+    assert_eq!(target(&get, tag, Profile::UNPROBED), None);
     let escape = permission("s3:GetObject", "arn:aws:s3:::photos/../other/a");
     assert_eq!(target(&escape, tag, Profile::SeaweedFs), None);
 }

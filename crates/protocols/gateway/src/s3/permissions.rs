@@ -106,7 +106,7 @@ impl Mapper<'_> {
         let resource =
             head.bucket().map_or("*".into(), |bucket| arn(self.partition, bucket, head.key()));
         let mut contexts = vec![self.context(&[head.profile])?];
-        if head.profile == Profile::Conservative {
+        if head.profile.is_unrecognized() {
             // The request must be allowed whether or not the store applies what others ignore.
             contexts.push(self.context(&Profile::ALL)?);
             contexts.dedup();
@@ -193,6 +193,8 @@ impl Mapper<'_> {
         // SeaweedFS stores a directory marker without tags or a storage class.
         let is_marker = head.marker_alias().is_some();
         let is_ignored = |name: &str, value: &str| {
+            // An unrecognized store ignores a precondition unless a probe has seen its effect.
+            let stores = if name.starts_with("if-") { &[head.profile] } else { stores };
             (is_marker && name == "x-amz-storage-class" && value != "STANDARD")
                 || stores.iter().any(|store| store.ignores(op, name, value))
         };

@@ -80,6 +80,11 @@ impl Inventory {
         self.buckets.keys().map(String::as_str).filter(|name| !is_marker(name))
     }
 
+    /// Returns whether the store has this bucket or marker.
+    pub fn has(&self, name: &str) -> bool {
+        self.buckets.contains_key(name)
+    }
+
     /// Returns the ID to bind new buckets to, or `None` if the store needs a marker. Gateways that
     /// race can each create one, and all of them identify the store.
     pub fn store_id(&self) -> Option<&str> {
@@ -174,7 +179,7 @@ mod tests {
 
     #[test]
     fn binding_is_compared_with_the_store() {
-        let (real, mock) = (inventory(Profile::Conservative), inventory(Profile::Moto));
+        let (real, mock) = (inventory(Profile::UNPROBED), inventory(Profile::Moto));
         for (store, name, store_id, creation_date, is_restored, expected) in [
             (&real, "exact", OWN, "9Z", false, Bound),
             (&real, "lost", OWN, "9Z", false, Bound),

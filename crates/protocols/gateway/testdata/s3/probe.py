@@ -1,6 +1,7 @@
 """Probes an S3 store and prints the behavior that its upstream profile is based on.
 
 Usage: probe.py ENDPOINT, with credentials in the environment. It leaves its buckets behind.
+Versions, locks, tags, lifecycle rules and part copies are tested by `tidegate gateway probe`.
 """
 import sys, uuid
 import boto3, botocore.config
@@ -78,7 +79,6 @@ for name in ["0001.part", ""]:
 show("CompleteMultipartUpload", lambda: complete(u, etag))
 show("AbortMultipartUpload", lambda: bool(s3.abort_multipart_upload(**upload("u"))))
 put("big", bytes(6 << 20))
-show("UploadPartCopy", lambda: (u := upload("u"), len(complete(u, s3.upload_part_copy(**u, PartNumber=1, CopySource=f"{B}/big")["CopyPartResult"]["ETag"])))[1])
 for name, f in [("part", lambda u, e: part(u)), ("list", lambda u, e: s3.list_parts(**u)["Parts"]), ("complete", complete),
                 ("copy", lambda u, e: s3.upload_part_copy(**u, PartNumber=1, CopySource=f"{B}/big")),
                 ("abort", lambda u, e: s3.abort_multipart_upload(**u))]:
@@ -86,33 +86,18 @@ for name, f in [("part", lambda u, e: part(u)), ("list", lambda u, e: s3.list_pa
     show(f"foreign upload ID, {name}", lambda: bool(f({**u, "Key": "other"}, etag)))
 show("upload survives foreign abort", lambda: len(s3.list_parts(**u)["Parts"]))
 
-tags = {"TagSet": [dict(Key="k", Value="v")]}
 o = dict(Bucket=B, Key="a/1")
 show("GetObjectAttributes", lambda: s3.get_object_attributes(**o, ObjectAttributes=["ObjectSize"])["ObjectSize"])
-show("object tagging", lambda: (s3.put_object_tagging(**o, Tagging=tags), s3.get_object_tagging(**o)["TagSet"], s3.delete_object_tagging(**o), get("a/1"))[1::2])
 for name, arguments in dict(
-    tagging=dict(Tagging=tags),
     cors=dict(CORSConfiguration={"CORSRules": [dict(AllowedMethods=["GET"], AllowedOrigins=["*"])]}),
-    lifecycle_configuration=dict(LifecycleConfiguration={"Rules": [dict(ID="r", Status="Enabled", Filter={"Prefix": "t/"}, Expiration={"Days": 1})]}),
     encryption=dict(ServerSideEncryptionConfiguration={"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]}),
 ).items():
     b = bucket()
-    call = lambda verb, **extra: getattr(s3, f"{verb}_bucket_{name}".replace("delete_bucket_lifecycle_configuration", "delete_bucket_lifecycle"))(Bucket=b, **extra)
+    call = lambda verb, **extra: getattr(s3, f"{verb}_bucket_{name}")(Bucket=b, **extra)
     show(f"bucket {name}", lambda: (call("put", **arguments), list(call("get"))[1:], call("delete"), bool(s3.head_bucket(Bucket=b)))[1::2])
 show("GetBucketVersioning", lambda: list(s3.get_bucket_versioning(Bucket=B)))
 B = bucket()
 show("PutBucketVersioning", lambda: (s3.put_bucket_versioning(Bucket=B, VersioningConfiguration={"Status": "Enabled"}), s3.get_bucket_versioning(Bucket=B)["Status"])[1])
 v = put("v", b"old").get("VersionId", "null"); put("v", b"new")
-show(f"versions {v}", lambda: (get("v", VersionId=v), copy("v", VersionId=v), len(s3.list_object_versions(Bucket=B, Prefix="v")["Versions"])))
 show("internal version", lambda: get(f"v.versions/v_{v}"))
 show("version traversal", lambda: get("copy", VersionId=f"x/../../v.versions/v_{v}"))
-def lock():
-    global B
-    B = bucket(ObjectLockEnabledForBucket=True)
-    s3.put_object_lock_configuration(Bucket=B, ObjectLockConfiguration={"ObjectLockEnabled": "Enabled"})
-    return s3.get_object_lock_configuration(Bucket=B)["ObjectLockConfiguration"]
-show("lock configuration", lock)
-put("l"); o = dict(Bucket=B, Key="l")
-show("legal hold", lambda: (s3.put_object_legal_hold(**o, LegalHold={"Status": "ON"}), s3.get_object_legal_hold(**o)["LegalHold"])[1])
-show("PutObjectRetention", lambda: bool(s3.put_object_retention(**o, Retention=dict(Mode="GOVERNANCE", RetainUntilDate="2099-01-01T00:00:00Z"))))
-show("GetObjectRetention", lambda: s3.get_object_retention(**o)["Retention"]["Mode"])

@@ -29,7 +29,7 @@ fn a_directory_marker_on_seaweedfs_cannot_reach_the_object_of_the_same_name() {
         let permissions: Vec<_> = request.permissions().map(describe).collect();
         assert_eq!(permissions, ["DeleteObject bucket/a/", "DeleteObject bucket/a"]);
     }
-    for profile in [Profile::Rclone, Profile::Conservative] {
+    for profile in [Profile::Rclone, Profile::UNPROBED] {
         assert_eq!(classify(profile, "GET /bucket/a/"), "InvalidArgument");
         assert_eq!(classify(profile, &delete("")), "InvalidArgument");
     }

@@ -95,7 +95,7 @@ fn a_missing_key_is_denied_without_list_bucket() {
 
 #[test]
 fn a_listing_outside_the_prefix_is_withheld() {
-    let forward = allow(Profile::Conservative, "GET /bucket?list-type=2&prefix=a%20b/");
+    let forward = allow(Profile::UNPROBED, "GET /bucket?list-type=2&prefix=a%20b/");
     for (entries, is_valid) in [
         ("<Contents><Key>a b/1</Key></Contents>", true),
         ("<EncodingType>url</EncodingType><Contents><Key>a+b%2F1</Key></Contents>", true),
@@ -112,7 +112,7 @@ fn an_upload_id_of_another_key_is_rejected() {
     let listing = b"<ListMultipartUploadsResult>
         <Upload><Key>k</Key><UploadId>own</UploadId></Upload>
         <Upload><Key>k2</Key><UploadId>other</UploadId></Upload></ListMultipartUploadsResult>";
-    for profile in [Profile::Moto, Profile::Conservative] {
+    for profile in [Profile::Moto, Profile::UNPROBED] {
         for (id, expected) in [("own", None), ("other", Some("NoSuchUpload"))] {
             let request = parse(profile, &format!("DELETE /bucket/k?uploadId={id}")).unwrap();
             let Outcome::CheckUpload(check) = request.authorize(|_| true) else { panic!("{id}") };
