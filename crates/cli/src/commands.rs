@@ -16,6 +16,7 @@ pub mod human;
 pub mod init;
 mod login;
 mod metadata;
+mod new_user;
 pub mod output;
 mod plan;
 mod policy;

@@ -20,5 +20,7 @@ pub mod ports;
 pub mod profile;
 pub mod redact;
 
+pub use init::standalone;
+
 /// An error to report to the user.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;

@@ -91,10 +91,10 @@ pub struct Endpoint {
     /// The console's URL, or empty if the node does not serve it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub console: String,
-    /// The HTTPS URL of the node's gateway. Only `tidegate dev --upstream` sets it.
+    /// The HTTPS URL of the node's gateway. `tidegate dev` and `tidegate serve` set it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub gateway: String,
-    /// The plain HTTP URL of the same gateway.
+    /// The plain HTTP URL of the same gateway, in a development cluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub gateway_http: String,
 }

@@ -5,6 +5,7 @@ mod gateway;
 mod help;
 mod join;
 mod node;
+mod serve;
 mod sim;
 
 use std::{ffi::OsString, io::Write, process::ExitCode};
@@ -51,6 +52,11 @@ enum Command {
     ///
     /// Settings come from a TOML file, environment variables and flags.
     Node(node::NodeArgs),
+    /// Protect an S3 store with a node, a console and a gateway in one process
+    ///
+    /// The first start creates a production cluster of one node, and an account for the buckets.
+    /// The console uses the same certificate and proxies as S3.
+    Serve(Box<serve::ServeArgs>),
     /// Run a local development cluster
     ///
     /// Starts five nodes in three regions, or one node, in a single process.
@@ -167,8 +173,8 @@ async fn dispatch(
     matches: &clap::ArgMatches,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    // `tidegate node` initializes telemetry from its own settings.
-    let is_node = matches.subcommand_name() == Some("node");
+    // A node initializes telemetry from its own settings.
+    let is_node = matches!(matches.subcommand_name(), Some("node" | "serve"));
     let _telemetry =
         (!is_node).then(|| init_telemetry(globals, false, &TelemetryConfig::default()));
     if let Some(command) = cli::run_generated(matches, globals) {
@@ -181,6 +187,7 @@ async fn dispatch(
         Command::Init(args) => init::run(*args, globals),
         Command::Env(args) => environment::print(&args, globals).await,
         Command::Node(args) => node::run(args, globals).await,
+        Command::Serve(args) => Box::pin(serve::run(*args, globals)).await,
         Command::Dev(args) => dev::run(args, globals).await,
         Command::Gateway(args) => gateway::run(*args, globals).await,
         Command::Agent(args) => agent::run(args, globals).await,

@@ -1,5 +1,5 @@
-//! The `tidegate` command line. It runs the servers (`node`, `gateway`, `agent`) itself, and passes
-//! the other commands to `tidegate-cli` and `tidegate-dev`.
+//! The `tidegate` command line. It runs the servers (`node`, `gateway`, `serve`, `agent`) itself,
+//! and passes the other commands to `tidegate-cli` and `tidegate-dev`.
 //!
 //! [`run`], the only entry point, parses the arguments, runs the command and returns the exit code.
 //! This is a library so that Cargo can compile it while its dependencies are in code generation.

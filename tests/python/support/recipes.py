@@ -65,6 +65,7 @@ RELEASE_PAGES = {
     "docs/guides/kubernetes-authentication.md",
     "docs/guides/organizations.md",
     "docs/guides/pull-requests.md",
+    "docs/guides/single-machine.md",
     "docs/guides/testing.md",
 }
 # `--dist loadfile` runs each test file on one worker, so the slow pages are spread over several

@@ -16,7 +16,7 @@ use tidegate_proto::{
 use super::{
     BoxError, GlobalOptions,
     client::wait,
-    connect, credentials, human,
+    connect, credentials, human, new_user,
     output::{self, message_to_json, notice, print_structured, string_field},
     promotion,
     report::{UsageError, exit_code, usage_error},
@@ -185,7 +185,7 @@ fn build_request(
                 let tags = matches.get_many::<String>(field.name).into_iter().flatten();
                 message.set_field(&tags_field, parse_tags(&tag, tags)?);
             }
-            ArgKind::LocalFile => {}
+            ArgKind::LocalFile | ArgKind::LocalOption => {}
             ArgKind::File | ArgKind::FileOption | ArgKind::OptionalFileOption => {
                 if let Some(path) = matches.get_one::<String>(field.name) {
                     check_secret_file(field.path, path)?;
@@ -308,6 +308,12 @@ pub(crate) async fn run(
     let mut response = execute(client, verb, matches, globals).await?;
     if let Some(path) = &globals.save_profile {
         credentials::save(&mut response, &globals.profile, path)?;
+    }
+    if verb.method == new_user::METHOD
+        && !globals.dry_run
+        && let Some(token) = new_user::finish(client, &response, matches, globals).await?
+    {
+        set_field(&mut response, "metadata.token", "token", &token)?;
     }
     if !print_structured(globals.output, &message_to_json(&response)?)? {
         let (list, columns) = verb.list;

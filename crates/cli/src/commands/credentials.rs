@@ -4,7 +4,7 @@ use std::path::Path;
 
 use prost_reflect::{DynamicMessage, Value};
 
-use super::{BoxError, output::string_field, report::usage_error, verbs::Verb};
+use super::{BoxError, new_user, output::string_field, report::usage_error, verbs::Verb};
 use crate::profile;
 
 /// RPCs that return credentials, with the field paths of the access key ID, secret and session
@@ -76,7 +76,9 @@ pub(crate) fn save(
 /// Fails if `verb` returns no credentials, or if `path` exists. Call this before creating
 /// credentials, so that their secret is not lost.
 pub(crate) fn check_can_save(verb: &Verb, path: &Path) -> Result<(), BoxError> {
-    if CREDENTIAL_FIELDS.iter().all(|(method, ..)| *method != verb.method) {
+    let mut methods =
+        CREDENTIAL_FIELDS.iter().map(|(method, ..)| *method).chain([new_user::METHOD]);
+    if methods.all(|method| method != verb.method) {
         return Err(usage_error(format!(
             "`{} {}` does not return credentials, so --save-profile does not apply",
             verb.noun, verb.name

@@ -53,7 +53,13 @@ fn grpc_endpoints(profile: &Profile, first: &Endpoint) -> String {
 fn of_endpoint(profile: &Profile, endpoint: &Endpoint, ca: &Path, args: &EnvArgs) -> Variables {
     let reads = &args.reads;
     let path = if reads == "eventual" { String::new() } else { format!("/{reads}") };
-    let url = if args.http { endpoint.gateway_http.clone() } else { endpoint.aws.clone() + &path };
+    // The gateway of `tidegate serve` has the user's own certificate, and relays IAM and STS.
+    let is_public = !endpoint.gateway.is_empty() && endpoint.gateway_http.is_empty();
+    let url = match (args.http, is_public) {
+        (true, _) => endpoint.gateway_http.clone(),
+        (false, true) => endpoint.gateway.clone(),
+        (false, false) => endpoint.aws.clone() + &path,
+    };
     let default_url =
         if args.http || endpoint.gateway.is_empty() { &url } else { &endpoint.gateway };
     let admin = profile.admin.as_ref();
@@ -83,7 +89,9 @@ fn of_endpoint(profile: &Profile, endpoint: &Endpoint, ca: &Path, args: &EnvArgs
         ("TIDEGATE_ADMIN", admin.map(|a| format!("http://{}", a.address)).unwrap_or_default()),
         ("TIDEGATE_ADMIN_TOKEN", admin.map(|a| a.token.clone()).unwrap_or_default()),
     ];
-    variables.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    let is_ca = |name: &str| ["AWS_CA_BUNDLE", "NODE_EXTRA_CA_CERTS"].contains(&name);
+    let variables = variables.into_iter().filter(|(name, _)| !(is_public && is_ca(name)));
+    variables.map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 /// Returns the `export` and `unset` lines for a shell to evaluate.

@@ -95,6 +95,9 @@ struct Change {
     /// Drop a node that has left the cluster from the admin profile
     #[arg(long, value_name = "NODE")]
     remove_node: Option<u64>,
+    /// Give a cluster's only node a host that other nodes can reach
+    #[arg(long, value_name = "HOST")]
+    set_host: Option<String>,
     /// Reissue all node certificates
     #[arg(long)]
     renew: bool,
@@ -145,6 +148,10 @@ pub fn run(args: InitArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError
         layout.remove_node(id)?;
         let dir = shell_path(&layout.path(format!("n{id}")));
         format!("Removed n{id} from the admin profile. Delete {dir}, which contains keys.\n")
+    } else if let Some(host) = &change.set_host {
+        let node = layout.set_host(host, &ca.map_or_else(|| layout.ca(), Ok)?)?;
+        let register = register_command(&node);
+        format!("Moved n{} to {}. Restart it, and then run:\n  {register}\n", node.id, node.host)
     } else if change.renew {
         let count = layout.renew(&ca.map_or_else(|| layout.ca(), Ok)?)?.nodes.len();
         format!(
@@ -231,13 +238,17 @@ fn created_message(layout: &Layout, topology: &Topology, has_promoted: bool) -> 
     text
 }
 
+fn register_command(node: &Node) -> String {
+    Command::new("tidegate cluster register-node")
+        .arg(&node.id.to_string())
+        .arg(&node.region)
+        .arg(&node.address(node.ports.peer))
+        .arg(&node.address(node.ports.grpc))
+        .to_string()
+}
+
 fn added_message(layout: &Layout, node: &Node) -> String {
-    let Node { id, role, region, ports, .. } = node;
-    let register = Command::new("tidegate cluster register-node")
-        .arg(&id.to_string())
-        .arg(region)
-        .arg(&node.address(ports.peer))
-        .arg(&node.address(ports.grpc));
+    let (Node { id, role, .. }, register) = (node, register_command(node));
     let mut text = format!(
         "Wrote {} for a new {role}, and added n{id} to the admin profile. Register and start \
          it:\n  {register}\n{}",

@@ -14,7 +14,7 @@ fn verbs_match_protobuf_descriptors() {
             .methods()
             .find(|m| m.name() == name)
             .unwrap_or_else(|| panic!("{}", verb.method));
-        for field in verb.fields {
+        for field in verb.fields.iter().filter(|field| !field.path.is_empty()) {
             let mut message = method.input();
             let mut path = field.path.split('.').peekable();
             while let Some(name) = path.next() {

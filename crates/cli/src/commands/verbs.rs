@@ -28,6 +28,8 @@ pub(crate) enum ArgKind {
     Tags,
     /// A `--name FILE` that is not sent. The command handles it itself.
     LocalFile,
+    /// A `--name VALUE` that is not sent.
+    LocalOption,
 }
 
 /// The mapping from a command-line argument to a request field.
@@ -149,7 +151,7 @@ fn argument(field: &VerbField) -> Arg {
         ArgKind::Optional => {
             arg.value_name(field.name).value_parser(clap::builder::NonEmptyStringValueParser::new())
         }
-        ArgKind::Option => arg.long(field.name).value_name("VALUE"),
+        ArgKind::Option | ArgKind::LocalOption => arg.long(field.name).value_name("VALUE"),
         ArgKind::RequiredOption => arg.long(field.name).value_name("VALUE").required(true),
         ArgKind::FileOption => arg.long(field.name).value_name("FILE").required(true),
         ArgKind::Flag => arg.long(field.name).action(ArgAction::SetTrue),

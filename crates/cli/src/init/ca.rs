@@ -16,7 +16,8 @@ use super::topology::{Node, Topology};
 use crate::{BoxError, files::read};
 
 const DAY: Duration = Duration::from_secs(86_400);
-const CA_DAYS: u32 = 3_650;
+/// The lifetime of the CA that `tidegate init` generates.
+pub(super) const CA_DAYS: u32 = 3_650;
 /// The lifetime of a node's certificate.
 pub(crate) const NODE_DAYS: u32 = 365;
 
@@ -41,11 +42,18 @@ fn params(name: &str, names: Vec<String>, days: u32) -> Result<CertificateParams
     Ok(params)
 }
 
+/// Returns whether a PEM certificate is valid now, and will be for at least `margin`.
+pub(super) fn is_valid_for(pem: &str, margin: Duration) -> bool {
+    let Some(Ok(pem)) = Pem::iter_from_buffer(pem.as_bytes()).next() else { return false };
+    let remaining = pem.parse_x509().ok().and_then(|parsed| parsed.validity().time_to_expiration());
+    remaining.is_some_and(|remaining| remaining.unsigned_abs() >= margin)
+}
+
 impl Ca {
     /// Generates a CA. Also returns its private key in PEM format.
-    pub(super) fn generate(cluster: &str) -> Result<(Self, String), BoxError> {
+    pub(super) fn generate(cluster: &str, days: u32) -> Result<(Self, String), BoxError> {
         let key = KeyPair::generate()?;
-        let mut params = params(&format!("Tidegate CA for {cluster}"), Vec::new(), CA_DAYS)?;
+        let mut params = params(&format!("Tidegate CA for {cluster}"), Vec::new(), days)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let (bundle, pem) = (params.self_signed(&key)?.pem(), key.serialize_pem());

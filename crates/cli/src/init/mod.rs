@@ -6,6 +6,7 @@
 pub(crate) mod ca;
 mod files;
 mod render;
+pub mod standalone;
 pub(crate) mod topology;
 
 use std::{
@@ -88,7 +89,7 @@ impl Layout {
         let ca = if let Some(ca) = ca {
             ca
         } else {
-            let (ca, key) = Ca::generate(&topology.cluster)?;
+            let (ca, key) = Ca::generate(&topology.cluster, ca::CA_DAYS)?;
             files.add("safe/ca.key", key);
             ca
         };
@@ -140,7 +141,7 @@ impl Layout {
         let mut topology = self.topology()?;
         let node = topology.add(role, spec, &mut crate::ports::free_ports)?;
         topology.check()?;
-        let mut profile = self.profile()?;
+        let mut profile = self.profile(PROFILE)?;
         let safe = |name: &str| {
             read_in(&self.path("safe"), &self.path("safe").join(name))
                 .map_err(|error| format!("{error}; put the safe directory back to add a node"))
@@ -161,10 +162,31 @@ impl Layout {
 
     /// Removes a node from the topology and the profile. Its directory is left in place.
     pub(crate) fn remove_node(&self, id: u64) -> Result<(), BoxError> {
-        let (mut topology, mut profile) = (self.topology()?, self.profile()?);
+        let (mut topology, mut profile) = (self.topology()?, self.profile(PROFILE)?);
         topology.remove(id)?;
         profile.endpoints.retain(|endpoint| endpoint.node != format!("n{id}"));
         self.save(&topology, &profile)
+    }
+
+    /// Moves a cluster's only node to `host`, in its settings, its certificate and the profile.
+    pub(crate) fn set_host(&self, host: &str, ca: &Ca) -> Result<Node, BoxError> {
+        let (mut topology, mut profile) = (self.topology()?, self.profile(PROFILE)?);
+        let node = topology.set_host(host)?;
+        let name = format!("n{}/node.toml", node.id);
+        let mut config: toml::Table =
+            redact::parse_toml(&read_in(&self.dir, &self.path(&name))?)
+                .map_err(|error| format!("invalid settings `{name}`: {error}"))?;
+        let addresses: toml::Table = render::listen_section(&node).parse()?;
+        let addresses = addresses.get("listen").and_then(toml::Value::as_table);
+        let listen = config.get_mut("listen").and_then(toml::Value::as_table_mut);
+        let listen = listen.ok_or_else(|| format!("`{name}` has no [listen] section"))?;
+        listen.retain(|key, _| !key.starts_with("advertised_"));
+        listen.extend(addresses.cloned().unwrap_or_default());
+        profile.endpoints = vec![render::endpoint(&topology, &node)];
+        self.save(&topology, &profile)?;
+        self.renew(ca)?;
+        replace(&self.dir, &name, &toml::to_string(&config)?)?;
+        Ok(node)
     }
 
     /// Replaces the certificate of every node. A node keeps its key, so that only one file changes;
@@ -192,9 +214,9 @@ impl Layout {
         Ok(topology)
     }
 
-    /// Reads the profile without resolving its relative paths.
-    fn profile(&self) -> Result<Profile, BoxError> {
-        let path = self.path(PROFILE);
+    /// Reads a profile without resolving its relative paths.
+    fn profile(&self, name: &str) -> Result<Profile, BoxError> {
+        let path = self.path(name);
         Ok(redact::parse_toml(&read_in(&self.dir, &path)?)
             .map_err(|error| format!("invalid profile `{}`: {error}", path.display()))?)
     }

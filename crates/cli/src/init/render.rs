@@ -63,7 +63,7 @@ pub(super) fn node_config(
     text
 }
 
-fn listen_section(node: &Node) -> String {
+pub(super) fn listen_section(node: &Node) -> String {
     let ports = node.ports;
     let mut text = "\n[listen]\n".to_owned();
     for (name, port) in [

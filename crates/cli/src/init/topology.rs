@@ -297,6 +297,23 @@ impl Topology {
         (0..5).filter_map(|range| self.base_port.checked_add(range * PORT_STEP + index)).collect()
     }
 
+    /// Changes the host of the only node.
+    pub(super) fn set_host(&mut self, host: &str) -> Result<Node, TopologyError> {
+        let [node] = self.nodes.as_mut_slice() else {
+            return invalid("--set-host needs a cluster with one node");
+        };
+        let spec: NodeSpec = format!("{}={host}", node.region).parse().map_err(TopologyError)?;
+        node.host = spec.host;
+        Ok(node.clone())
+    }
+
+    /// Changes the console's origin for the nodes and certificates that are written from now on.
+    pub(super) fn set_console_url(&mut self, url: &str) -> Result<(), TopologyError> {
+        self.shared_names.push(origin_host("console URL", url)?);
+        self.console_url = Some(url.to_owned());
+        Ok(())
+    }
+
     pub(super) fn remove(&mut self, id: u64) -> Result<(), TopologyError> {
         let Some(index) = self.nodes.iter().position(|node| node.id == id) else {
             return invalid(format!("there is no node n{id}"));

@@ -6,11 +6,11 @@
 //! | area | modules |
 //! |--|--|
 //! | lifecycle | `config`, `server`, `state` |
-//! | clients | `listener`, `request`, `body`, `spool` |
+//! | clients | `listener`, `request`, `body`, `spool`, `console_host` |
 //! | protocols | `s3`, `form`, `buckets`, `s3_replies`, `relay` |
 //! | decisions | `authorize`, `tags`, `missing_keys` |
 //! | backends | `nodes`, `relay_client`, `locks`, `upstream`, `store`, `namespace`, `moto` |
-//! | operator commands | `import` |
+//! | operator commands | `import`, `probe` |
 //! | AWS mocks only | `mock` |
 //! | observability | `telemetry` |
 //!
@@ -28,6 +28,7 @@ mod body;
 mod buckets;
 mod clock;
 mod config;
+mod console_host;
 mod cors;
 mod cors_lookups;
 mod form;
@@ -39,6 +40,7 @@ mod mock;
 mod moto;
 mod namespace;
 mod nodes;
+mod probe;
 mod quota;
 mod relay;
 mod relay_client;
@@ -60,4 +62,5 @@ pub use config::{
 };
 pub use import::{ImportError, Importer};
 pub use mock::{DevAccounts, StackCopier};
+pub use probe::{Probe, ProbeFailure, ProbeReport};
 pub use server::Server;

@@ -59,22 +59,24 @@ impl Listeners {
         let task = peer::serve(Arc::clone(api), connections, listeners.stop_peers.subscribe());
         supervisor.spawn("peer_listener", TaskKind::Service, task);
 
-        let proxies = TrustedProxies::parse(&addresses.proxies)
-            .map_err(|reason| ConfigError::Value { key: "listen.proxies", reason })?;
+        let (proxies, http_proxies) =
+            parse_proxies(&addresses.proxies, &addresses.trusted_proxies)?;
         let accept =
             |socket, greeting| Acceptor::new(socket, limiter(), greeting, Some(proxies.clone()));
-        let http_proxies = addresses
-            .trusted_proxies
-            .parse::<HttpProxies>()
-            .map_err(|reason| ConfigError::Value { key: "listen.trusted_proxies", reason })?;
         let stop = || listeners.stop_clients.subscribe();
         let connections =
             accept(bind(platform, &addresses.grpc).await?, grpc_greeting).into_stream();
         let task = grpc::serve(Arc::clone(api), connections, http_proxies.clone(), stop());
         supervisor.spawn("grpc_listener", TaskKind::ClientListener, task);
         if !addresses.console.is_empty() {
-            let acceptor = accept(bind(platform, &addresses.console).await?, console_greeting);
-            let task = console::serve(Arc::clone(api), acceptor, http_proxies.clone(), stop());
+            let own = &cluster.config.console;
+            let (proxies, http_proxies) = parse_proxies(
+                own.proxies.as_ref().unwrap_or(&addresses.proxies),
+                own.trusted_proxies.as_ref().unwrap_or(&addresses.trusted_proxies),
+            )?;
+            let socket = bind(platform, &addresses.console).await?;
+            let acceptor = Acceptor::new(socket, limiter(), console_greeting, Some(proxies));
+            let task = console::serve(Arc::clone(api), acceptor, http_proxies, stop());
             supervisor.spawn("console_listener", TaskKind::ClientListener, task);
         }
         if !addresses.aws.is_empty() {
@@ -104,6 +106,12 @@ impl Listeners {
     pub(crate) fn stop_peers(&self) {
         self.stop_peers.send_replace(true);
     }
+}
+
+fn parse_proxies(tcp: &[String], http: &str) -> Result<(TrustedProxies, HttpProxies), ConfigError> {
+    let invalid = |key| move |reason| ConfigError::Value { key, reason };
+    let tcp = TrustedProxies::parse(tcp).map_err(invalid("listen.proxies"))?;
+    Ok((tcp, http.parse().map_err(invalid("listen.trusted_proxies"))?))
 }
 
 async fn bind(platform: &dyn Platform, address: &str) -> Result<Box<dyn Listener>, StartError> {

@@ -8,7 +8,7 @@ use clap::{Arg, Command, builder::StyledStr};
 
 /// Headings of the top-level help, each with its commands in display order.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Get started", &["demo", "dev", "init", "login", "whoami", "env"]),
+    ("Get started", &["demo", "dev", "serve", "init", "login", "whoami", "env"]),
     (
         "Identities and credentials",
         &[

@@ -7,23 +7,18 @@ use tidegate_cli::{
     BoxError,
     commands::{GlobalOptions, output::print, settings, shutdown_signal},
 };
+use tidegate_cluster::config::NodeConfig;
 use tidegate_net::platform::TokioPlatform;
 use tidegate_node::{Node, NodeFailure};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::{init_telemetry, join::join};
 
 /// Arguments of `tidegate node`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NodeArgs {
-    /// Config file (TOML)
-    #[arg(long, env = "TIDEGATE_CONFIG")]
-    config: Option<PathBuf>,
-    /// Override a setting, such as `listen.grpc=0.0.0.0:7401` (repeatable)
-    ///
-    /// Takes precedence over environment variables such as `TIDEGATE_NODE_LISTEN__GRPC`, which take
-    /// precedence over the file.
-    #[arg(long, value_name = "KEY=VALUE")]
-    set: Vec<String>,
+    #[command(flatten)]
+    settings: SettingsArgs,
     /// Print the effective configuration and exit
     #[arg(long)]
     print_config: bool,
@@ -46,8 +41,22 @@ pub(crate) struct NodeArgs {
     revoke_node: Option<u64>,
 }
 
+/// The sources of a node's settings.
+#[derive(Debug, clap::Args)]
+pub(super) struct SettingsArgs {
+    /// Config file (TOML)
+    #[arg(long, env = "TIDEGATE_CONFIG")]
+    pub(super) config: Option<PathBuf>,
+    /// Override a setting, such as `listen.grpc=0.0.0.0:7401` (repeatable)
+    ///
+    /// Takes precedence over environment variables such as `TIDEGATE_NODE_LISTEN__GRPC`, which take
+    /// precedence over the file.
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub(super) set: Vec<String>,
+}
+
 /// Reloads the node's certificates and `audit.bytes_max` on every SIGHUP. Never returns.
-async fn reload_on_hangup(node: &Node, args: &NodeArgs, mut hangups: tokio::signal::unix::Signal) {
+async fn reload_on_hangup(node: &Node, args: &SettingsArgs, mut hangups: Signal) {
     while hangups.recv().await.is_some() {
         node.reload_certificates();
         match settings::load(args.config.as_deref(), &args.set) {
@@ -61,10 +70,10 @@ async fn reload_on_hangup(node: &Node, args: &NodeArgs, mut hangups: tokio::sign
 /// Runs the node.
 pub(crate) async fn run(args: NodeArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     // Registered first, because SIGHUP would otherwise terminate a node that is starting.
-    let hangups = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup())?;
+    let hangups = signal(SignalKind::hangup())?;
     // The node's files contain secrets, so make them private to the user.
     rustix::process::umask(Mode::from_raw_mode(0o077));
-    let mut config = settings::load(args.config.as_deref(), &args.set)?;
+    let mut config = settings::load(args.settings.config.as_deref(), &args.settings.set)?;
     config.resync = args.resync;
     config.revoke_node = args.revoke_node;
     if args.print_config {
@@ -81,6 +90,16 @@ pub(crate) async fn run(args: NodeArgs, globals: &GlobalOptions) -> Result<ExitC
                 .into(),
         );
     }
+    supervise(config, &args.settings, hangups, async |_| shutdown_signal().await).await
+}
+
+/// Runs a node until `work` returns or the node fails. SIGHUP reloads settings from `source`.
+pub(super) async fn supervise(
+    config: NodeConfig,
+    source: &SettingsArgs,
+    hangups: Signal,
+    work: impl AsyncFnOnce(&Node) -> Result<(), BoxError>,
+) -> Result<ExitCode, BoxError> {
     // The default log filter includes this module's `info` events.
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
@@ -100,12 +119,12 @@ pub(crate) async fn run(args: NodeArgs, globals: &GlobalOptions) -> Result<ExitC
         metrics = listen.metrics,
         "node started"
     );
-    let (mut failed, mut must_restart) = (None, false);
+    let (mut outcome, mut failed, mut must_restart) = (Ok(()), None, false);
     tokio::select! {
         biased;
-        signal = shutdown_signal() => signal?,
+        result = work(&node) => outcome = result,
         reason = node.failed() => failed = Some(reason),
-        () = reload_on_hangup(&node, &args, hangups) => {}
+        () = reload_on_hangup(&node, source, hangups) => {}
         () = node.restart_required() => must_restart = true,
     }
     if failed.is_none() && !must_restart {
@@ -118,7 +137,7 @@ pub(crate) async fn run(args: NodeArgs, globals: &GlobalOptions) -> Result<ExitC
         return Err(replace_process().into());
     }
     match failed {
-        None => Ok(ExitCode::SUCCESS),
+        None => outcome.map(|()| ExitCode::SUCCESS),
         // The service manager restarts the node, which then reloads its durable state.
         Some(reason @ NodeFailure::Store(_)) => Err(format!("node stopped: {reason}").into()),
         Some(NodeFailure::Task(failure)) => Err(format!("node stopped: {failure}").into()),

@@ -1,0 +1,141 @@
+//! Creates the gateway's user and the storage account, through the node's ordinary API.
+//!
+//! Each step ends by writing its file. If that file is missing, nobody has received the credential,
+//! so the step discards whatever an interrupted attempt left behind.
+
+use std::fs::{self, File};
+
+use futures::future::LocalBoxFuture;
+use rand::distr::{Alphanumeric, SampleString};
+use tidegate_client::{Client, Retries};
+use tidegate_proto::{
+    common::v1::{Consistency, ErrorReason, consistency::Mode},
+    compliance::v1::UpdateUserStatusRequest,
+    iam::v1 as pb,
+};
+
+use super::{GATEWAY_PROFILE, PASSWORD, SETUP, STORAGE_PROFILE, Standalone};
+use crate::{
+    BoxError,
+    files::{exists, read_in},
+    init::{PROFILE, files::replace, topology::Topology},
+    profile::{self, Profile},
+};
+
+const GATEWAY_USER: &str = "gateway";
+const PASSWORD_CHARS: usize = 24;
+/// After a restart, the node's view can lack writes that are already in its log.
+const STRONG: Option<Consistency> = Some(Consistency { mode: Some(Mode::Strong(true)) });
+
+/// Returns the email address of the storage account's root user.
+pub(super) fn email(topology: &Topology) -> String {
+    format!("storage@{}.tidegate", topology.cluster)
+}
+
+impl Standalone {
+    /// Completes the first start. Call it only if the directory [is new](Self::is_new).
+    pub fn create_credentials<'a>(
+        &'a self,
+        gateway_policy: &'a str,
+    ) -> LocalBoxFuture<'a, Result<(), BoxError>> {
+        Box::pin(async move {
+            let operator = self.connect(PROFILE).await?;
+            if !exists(&self.layout.path(GATEWAY_PROFILE)) {
+                let key = create_gateway_user(&operator, gateway_policy).await?;
+                self.save_profile(GATEWAY_PROFILE, key)?;
+            }
+            if !exists(&self.layout.path(STORAGE_PROFILE)) {
+                let key = create_account(&operator, email(&self.layout.topology()?)).await?;
+                self.save_profile(STORAGE_PROFILE, key)?;
+            }
+            self.set_password().await?;
+            // Only bootstrapping needs this copy.
+            let _removed = fs::remove_file(self.layout.path("n1/operator.secret"));
+            fs::remove_dir(self.layout.path(SETUP))?;
+            Ok(File::open(&self.layout.dir)?.sync_all()?)
+        })
+    }
+
+    async fn connect(&self, name: &str) -> Result<Client, BoxError> {
+        let profile = profile::read(&self.layout.path(name))?;
+        // The Raft groups may still be electing their leader.
+        let retries = Retries { max_attempts: u32::MAX, ..Retries::default() };
+        Ok(profile::connect_with_retries(&profile, "", retries).await?)
+    }
+
+    fn save_profile(&self, name: &str, key: Option<pb::CreatedAccessKey>) -> Result<(), BoxError> {
+        let key = key.ok_or("the response contains no access key")?;
+        let profile = Profile {
+            access_key_id: key.access_key.unwrap_or_default().access_key_id,
+            secret_access_key: key.secret_access_key,
+            ca: Some("n1/ca.pem".into()),
+            endpoints: self.endpoints()?,
+            ..Profile::default()
+        };
+        replace(&self.layout.dir, name, &toml::to_string(&profile)?)
+    }
+
+    async fn set_password(&self) -> Result<(), BoxError> {
+        let root = self.connect(STORAGE_PROFILE).await?;
+        let request = pb::GetSignInProfileRequest { consistency: STRONG, ..Default::default() };
+        if root.send(&request).await?.has_password {
+            return Ok(());
+        }
+        let path = self.layout.path(PASSWORD);
+        if !exists(&path) {
+            let password = Alphanumeric.sample_string(&mut rand::rng(), PASSWORD_CHARS);
+            replace(&self.layout.dir, PASSWORD, &format!("{password}\n"))?;
+        }
+        let password = read_in(&self.layout.dir, &path)?;
+        root.send(&pb::SetRootPasswordRequest { password, ..Default::default() }).await?;
+        Ok(())
+    }
+}
+
+async fn create_gateway_user(
+    operator: &Client,
+    policy: &str,
+) -> Result<Option<pb::CreatedAccessKey>, BoxError> {
+    let name = || GATEWAY_USER.to_owned();
+    let user = pb::CreateUserRequest { user_name: name(), ..Default::default() };
+    if let Err(error) = operator.send(&user).await
+        && error.kind() != ErrorReason::EntityAlreadyExists
+    {
+        return Err(error.into());
+    }
+    let user_type = "service".to_owned();
+    let status = UpdateUserStatusRequest { user_name: name(), user_type, ..Default::default() };
+    operator.send(&status).await?;
+    let policy = pb::PutUserPolicyRequest {
+        user_name: name(),
+        policy_name: "Gateway".to_owned(),
+        policy_document: policy.to_owned(),
+        ..Default::default()
+    };
+    operator.send(&policy).await?;
+    let list =
+        pb::ListAccessKeysRequest { user_name: name(), consistency: STRONG, ..Default::default() };
+    for pb::AccessKey { access_key_id, .. } in operator.send(&list).await?.access_keys {
+        let lost =
+            pb::DeleteAccessKeyRequest { user_name: name(), access_key_id, ..Default::default() };
+        operator.send(&lost).await?;
+    }
+    let key = pb::CreateAccessKeyRequest { user_name: name(), ..Default::default() };
+    Ok(operator.send(&key).await?.access_key)
+}
+
+async fn create_account(
+    operator: &Client,
+    email: String,
+) -> Result<Option<pb::CreatedAccessKey>, BoxError> {
+    let list = pb::ListAccountsRequest { consistency: STRONG, ..Default::default() };
+    let accounts = operator.send(&list).await?.accounts;
+    if let Some(account) = accounts.into_iter().find(|account| account.email == email) {
+        // Its only key is lost, and no gateway has run yet, so it is empty.
+        let lost = pb::DeleteAccountRequest { account_id: account.id, ..Default::default() };
+        operator.send(&lost).await?;
+    }
+    let name = "storage".to_owned();
+    let account = pb::CreateAccountRequest { name, email, ..Default::default() };
+    Ok(operator.send(&account).await?.root_access_key)
+}

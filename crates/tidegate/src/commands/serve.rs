@@ -1,0 +1,191 @@
+//! `tidegate serve`: runs a node, its console and a gateway in one process (ADR 51).
+
+use std::{
+    convert::Infallible, net::SocketAddr, path::PathBuf, pin::pin, process::ExitCode,
+    time::Duration,
+};
+
+use clap::Args as _;
+use rustix::fs::Mode;
+use tidegate_cli::{
+    BoxError,
+    commands::{
+        GlobalOptions, output,
+        report::UsageError,
+        settings, shutdown_signal,
+        upstream::{KEY_ID_VARIABLE, SECRET_VARIABLE, upstream_key},
+    },
+    standalone::{Origins, Standalone},
+};
+use tidegate_cluster::config::NodeConfig;
+use tidegate_gateway::StartError;
+use tidegate_node::Node;
+use tokio::{
+    signal::unix::{Signal, SignalKind, signal},
+    time::sleep,
+};
+
+use super::{
+    gateway::{self, SharedArgs},
+    init_telemetry,
+    node::{self, SettingsArgs},
+};
+
+const CONSOLE_PORT: u16 = 7481;
+/// The time between two checks of the node's certificate. It is short, because the clock can jump.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
+/// The time until a failed renewal is retried.
+const RENEWAL_RETRY: Duration = Duration::from_secs(3_600);
+/// The delay before a gateway that failed to start is started again. It doubles up to the maximum.
+const GATEWAY_RETRY: Duration = Duration::from_millis(250);
+const GATEWAY_RETRY_MAX: Duration = Duration::from_secs(30);
+
+/// Arguments of `tidegate serve`.
+#[derive(Debug, clap::Args)]
+#[command(mut_arg("url", |arg| arg.required(true).help("HTTPS URL that S3 clients use")))]
+pub(crate) struct ServeArgs {
+    /// Data directory; the first start creates it
+    #[arg(env = "TIDEGATE_SERVE_DIR")]
+    dir: PathBuf,
+    #[command(flatten)]
+    gateway: SharedArgs,
+    /// HTTPS URL of the console [default: the host of --url, and the console's port]
+    #[arg(long, value_name = "URL", env = "TIDEGATE_SERVE_CONSOLE_URL")]
+    console_url: Option<String>,
+    /// Address of the console [default: the IP address of --listen, and port 7481]
+    #[arg(long, value_name = "ADDR", env = "TIDEGATE_SERVE_CONSOLE_LISTEN")]
+    console_listen: Option<SocketAddr>,
+    /// Number a new node's own ports from here; 0 picks free ports [default: 7400]
+    #[arg(long, value_name = "PORT", env = "TIDEGATE_BASE_PORT")]
+    base_port: Option<u16>,
+}
+
+impl ServeArgs {
+    fn console_address(&self) -> SocketAddr {
+        self.console_listen.unwrap_or(SocketAddr::new(self.gateway.listen.ip(), CONSOLE_PORT))
+    }
+
+    /// Checks the arguments before anything is created.
+    fn check(&self) -> Result<Origins, UsageError> {
+        let args = &self.gateway;
+        gateway::check_environment(&Self::augment_args(clap::Command::new("serve")))?;
+        if upstream_key()?.is_none() {
+            return Err(UsageError(format!("set {KEY_ID_VARIABLE} and {SECRET_VARIABLE}")));
+        }
+        if args.tls_cert.is_none() && args.trusted_proxies.is_none() {
+            let message = "pass --tls-cert and --tls-key, or --trusted-proxies if a proxy in \
+                           front terminates TLS";
+            return Err(UsageError(message.to_owned()));
+        }
+        let url = args.url.as_ref().map(ToString::to_string).unwrap_or_default();
+        let port = self.console_address().port();
+        Origins::new(&url, self.console_url.as_deref(), port, &args.domain).map_err(UsageError)
+    }
+
+    /// Gives the console the public address, certificate and proxies. The node's other listeners
+    /// keep their settings: the gateway connects to them directly.
+    fn configure_console(&self, config: &mut NodeConfig, origins: Origins) {
+        let (args, console) = (&self.gateway, &mut config.console);
+        config.listen.console = self.console_address().to_string();
+        (console.url, console.storage_url) = (origins.console, origins.s3);
+        if console.certificate.is_none() {
+            (console.certificate, console.key) = (args.tls_cert.clone(), args.tls_key.clone());
+        }
+        console.proxies = Some(args.proxy_protocol_from.clone());
+        console.trusted_proxies = Some(args.trusted_proxies.clone().unwrap_or_default());
+    }
+}
+
+/// Serves until SIGINT or SIGTERM.
+pub(crate) async fn run(args: ServeArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    // Registered first, because SIGHUP would otherwise terminate the process while it starts.
+    let (node_hangups, hangups) = (signal(SignalKind::hangup())?, signal(SignalKind::hangup())?);
+    rustix::process::umask(Mode::from_raw_mode(0o077));
+    let origins = args.check()?;
+    let dir = Standalone::open(&args.dir, origins.clone(), args.base_port)?;
+    // The node does not start with a certificate that expired while it was stopped.
+    let delay = renew(&dir);
+    let source = SettingsArgs { config: Some(dir.node_config()), set: Vec::new() };
+    let mut config = settings::load(source.config.as_deref(), &source.set)?;
+    args.configure_console(&mut config, origins);
+    let _telemetry = init_telemetry(globals, false, &config.telemetry);
+    let console_host = config.console.host();
+    let work = async |node: &Node| {
+        tokio::select! {
+            result = serve(node, &dir, &args.gateway, console_host, hangups) => result,
+            never = keep_renewing(&dir, delay) => match never {},
+        }
+    };
+    Box::pin(node::supervise(config, &source, node_hangups, work)).await
+}
+
+/// Renews the node's certificate if that is due. Returns the time until the next check.
+fn renew(dir: &Standalone) -> Duration {
+    match dir.renew_certificate() {
+        Ok(false) => {}
+        Ok(true) => output::eprint("Renewed the node's certificate.\n"),
+        Err(error) => {
+            output::eprint(&format!("warning: failed to renew the node's certificate: {error}\n"));
+            return RENEWAL_RETRY;
+        }
+    }
+    RENEWAL_INTERVAL
+}
+
+async fn keep_renewing(dir: &Standalone, mut delay: Duration) -> Infallible {
+    loop {
+        sleep(delay).await;
+        delay = renew(dir);
+    }
+}
+
+/// Completes the first start, and runs the gateway.
+///
+/// The node keeps running if the store is down or the gateway's key is unusable. Other nodes may
+/// depend on it, and an operator needs it to replace the key.
+async fn serve(
+    node: &Node,
+    dir: &Standalone,
+    args: &SharedArgs,
+    console_host: String,
+    mut hangups: Signal,
+) -> Result<(), BoxError> {
+    let mut stop = pin!(shutdown_signal());
+    let prepare = async {
+        if dir.is_new() {
+            node.ready().await;
+            node.bootstrapped(&[node.id().0]).await;
+            dir.create_credentials(&tidegate_gateway::required_policy(&args.domain, false)).await?;
+        }
+        dir.instructions()
+    };
+    tokio::select! {
+        biased;
+        result = &mut stop => return result,
+        text = prepare => output::eprint(&format!("{}\n", text?)),
+    }
+    let mut delay = GATEWAY_RETRY;
+    loop {
+        let error = match dir.gateway_profile().and_then(|p| gateway::profile_config(&p, "")) {
+            Ok(cluster) => {
+                let mut config = gateway::shared_config(args, cluster)?;
+                config.console_host = Some(console_host.clone());
+                config.list_accessible_buckets = true;
+                match gateway::serve(config, args, &mut hangups, stop.as_mut()).await {
+                    Err(error) if can_be_fixed_while_running(&error) => error,
+                    result => return result,
+                }
+            }
+            Err(error) => error,
+        };
+        output::eprint(&format!("warning: S3 is unavailable, retrying: {error}\n"));
+        tokio::select! {
+            result = &mut stop => return result,
+            () = sleep(delay) => delay = GATEWAY_RETRY_MAX.min(delay * 2),
+        }
+    }
+}
+
+fn can_be_fixed_while_running(error: &BoxError) -> bool {
+    matches!(error.downcast_ref(), Some(StartError::Upstream(_) | StartError::Credentials(_)))
+}

@@ -1,0 +1,151 @@
+"""`tidegate serve`: its first start, and the separation of uploaded pages from the console."""
+
+import json
+import subprocess
+
+import pytest
+
+from support.chromium import launch_chromium
+from support.serve import EMAIL, prepared
+from support.sign_in import NEW_PASSWORD, SESSION_COOKIE, Browser
+
+READ_ONLY = "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"
+
+
+@pytest.fixture(scope="module")
+def serve(tidegate, stores):
+    with prepared(tidegate, stores("garage")) as serve:
+        serve.start()
+        yield serve
+
+
+@pytest.fixture
+def unstarted(tidegate, stores):
+    with prepared(tidegate, stores("garage")) as serve:
+        yield serve
+
+
+def test_first_start_keeps_its_secrets_private(serve):
+    assert serve.can_sign_in(serve.password())
+    profiles = "storage.toml", "gateway.toml", "admin/profile.toml"
+    secrets = [serve.password(), *(serve.identity(name).secret for name in profiles)]
+    assert not [secret for secret in secrets if secret in serve.log.read_text()]
+    assert not [path for path in (serve.dir, *serve.dir.rglob("*")) if path.stat().st_mode & 0o077]
+    for profile in ("storage.toml", "gateway.toml"):
+        with pytest.raises(AssertionError, match="ListAccounts"):
+            serve.tidegate("account", "list", profile=profile)
+    with pytest.raises(AssertionError, match="development"):
+        serve.tidegate("cluster", "set-clock", "--advance", "1s")
+
+
+def test_one_command_creates_a_user_who_can_use_s3(serve):
+    bucket = serve.create_bucket(serve.identity())
+    create = "user", "create", "ada", "--attach", READ_ONLY, "--save-profile", "ada.toml", "--wait"
+    output = serve.tidegate(*create, profile="storage.toml")
+    ada = serve.identity("ada.toml")
+    assert ada.secret not in output
+    assert serve.request(ada, "GET", f"/{bucket}").status == 200
+    assert serve.request(ada, "PUT", f"/{bucket}/x").status == 403
+    exports = serve.tidegate("env", profile="ada.toml")
+    assert f"AWS_ENDPOINT_URL='{serve.url}'" in exports and "AWS_CA_BUNDLE" not in exports
+
+
+def test_directory_is_locked(serve):
+    second = subprocess.run(
+        serve.process.args, cwd=serve.folder, env=serve.env, capture_output=True, text=True
+    )
+    assert "another `tidegate serve` is using" in second.stderr
+
+
+@pytest.mark.parametrize(
+    ("args", "env", "message"),
+    [
+        (["--console-url", "https://LOCALHOST:{port}/"], {}, "must differ"),
+        (["--console-url", "https://localhost.:{port}"], {}, "must be `https://HOST[:PORT]`"),
+        (["--console-url", "http://localhost:1"], {}, "must be `https://HOST[:PORT]`"),
+        (["--console-url", "https://a.b.test", "--domain", "b.test"], {}, "also be a bucket"),
+        (["--audit-only"], {}, "unexpected argument '--audit-only'"),
+        ([], {"TIDEGATE_GATEWAY_AUDIT_ONLY": "true"}, "unknown environment variable"),
+    ],
+)
+def test_unsafe_settings_are_rejected(unstarted, args, env, message):
+    unstarted.args += [arg.format(port=unstarted.port) for arg in args]
+    unstarted.env |= env
+    unstarted.launch()
+    assert unstarted.process.wait(90) == 64 and message in unstarted.log_tail()
+    assert not unstarted.dir.exists()
+
+
+def test_directory_that_others_can_write_is_rejected(unstarted):
+    unstarted.dir.mkdir()
+    unstarted.dir.chmod(0o777)
+    unstarted.launch()
+    assert unstarted.process.wait(90) == 1 and "nobody else may write" in unstarted.log_tail()
+
+
+def test_only_the_consoles_host_name_is_sandboxed(serve):
+    for host, policy in [
+        (f"localhost:{serve.port}", "sandbox"),
+        ("LocalHost.", "sandbox"),
+        ("s3.example.test", None),
+    ]:
+        response = serve.request(None, "GET", "/missing/x", {"Host": host})
+        assert response.headers["content-security-policy"] == policy, host
+
+
+def test_uploaded_page_cannot_use_a_console_session(serve):
+    """The console shares its host name with S3. The IP address stands for a second name of S3."""
+    root, bucket = serve.identity(), serve.create_bucket(serve.identity())
+    s3 = serve.client("s3", root)
+    script = "<title>inert</title><script>document.title = 'ran'; document.cookie = 'a=b'</script>"
+    s3.put_object(Bucket=bucket, Key="evil.html", Body=script, ContentType="text/html")
+    s3.delete_public_access_block(Bucket=bucket)
+    public = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject"}
+    public["Resource"] = f"arn:aws:s3:::{bucket}/*"
+    s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": public}))
+    session = Browser(serve).signed_in(EMAIL, serve.password())
+    cookie = session.cookies[SESSION_COOKIE]
+
+    with launch_chromium() as chromium:
+        context = chromium.new_context(ignore_https_errors=True)
+        scope = {"domain": "localhost", "path": "/", "secure": True, "httpOnly": True}
+        context.add_cookies([{"name": SESSION_COOKIE, "value": cookie} | scope])
+        page = context.new_page()
+        page.goto(f"https://127.0.0.1:{serve.port}/{bucket}/evil.html")
+        assert page.title() == "ran"
+        page.goto(f"{serve.url}/{bucket}/evil.html")
+        assert page.title() == "inert"
+        assert [found["name"] for found in context.cookies(serve.url)] == [SESSION_COOKIE]
+        page.goto(serve.console_url())
+        assert "/signin" not in page.url
+
+    for origin in (serve.url, "null", ""):
+        assert session.send("/signout", {}, origin=origin).status == 403
+    assert session.is_signed_in()
+    # A signature error shows the signed headers, and CORS rules can let another page read it.
+    headers = serve.sign(root, "GET", f"/{bucket}/evil.html", {"Cookie": "guess"})
+    response = serve.request(None, "GET", f"/{bucket}/evil.html", headers | {"Cookie": cookie})
+    assert response.status >= 400 and cookie.encode() not in response.body
+
+
+def test_later_start_restores_no_credential(serve):
+    """Runs last, because it changes the shared server."""
+    bucket, first = serve.create_bucket(serve.identity()), serve.password()
+    serve.tidegate("sign-in", "root-password", "-", profile="storage.toml", input=NEW_PASSWORD)
+    serve.tidegate("key", "delete", "--user=gateway", serve.identity("gateway.toml").key_id)
+    serve.stop()
+    for path in (*serve.dir.glob("safe/*"), serve.dir / "storage.password"):
+        if path.name != "ca.key":
+            path.unlink()
+    (serve.dir / "gateway.toml").unlink()
+    (serve.dir / "admin/profile.toml").rename(serve.dir / "admin/moved.toml")
+
+    serve.launch()
+    serve.wait_for(lambda: "gateway.toml` does not exist" in serve.log_tail(), "the warning")
+    assert "AKIA" not in serve.tidegate("key", "list", "gateway", profile="admin/moved.toml")
+    create = "key", "create", "gateway", "--save-profile", "gateway.toml"
+    serve.tidegate(*create, profile="admin/moved.toml")
+    serve.wait_for(serve.is_ready, "the gateway uses the new key")
+    assert serve.request(serve.identity(), "GET", f"/{bucket}").status == 200
+    assert serve.can_sign_in(NEW_PASSWORD) and not serve.can_sign_in(first)
+    assert not (serve.dir / "storage.password").exists()
