@@ -17,7 +17,8 @@ CONDITIONS = "if-none-match:PutObject if-none-match:CompleteMultipartUpload"
 # The differences from the built-in profiles are explained in docs/reference/gateway-stores.md.
 EXPECTED = {
     "minio": "versioning:uuid object-lock lifecycle tags part-copy directory-markers " + CONDITIONS,
-    "seaweedfs": "",
+    "seaweedfs": f"versioning {CONDITIONS} if-none-match:CopyObject if-match:PutObject "
+    "if-match:CopyObject if-match:CompleteMultipartUpload if-match:DeleteObject",
     "rclone": "",
 }
 
