@@ -12,7 +12,7 @@ use super::{
 
 pub(super) const METHOD: &str = "tidegate.iam.v1.IamService/CreateUser";
 
-/// Applies `--attach` and `--save-profile`. Returns the consistency token of the last write, if any.
+/// Applies `--attach` and `--save-profile`. Returns the token of the last write, if any.
 pub(super) async fn finish(
     client: &Client,
     created: &DynamicMessage,

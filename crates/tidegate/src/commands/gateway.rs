@@ -237,7 +237,7 @@ pub(crate) async fn run(args: GatewayArgs, globals: &GlobalOptions) -> Result<Ex
         Some(GatewayCommand::Delete(ref args)) => Box::pin(delete::run(args, globals)).await,
         Some(GatewayCommand::Import(ref args)) => Box::pin(import::run(args, globals)).await,
         None => {
-            // Registered first, because SIGHUP would otherwise terminate a gateway that is starting.
+            // Registered first, because SIGHUP would terminate a gateway that is starting.
             let mut hangups = signal(SignalKind::hangup())?;
             let (config, stop) = (config(&args, globals)?, pin!(shutdown_signal()));
             Box::pin(serve(config, &args.shared, &mut hangups, stop)).await?;
