@@ -64,7 +64,12 @@ def upload_copy(s3, target: dict, source: dict, **options) -> None:
 def test_encryption_that_would_be_ignored_is_rejected(gateway, bucket, shared_tenant):
     gateway.store.put(bucket, "source", b"data")
     path, source = f"/{bucket}/key", {"x-amz-copy-source": f"{bucket}/source"}
-    cases = [(headers, "InvalidArgument") for headers in INVALID]
+    # A store's lack of AES256 is reported before a conflict with another header.
+    lacks_aes = gateway.store.kind in ("garage", "rclone")
+    cases = [
+        (h, "NotImplemented" if lacks_aes and AES.items() <= h.items() else "InvalidArgument")
+        for h in INVALID
+    ]
     cases += [(headers, "NotImplemented") for headers in IGNORED[gateway.store.kind]]
     if gateway.store.kind in ("seaweedfs", "minio", "moto"):
         cases.append((AES | CUSTOMER, "InvalidArgument"))
