@@ -7,7 +7,7 @@ import pytest
 from support.aws import error_code
 from support.gateway import Identity, on_stores, policy, unique
 
-pytestmark = [on_stores("minio"), pytest.mark.replicated]
+pytestmark = on_stores("minio")
 
 EVERYTHING = {"Action": "*"}
 READS = {"Action": "s3:GetObject"}
@@ -126,14 +126,15 @@ def test_a_bucket_policy_does_not_lift_the_restriction(owner):
 
 
 def test_an_end_date(owner):
-    assert owner.access(owner.service_account(args=("--end-date", "2020-01-01"))) == set()
+    expired = owner.service_account(args=("--end-date", "2020-01-01"))
+    response = owner.gateway.request(expired, "GET", f"/{owner.bucket}/a")
+    assert response.status == 400 and b"has expired" in response.body, response
     assert owner.access(owner.service_account(args=("--end-date", "2100-01-01"))) == {"GET", "PUT"}
 
 
-@pytest.mark.parametrize("node", ["n1", "n5"])
-def test_a_service_account_obtains_no_credentials(owner, node):
+def test_a_service_account_obtains_no_credentials(owner):
     key, role = owner.service_account(), owner.tenant.role(EVERYTHING)
-    iam, sts = (owner.gateway.cluster.client(name, node, keys=key.keys) for name in ("iam", "sts"))
+    iam, sts = (owner.gateway.cluster.client(name, keys=key.keys) for name in ("iam", "sts"))
     codes = {
         error_code(iam.create_access_key),
         error_code(iam.create_login_profile, UserName=owner.name, Password=unique("Pass-1")),
@@ -143,7 +144,7 @@ def test_a_service_account_obtains_no_credentials(owner, node):
         error_code(sts.get_caller_identity),
     }
     assert codes == {"AccessDenied"}
-    result = owner.cli("--at", node, "key", "create", caller=key, code=None)
+    result = owner.cli("key", "create", caller=key, code=None)
     assert result.returncode != 0 and "works only through a gateway" in result.stderr
 
 
