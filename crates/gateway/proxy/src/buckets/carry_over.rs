@@ -91,15 +91,11 @@ impl Adopter {
             return Ok(warnings);
         }
         for (selector, root, effect) in STORE_SETTINGS {
-            let response = self.upstream.fetch(bucket::setting_request(name, selector)?).await?;
-            warnings.push(match bucket::is_configured(&response, root) {
+            let response = self.upstream.fetch(bucket::setting_request(name, selector)?).await;
+            warnings.push(match response.ok().and_then(|r| bucket::is_configured(&r, root)) {
                 Some(false) => continue,
                 Some(true) => format!("has {selector} rules in the store; {effect}"),
-                None => format!(
-                    "may have {selector} rules, which the gateway's key cannot read ({}); if so, \
-                     {effect}",
-                    response.status()
-                ),
+                None => format!("may have {selector} rules, which could not be read; {effect}"),
             });
         }
         Ok(warnings)
