@@ -100,6 +100,9 @@ def test_a_failed_decision_fails_the_request(gateway, tenant):
     ):
         proxy.once("before", "GET", f"{bucket}?tagging=", drop)
         assert proxied.request(user, "GET", "/").status == 503
+        # The work does not depend on the prefix, so its duration reveals no hidden name.
+        for query in ("prefix=zzz", "continuation-token=zzz"):
+            assert proxied.request(user, "GET", f"/?{query}").status == 503
         proxy.hooks.clear()
         assert listed(proxied, user) == [bucket]
 

@@ -137,9 +137,12 @@ async fn select(
     forward: &Forward,
     owned: &BTreeSet<String>,
 ) -> Result<BTreeSet<String>, Error> {
-    let requested: Vec<_> = owned.iter().filter(|name| forward.requests_bucket(name)).collect();
+    // If only the requested buckets were decided, the duration would show whether a hidden bucket
+    // has the prefix, and so reveal its name one character at a time.
+    let is_candidate = |name: &str| owned.len() <= CANDIDATES_MAX || forward.requests_bucket(name);
+    let candidates: Vec<_> = owned.iter().filter(|name| is_candidate(name)).collect();
     let (mut selected, logged) = (BTreeSet::new(), cx.record.permissions.len());
-    for (index, names) in requested.chunks(BATCH_SIZE).enumerate() {
+    for (index, names) in candidates.chunks(BATCH_SIZE).enumerate() {
         if selected.len() > forward.bucket_limit() {
             break;
         }
@@ -152,7 +155,8 @@ async fn select(
         cx.record.permissions.truncate(logged);
         let decisions = decisions?;
         let allowed = names.iter().zip(&permissions).filter(|(_, p)| decisions.permits(p));
-        selected.extend(allowed.map(|(name, _)| String::clone(name)));
+        let requested = allowed.filter(|(name, _)| forward.requests_bucket(name));
+        selected.extend(requested.map(|(name, _)| String::clone(name)));
     }
     Ok(selected)
 }
