@@ -118,6 +118,14 @@ def test_unknown_is_not_shown_as_none(cluster):
     assert "explicit deny" in text and NONE not in text and "tagged" not in text
 
 
+def test_a_deny_with_an_unknown_key_is_not_waived(cluster):
+    adopt(cluster, "old-tls")
+    deny = {"Effect": "Deny", "Action": "s3:ListAllMyBuckets", "Resource": "*"}
+    deny["Condition"] = {"NumericLessThan": {"s3:TlsVersion": "1.4"}}
+    _, browser = user(cluster, {"Action": "s3:ListBucket", "Resource": arn("old-tls")}, deny)
+    assert "old-tls" not in browser.send("/storage").text
+
+
 def test_user_needs_mfa_to_create_a_key(gateway, cluster):
     bucket = gateway.create_bucket(Identity(*cluster.keys))
     name, browser = user(cluster, {"Action": "s3:ListBucket", "Resource": arn(bucket)})

@@ -9,7 +9,7 @@ use tidegate_authn::is_own_service;
 use tidegate_base::{AccountId, ArnRef, UnixMillis};
 use tidegate_model::{RegisteredResource, registered_resource::ResourceArn};
 use tidegate_policy::{
-    Action, Assumption, Budget, CompiledPolicy, Context, Decision, Guardrails, PolicySet,
+    Action, Assumption, Budget, CompiledPolicy, Context, Decision, Effect, Guardrails, PolicySet,
     PolicyType, Principal, PrincipalKind, Request, ResourceFacts, UnknownKeys, catalog,
 };
 
@@ -104,7 +104,11 @@ pub fn decide_for_gateway(
         return Ok(worst);
     }
     let best = assuming(Assumption::Best)?;
-    if !best.decision.is_allowed() {
+    // An implicit deny of this action permits a filtered list, so it must not hide an explicit one.
+    let may_be_denied = request.action.eq_ignore_ascii_case(LIST_BUCKETS)
+        && worst.decision.effect == Effect::ExplicitDeny
+        && best.decision.effect == Effect::ImplicitDeny;
+    if !best.decision.is_allowed() && !may_be_denied {
         return Ok(GatewayDecision { missing_keys: Vec::new(), ..best });
     }
     let caller = signer.map_or("anonymous", |signer| &*signer.resolved.principal.arn);
