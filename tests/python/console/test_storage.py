@@ -104,6 +104,13 @@ def test_only_accessible_buckets_of_the_account_are_listed(cluster, tenant):
     assert listed(Browser(cluster).signed_in(tenant.email)) == ["list-foreign"]
 
 
+def test_a_bucket_whose_top_level_is_denied_is_hidden(cluster):
+    adopt(cluster, "no-top")
+    allow = {"Action": "s3:ListBucket", "Resource": arn("no-top")}
+    deny = allow | {"Effect": "Deny", "Condition": {"StringEquals": {"s3:prefix": ""}}}
+    assert listed(user(cluster, allow, deny)[1]) == []
+
+
 def test_unknown_is_not_shown_as_none(cluster):
     adopt(cluster, "tagged")
     name, browser = user(cluster)

@@ -82,7 +82,10 @@ pub(crate) async fn list(
     let start = cx.page_start(&request.page_token).max(KEY_PREFIX.to_owned());
     let buckets = view.directory.registered_resources_from(Some(caller.account), &start);
     let buckets = buckets.take_while(|(key, _)| key.starts_with(KEY_PREFIX));
-    let (list_bucket, mut incomplete) = (s3_action(cx, "s3:ListBucket")?, false);
+    let (mut list_bucket, mut incomplete) = (s3_action(cx, "s3:ListBucket")?, false);
+    // As in a gateway's `ListBuckets`, the caller must be able to list the top level.
+    list_bucket.context.insert("s3:prefix", "");
+    list_bucket.context.insert("s3:delimiter", "/");
     // A page token reveals its key, so only accessible buckets may reach the paging.
     let accessible = buckets.filter(|(_, found)| found.is_active()).filter_map(|(key, found)| {
         let arn = found.record().arn.as_str();
