@@ -128,6 +128,12 @@ def test_uploaded_page_cannot_use_a_console_session(serve):
     assert response.status >= 400 and cookie.encode() not in response.body
 
 
+def test_a_cookie_from_a_related_host_does_not_block_the_sign_in(serve):
+    browser = Browser(serve, cookies={"planted": "\xe9"})
+    browser.send("/signin")
+    assert browser.signed_in(EMAIL, serve.password()).is_signed_in()
+
+
 def test_later_start_restores_no_credential(serve):
     """Runs last, because it changes the shared server."""
     bucket, first = serve.create_bucket(serve.identity()), serve.password()

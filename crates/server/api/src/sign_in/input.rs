@@ -21,8 +21,9 @@ pub fn fields(query: &str, form: &[u8]) -> BTreeMap<String, String> {
 pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     let lines = headers.get_all(header::COOKIE).into_iter();
     lines
-        .filter_map(|line| line.to_str().ok())
-        .flat_map(|line| line.split(';'))
+        .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'))
+        // A page on a related host can add any cookie, which must not hide the others.
+        .filter_map(|pair| str::from_utf8(pair).ok().filter(|pair| pair.is_ascii()))
         .find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
 }
 
