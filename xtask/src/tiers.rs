@@ -101,7 +101,7 @@ pub(crate) const INTEGRATION: &[Step] = &[
     Step {
         name: "python",
         script: "use_integration; cd tests/python
-                 pytest -n 3 --dist loadfile --durations 10 --ignore clients",
+                 pytest -n 3 --dist loadfile --durations 10 --ignore clients -m 'not slow'",
         requires: &[TEST_TOOLS],
     },
 ];
@@ -170,6 +170,11 @@ pub(crate) const RELEASE: &[Step] = &[
         name: "python",
         script: "use_release; cd tests/python
                  pytest -n 3 --durations 20 -m 'not timing and not soak' release",
+        requires: &[TEST_TOOLS],
+    },
+    Step {
+        name: "python-slow",
+        script: "use_release; cd tests/python; pytest -n 3 --dist loadfile -m slow",
         requires: &[TEST_TOOLS],
     },
     Step {

@@ -12,6 +12,8 @@ from support.callers import Connection
 from support.console import Console
 from support.sign_in import NEW_PASSWORD, PASSWORD, Browser, Page, policy, totp
 
+pytestmark = pytest.mark.slow
+
 GITHUB = "token.actions.githubusercontent.com"
 READ_ONLY = "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"
 DEFAULTS = dict.fromkeys(("console", "self_service", "cli_login"), "true")

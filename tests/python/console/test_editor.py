@@ -14,6 +14,8 @@ from support.console import Console
 from support.sign_in import PASSWORD, SESSION_COOKIE, Browser, policy
 from support.tenant_organization import TenantOrganization
 
+pytestmark = pytest.mark.slow
+
 AUTHOR, COLLEAGUE = "editor-author", "editor-colleague"
 NEW_POLICY = "/edit?kind=policy"
 STORAGE = "JSON.stringify([localStorage, sessionStorage])"

@@ -15,7 +15,7 @@ from support.pki import Pki
 from support.sign_in import PASSWORD, Browser, Page, concurrently
 from support.wait import wait_until
 
-pytestmark = pytest.mark.replicated
+pytestmark = [pytest.mark.replicated, pytest.mark.slow]
 
 
 EVERYTHING = {"Action": ["*", "tidegate:*"]}

@@ -12,6 +12,8 @@ from support.sign_in import NEW_PASSWORD, PASSWORD, Browser
 from support.sign_in_window import SignInWindow
 from support.wait import wait_until
 
+pytestmark = pytest.mark.slow
+
 ENROLL_PASSKEY = "/signin/enroll?with=passkey"
 
 

@@ -12,6 +12,8 @@ from support.cluster import ACCOUNT, dev_cluster
 from support.console import Console
 from support.sign_in import PASSWORD, Browser, ConsoleCluster, policy
 
+pytestmark = pytest.mark.slow
+
 RESOURCES = "Buckets and other resources"
 # Each section's permission, and its only match for "zebra".
 KINDS = {

@@ -16,6 +16,8 @@ from support.console import Console
 from support.sign_in import PASSWORD, Browser, ConsoleCluster, policy
 from support.wait import wait_until
 
+pytestmark = pytest.mark.slow
+
 REMOTE = "ap-southeast-2"
 ARN = f"arn:aws:iam::{ACCOUNT}"
 CAT = "arn:aws:s3:::photos/cat.jpg"

@@ -11,6 +11,8 @@ from support.console import Console
 from support.identity_providers import SamlProvider
 from support.sign_in import PASSWORD, Browser, policy
 
+pytestmark = pytest.mark.slow
+
 GITHUB = "token.actions.githubusercontent.com"
 INSTANCE_TRUST = policy({"Principal": {"Service": "ec2.amazonaws.com"}, "Action": "sts:AssumeRole"})
 

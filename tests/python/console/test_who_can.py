@@ -13,6 +13,8 @@ from support.sign_in import PASSWORD, Browser, Page, concurrently, policy
 from support.tenant_organization import TenantOrganization
 from support.wait import wait_until
 
+pytestmark = pytest.mark.slow
+
 OTHER = "210987654321"
 BUCKET = "arn:aws:s3:::who-photos"
 LEDGER = "arn:aws:s3:::who-ledger"

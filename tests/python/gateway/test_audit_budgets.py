@@ -15,6 +15,8 @@ from support.gateway import Tenant, policy, running_gateway, unique
 from support.sign_in import PASSWORD, Browser, ConsoleCluster
 from support.wait import wait_until
 
+pytestmark = pytest.mark.slow
+
 SETTINGS = """
 [audit]
 bytes_max = 2097152

@@ -15,6 +15,8 @@ from support.cluster import ACCOUNT, HOME_REGION, dev_cluster
 from support.dev_gateway import DevGateway
 from support.gateway import running_store
 
+pytestmark = pytest.mark.slow
+
 RUN, ME, ELSEWHERE = "RunInstances", "${aws:username}", "us-west-1"
 SPOT = "spot-instances-request"
 AMAZON_IMAGE = "ami-12c6146b"

@@ -14,6 +14,8 @@ from botocore.exceptions import ClientError
 from support.cluster import ACCOUNT
 from support.serverless import MISTAKES, ROLE, Example, Mistake, dev_with_moto
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def dev(tidegate):

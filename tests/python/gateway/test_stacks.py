@@ -11,6 +11,8 @@ from support.gateway import policy, unique
 from support.gateway_services import fails
 from support.stacks import TRUST, Account, allow, function, grant, resource, role, template
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def dev(tidegate, stores):

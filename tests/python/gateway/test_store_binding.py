@@ -30,6 +30,8 @@ from support.production import ONE_VOTER, production_cluster
 from support.tools import require
 from support.wait import wait_until
 
+pytestmark = pytest.mark.slow
+
 GUIDE = pathlib.Path(__file__).parents[3] / "docs/guides/gateway.md"
 
 

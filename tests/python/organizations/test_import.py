@@ -11,6 +11,8 @@ from support.aws import allow, assert_error, error_code
 from support.cluster import ACCOUNT, dev_cluster
 from support.tools import require
 
+pytestmark = pytest.mark.slow
+
 ADMINISTRATOR = "arn:aws:iam::aws:policy/AdministratorAccess"
 READ_ONLY = "arn:aws:iam::aws:policy/ReadOnlyAccess"
 NOVEL = "arn:aws:iam::aws:policy/NewerThanThisBuild"

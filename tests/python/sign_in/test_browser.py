@@ -20,6 +20,8 @@ from support.sign_in import NEW_PASSWORD, PASSWORD, Browser, ConsoleCluster, con
 from support.sign_in_window import SignInWindow
 from support.tools import require
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def cluster(tidegate):

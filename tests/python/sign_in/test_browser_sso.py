@@ -16,6 +16,8 @@ from support.sign_in_window import SignInWindow
 from support.tools import REPOSITORY, free_port, require
 from support.wait import wait_until
 
+pytestmark = pytest.mark.slow
+
 NODE_MODULES = REPOSITORY / "tests/python/node_modules"
 
 
