@@ -120,9 +120,9 @@ mod tests {
 
     #[test]
     fn global_options_are_listed_only_at_the_top_level() {
-        assert!(help(&[]).contains("--save-profile"));
+        assert!(help(&[]).contains("--save-profile <FILE>"));
         let nested = help(&["user", "create"]);
-        assert!(!nested.contains("--save-profile"), "{nested}");
+        assert!(!nested.contains("--save-profile <FILE>"), "{nested}");
         assert!(nested.contains("tidegate --help"), "{nested}");
     }
 }

@@ -10,8 +10,11 @@ use crate::grpc::routes::{self, Handler};
 
 /// Response fields that AWS's shapes lack. The handlers in `tidegate_api::ops::iam` emit each as an
 /// extension.
-const OUTPUT_EXTENSIONS: [&str; 9] = [
+const OUTPUT_EXTENSIONS: [&str; 12] = [
+    "AccessKey.end_date",
     "AccessKey.last_used",
+    "AccessKey.policy_document",
+    "AccessKey.service_account",
     "Group.etag",
     "ListEntitiesForPolicyResponse.entities",
     "Policy.etag",
