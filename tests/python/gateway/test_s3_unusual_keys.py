@@ -80,8 +80,8 @@ def test_a_prefix_that_no_key_can_have_lists_nothing(gateway, s3, bucket, shared
     assert "Uploads" not in s3.list_multipart_uploads(Bucket=bucket, Prefix="/")
 
     listing = {"Bucket": bucket, "Prefix": "/"}
-    stranger = gateway.client("s3", shared_tenant.user())
-    assert error_code(stranger.list_objects, **listing) == "AccessDenied"
+    outsider = gateway.client("s3", shared_tenant.user())
+    assert error_code(outsider.list_objects, **listing) == "AccessDenied"
     assert error_code(s3.list_objects, **listing, ExpectedBucketOwner="9" * 12) == "AccessDenied"
     assert error_code(s3.list_objects, Bucket="no-such-bucket", Prefix="/") == "NoSuchBucket"
 

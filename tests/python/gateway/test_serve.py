@@ -129,7 +129,7 @@ def test_uploaded_page_cannot_use_a_console_session(serve):
 
 
 def test_a_cookie_from_a_related_host_does_not_block_the_sign_in(serve):
-    browser = Browser(serve, cookies={"planted": "\xe9"})
+    browser = Browser(serve, cookies={"foreign": "\xe9"})
     browser.send("/signin")
     assert browser.signed_in(EMAIL, serve.password()).is_signed_in()
 

@@ -54,6 +54,7 @@ mod store;
 mod tags;
 mod telemetry;
 mod upstream;
+mod usage;
 
 pub use buckets::{AdoptError, AdoptOutcome, Adopter, DeleteOutcome, PolicyOutcome, StoreAccess};
 pub use config::{

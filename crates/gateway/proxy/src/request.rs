@@ -26,7 +26,7 @@ use crate::{
     relay, s3,
     s3_replies::version_2_region,
     state::{Gateway, RequestContext, is_access_key_id, now},
-    telemetry::Usage,
+    usage::Usage,
 };
 
 /// Requests in progress, including those whose client has disconnected. It is twice the
