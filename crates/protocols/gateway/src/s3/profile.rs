@@ -230,8 +230,8 @@ impl Profile {
         }
     }
 
-    /// Escapes the carriage returns in the upstream's XML. Garage writes them literally, so a parser
-    /// would read line feeds, and get the name of another object.
+    /// Escapes the carriage returns in the upstream's XML. Garage writes them literally, so a
+    /// parser would read line feeds, and get the name of another object.
     pub fn repair_xml(self, body: Bytes) -> Bytes {
         if self != Self::Garage || !body.contains(&b'\r') {
             return body;
