@@ -124,7 +124,7 @@ OTHERS = {
     "prints only what an operator chose": "backup, cluster, env, health, init, login, restore, "
     "status, gateway policy, bootstrap",
     "prints only valid bucket names": "gateway adopt, gateway delete",
-    "is a server, whose log is escaped": "agent, metadata, node",
+    "is a server, whose log is escaped": "agent, metadata, node, serve",
     "does not read a tenant's data": "check, completions, demo, policy export-script, protocol, "
     "gateway probe, sim",
 }
