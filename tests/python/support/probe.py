@@ -28,4 +28,6 @@ def probe(tidegate: str, store, file: pathlib.Path) -> dict[str, str]:
 
 
 def buckets(store) -> list[str]:
-    return re.findall("<Name>(.*?)</Name>", store.request(store.admin, "GET", "/").body.decode())
+    """Returns the store's buckets, sorted, because Garage lists them in a random order."""
+    listing = store.request(store.admin, "GET", "/").body.decode()
+    return sorted(re.findall("<Name>(.*?)</Name>", listing))
