@@ -60,7 +60,7 @@ enum Command {
     /// Run a local development cluster
     ///
     /// Starts five nodes in three regions, or one node, in a single process.
-    Dev(dev::DevArgs),
+    Dev(Box<dev::DevArgs>),
     /// Enforce policies in front of an S3 store or an AWS mock
     ///
     /// The profile supplies the nodes, the CA and the gateway's own access key.
@@ -188,7 +188,7 @@ async fn dispatch(
         Command::Env(args) => environment::print(&args, globals).await,
         Command::Node(args) => node::run(args, globals).await,
         Command::Serve(args) => Box::pin(serve::run(*args, globals)).await,
-        Command::Dev(args) => dev::run(args, globals).await,
+        Command::Dev(args) => dev::run(*args, globals).await,
         Command::Gateway(args) => gateway::run(*args, globals).await,
         Command::Agent(args) => agent::run(args, globals).await,
         Command::Demo(args) => demo::run(&args).await,
