@@ -1,6 +1,7 @@
 """`tidegate serve`: its first start, and the separation of uploaded pages from the console."""
 
 import json
+import os
 import subprocess
 
 import pytest
@@ -76,11 +77,74 @@ def test_unsafe_settings_are_rejected(unstarted, args, env, message):
     assert not unstarted.dir.exists()
 
 
-def test_directory_that_others_can_write_is_rejected(unstarted):
-    unstarted.dir.mkdir()
-    unstarted.dir.chmod(0o777)
+def test_empty_list_of_proxies_does_not_replace_a_certificate(unstarted):
+    unstarted.args = ["--url", unstarted.url, "--trusted-proxies="]
     unstarted.launch()
-    assert unstarted.process.wait(90) == 1 and "nobody else may write" in unstarted.log_tail()
+    assert unstarted.process.wait(90) == 64 and "pass --tls-cert" in unstarted.log_tail()
+
+
+@pytest.mark.parametrize(
+    ("name", "message"), [("prod", "nobody else may write"), (".", "another user controls")]
+)
+def test_directory_that_others_can_write_is_rejected(unstarted, name, message):
+    unstarted.dir.mkdir(0o700)
+    (unstarted.folder / name).chmod(0o777)
+    unstarted.launch()
+    assert unstarted.process.wait(90) == 1 and message in unstarted.log_tail()
+
+
+@pytest.mark.parametrize("flag", ["--url", "--console-url"])
+def test_certificate_for_another_name_is_rejected(unstarted, flag):
+    certificate = unstarted.args[2:]
+    urls = {"--url": unstarted.url} | {flag: "https://other.test"}
+    unstarted.args = [*certificate, *(f"{name}={url}" for name, url in urls.items())]
+    unstarted.launch()
+    assert unstarted.process.wait(90) == 1
+    assert f"--tls-cert `tls.crt` is not valid for `other.test` in {flag}" in unstarted.log_tail()
+
+
+def test_log_warns_of_a_wrong_store_key_and_an_expiring_gateway_key(unstarted):
+    serve, env = unstarted, unstarted.env
+    serve.env = env | {"TIDEGATE_UPSTREAM_SECRET_ACCESS_KEY": "wrong"}
+    serve.launch()
+    serve.wait_for(lambda: "S3 is unavailable" in serve.log_tail(), "the first warning")
+    assert "address or key, restart" in serve.log.read_text()
+    serve.tidegate("compliance", "controls", "set", "--key-age-days-max=29", "--yes")
+    serve.stop()
+    serve.env = env
+    serve.start()
+    warning = f"key {serve.identity('gateway.toml').key_id} reaches the maximum key age on"
+    serve.wait_for(lambda: warning in serve.log.read_text(), "the second warning")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to change a file's owner")
+@pytest.mark.parametrize("name", [".", "prod/.first-start", "prod/storage.password"])
+def test_path_that_another_user_controls_is_rejected(unstarted, name):
+    (unstarted.dir / ".first-start").mkdir(0o700, parents=True)
+    (unstarted.dir / "storage.password").touch(0o600)
+    unstarted.dir.chmod(0o700)
+    os.chown(unstarted.folder / name, 65534, -1)
+    unstarted.launch()
+    assert unstarted.process.wait(90) == 1 and "another user controls" in unstarted.log_tail()
+
+
+def test_secrets_that_others_can_read_are_rejected(unstarted):
+    unstarted.dir.mkdir(0o755)
+    (unstarted.dir / "safe").mkdir()
+    (unstarted.dir / "safe").chmod(0o755)
+    unstarted.launch()
+    assert unstarted.process.wait(90) == 1 and "only its owner" in unstarted.log_tail()
+
+
+def test_connection_that_is_diverted_from_the_console_gets_no_object(serve):
+    """A browser would run the object as one of the console's scripts, despite the sandbox."""
+    root, bucket = serve.identity(), serve.create_bucket(serve.identity())
+    serve.request(root, "PUT", f"/{bucket}/sign-in.js", body=b"alert(1)")
+    for port, status in [(serve.port, 200), (serve.console_port, 400)]:
+        response = serve.request(
+            root, "GET", f"/{bucket}/sign-in.js", {"Host": f"localhost:{port}"}
+        )
+        assert response.status == status, response
 
 
 def test_only_the_consoles_host_name_is_sandboxed(serve):
@@ -145,6 +209,8 @@ def test_later_start_restores_no_credential(serve):
             path.unlink()
     (serve.dir / "gateway.toml").unlink()
     (serve.dir / "admin/profile.toml").rename(serve.dir / "admin/moved.toml")
+    # A user's own directory must not be mistaken for an interrupted first start.
+    (serve.dir / "setup").mkdir()
 
     serve.launch()
     serve.wait_for(lambda: "gateway.toml` does not exist" in serve.log_tail(), "the warning")

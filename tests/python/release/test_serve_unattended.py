@@ -25,7 +25,8 @@ def serve(tidegate, stores):
 
 def test_first_start_survives_a_kill_at_any_point(tidegate, stores):
     """Kills each start when a file appears, or shortly afterward, during the following step."""
-    files = "setup.part", "setup.part/n1", "setup", "n1", "gateway.part", "gateway.toml"
+    files = ".first-start.part", ".first-start.part/n1", ".first-start", "n1"
+    files += "gateway.part", "gateway.toml"
     cases = [(name, 0) for name in (*files, "storage.part", "storage.toml", "storage.password")]
     cases += [("gateway.toml", ms / 1000) for ms in (5, 10, 20, 40, 80)]
     for name, delay in cases:

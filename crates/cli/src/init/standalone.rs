@@ -1,8 +1,8 @@
 //! The data directory of `tidegate serve`: the layout of a one-node cluster, and the credentials
 //! that its first start creates (ADR 51).
 //!
-//! The first start can be killed at any point. It writes the layout to `setup.part`, renames that
-//! to `setup`, and moves its parts into place. The empty `setup` directory remains until all
+//! The first start can be killed at any point. It writes the layout to `STAGING`, renames that to
+//! `SETUP`, and moves its parts into place. The empty `SETUP` directory remains until all
 //! credentials exist. Without it, nothing here creates or changes a credential.
 
 mod credentials;
@@ -11,7 +11,7 @@ mod origins;
 use std::{
     fs::{self, File, TryLockError},
     os::unix::fs::MetadataExt as _,
-    path::{Path, PathBuf},
+    path::{self, Path, PathBuf},
     time::Duration,
 };
 
@@ -32,12 +32,14 @@ use crate::{
     profile::{self, Endpoint, Profile},
 };
 
-const STAGING: &str = "setup.part";
-const SETUP: &str = "setup";
+const STAGING: &str = ".first-start.part";
+/// A resumed first start can delete the storage account, so no user's file may have this name.
+const SETUP: &str = ".first-start";
 const LAYOUT_DIRECTORIES: [&str; 3] = ["safe", "admin", "n1"];
 const GATEWAY_PROFILE: &str = "gateway.toml";
 const STORAGE_PROFILE: &str = "storage.toml";
 const PASSWORD: &str = "storage.password";
+const CREDENTIALS: [&str; 3] = [GATEWAY_PROFILE, STORAGE_PROFILE, PASSWORD];
 const CERTIFICATE: &str = "n1/node.pem";
 /// Nobody may be there to rotate the CA, and a new certificate for the same key would add nothing.
 const CA_DAYS: u32 = 36_500;
@@ -52,17 +54,48 @@ pub struct Standalone {
     _lock: File,
 }
 
+/// Fails if another user could have supplied the cluster's keys, or can read or replace them.
+fn check_permissions(dir: &Path) -> Result<(), String> {
+    let user = rustix::process::geteuid().as_raw();
+    if !dir.metadata().is_ok_and(|found| found.uid() == user && found.mode() & 0o022 == 0) {
+        let name = dir.display();
+        return Err(format!("`{name}` must belong to this user, and nobody else may write to it"));
+    }
+    // The directory may have been writable earlier, and it can be swapped through a parent.
+    let names = CREDENTIALS.into_iter().chain(LAYOUT_DIRECTORIES).chain([SETUP]);
+    let entries: Vec<_> = names.map(|name| dir.join(name)).collect();
+    let paths = entries.iter().map(PathBuf::as_path).chain([dir]);
+    let paths: Vec<_> =
+        paths.flat_map(|path| [path::absolute(path), path.canonicalize()]).flatten().collect();
+    // In a user namespace, root's files have another ID.
+    let trusted = [user, 0, fs::metadata("/").map_or(0, |root| root.uid())];
+    let is_foreign = |path: &&Path| {
+        path.symlink_metadata().is_ok_and(|found| {
+            // With the sticky bit, as in `/tmp`, only an entry's owner can rename it.
+            let is_public = found.is_dir() && found.mode() & 0o1002 == 0o002;
+            is_public || !trusted.contains(&found.uid())
+        })
+    };
+    if let Some(path) = paths.iter().flat_map(|path| path.ancestors()).find(is_foreign) {
+        return Err(format!(
+            "another user controls `{}`, and could supply the cluster's keys: choose a directory \
+             that only this user and root control",
+            path.display()
+        ));
+    }
+    let is_open = |path: &&PathBuf| path.metadata().is_ok_and(|found| found.mode() & 0o077 != 0);
+    if let Some(path) = entries.iter().find(is_open) {
+        let name = path.display();
+        return Err(format!("`{name}` contains secrets, so only its owner may have access to it"));
+    }
+    Ok(())
+}
+
 /// Creates the directory if necessary, and locks it.
 fn lock(dir: &Path) -> Result<File, BoxError> {
     OutputDir::open(dir, Access::Private).map_err(write_error(dir))?;
-    let (metadata, name) = (dir.metadata()?, dir.display());
-    // Anyone who can write here could supply the cluster's keys.
-    if metadata.uid() != rustix::process::geteuid().as_raw() || metadata.mode() & 0o022 != 0 {
-        return Err(
-            format!("`{name}` must belong to this user, and nobody else may write to it").into()
-        );
-    }
-    let file = File::open(dir)?;
+    check_permissions(dir)?;
+    let (file, name) = (File::open(dir)?, dir.display());
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {
@@ -72,9 +105,9 @@ fn lock(dir: &Path) -> Result<File, BoxError> {
     }
 }
 
-/// Writes a complete layout to `setup`, or nothing.
+/// Writes a complete layout to `SETUP`, or nothing.
 fn stage(layout: &Layout, origins: &Origins, base_port: Option<u16>) -> Result<(), BoxError> {
-    let names = [GATEWAY_PROFILE, STORAGE_PROFILE, PASSWORD].into_iter().chain(LAYOUT_DIRECTORIES);
+    let names = CREDENTIALS.into_iter().chain(LAYOUT_DIRECTORIES);
     if let Some(path) = names.map(|name| layout.path(name)).find(|path| exists(path)) {
         let (found, missing) = (path.display(), layout.path("n1/node.toml"));
         return Err(format!(
@@ -189,7 +222,7 @@ impl Standalone {
         Ok(true)
     }
 
-    /// Returns the text that says how to sign in. It contains no secret.
+    /// Returns the instructions for signing in. They contain no secret.
     pub fn instructions(&self) -> Result<String, BoxError> {
         let path = |name| self.layout.path(name).display().to_string();
         let mut lines = vec![

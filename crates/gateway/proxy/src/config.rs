@@ -82,8 +82,8 @@ pub struct Config {
     pub http_url: Option<Uri>,
     /// The host names whose subdomains are S3 buckets.
     pub domains: Vec<String>,
-    /// The host name of a console on the same machine, whose cookies must be protected.
-    pub console_host: Option<String>,
+    /// The origin of a console on the same machine, whose sessions must be protected.
+    pub console_url: Option<Uri>,
     /// The only region that S3 requests may be signed for. Defaults to any region.
     pub s3_region: Option<String>,
     /// Accept and ignore the S3 ACLs that would grant access, instead of rejecting them.
@@ -125,7 +125,7 @@ impl Config {
             http_url: None,
             write_address: None,
             domains: Vec::new(),
-            console_host: None,
+            console_url: None,
             s3_region: None,
             ignore_acls: false,
             ignored_headers: Vec::new(),

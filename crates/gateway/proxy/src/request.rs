@@ -65,6 +65,7 @@ pub(crate) async fn handle(
     let mut cors_headers = None;
     let serve = async {
         identified?;
+        console_host::check_origin(&cx.gateway.config, &head.headers)?;
         slot.grow_to(1)?;
         if cx.record.service == S3 && !relay::handles(&head, service) {
             cors_headers = cors::response_headers(&cx.gateway, &head).await?;

@@ -6,6 +6,7 @@ use std::{
 };
 
 use clap::Args as _;
+use http::Uri;
 use rustix::fs::Mode;
 use tidegate_cli::{
     BoxError,
@@ -19,6 +20,7 @@ use tidegate_cli::{
 };
 use tidegate_cluster::config::NodeConfig;
 use tidegate_gateway::StartError;
+use tidegate_net::tls::is_valid_for_host;
 use tidegate_node::Node;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
@@ -36,6 +38,9 @@ const CONSOLE_PORT: u16 = 7481;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 /// The time until a failed renewal is retried.
 const RENEWAL_RETRY: Duration = Duration::from_secs(3_600);
+/// The remaining lifetime of the gateway's key at which the warnings start.
+const KEY_WARNING_MARGIN: Duration = Duration::from_secs(30 * 86_400);
+const KEY_WARNING_INTERVAL: Duration = Duration::from_secs(86_400);
 /// The delay before a gateway that failed to start is started again. It doubles up to the maximum.
 const GATEWAY_RETRY: Duration = Duration::from_millis(250);
 const GATEWAY_RETRY_MAX: Duration = Duration::from_secs(30);
@@ -55,7 +60,8 @@ pub(crate) struct ServeArgs {
     /// Address of the console [default: the IP address of --listen, and port 7481]
     #[arg(long, value_name = "ADDR", env = "TIDEGATE_SERVE_CONSOLE_LISTEN")]
     console_listen: Option<SocketAddr>,
-    /// Number a new node's own ports from here; 0 picks free ports [default: 7400]
+    /// Base of a new node's internal ports: PORT+1 (gRPC), +101 (peers), +201 (metrics) and +301
+    /// (AWS API); 0 picks free ports [default: 7400]
     #[arg(long, value_name = "PORT", env = "TIDEGATE_BASE_PORT")]
     base_port: Option<u16>,
 }
@@ -72,7 +78,7 @@ impl ServeArgs {
         if upstream_key()?.is_none() {
             return Err(UsageError(format!("set {KEY_ID_VARIABLE} and {SECRET_VARIABLE}")));
         }
-        if args.tls_cert.is_none() && args.trusted_proxies.is_none() {
+        if args.tls_cert.is_none() && args.trusted_proxies.as_deref().is_none_or(str::is_empty) {
             let message = "pass --tls-cert and --tls-key, or --trusted-proxies if a proxy in \
                            front terminates TLS";
             return Err(UsageError(message.to_owned()));
@@ -82,17 +88,28 @@ impl ServeArgs {
         Origins::new(&url, self.console_url.as_deref(), port, &args.domain).map_err(UsageError)
     }
 
-    /// Gives the console the public address, certificate and proxies. The node's other listeners
-    /// keep their settings: the gateway connects to them directly.
-    fn configure_console(&self, config: &mut NodeConfig, origins: Origins) {
+    /// Sets the console's public address, certificate and proxies. The node's other listeners keep
+    /// their settings: the gateway connects to them directly.
+    fn configure_console(&self, config: &mut NodeConfig, origins: Origins) -> Result<(), BoxError> {
         let (args, console) = (&self.gateway, &mut config.console);
         config.listen.console = self.console_address().to_string();
         (console.url, console.storage_url) = (origins.console, origins.s3);
-        if console.certificate.is_none() {
-            (console.certificate, console.key) = (args.tls_cert.clone(), args.tls_key.clone());
+        if let (None, Some(chain), Some(key)) =
+            (&console.certificate, &args.tls_cert, &args.tls_key)
+        {
+            // The node checks this too, but its error names settings that the user has not set.
+            let host = console.host();
+            if !is_valid_for_host(chain, key, &host)? {
+                let flag = if self.console_url.is_some() { "--console-url" } else { "--url" };
+                let file = chain.display();
+                let message = format!("--tls-cert `{file}` is not valid for `{host}` in {flag}");
+                return Err(message.into());
+            }
+            (console.certificate, console.key) = (Some(chain.clone()), Some(key.clone()));
         }
         console.proxies = Some(args.proxy_protocol_from.clone());
         console.trusted_proxies = Some(args.trusted_proxies.clone().unwrap_or_default());
+        Ok(())
     }
 }
 
@@ -107,12 +124,12 @@ pub(crate) async fn run(args: ServeArgs, globals: &GlobalOptions) -> Result<Exit
     let delay = renew(&dir);
     let source = SettingsArgs { config: Some(dir.node_config()), set: Vec::new() };
     let mut config = settings::load(source.config.as_deref(), &source.set)?;
-    args.configure_console(&mut config, origins);
+    args.configure_console(&mut config, origins)?;
     let _telemetry = init_telemetry(globals, false, &config.telemetry);
-    let console_host = config.console.host();
+    let console_url: Uri = config.console.url.parse()?;
     let work = async |node: &Node| {
         tokio::select! {
-            result = serve(node, &dir, &args.gateway, console_host, hangups) => result,
+            result = serve(node, &dir, &args.gateway, console_url, hangups) => result,
             never = keep_renewing(&dir, delay) => match never {},
         }
     };
@@ -139,6 +156,20 @@ async fn keep_renewing(dir: &Standalone, mut delay: Duration) -> Infallible {
     }
 }
 
+/// Warns every day while the gateway's key is close to the maximum key age.
+async fn warn_of_expiration(node: &Node, key: &str) -> Infallible {
+    loop {
+        let end = node.key_expiring_within(key, KEY_WARNING_MARGIN);
+        if let Some(end) = end {
+            output::eprint(&format!(
+                "warning: the gateway's key {key} reaches the maximum key age on {end}, which \
+                 stops S3. Before then, replace it and the operator's key, and restart.\n"
+            ));
+        }
+        sleep(if end.is_some() { KEY_WARNING_INTERVAL } else { RENEWAL_INTERVAL }).await;
+    }
+}
+
 /// Completes the first start, and runs the gateway.
 ///
 /// The node keeps running if the store is down or the gateway's key is unusable. Other nodes may
@@ -147,7 +178,7 @@ async fn serve(
     node: &Node,
     dir: &Standalone,
     args: &SharedArgs,
-    console_host: String,
+    console_url: Uri,
     mut hangups: Signal,
 ) -> Result<(), BoxError> {
     let mut stop = pin!(shutdown_signal());
@@ -166,19 +197,28 @@ async fn serve(
     }
     let mut delay = GATEWAY_RETRY;
     loop {
-        let error = match dir.gateway_profile().and_then(|p| gateway::profile_config(&p, "")) {
-            Ok(cluster) => {
+        let profile = dir.gateway_profile();
+        let error = match profile.and_then(|p| Ok((gateway::profile_config(&p, "")?, p))) {
+            Ok((cluster, profile)) => {
                 let mut config = gateway::shared_config(args, cluster)?;
-                config.console_host = Some(console_host.clone());
+                config.console_url = Some(console_url.clone());
                 config.list_accessible_buckets = true;
-                match gateway::serve(config, args, &mut hangups, stop.as_mut()).await {
+                let result = tokio::select! {
+                    result = gateway::serve(config, args, &mut hangups, stop.as_mut()) => result,
+                    never = warn_of_expiration(node, &profile.access_key_id) => match never {},
+                };
+                match result {
                     Err(error) if can_be_fixed_while_running(&error) => error,
                     result => return result,
                 }
             }
             Err(error) => error,
         };
-        output::eprint(&format!("warning: S3 is unavailable, retrying: {error}\n"));
+        let hint = match error.downcast_ref() {
+            Some(StartError::Upstream(_)) => ". If you change the store's address or key, restart.",
+            _ => "",
+        };
+        output::eprint(&format!("warning: S3 is unavailable, retrying: {error}{hint}\n"));
         tokio::select! {
             result = &mut stop => return result,
             () = sleep(delay) => delay = GATEWAY_RETRY_MAX.min(delay * 2),
