@@ -1,9 +1,12 @@
 """`ListBuckets` with `--list-accessible-buckets`."""
 
+import re
+import urllib.request
+
 import pytest
 
 from support.aws import error_code
-from support.callers import Connection
+from support.callers import Connection, Key
 from support.faulty_store import Drop, faulty_store
 from support.gateway import Identity, policy, running_gateway
 from support.tenant_organization import TenantOrganization
@@ -31,6 +34,18 @@ def listed(gateway, who, **parameters) -> list[str]:
     return [b["Name"] for b in gateway.client("s3", who).list_buckets(**parameters)["Buckets"]]
 
 
+def node_calls(gateway, who, **parameters) -> int:
+    """Returns the number of calls to a node that a listing makes, which its duration shows."""
+
+    def count() -> int:
+        text = urllib.request.urlopen(f"{gateway.admin_url}/metrics").read().decode()
+        return int(re.search(r"decision_seconds_count (\d+)", text)[1])
+
+    before = count()
+    listed(gateway, who, **parameters)
+    return count() - before
+
+
 def test_a_user_sees_the_buckets_that_it_can_list(gateway, gateways, shared_tenant, buckets):
     user = shared_tenant.user(may_list(buckets[1], buckets[-1]))
     assert listed(gateway, user) == [buckets[1], buckets[-1]]
@@ -49,6 +64,27 @@ def test_pages_name_only_accessible_buckets(gateway, shared_tenant, buckets):
     pages = s3.get_paginator("list_buckets").paginate(PaginationConfig={"PageSize": 1})
     found = [([b["Name"] for b in p["Buckets"]], p.get("ContinuationToken")) for p in pages]
     assert found == [([names[0]], names[0]), ([names[1]], names[1]), ([names[2]], None)]
+
+
+def test_the_work_does_not_reveal_the_position_of_a_bucket(gateway, shared_tenant, buckets):
+    early, late = (shared_tenant.user(may_list(buckets[0], buckets[n])) for n in (1, -1))
+    assert node_calls(gateway, early, MaxBuckets=1) == node_calls(gateway, late, MaxBuckets=1)
+
+
+def test_a_session_policy_cannot_probe_for_hidden_names(gateway, shared_tenant, buckets):
+    by_tag = may_list("*") | {"Condition": {"StringEquals": {"aws:ResourceTag/team": "none"}}}
+    listing = {"Action": "s3:ListAllMyBuckets"}
+    role = shared_tenant.role(by_tag, listing, may_list(*buckets[:2]))
+    calls, incomplete = set(), set()
+    for guess in (buckets[5], "no-such-bucket"):
+        statement = may_list(buckets[0], guess)
+        session = shared_tenant.assume(role, Policy=policy(statement))
+        assert listed(gateway, session) == [buckets[0]]
+        calls.add(node_calls(gateway, session))
+        session = shared_tenant.assume(role, Policy=policy(statement, listing))
+        caller = Connection(gateway.cluster).caller(Key(*session.keys, session.token))
+        incomplete.add(caller.call_ok("BucketService/ListAccessibleBuckets").get("incomplete"))
+    assert (len(calls), len(incomplete)) == (1, 1)
 
 
 def test_every_kind_of_policy_applies(gateway, tenant, other_tenant):

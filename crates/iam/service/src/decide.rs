@@ -30,7 +30,7 @@ use tidegate_replica::GroupId;
 pub use self::{
     actor::Actor,
     asserted::ExternalSubject,
-    bucket::BucketAction,
+    bucket::{BucketAction, decide_visibility},
     evaluate::other_account,
     gateway::{GatewayDecision, check_gateway_key, decide_for_gateway},
     plan::{Plan, plan_resources},

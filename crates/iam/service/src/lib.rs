@@ -52,8 +52,8 @@ pub use command::{authorize_command, encoded_condition_keys};
 pub use decide::{
     ANONYMOUS, Actor, AuthorizationRequest, AuthorizationResponse, BATCH_REQUESTS_MAX,
     BucketAction, DetailLevel, ExternalSubject, GatewayDecision, Plan, ProviderKeys, WebIdentity,
-    check_can_query, check_gateway_key, decide, decide_for_gateway, default_context_keys,
-    detail_level, explain_request, other_account, plan_resources, predict,
+    check_can_query, check_gateway_key, decide, decide_for_gateway, decide_visibility,
+    default_context_keys, detail_level, explain_request, other_account, plan_resources, predict,
 };
 pub use denial::{AUTHORIZATION_MESSAGE_MAX, Denial, decode_authorization_message};
 pub use error::{Reason, ServiceError};

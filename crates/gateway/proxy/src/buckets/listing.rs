@@ -29,7 +29,7 @@ use crate::{
 
 /// The most buckets that are decided for one request.
 const CANDIDATES_MAX: usize = 10_000;
-/// The buckets in one call to a node. Each can need a look-up of its tags.
+/// The buckets in one request to a node. Each can need a look-up of its tags.
 const BATCH_SIZE: usize = crate::missing_keys::KEY_LOOKUPS_MAX;
 /// Time that a filtered listing waits for those of its tenant that came before it.
 const TURN_WAIT: Timeout = Timeout::from_secs(5);
@@ -126,8 +126,8 @@ pub(crate) async fn list_accessible(
     listing.into_page(&forward, signer).map(body::buffered).map(Some)
 }
 
-/// Returns the requested buckets that the caller can list. It stops once there are more than fit
-/// the page, which shows that the page needs a continuation token.
+/// Returns the requested buckets that the caller can list. In an account with too many buckets, it
+/// stops once there are more than fit the page, which shows that the page needs a token.
 ///
 /// A request with too many candidates fails, because a token for resuming the search would name a
 /// bucket that the caller must not see.
@@ -139,11 +139,16 @@ async fn select(
 ) -> Result<BTreeSet<String>, Error> {
     // If only the requested buckets were decided, the duration would show whether a hidden bucket
     // has the prefix, and so reveal its name one character at a time.
-    let is_candidate = |name: &str| owned.len() <= CANDIDATES_MAX || forward.requests_bucket(name);
-    let candidates: Vec<_> = owned.iter().filter(|name| is_candidate(name)).collect();
+    let decides_all = owned.len() <= CANDIDATES_MAX;
+    let is_candidate = |name: &str| decides_all || forward.requests_bucket(name);
+    let mut candidates: Vec<_> = owned.iter().filter(|name| is_candidate(name)).collect();
+    if decides_all {
+        // In sorted batches, a bucket that the caller creates would show how many names precede it.
+        candidates.sort_by_cached_key(|_| rand::random::<u64>());
+    }
     let (mut selected, logged) = (BTreeSet::new(), cx.record.permissions.len());
     for (index, names) in candidates.chunks(BATCH_SIZE).enumerate() {
-        if selected.len() > forward.bucket_limit() {
+        if !decides_all && selected.len() > forward.bucket_limit() {
             break;
         }
         if index * BATCH_SIZE >= CANDIDATES_MAX {

@@ -8,6 +8,33 @@ use tidegate_policy::{Budget, Context, UnknownKeys};
 use super::{AuthorizationRequest, GatewayDecision, decide_for_gateway};
 use crate::{Caller, ServiceError, View, authenticate::ENFORCEMENT_STEPS};
 
+/// Decides whether a filtered list shows a bucket to `caller`.
+///
+/// A caller chooses its session policies, so they are evaluated only on the buckets that the other
+/// policies allow. Otherwise, a costly statement would reveal whether it matches a hidden name.
+///
+/// # Errors
+/// As for [`decide_for_gateway`].
+pub fn decide_visibility(
+    view: &View,
+    caller: &Caller,
+    request: AuthorizationRequest<'_>,
+    unknown_keys: &Arc<UnknownKeys>,
+    now: UnixMillis,
+    budget: Budget<'_>,
+) -> Result<GatewayDecision, ServiceError> {
+    if let Some(resolved) = caller.resolved.with_unrestricted_session() {
+        let (caller, request) =
+            (Caller { resolved: Arc::new(resolved), ..caller.clone() }, request.clone());
+        let outcome =
+            decide_for_gateway(view, Some(&caller), request, unknown_keys, None, now, budget)?;
+        if !outcome.decision.is_allowed() {
+            return Ok(outcome);
+        }
+    }
+    decide_for_gateway(view, Some(caller), request, unknown_keys, None, now, budget)
+}
+
 /// An S3 action, with what is known about its condition keys.
 #[derive(Debug)]
 pub struct BucketAction {
@@ -20,7 +47,8 @@ pub struct BucketAction {
 }
 
 impl BucketAction {
-    /// Decides the action on `resource` as for a gateway, and records nothing.
+    /// Decides the action on `resource` as for a gateway, and records nothing. `s3:ListBucket` is
+    /// decided as for a [filtered list](decide_visibility).
     ///
     /// # Errors
     /// As for [`decide_for_gateway`].
@@ -34,6 +62,9 @@ impl BucketAction {
     ) -> Result<GatewayDecision, ServiceError> {
         let (action, context) = (self.action, self.context.clone());
         let request = AuthorizationRequest { action, resource, context, ..Default::default() };
+        if action == "s3:ListBucket" {
+            return decide_visibility(view, caller, request, &self.unknown_keys, now, budget);
+        }
         decide_for_gateway(view, Some(caller), request, &self.unknown_keys, None, now, budget)
     }
 

@@ -11,13 +11,14 @@ use std::{net::IpAddr, sync::Arc};
 use tidegate_authn::{AuthnError, RelayedCredential, SigningKey};
 use tidegate_base::Tenancy;
 use tidegate_cluster::Cluster;
+use tidegate_gateway_protocol::s3::Operation;
 use tidegate_model::{RegisteredResource, registered_resource::Registration};
 use tidegate_net::{connection_limiter::source_key, fair_limiter};
 use tidegate_policy::{Budget, Context as Keys, Exhausted, UnknownKeys, WorkLimit};
 use tidegate_replica::GroupId;
 use tidegate_service::{
     Actor, Caller, GatewayDecision, Reason, ServiceError, authenticate_relayed, check_gateway_key,
-    decide_for_gateway,
+    decide_for_gateway, decide_visibility,
 };
 
 use self::audit::Recorder;
@@ -256,7 +257,8 @@ impl Client {
         requests: Vec<Permission>,
     ) -> Result<Batch, ServiceError> {
         let keys = Arc::new(origin.condition_keys(api));
-        let mut batch = Batch { client: self, keys, requests, results: Vec::new() };
+        let lists_buckets = origin.operation == Operation::ListBuckets.name();
+        let mut batch = Batch { client: self, keys, lists_buckets, requests, results: Vec::new() };
         if !batch.finish_within(api, YIELD_STEPS) {
             batch = Box::pin(batch.evaluate_in_task(api)).await?;
         }
@@ -276,6 +278,8 @@ struct Batch {
     client: Client,
     /// The condition keys of the client's connection.
     keys: Arc<Keys>,
+    /// True if the client's request is `ListBuckets`.
+    lists_buckets: bool,
     requests: Vec<Permission>,
     results: Vec<Result<GatewayDecision, ServiceError>>,
 }
@@ -351,8 +355,12 @@ impl Batch {
         let creation = first.filter(|first| first.action == "s3:CreateBucket");
         let new_bucket = creation.map(|first| first.resource.as_str());
         let view = &self.client.view;
-        let outcome =
-            decide_for_gateway(view, signer, validated, unknown_keys, new_bucket, now, budget)?;
+        let outcome = match signer {
+            Some(signer) if self.lists_buckets && request.action == "s3:ListBucket" => {
+                decide_visibility(view, signer, validated, unknown_keys, now, budget)
+            }
+            _ => decide_for_gateway(view, signer, validated, unknown_keys, new_bucket, now, budget),
+        }?;
         let duration = cluster.platform.monotonic().saturating_sub(start);
         cluster.metrics.decision_duration.observe(duration.as_secs_f64());
         Ok(outcome)

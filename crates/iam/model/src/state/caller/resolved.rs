@@ -4,11 +4,14 @@ use core::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use tidegate_policy::{
-    Action, Budget, CompiledPolicy, ComposedPolicies, Context, Decision, Guardrails, PolicySet,
-    PolicySource, PolicyType, Principal, Request, ResourceFacts, authorize,
+    Action, Budget, CompiledPolicy, ComposedPolicies, Context, Decision, Guardrails, PolicyKind,
+    PolicySet, PolicySource, PolicyType, Principal, Request, ResourceFacts, authorize,
 };
 
-use crate::record::{UserStatus, compliance::StatusDenial};
+use crate::{
+    record::{UserStatus, compliance::StatusDenial},
+    validate::compile_policy,
+};
 
 /// Number of decisions after which a caller's policies are combined into one index. Building the
 /// index costs as much as dozens or hundreds of decisions.
@@ -87,6 +90,18 @@ impl ResolvedCaller {
     pub fn with_principal(&self, principal: Principal) -> Self {
         let (policies, index) = (self.policies.clone(), Arc::clone(&self.index));
         Self { principal, policies, status: self.status.clone(), index, ..*self }
+    }
+
+    /// Returns this caller with a session policy that allows everything in place of its own, or
+    /// `None` if it has none. That caller has all permissions of this one.
+    pub fn with_unrestricted_session(&self) -> Option<Self> {
+        static ALLOW_ALL: LazyLock<Option<Arc<CompiledPolicy>>> = LazyLock::new(|| {
+            let text = r#"{"Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
+            compile_policy(text, PolicyKind::Identity, PolicySource::Session(0))
+        });
+        self.policies.session.as_ref()?;
+        let session = Some(Vec::from_iter(ALLOW_ALL.clone()));
+        Some(Self::new(self.principal.clone(), PolicySet { session, ..self.policies.clone() }))
     }
 
     /// Rejects a user who is disabled or past their end date. Any other principal passes.
