@@ -52,3 +52,28 @@ def test_a_header_that_the_store_applies_is_never_ignored(gateways, shared_tenan
     # MinIO ignores the condition of a deletion.
     assert gateways("minio").request(root, "DELETE", path, {"if-match": '"0"'}).status == 501
     assert gateway.request(root, "DELETE", path, {"if-match": '"0"'}).status == 204
+
+
+@pytest.mark.parametrize("kind", ["garage", "minio", "seaweedfs"])
+def test_no_condition_is_dropped_silently(gateways, shared_tenant, kind):
+    gateway, root = gateways(kind), shared_tenant.root
+    bucket = gateway.create_bucket(root)
+    gateway.store.put(bucket, "k", b"old")
+    for method, target, header, on_minio in [
+        ("POST", "k?uploads=", {"if-none-match": "*"}, 412),
+        ("POST", "k?uploads=", {"if-match": '"0"'}, 412),
+        ("POST", "new?uploads=", {"if-match": '"0"'}, 404),
+        ("POST", "new?uploads=", {"if-none-match": "*"}, 200),
+        ("DELETE", "k", {"if-none-match": "*"}, 501),
+    ]:
+        status = gateway.request(root, method, f"/{bucket}/{target}", header).status
+        assert status == (on_minio if kind == "minio" else 501), (target, header)
+
+
+def test_a_condition_on_a_marker_cannot_confirm_another_etag(gateways, shared_tenant):
+    gateway = gateways("seaweedfs")
+    bucket = gateway.create_bucket(shared_tenant.root)
+    etag = gateway.request(shared_tenant.root, "PUT", f"/{bucket}/d", body=b"x").headers["etag"]
+    user = shared_tenant.user({"Action": "s3:*", "Resource": f"arn:aws:s3:::{bucket}/d/*"})
+    for guess in ('"0"', etag):
+        assert gateway.request(user, "PUT", f"/{bucket}/d/", {"if-match": guess}).status == 403

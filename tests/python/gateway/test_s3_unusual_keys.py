@@ -91,3 +91,17 @@ def test_a_rejected_prefix_of_valid_keys_is_not_reported_as_empty(s3, bucket):
     s3.put_object(Bucket=bucket, Key="a/.profile")
     assert error_code(s3.list_objects, Bucket=bucket, Prefix="a/.") == "InvalidArgument"
     assert "Contents" not in s3.list_objects(Bucket=bucket, Prefix="a/./")
+
+
+@on_stores("seaweedfs")
+# A listing could not continue from the first two, and could skip the third.
+@pytest.mark.parametrize("key", ["\t/", "d/\r/", "d/\t"], ids=ascii)
+def test_a_key_that_would_break_listings_is_rejected(s3, bucket, key):
+    assert error_code(s3.put_object, Bucket=bucket, Key=key) == "InvalidArgument"
+
+
+@on_stores("garage")
+def test_a_lifecycle_rule_keeps_a_carriage_return(s3, bucket):
+    rule = {"Status": "Enabled", "Filter": {"Prefix": "Icon\r"}, "Expiration": {"Days": 1}}
+    s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [rule]})
+    assert s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"] == [rule]

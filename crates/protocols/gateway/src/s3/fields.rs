@@ -135,7 +135,8 @@ pub(super) fn parameter_value(profile: Profile, name: &str, value: &str) -> Resu
         "encoding-type" => one_of(name, value, &["url"])?,
         "versionId" => profile.check_version(value)?,
         "uploadId" => profile.check_upload_id(value)?,
-        "version-id-marker" | "upload-id-marker" if !value.is_empty() => check_id(name, value)?,
+        "upload-id-marker" if !value.is_empty() => profile.check_upload_syntax(name, value)?,
+        "version-id-marker" if !value.is_empty() => check_id(name, value)?,
         // Such a listing is not forwarded.
         "prefix" if profile.excludes_prefix(value) => {}
         "prefix" | "start-after" | "key-marker" => profile.check_prefix(value)?,
@@ -166,8 +167,7 @@ pub(super) fn header_treatment(op: Operation, name: &str) -> Treatment {
             | "content-language"
             | "content-type"
             | "expires" => creates,
-            "if-match" => reads || commits || op == Op::DeleteObject,
-            "if-none-match" => reads || commits,
+            "if-match" | "if-none-match" => reads || creates || commits || op == Op::DeleteObject,
             "if-modified-since" | "if-unmodified-since" | "if-range" | "range" => reads,
             _ => false,
         };

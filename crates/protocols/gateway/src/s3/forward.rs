@@ -220,7 +220,11 @@ impl Forward {
     fn has_unescaped_keys(&self) -> bool {
         let Head { profile, operation, .. } = self.head;
         let is_plain = operation.lists_objects() && self.head.value("encoding-type").is_none();
-        profile == Profile::Garage && (is_plain || operation == Operation::DeleteObjects)
+        let has_keys = matches!(
+            operation,
+            Operation::DeleteObjects | Operation::GetBucketLifecycleConfiguration
+        );
+        profile == Profile::Garage && (is_plain || has_keys)
     }
 
     /// Returns whether a bucket has the prefix of `ListBuckets`, and follows its token.

@@ -279,7 +279,7 @@ impl Head {
         if name == "key-marker" {
             rest
         } else if rest.is_empty() && prefix.ends_with('/') {
-            // It would list the parent directory. A tab is the lowest character of a valid key.
+            // It would list the parent directory. A tab precedes the name of every valid key.
             "\t"
         } else if self.value("delimiter") == Some("/") {
             // It would list the contents of a common prefix.

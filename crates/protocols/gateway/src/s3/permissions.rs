@@ -122,7 +122,8 @@ impl Mapper<'_> {
         if !op.is_read() && head.value("if-match").is_some_and(compares_etag) {
             permissions.push(permission("GetObject", resource, None, Context::new()));
         }
-        if op == Op::DeleteObject {
+        // SeaweedFS compares a marker's `If-Match` with the ETag of the object that it can alias.
+        if op == Op::DeleteObject || (!op.is_read() && has("if-match")) {
             self.add_alias(&mut permissions, head.key());
         }
         if let Some(CopySource { bucket, key, version }) = &head.source {
@@ -150,7 +151,7 @@ impl Mapper<'_> {
         root.into_iter().flat_map(|root| root.all("Object")).map(for_object).collect()
     }
 
-    /// Repeats the permissions to delete a directory marker for the object that it can alias.
+    /// Repeats the permissions on a directory marker for the object that it can alias.
     fn add_alias(&self, permissions: &mut Vec<Permission>, key: Option<&str>) {
         let Some(alias) = key.and_then(|key| self.head.profile.marker_alias(key)) else { return };
         let resource = arn(self.partition, self.head.bucket_name(), Some(alias));

@@ -142,8 +142,14 @@ impl Profile {
         }
     }
 
+    /// Checks the characters of an upload ID, or of a marker that is one. Ceph's IDs start with
+    /// `2~`, which has no special meaning in a path, a URL or XML.
+    pub(super) fn check_upload_syntax(self, name: &str, id: &str) -> Result<(), Error> {
+        check_id(name, id.strip_prefix("2~").filter(|_| self.is_unrecognized()).unwrap_or(id))
+    }
+
     pub(super) fn check_upload_id(self, id: &str) -> Result<(), Error> {
-        check_id("upload ID", id)?;
+        self.check_upload_syntax("upload ID", id)?;
         if self == Self::Minio && !minio::is_upload_id(id) {
             return Err(no_such_upload());
         }
@@ -197,6 +203,9 @@ impl Profile {
         use Profile::{Conservative, Garage, Minio, Moto, Rclone, SeaweedFs};
         match name {
             "if-match" | "if-none-match" => match self {
+                // MinIO's Go SDK sends the condition of a multipart upload only in this request.
+                _ if operation == Operation::CreateMultipartUpload => self != Minio,
+                _ if operation == DeleteObject && name == "if-none-match" => true,
                 SeaweedFs => false,
                 Minio => matches!(operation, CopyObject | DeleteObject),
                 Moto => {
@@ -283,6 +292,8 @@ impl Profile {
 
     /// Checks the key of an operation that can also address a directory marker.
     pub(super) fn check_key_or_marker(self, key: &str) -> Result<(), Error> {
+        // A listing can end at this key, and must then be able to continue from it.
+        self.check_prefix(key)?;
         self.check_key(self.marker_alias(key).unwrap_or(key))
     }
 
@@ -290,6 +301,10 @@ impl Profile {
         self.check_prefix(key)?;
         if key.bytes().all(|b| b == b'/') {
             return Err(self.unsafe_key(key, "no name"));
+        }
+        // This is the marker at which the listing of a directory starts, so it would be skipped.
+        if self == Self::SeaweedFs && key.ends_with("/\t") {
+            return Err(self.unsafe_key(key, "only a tab as its last segment"));
         }
         if key.ends_with('/')
             && matches!(self, Self::Conservative(_) | Self::SeaweedFs | Self::Rclone)

@@ -73,7 +73,10 @@ impl Forward {
         use Operation as Op;
         let head = &self.head;
         if head.profile == Profile::Minio
-            && matches!(head.operation, Op::PutObject | Op::CompleteMultipartUpload)
+            && matches!(
+                head.operation,
+                Op::PutObject | Op::CreateMultipartUpload | Op::CompleteMultipartUpload
+            )
             && head.value("if-match").is_some()
         {
             let object = request(Method::HEAD, head.bucket(), head.key(), &[])?;
