@@ -157,6 +157,12 @@ fn covers(key: &CertifiedKey, host: &str) -> bool {
         .is_some_and(|(leaf, name)| rustls::client::verify_server_name(&leaf, &name).is_ok())
 }
 
+/// Returns whether a certificate is valid for `host`. Fails if it cannot be used with `key`.
+pub fn is_valid_for_host(certificate: &Path, key: &Path, host: &str) -> Result<bool, TlsError> {
+    let certified = PemFile::read(certificate)?.with_key(&PemFile::read(key)?)?;
+    Ok(covers(&certified, host))
+}
+
 /// Returns an acceptor for clients without certificates that offers the ALPN `protocols`.
 pub fn acceptor(
     certificate: Arc<dyn ResolvesServerCert>,

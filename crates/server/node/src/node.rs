@@ -8,7 +8,7 @@ use std::{
 use futures::{FutureExt as _, future::BoxFuture};
 use tidegate_api::{Api, observer::Observer, usage};
 use tidegate_audit_log::{AuditLog, writer};
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_cluster::{Cluster, propagation_delay::PropagationDelay};
 use tidegate_controllers::{Controllers, membership::decommission, rollback_detection};
 use tidegate_model::Command;
@@ -124,6 +124,17 @@ impl Node {
     /// Returns the reasons why `/readyz` fails, or nothing if the node is ready.
     pub fn readiness(&self) -> Vec<String> {
         tidegate_cluster::health::readiness(&self.cluster)
+    }
+
+    /// Returns when an access key reaches the maximum key age, if the key will be rejected for its
+    /// age after `margin`.
+    pub fn key_expiring_within(&self, id: &str, margin: Duration) -> Option<UnixMillis> {
+        let view = self.cluster.views.load();
+        let account = view.account(view.directory.account_of_key(id)?).ok()?;
+        let (key, controls) = (account.access_key(id)?, account.controls());
+        let later = self.cluster.platform.wall().0 + margin.as_secs() * 1_000;
+        let end = controls.key_expiration(key).map(UnixMillis);
+        end.filter(|_| account.is_key_expired(key, controls, later))
     }
 
     /// Returns the node's ID.
