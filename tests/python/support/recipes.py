@@ -8,6 +8,7 @@ The info string of a fenced block controls how it runs. GitHub shows only the la
     ```text output           must appear in the output of the previous block; `...` matches any
                              text, and a space matches any run of spaces and tabs
     ```sh fails              must fail
+    ```sh until="Ready"      is a server in its own terminal; the page goes on once it prints this
     ```sh needs=go,curl      needs these programs; without them the page is reported as skipped
     ```sh root               needs root; the page runs in its own user and network namespaces
     ```sh tree               runs in the repository instead of the page's folder
@@ -118,6 +119,10 @@ class Block:
         if self.language not in ("sh", "bash"):
             return None
         text = self.text.rstrip("\n")
+        if "until" in self.options:
+            log, ready = f"terminal-{self.line}.log", shlex.quote(self.options["until"])
+            wait = f"until grep -qF {ready} {log}; do kill -0 $!; sleep 0.2; done"
+            return f"{{\n{text} &\n}} >{log} 2>&1\n{wait}\ncat {log}"
         return f"(cd {shlex.quote(str(REPOSITORY))}\n{text}\n)" if "tree" in self.options else text
 
     def missing_requirements(self) -> list[str]:
