@@ -112,6 +112,18 @@ def test_every_other_restriction_stays(probed, tenant):
     assert probed.request(tenant.root, "PUT", foreign, copy).code == "NoSuchUpload"
 
 
+def test_an_upload_id_can_start_as_in_ceph(probed, tenant):
+    bucket = probed.create_bucket(tenant.root)
+    for target, code in [
+        ("/k?uploadId=2~a-B_c", "NoSuchUpload"),
+        ("?key-marker=k&upload-id-marker=2~a%2Fb&uploads=", "InvalidArgument"),
+        ("/k?uploadId=2~..", "InvalidArgument"),
+        ("/k?uploadId=~root", "InvalidArgument"),
+        ("/k?versionId=2~a", "InvalidArgument"),
+    ]:
+        assert probed.request(tenant.root, "GET", f"/{bucket}{target}").code == code, target
+
+
 def test_a_recognized_store_keeps_its_profile(gateway_cluster, stores, tenant, tmp_path):
     store = stores("garage")
     with running_gateway(gateway_cluster, store, *write_profile(tmp_path, store)) as gateway:

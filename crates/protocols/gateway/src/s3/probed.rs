@@ -5,12 +5,8 @@ use http::{Method, Request};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    bucket,
-    document::content_md5,
-    forward::unbuildable,
-    minio,
-    operation::Operation,
-    profile::{Profile, check_id},
+    bucket, document::content_md5, forward::unbuildable, minio, operation::Operation,
+    profile::Profile,
 };
 use crate::Error;
 
@@ -131,7 +127,7 @@ pub struct ProfileFile {
 
 /// Returns whether the gateway would forward this upload ID to an unrecognized store.
 pub fn accepts_upload_id(id: &str) -> bool {
-    check_id("upload ID", id).is_ok()
+    Profile::UNPROBED.check_upload_id(id).is_ok()
 }
 
 /// Returns a request in `bucket`, given a line such as `PUT key?tagging` or `GET ?versions`.
