@@ -167,7 +167,7 @@ impl<'a> Importer<'a> {
     }
 
     async fn has_key(&self, key: &AccessKey) -> Result<bool, CallError> {
-        // The largest page holds all of a user's keys.
+        // The largest page contains all of a user's keys.
         let request = pb::ListAccessKeysRequest {
             user_name: key.user.clone(),
             page_size: 1000,

@@ -121,7 +121,7 @@ pub(super) async fn part_copy(bucket: &Bucket<'_>) -> Check {
 }
 
 /// `dir/` and `dir` have different ARNs, so no request for one may reach the other. The store may
-/// refuse to hold both.
+/// be unable to store both.
 pub(super) async fn markers(bucket: &Bucket<'_>, seen: Capabilities) -> Check {
     bucket.put("a/", "").await?;
     bucket.holds("a/", "", "a marker cannot be read").await?;

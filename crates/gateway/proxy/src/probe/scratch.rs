@@ -35,7 +35,7 @@ pub(super) enum Kind {
     Locked,
 }
 
-/// What the cleanup must know about a bucket.
+/// The state of a bucket that the cleanup needs.
 pub(super) struct Contents {
     pub(super) name: String,
     kind: Kind,

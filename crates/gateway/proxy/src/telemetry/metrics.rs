@@ -39,7 +39,7 @@ pub(crate) struct Metrics {
     request_duration: Histogram,
     received_bytes: Family<AccountLabel, Counter>,
     sent_bytes: Family<AccountLabel, Counter>,
-    /// The accounts that have their own series. `None` stands for clients without a signer.
+    /// The accounts that have their own series. `None` represents clients without a signer.
     accounts: Mutex<BTreeMap<Option<u64>, AccountLabel>>,
     pub(crate) decision_duration: Histogram,
     pub(crate) upstream_duration: Histogram,

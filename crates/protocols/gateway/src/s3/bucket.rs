@@ -79,7 +79,7 @@ pub fn setting_request(bucket: &str, selector: &str) -> Result<Request<Bytes>, E
 }
 
 /// Returns whether a bucket has a setting, given the response to [`setting_request`] and the name
-/// of the setting's root element. Returns `None` if the response does not say.
+/// of the setting's root element. Returns `None` if the response is inconclusive.
 pub fn is_configured(response: &Response<Bytes>, root: &str) -> Option<bool> {
     if response.status() == StatusCode::OK {
         return Some(!Element::parse(response.body(), root)?.children.is_empty());

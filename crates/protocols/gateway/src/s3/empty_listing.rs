@@ -1,4 +1,5 @@
-//! Answers a listing whose prefix no key can have. The upstream could resolve it to another path.
+//! The empty listing for a prefix that no key can have. The upstream could resolve such a prefix to
+//! another path.
 
 use bytes::Bytes;
 

@@ -25,7 +25,7 @@ pub(super) struct CopySource {
 impl CopySource {
     pub(super) fn parse(value: &str) -> Result<Self, Error> {
         let invalid = || invalid_argument("The copy source must be bucket/key[?versionId=id]");
-        // A signature does not tell an unencoded tab from a space.
+        // A signature does not distinguish an unencoded tab from a space.
         if value.contains('\t') {
             return Err(invalid());
         }

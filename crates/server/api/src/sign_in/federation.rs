@@ -68,7 +68,7 @@ struct Assertion<'a> {
     roles: Vec<String>,
     /// The prefix of the provider's condition keys.
     key_prefix: &'a str,
-    /// What else an administrator needs to know if no role matches: a name and its values.
+    /// An additional name and its values, for the audit record if no role matches.
     diagnosis: (&'a str, &'a [String]),
     is_unsolicited: bool,
     /// The path and fields with which the role selection form resubmits the response.
