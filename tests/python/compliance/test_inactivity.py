@@ -4,7 +4,7 @@ import datetime
 
 import pytest
 
-from support.callers import Connection
+from support.callers import Connection, policy_document
 from support.cluster import dev_cluster
 from support.inactivity import DAY, Account, advance_days, all_in, works
 from support.sign_in import ConsoleCluster
@@ -66,6 +66,27 @@ def test_unused_users_and_keys_are_warned_and_then_disabled(cluster):
     advance_days(cluster, 75)
     account.wait_for({})
     assert works(idle) and works(spare) and works(excepted)
+
+
+def test_the_last_administrator_keeps_a_key_that_is_not_a_service_account(cluster):
+    account = Account(cluster)
+    root, ada, auditor = account.root, account.create_user("ada"), account.create_user("auditor")
+    for name, action in (("ada", "*"), ("auditor", "tidegate:List*")):
+        document = policy_document({"Action": action})
+        root.call_ok("iam PutUserPolicy", UserName=name, PolicyName="p", PolicyDocument=document)
+    advance_days(cluster, 1)
+    account.connection.operator.call_ok(
+        "AccountService/ImportAccessKey",
+        account_id=account.id,
+        user_name="ada",
+        access_key_id="service-account",
+        secret_access_key="throwaway",
+        service_account=True,
+    )
+    root.call_ok("iam DeleteAccessKey", AccessKeyId=root.key.id)
+    account.root = auditor
+    advance_days(cluster, 76)
+    account.wait_for(all_in("last-administrator", ada) | {"service-account": "warned"})
 
 
 def test_nobody_is_disabled_while_a_region_is_unreachable(cluster):

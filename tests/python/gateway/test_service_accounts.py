@@ -1,5 +1,6 @@
 """Service accounts: imported keys that act as their user, but only through a gateway."""
 
+import csv
 import json
 
 import pytest
@@ -159,6 +160,7 @@ def test_service_accounts_leave_room_for_the_owner_s_keys(owner):
     listed = json.loads(owner.cli("key", "list", owner.name, "-o", "json").stdout)["access_keys"]
     found = {k["access_key_id"]: k["policy_document"] for k in listed if k.get("service_account")}
     assert found == dict.fromkeys(keys, policy(READS))
+    assert "service account" in owner.cli("key", "list", owner.name).stdout
 
 
 def test_restrictions_are_never_ignored(owner):
@@ -167,3 +169,21 @@ def test_restrictions_are_never_ignored(owner):
     assert "has other restrictions" in result.stderr
     result = owner.import_key(Identity(unique("key"), key.secret), *restriction, code=1)
     assert "Only a service account" in result.stderr
+    empty = ("--service-account", "--policy", owner.file(""))
+    result = owner.import_key(Identity(unique("key"), key.secret), *empty, code=64)
+    assert "the file for --policy is empty" in result.stderr
+
+
+def test_the_credential_report_has_service_accounts_after_the_owner_s_keys(owner):
+    def active() -> tuple[str, str]:
+        lines = owner.iam.get_credential_report()["Content"].decode().splitlines()
+        (row,) = (row for row in csv.DictReader(lines) if row["user"] == owner.name)
+        return row["access_key_1_active"], row["access_key_2_active"]
+
+    owner.iam.generate_credential_report()
+    owner.service_account(args=("--inactive",))
+    owner.service_account()
+    owner.iam.update_access_key(
+        UserName=owner.name, AccessKeyId=owner.user.key_id, Status="Inactive"
+    )
+    assert active() == ("false", "true")

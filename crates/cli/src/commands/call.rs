@@ -189,7 +189,12 @@ fn build_request(
             ArgKind::File | ArgKind::FileOption | ArgKind::OptionalFileOption => {
                 if let Some(path) = matches.get_one::<String>(field.name) {
                     check_secret_file(field.path, path)?;
-                    set_field(&mut message, field.path, field.name, &read_input(Path::new(path))?)?;
+                    let text = read_input(Path::new(path))?;
+                    // The server cannot tell an empty value from an omitted option.
+                    if text.is_empty() && field.kind == ArgKind::OptionalFileOption {
+                        return Err(usage_error(format!("the file for --{} is empty", field.name)));
+                    }
+                    set_field(&mut message, field.path, field.name, &text)?;
                 }
             }
             ArgKind::Required | ArgKind::Optional | ArgKind::Option | ArgKind::RequiredOption => {

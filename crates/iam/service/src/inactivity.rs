@@ -231,8 +231,9 @@ impl<'a> AccountActivity<'a> {
             kept = vec![best];
         }
         for user in kept {
-            let keys =
-                account.access_keys(&user.name).filter(|key| account.is_key_usable(key, self.now));
+            // A service account cannot administer the account.
+            let keys = account.own_access_keys(&user.name);
+            let keys = keys.filter(|key| account.is_key_usable(key, self.now));
             let key = keys.max_by_key(|key| self.idle_since(user, Some(key))).filter(|key| {
                 !account.has_usable_password(user, self.now)
                     || account.last_sign_in(user) < self.idle_since(user, Some(key))

@@ -273,7 +273,9 @@ verbs! {
     "key" "delete" "Delete an access key" Iam/DeleteAccessKey [KEY, USER_OPTION] NO_LIST;
     "key" "list" "List access keys"
         Iam/ListAccessKeys [USER_OR_CALLER]
-        ("access_keys", &["access_key_id", "user_name", "status", "create_date", "last_used"]);
+        ("access_keys", &[
+            "access_key_id", "user_name", "status", "create_date", "last_used", "service_account",
+        ]);
 
     "sign-in" "show" "Show a user's MFA devices and lockout status"
         SignIn/GetSignInProfile [USER_OR_CALLER] NO_LIST;

@@ -1,7 +1,7 @@
 //! The access key and password sections of a user's page.
 
 use tidegate_base::UnixMillis;
-use tidegate_proto::audit::v1::LookupEventsRequest;
+use tidegate_proto::{audit::v1::LookupEventsRequest, iam::v1 as pb};
 
 use super::{create::password::sign_in_link, storage, user_status::MFA_ACTION};
 use tidegate_service::inactivity::LastUse;
@@ -14,17 +14,34 @@ use crate::{
     html::Html,
     humanize,
     layout::{DetailPage, Page},
-    node::AccessKey,
+    node::{AccessKey, ConsoleError},
     section::{Row, Section},
     xml::Xml,
 };
 
+/// Returns all of a user's keys, service accounts last. AWS's API does not distinguish them.
+async fn list_keys(
+    ctx: &PageContext<'_>,
+    user: &str,
+    arn: &str,
+) -> Result<Vec<pb::AccessKey>, ConsoleError> {
+    ctx.require("iam:ListAccessKeys", arn)?;
+    // The largest page contains all of a user's keys.
+    let request = pb::ListAccessKeysRequest {
+        user_name: user.to_owned(),
+        page_size: 1000,
+        ..Default::default()
+    };
+    let mut response: pb::ListAccessKeysResponse =
+        ctx.grpc("/tidegate.iam.v1.IamService/ListAccessKeys", &request).await?;
+    response.access_keys.sort_by_key(|key| key.service_account);
+    Ok(response.access_keys)
+}
+
 /// Lists a user's access keys. An empty `user` means the root user.
 pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
     let mut section = Section::new("Access keys");
-    let listed =
-        section.or_note(ctx.iam_if_permitted("ListAccessKeys", arn, &[("UserName", user)]).await);
-    let keys = listed.list("AccessKeyMetadata");
+    let keys = section.or_note(list_keys(ctx, user, arn).await);
     let form =
         |operation, label| Form::iam(operation, label).resource(arn).hidden("UserName", user);
     let mut creations = Creations::default();
@@ -35,9 +52,9 @@ pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
         );
         creations.search(ctx, search).await;
     }
-    for key in keys {
-        let id = key.get("AccessKeyId");
-        let toggle = if key.get("Status") == "Active" {
+    for key in &keys {
+        let id = key.access_key_id.as_str();
+        let toggle = if key.status == "Active" {
             form("UpdateAccessKey", "Deactivate").destructive().hidden("Status", "Inactive").dialog(
                 "Deactivate this access key?",
                 "Applications that use it will stop working. You can reactivate it later.",
@@ -62,7 +79,8 @@ pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
                 && (is_import || e.get("/responseElements/accessKey/accessKeyId") == id)
         };
         for name in ["CreateAccessKey", "ImportAccessKey"] {
-            if !creations.events.iter().any(|event| is_creation(&event)) {
+            // A user can have too many service accounts to search for each one.
+            if !key.service_account && !creations.events.iter().any(|event| is_creation(&event)) {
                 creations.search(ctx, lookup_by_time(key, name)).await;
             }
         }
@@ -108,8 +126,8 @@ impl Creations {
 
 /// Returns a search for a key's creation event by time. A search by name misses it after a rename
 /// or many denied attempts.
-fn lookup_by_time(key: &Xml, name: &str) -> LookupEventsRequest {
-    let created = key.time("CreateDate").map_or(0, |time| (time.0 / 1_000).cast_signed());
+fn lookup_by_time(key: &pb::AccessKey, name: &str) -> LookupEventsRequest {
+    let created = key.create_date.map_or(0, |time| time.seconds);
     let timestamp = |seconds| Some(prost_types::Timestamp { seconds, nanos: 0 });
     LookupEventsRequest {
         start_time: timestamp(created - 60),
@@ -121,13 +139,21 @@ fn lookup_by_time(key: &Xml, name: &str) -> LookupEventsRequest {
 async fn key_row(
     ctx: &PageContext<'_>,
     arn: &str,
-    key: &Xml,
+    key: &pb::AccessKey,
     creation: Option<&Event>,
     has_search_failed: bool,
 ) -> Row {
-    let (id, created) = (key.get("AccessKeyId"), key.time("CreateDate"));
+    let id = key.access_key_id.as_str();
+    let created = key.create_date.map(humanize::from_proto_timestamp);
     let mut details = Vec::new();
-    if created.is_some() {
+    if key.service_account {
+        let limit = if key.policy_document.is_empty() { "without" } else { "with" };
+        details.push(format!(
+            "Service account {limit} a policy of its own. It works only through a gateway. \
+             Imported {}.",
+            ctx.ago(created)
+        ));
+    } else if created.is_some() {
         let creator = match creation {
             Some(event) => format!(" by {}", event.caller_name()),
             None if !ctx.is_allowed("cloudtrail:LookupEvents", "*") => String::new(),
@@ -149,7 +175,10 @@ async fn key_row(
     let age_max = u64::from(ctx.viewer.key_age_days_max) * humanize::DAY_MILLIS;
     let expiration = created.filter(|_| age_max > 0).map(|time| UnixMillis(time.0 + age_max));
     let is_too_old = expiration.is_some_and(|time| time.0 <= ctx.viewer.now.0);
-    if let Some(time) = expiration.filter(|_| !is_too_old) {
+    let end_date = key.end_date.map(humanize::from_proto_timestamp);
+    let has_ended = end_date.is_some_and(|time| time.0 <= ctx.viewer.now.0);
+    let first = expiration.into_iter().chain(end_date).min_by_key(|time| time.0);
+    if let Some(time) = first.filter(|_| !is_too_old && !has_ended) {
         details.push(format!("Expires {}.", humanize::date(time)));
     }
     Row::new(id, details.join(" "))
@@ -159,7 +188,8 @@ async fn key_row(
             "Over 90 days old.",
         )
         .error_if(is_too_old, "Expired, unless its owner has an exception.")
-        .warning_if(key.get("Status") != "Active", "Inactive.")
+        .error_if(has_ended, "Expired.")
+        .warning_if(key.status != "Active", "Inactive.")
 }
 
 /// Shows the secret of a newly created access key.

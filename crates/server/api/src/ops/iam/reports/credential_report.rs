@@ -93,7 +93,10 @@ fn report_line(
     }
     columns.extend(password_columns);
     columns.push((account.factor_count(user) > 0).to_string());
-    let mut keys = account.own_access_keys(user);
+    // AWS's format has room for two keys. The oldest active service accounts take any that is left.
+    let mut keys: Vec<_> = account.access_keys(user).collect();
+    keys.sort_by_key(|key| key.service_account.as_ref().map(|_| (!key.active, key.created)));
+    let mut keys = keys.into_iter();
     columns.extend(key_columns(activity, keys.next().map(|k| &**k)));
     columns.extend(key_columns(activity, keys.next().map(|k| &**k)));
     let mut certificates = account.owned_by(ResourceKind::SigningCertificate, user);
