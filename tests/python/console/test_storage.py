@@ -7,12 +7,13 @@ import re
 
 import pytest
 
-from support.callers import Connection
+from support.aws import error_code
+from support.callers import Connection, trust_policy
 from support.cluster import ACCOUNT
 from support.console import Console
 from support.controlled_account import ControlledAccount
 from support.gateway import Identity, unique
-from support.login_client import LoginClient
+from support.login_client import LoginClient, session_client
 from support.sign_in import Browser, policy, totp
 from support.storage import Provider, snippets, storage_gateway
 from support.wait import wait_until
@@ -150,6 +151,26 @@ def test_user_needs_mfa_to_create_a_key(gateway, cluster):
     assert gateway.request(key, "GET", f"/{bucket}").status == 200
 
 
+def test_service_accounts_are_marked_and_hide_no_key(cluster):
+    name, browser = user(cluster, {"Action": "iam:ListAccessKeys", "Resource": "*"})
+    own = cluster.iam.create_access_key(UserName=name)["AccessKey"]["AccessKeyId"]
+    operator = Connection(cluster).operator
+    # These fill IAM's default page, and sort before the user's own key.
+    for number in range(100):
+        operator.call_ok(
+            "AccountService/ImportAccessKey",
+            account_id=ACCOUNT,
+            user_name=name,
+            access_key_id=f"0-{number}",
+            secret_access_key="throwaway",
+            service_account=True,
+            end_date=None if number else "2020-01-01T00:00:00Z",
+        )
+    text = browser.send("/storage").text
+    assert own in text and text.index(own) < text.index("Service account")
+    assert text.count("Service account without a policy") == 100 and text.count("Expired.") == 1
+
+
 def test_policy_is_checked_and_recorded_as_at_a_gateway(gateway, cluster, tenant):
     root = Identity(*tenant.keys)
     bucket = gateway.create_bucket(root)
@@ -207,6 +228,7 @@ def test_scopes_and_claims(shared_cluster, provider):
     cluster = shared_cluster
     created = provider.enable(cluster, "dex")
     claims = {"email": "bo@example.com", "api_token": "hush", "address": {"city": "Kiel"}}
+    claims |= dict.fromkeys(("api_key", "Credential", "jwt", "passwd"), "hush")
     padding = {f"claim{n}": "x" * 200 for n in range(12)}
     for subject, more in (("plain", {}), ("padded", padding)):
         page = provider.sign_in(
@@ -244,6 +266,7 @@ def test_federated_user_gets_only_temporary_credentials(gateway, cluster, provid
     cluster.iam.attach_role_policy(RoleName="okta", PolicyArn=login)
     page = browser.send("/storage")
     assert listed(browser) == [bucket] and "does not allow" not in page.text
+    assert "Signing out does not end them" in page.text
     assert "CreateAccessKey" not in page.text and "aws login" in snippets(page)["Sign in"]
 
     token = LoginClient(browser).login().tokens["accessToken"]
@@ -252,6 +275,22 @@ def test_federated_user_gets_only_temporary_credentials(gateway, cluster, provid
     assert gateway.request(session, "GET", f"/{other}").status == 403
     cluster.tidegate("sign-in", "delete-provider", "okta", "--wait")
     assert gateway.request(session, "GET", f"/{bucket}").status in (400, 403)
+
+
+def test_deleting_the_role_of_a_sign_in_ends_the_roles_assumed_from_it(cluster, provider):
+    iam, browser = cluster.iam, Browser(cluster)
+    provider.enable(cluster, "gone", "--scopes", "groups")
+    login = {"RoleName": "gone", "PolicyArn": f"{MANAGED}SignInLocalDevelopmentAccess"}
+    iam.attach_role_policy(**login)
+    trust = trust_policy({"AWS": f"arn:aws:iam::{ACCOUNT}:role/gone"}, "sts:AssumeRole")
+    role = iam.create_role(RoleName="next", AssumeRolePolicyDocument=trust)["Role"]["Arn"]
+    provider.sign_in(browser, ACCOUNT, "gone", ["staff"])
+    sts = LoginClient(browser).login().client("sts")
+    derived = session_client(cluster, sts.assume_role(RoleArn=role, RoleSessionName="derived"))
+    iam.detach_role_policy(**login)
+    derived.get_caller_identity()
+    iam.delete_role(RoleName="gone")
+    assert error_code(derived.get_caller_identity) == "InvalidClientTokenId"
 
 
 def test_in_a_browser(cluster, chromium):

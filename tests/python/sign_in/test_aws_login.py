@@ -1,6 +1,7 @@
 """Authorization codes and refresh tokens of `aws login`."""
 
 import copy
+import datetime
 
 from support.aws import assert_error
 from support.cluster import ACCOUNT, NODES
@@ -155,3 +156,25 @@ def test_refresh_reevaluates_policies_and_preserves_the_mfa_age(cluster):
     cli = LoginClient(browser.signed_in("rex", code=totp(seed, cluster.now()))).login()
     cluster.iam.update_login_profile(UserName="rex", Password=NEW_PASSWORD)
     assert cli.refresh() == "USER_CREDENTIALS_CHANGED"
+
+
+def test_roles_assumed_from_a_sign_in_expire_with_it(cluster):
+    account, keys = cluster.create_account("partner")
+    iam = cluster.client("iam", path="/read-your-writes", keys=keys)
+    trust = policy({"Action": "sts:AssumeRole", "Principal": {"AWS": [ACCOUNT, account]}})
+    role = iam.create_role(RoleName="long", AssumeRolePolicyDocument=trust)["Role"]["Arn"]
+    iam.attach_role_policy(RoleName="long", PolicyArn="arn:aws:iam::aws:policy/AdministratorAccess")
+    name = cluster.create_user("late", "signin:*", "sts:AssumeRole")
+    cli = LoginClient(Browser(cluster).signed_in(name)).login()
+    cluster.advance_clock(11 * 3600 + 1800)
+    assert cli.refresh() == "ok"
+    session = cluster.tidegate_json("sign-in", "sessions", name)["sessions"][0]
+    end = datetime.datetime.fromisoformat(session["expires"])
+    token = cli.tokens["accessToken"]
+    keys = (token["accessKeyId"], token["secretAccessKey"])
+    sts = cluster.client("sts", "n1", "/strong", keys, token["sessionToken"])
+    # The second caller derives from a sign-in of another account.
+    for _ in range(2):
+        assumed = sts.assume_role(RoleArn=role, RoleSessionName="long")
+        assert assumed["Credentials"]["Expiration"] <= end
+        sts = session_client(cluster, assumed)

@@ -143,6 +143,22 @@ pub fn check_lineage_accounts(view: &View, lineage: &[String]) -> Result<(), Ser
     Ok(())
 }
 
+/// Returns when the sign-in behind a session of `account` expires, in whichever account it is.
+pub(crate) fn sign_in_expiration(
+    view: &View,
+    account: &AccountState,
+    lineage: &[String],
+    now: UnixMillis,
+) -> Option<u64> {
+    let find = |home: &AccountState, lineage: &[String]| {
+        Some(home.sign_in_session(&sign_in_session_name(lineage)?, now.0)?.expires)
+    };
+    find(account, lineage).or_else(|| {
+        let mut foreign = foreign_lineage(lineage).into_iter();
+        foreign.find_map(|(home, lineage)| find(view.readable_account(home)?, &lineage))
+    })
+}
+
 /// Returns true if a quarantine that has not expired at `time` covers one of the `creators` of an
 /// entity in `account`, or if a creator's account is closed and may have had such a quarantine.
 pub fn is_creator_quarantined(

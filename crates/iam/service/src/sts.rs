@@ -42,6 +42,7 @@ use crate::{
     Caller, Denial, Reason, ServiceError, View, authenticate::ENFORCEMENT_STEPS,
     authenticate::guardrails::Memberships, check_caller_status, claim_validator, error::invalid,
     quarantine_status::check_not_quarantined, quarantine_status::rebase_lineage,
+    quarantine_status::sign_in_expiration,
 };
 
 /// The parameters of `AssumeRole`.
@@ -293,11 +294,15 @@ pub fn assume_role(
     let lineage = checked_lineage(view, caller, &target, now)?;
     check_policies(&request.policies)?;
     let is_assumed_with_mfa = request.mfa_at.or(caller.reference.mfa_at).is_some();
+    // Identity tokens are limited by this expiration, and cannot be revoked with the sign-in.
+    let end = sign_in_expiration(view, &caller.state, &caller.reference.lineage, now);
+    let remaining = end.map_or(u64::MAX, |end| end.saturating_sub(now.0));
+    let millis = remaining.min(u64::from(duration_seconds) * 1000);
     let spec = SessionSpec {
         policies: (!request.policies.is_empty()).then(|| request.policies.clone()),
         lineage,
         attributes: SessionAttributes { is_assumed_with_mfa, ..attributes },
-        ..SessionSpec::for_role(view, state, role, name, now, u64::from(duration_seconds) * 1000)
+        ..SessionSpec::for_role(view, state, role, name, now, millis)
     };
     let IssuedSession { session, token } = issue(view, spec, entropy, key)?;
     let arn = state.session_arn(&role.name, name);

@@ -10,7 +10,7 @@ const NAME_BYTES_MAX: usize = 48;
 /// Limits on the values of one claim. The first with which all claims fit applies.
 const VALUE_BYTES_MAX: [usize; 4] = [512, 128, 32, 0];
 /// The values of a claim are withheld if its name contains one of these.
-const SECRET_WORDS: [&str; 3] = ["token", "secret", "password"];
+const SECRET_WORDS: [&str; 6] = ["token", "secret", "passw", "credential", "jwt", "key"];
 
 /// Returns the claims and session tags that a trust policy can test, and those in `more`, as
 /// `name=["value"]; ...`. The names lack `prefix`, which all condition keys of the provider have.

@@ -128,7 +128,8 @@ fn login_settings(ctx: &PageContext<'_>) -> Html {
     }
     let mut section = section.with_note(
         "You get temporary credentials with the permissions of this sign-in, and they expire with \
-         it. You need version 2 of the AWS CLI, also for rclone.",
+         it. Signing out does not end them; revoking the session does. You need version 2 of the \
+         AWS CLI, also for rclone.",
     );
     if !LOGIN_ACTIONS.iter().all(|action| ctx.is_offered(action)) {
         section.notes.push(

@@ -137,6 +137,8 @@ impl ApplyContext<'_> {
         let lower = c.name.to_ascii_lowercase();
         self.check_unattached(EntityKind::Role, &lower)?;
         self.check_not_in_instance_profile(&lower)?;
+        // The sessions of other roles that derive from a sign-in end only with it.
+        self.end_sessions(|session| session.entity == role.value.id);
         self.changes.delete(Key::Role(self.account_id, lower));
         Ok(Reply::Done(true))
     }
