@@ -169,7 +169,7 @@ pub(crate) const RELEASE: &[Step] = &[
     Step {
         name: "python",
         script: "use_release; cd tests/python
-                 pytest -n 3 --durations 20 -m 'not timing and not soak' release",
+                 pytest -n 3 --durations 20 -m 'not (timing or instructions or soak)' release",
         requires: &[TEST_TOOLS],
     },
     Step {
@@ -187,6 +187,14 @@ pub(crate) const RELEASE: &[Step] = &[
         script: "use_release; cd tests/python
                  pytest -s --durations 20 -m 'timing and not soak' release",
         requires: &[TEST_TOOLS],
+    },
+    Step {
+        name: "instructions",
+        script: "use_release; cd tests/python; pytest -s release/test_instruction_counts.py",
+        requires: &[
+            TEST_TOOLS,
+            Requirement { description: "Valgrind", probe: "hash valgrind vgdb" },
+        ],
     },
     Step {
         name: "packages",

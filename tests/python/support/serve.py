@@ -17,7 +17,7 @@ EMAIL = "storage@prod.tidegate"
 
 
 class Serve(Server):
-    """`args` are appended to the command line, and `env` is added to the environment."""
+    """`wrapper` and `args` start and end the command line; `env` is added to the environment."""
 
     def __init__(self, folder: pathlib.Path, program: str, store: Store):
         super().__init__(folder)
@@ -27,6 +27,7 @@ class Serve(Server):
         self.ca = str(folder / "tls.crt")
         # For `Browser`.
         self.profile = {"ca": self.ca}
+        self.wrapper: list[str] = []
         self.args = ["--url", self.url, "--tls-cert", "tls.crt", "--tls-key", "tls.key"]
         self.env = {
             "TIDEGATE_UPSTREAM_ACCESS_KEY_ID": store.admin.key_id,
@@ -43,6 +44,7 @@ class Serve(Server):
 
     def launch(self) -> None:
         self.spawn(
+            *self.wrapper,
             *(self.program, "serve", "prod", "--base-port=0", "--upstream", self.store.url),
             *("--listen", f"127.0.0.1:{self.port}"),
             *("--console-listen", f"127.0.0.1:{self.console_port}"),
