@@ -9,6 +9,7 @@ use crate::{
     attestation::proof::{BatchProof, RecordProof},
     forks::GroupHistories,
     recovery::RecoveryRecord,
+    state_machine::local_rows::Pack,
 };
 
 #[test]
@@ -18,6 +19,7 @@ fn golden_rows_and_proofs_round_trip() {
         Format::message::<BatchProof>(),
         Format::message::<RecordProof>(),
         Format::message::<GroupHistories>(),
+        Format::message::<Pack>(),
     ];
     let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     assert_eq!(unlisted_messages(&dir.join("src"), &forms), [""; 0]);

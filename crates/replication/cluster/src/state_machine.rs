@@ -29,7 +29,7 @@ use tidegate_net::{
 
 mod any_state;
 mod digests;
-mod local_rows;
+pub(crate) mod local_rows;
 
 pub use crate::recovery::generations;
 pub use any_state::AnyGroupState;
@@ -359,7 +359,7 @@ impl StateMachine for GroupMachine {
         let states = self.digests.apply_step(self.group, &frames, &changes);
         self.attestation.record_state_hashes(self.group, states);
         self.collect_tombstones(&mut inner, &records, &mut batch)?;
-        local_rows::write(self.group, local, &mut batch);
+        local_rows::write(&self.store, self.group, local, &mut batch)?;
         events.write(&mut batch, self.platform.real_wall().0);
         self.metrics.committed_records.inc_by(records.len() as u64);
         inner.step =
@@ -455,8 +455,7 @@ impl StateMachine for GroupMachine {
         self.attestation.clear_state_hashes(self.group);
         self.attestation.record_state_hashes(self.group, states);
         // A restart must not bring back idempotency records that the other voters have evicted.
-        local_rows::delete_all(&self.store, self.group, &mut batch).map_err(io_error)?;
-        local_rows::write(self.group, local, &mut batch);
+        local_rows::replace(&self.store, self.group, local, &mut batch).map_err(io_error)?;
         self.inner.lock().state = state;
         Ok(batch)
     }
