@@ -184,18 +184,23 @@ impl IdempotencyStore {
 
     /// Modifies one account's entries and keeps the indexes of accounts in sync.
     fn update_account(&mut self, account: u64, change: impl FnOnce(&mut AccountEntries)) {
-        let mut entries = self.accounts.remove(&account).unwrap_or_default();
-        if let Some(oldest) = entries.by_age.get_min() {
-            self.oldest.remove(&(oldest.time, account));
-            self.counts.remove(&(entries.by_id.len(), account));
-            self.len -= entries.by_id.len();
+        let summary = |e: &AccountEntries| (e.by_age.get_min().map(|e| e.time), e.by_id.len());
+        let entries = self.accounts.entry(account).or_default();
+        let (old_time, old_len) = summary(entries);
+        change(entries);
+        let (time, len) = summary(entries);
+        if time != old_time {
+            if let Some(old_time) = old_time {
+                self.oldest.remove(&(old_time, account));
+            }
+            self.oldest.extend(time.map(|time| (time, account)));
         }
-        change(&mut entries);
-        if let Some(oldest) = entries.by_age.get_min() {
-            self.oldest.insert((oldest.time, account));
-            self.counts.insert((entries.by_id.len(), account));
-            self.len += entries.by_id.len();
-            self.accounts.insert(account, entries);
+        self.len = self.len - old_len + len;
+        self.counts.remove(&(old_len, account));
+        if len == 0 {
+            self.accounts.remove(&account);
+        } else {
+            self.counts.insert((len, account));
         }
     }
 

@@ -5,7 +5,8 @@
 //! slot therefore have the same records there, even if one of them is a discarded dry run. Stamps
 //! never affect a result, so they need not be deterministic.
 
-use core::sync::atomic::{AtomicU64, Ordering};
+use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::Arc;
 
 use imbl::OrdMap;
 
@@ -77,18 +78,24 @@ pub(crate) struct Stamps {
     /// The stamp of the last change to any slot.
     latest: u64,
     slots: OrdMap<Slot, u64>,
+    /// `true` once a principal was built from any state with this origin. They all share it.
+    is_captured: Arc<AtomicBool>,
 }
 
 impl Default for Stamps {
     fn default() -> Self {
         let origin = unique();
-        Self { origin, latest: origin, slots: OrdMap::new() }
+        Self { origin, latest: origin, slots: OrdMap::new(), is_captured: Arc::default() }
     }
 }
 
 impl Stamps {
     /// Invalidates the principals that depend on the record `key`, in this state only.
     pub(crate) fn invalidate(&mut self, key: &Key) {
+        // While the store is loaded, no principal and no other state has this origin.
+        if Arc::get_mut(&mut self.is_captured).is_some_and(|captured| !*captured.get_mut()) {
+            return;
+        }
         if let Some(slot) = Slot::of(key) {
             self.latest = unique();
             self.slots.insert(slot, self.latest);
@@ -101,6 +108,7 @@ impl Stamps {
 
     /// Returns the current stamps of `slots`.
     pub(super) fn capture(&self, slots: &[Slot]) -> Dependencies {
+        self.is_captured.store(true, Ordering::Relaxed);
         let stamps = slots.iter().map(|&slot| (slot, self.get(slot))).collect();
         Dependencies { stamps, verified: AtomicU64::new(self.latest) }
     }
@@ -129,5 +137,29 @@ pub(super) struct Dependencies {
 impl Dependencies {
     pub(super) fn heap_bytes(&self) -> usize {
         size_of_val(&*self.stamps)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stamps_are_skipped_only_while_nothing_can_depend_on_them() {
+        let (key, slots) = (Key::User(1, "ada".into()), [Slot::entity(EntityKind::User, "ada")]);
+        let mut loaded = Stamps::default();
+        loaded.invalidate(&key);
+        assert!(loaded.slots.is_empty());
+
+        // An older view builds a principal only after the change.
+        let older = loaded.clone();
+        loaded.invalidate(&key);
+        assert!(!loaded.satisfy(&older.capture(&slots)));
+
+        // The state that a principal was built from is dropped before the change.
+        let mut only = Stamps::default();
+        let dependencies = only.clone().capture(&slots);
+        only.invalidate(&key);
+        assert!(!only.satisfy(&dependencies));
     }
 }
