@@ -1,4 +1,4 @@
-//! Compares GETs from MinIO alone, through nginx and through the gateway.
+//! Compares GETs from MinIO alone, through nginx, through a gateway and through `tidegate serve`.
 
 #![allow(clippy::doc_markdown, reason = "MinIO is not an identifier")]
 
@@ -12,7 +12,7 @@ use tidegate_bench::BoxError;
 
 use self::{
     client::{Endpoint, Readers},
-    servers::{create_identities, start_gateway, start_minio, start_nginx},
+    servers::{create_identities, start_gateway, start_minio, start_nginx, start_serve},
 };
 use super::{Run, accounts::start_cluster};
 use crate::{
@@ -95,15 +95,15 @@ impl Route {
     }
 }
 
-fn table(routes: &[Route; 3]) -> String {
-    let [store, nginx, _] = routes;
+fn table(routes: &[Route; 4]) -> String {
+    let [store, nginx, ..] = routes;
     let row = |label: &str, cell: &dyn Fn(&Route) -> Option<String>| {
         let cells = routes.each_ref().map(|route| cell(route).unwrap_or_default());
         format!("| {label} | {} |\n", cells.join(" | "))
     };
     [
         row("", &|r| Some(r.name.to_owned())),
-        "|---|---|---|---|\n".to_owned(),
+        "|---|---|---|---|---|\n".to_owned(),
         row("small GETs per second", &|r| Some(r.cell(0, |s| s.concurrent.rate))),
         row("**rate relative to MinIO alone**", &|r| {
             r.proxy.map(|_| r.versus(store, |a, b| a.concurrent.rate / b.concurrent.rate))
@@ -111,7 +111,8 @@ fn table(routes: &[Route; 3]) -> String {
         row("proxy's CPU per small GET, µs", &|r| r.proxy.map(|_| r.cell(0, |s| s.proxy_cpu))),
         row("node's CPU per small GET, µs", &|r| r.node.map(|_| r.cell(0, |s| s.node_cpu))),
         row("**total CPU relative to nginx**", &|r| {
-            r.node.map(|_| r.versus(nginx, |a, b| a.cpu() / b.cpu()))
+            let is_tidegate = r.proxy.is_some() && r.proxy != nginx.proxy;
+            is_tidegate.then(|| r.versus(nginx, |a, b| a.cpu() / b.cpu()))
         }),
         row("one small GET, p50 / p99", &|r| {
             Some(latency(&r.samples.iter().map(|s| s.single).collect::<Vec<_>>()))
@@ -124,7 +125,7 @@ fn table(routes: &[Route; 3]) -> String {
     .concat()
 }
 
-/// Measures the three routes in alternating rounds and returns the results.
+/// Measures the routes in alternating rounds and returns the results.
 pub(super) async fn run(run: &Run<'_>) -> Result<String, BoxError> {
     let (minio_version, nginx_version) = (version("minio", "--version")?, version("nginx", "-v")?);
     let cluster = start_cluster(run, &[NODE])?;
@@ -142,11 +143,13 @@ pub(super) async fn run(run: &Run<'_>) -> Result<String, BoxError> {
     for path in small_paths() {
         gateway.put(&path, SMALL_BYTES).await?;
     }
+    let (serve_process, serve) = start_serve(run, &store).await?;
 
     let mut routes = [
         Route::new("MinIO alone", store, None, None),
         Route::new("nginx", nginx, Some(nginx_process.id()), None),
         Route::new("Tidegate", gateway, Some(gateway_process.id()), Some(cluster.pid(NODE)?)),
+        Route::new("`tidegate serve`", serve, Some(serve_process.id()), None),
     ];
     for round in 0..run.rounds {
         eprintln!("gateway: round {} of {}", round + 1, run.rounds);

@@ -7,7 +7,10 @@ use tidegate_bench::{BoxError, Cluster};
 use tidegate_client::Credentials;
 
 use super::client::Endpoint;
-use crate::process::{Process, free_ports};
+use crate::{
+    compare::Run,
+    process::{Process, free_ports},
+};
 
 /// The operator's account in a generated configuration.
 const ACCOUNT: &str = "arn:aws:iam::000000000001";
@@ -97,7 +100,12 @@ pub(super) struct Identities {
 
 /// Runs the CLI with space-separated arguments at the first node, and returns its output.
 fn cli(cluster: &Cluster, profile: &str, args: &str) -> Result<Vec<u8>, BoxError> {
-    let output = cluster.command(profile, 1).args(args.split(' ')).output()?;
+    output(cluster.command(profile, 1), args)
+}
+
+/// Runs a command with more, space-separated arguments, and returns its output.
+fn output(mut command: Command, args: &str) -> Result<Vec<u8>, BoxError> {
+    let output = command.args(args.split(' ')).output()?;
     if !output.status.success() {
         return Err(format!("`{args}` failed: {}", String::from_utf8_lossy(&output.stderr)).into());
     }
@@ -166,4 +174,41 @@ pub(super) async fn start_gateway(
     let mut process = Process::start(&mut command, &log)?;
     let address = process.wait_for_line("ready http://").await?;
     Ok((process, address))
+}
+
+/// Starts `tidegate serve`, and gives a new user access to the store's existing buckets.
+pub(super) async fn start_serve(
+    run: &Run<'_>,
+    store: &Endpoint,
+) -> Result<(Process, Endpoint), BoxError> {
+    let tidegate = || {
+        let mut command = Command::new(run.binary);
+        command
+            .current_dir(run.dir)
+            .env("TIDEGATE_UPSTREAM_ACCESS_KEY_ID", &store.credentials.access_key_id)
+            .env("TIDEGATE_UPSTREAM_SECRET_ACCESS_KEY", &store.credentials.secret_access_key);
+        command
+    };
+    let [port, console_port] = free_ports()?;
+    let (address, upstream) = (format!("127.0.0.1:{port}"), format!("http://{}", store.address));
+    let mut command = tidegate();
+    command
+        .args(["serve", "serve", "--base-port", "0", "--print-ready", "--listen", &address])
+        .args(["--console-listen", &format!("127.0.0.1:{console_port}")])
+        .args(["--url", &format!("https://localhost:{port}"), "--access-log", "serve.jsonl"])
+        // Naming a proxy selects plain HTTP, which the other routes use too.
+        .args(["--trusted-proxies", "x-forwarded=192.0.2.1", "--upstream", &upstream]);
+    let mut process = Process::start(&mut command, &run.dir.join("serve.log"))?;
+    process.wait_for_line("ready http://").await?;
+    let line = process.wait_for_line("To manage the storage account ").await?;
+    let account = line.split(',').next().unwrap_or_default();
+    let adopt = format!(
+        "--profile serve/admin/profile.toml gateway adopt --all --account {account} \
+         --upstream {upstream}"
+    );
+    let create = "--profile serve/storage.toml user create ada --save-profile ada.toml --wait \
+                  --attach arn:aws:iam::aws:policy/AmazonS3FullAccess";
+    output(tidegate(), &adopt)?;
+    output(tidegate(), create)?;
+    Ok((process, Endpoint { address, credentials: read_credentials(&run.dir.join("ada.toml"))? }))
 }
