@@ -39,7 +39,7 @@ jobs:
         # The oldest runners, because the binary needs a glibc as new as the builder's.
         runner: [ubuntu-22.04, ubuntu-22.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 120
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v4
         with:
@@ -48,16 +48,21 @@ jobs:
         with:
           python-version: "3.11"
       - uses: azure/setup-helm@v4
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - name: Check that the tag is the workspace's version
         run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Install the build tools
         run: |
           rustup default "$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
+          rustup component add llvm-tools
           sudo apt-get update
           sudo apt-get install --yes skopeo umoci
           pip install maturin==1.12.6
       - name: Build the packages
-        run: cargo xtask dist archive wheel image
+        # The benchmark that trains the profile has run only on x86-64.
+        run: cargo xtask dist archive wheel image ${{ runner.arch == 'X64' && '--pgo' || '' }}
       - name: Build the chart, which is the same for all architectures
         if: runner.arch == 'X64'
         run: cargo xtask dist chart
