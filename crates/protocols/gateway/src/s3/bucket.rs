@@ -78,8 +78,8 @@ pub fn setting_request(bucket: &str, selector: &str) -> Result<Request<Bytes>, E
     request(Method::GET, Some(bucket), None, &[(selector, "")])
 }
 
-/// Returns whether a bucket has a setting, given the response to [`setting_request`] and the name
-/// of the setting's root element. Returns `None` if the response is inconclusive.
+/// Returns whether a bucket has a setting, given the response to [`setting_request`].
+/// `root` names the setting's XML root element. Returns `None` if the response is inconclusive.
 pub fn is_configured(response: &Response<Bytes>, root: &str) -> Option<bool> {
     if response.status() == StatusCode::OK {
         return Some(!Element::parse(response.body(), root)?.children.is_empty());
