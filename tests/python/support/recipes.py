@@ -74,7 +74,6 @@ RELEASE_PAGES = {
 GROUPS = {
     "tutorials": {
         "README.md",
-        "docs/getting-started/authorization.md",
         "docs/getting-started/cluster.md",
         "docs/getting-started/eventual-consistency.md",
         "docs/getting-started/test-with-moto.md",
