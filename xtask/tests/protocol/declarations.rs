@@ -173,7 +173,7 @@ fn required(message: &DynamicMessage, field: &str) -> Result<String, String> {
 }
 
 /// Converts a name such as `FLAG_OMIT_RESPONSE` to `OmitResponse`.
-fn variant_name(value: &str) -> String {
+pub(crate) fn variant_name(value: &str) -> String {
     let mut name = String::new();
     for word in value.split('_').skip(1) {
         let (initial, rest) = word.split_at(1);

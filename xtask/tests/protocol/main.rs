@@ -1,5 +1,6 @@
 //! Checks that everything derived from `proto/` is current: the code in `crates/base/proto`, the
-//! action catalog and the permissions reference. With `cargo xtask generate`, writes them instead.
+//! action catalog, the permissions reference and the list of stability levels. With
+//! `cargo xtask generate`, writes them instead.
 //!
 //! The code is checked in so that building Tidegate does not build a protobuf compiler. This test
 //! belongs to `xtask`, not `crates/base/proto`, because it must run even when the generated code
@@ -10,6 +11,7 @@
 mod actions;
 mod declarations;
 mod rust;
+mod stability;
 mod validation;
 
 use std::{
@@ -28,6 +30,7 @@ const WRITE: &str = "TIDEGATE_GENERATE";
 const CODE: &str = "crates/base/proto/src/generated";
 const CATALOG: &str = "crates/policy/engine/data/tidegate.txt";
 const REFERENCE: &str = "docs/reference/permissions.md";
+const POLICY: &str = "docs/reference/compatibility.md";
 
 /// The files that only define options. prost drops custom options from descriptors, so neither the
 /// generated code nor server reflection needs them.
@@ -123,6 +126,7 @@ fn generated_code_is_up_to_date() {
     let texts = [
         (CATALOG, actions::catalog(&api).unwrap()),
         (REFERENCE, actions::reference(&api, &read(REFERENCE)).unwrap()),
+        (POLICY, stability::policy(&compiler.descriptor_pool(), &read(POLICY)).unwrap()),
     ];
     if env::var_os(WRITE).is_some() {
         for (name, _) in contents(&checked_in) {

@@ -49,6 +49,10 @@ pub struct Start {
     /// How long the follower keeps deciding without a stream. If it is unset, 25 hours are assumed.
     #[prost(message, optional, tag = "5")]
     pub max_staleness: ::core::option::Option<::prost_types::Duration>,
+    /// The highest apply version whose data the follower understands; 0 means 1. If the account is at
+    /// a later one, the node sends a `Revocation` instead of its data.
+    #[prost(uint32, tag = "6")]
+    pub apply_version_max: u32,
 }
 /// A principal that the follower has decided a request for.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -78,7 +82,7 @@ pub mod follow_response {
         /// The end of an update.
         #[prost(message, tag = "2")]
         Checkpoint(super::Checkpoint),
-        /// The caller has lost access. The stream then ends with the reason.
+        /// The caller has lost access, or is too old. The stream then ends with the reason.
         #[prost(message, tag = "3")]
         Revocation(super::Revocation),
     }
@@ -137,6 +141,10 @@ pub struct Revocation {
     /// Replaces the follower's cursor, so that a node that has not seen the cause does not resume.
     #[prost(bytes = "bytes", tag = "1")]
     pub cursor: ::prost::bytes::Bytes,
+    /// The account's apply version, if the cause is that the follower does not support it. Otherwise
+    /// 0. Nodes still decide the requests that the follower forwards.
+    #[prost(uint32, tag = "2")]
+    pub apply_version: u32,
 }
 /// Generated client implementations.
 pub mod follower_service_client {

@@ -2,8 +2,8 @@
 // @generated from file tidegate/options/v1/options.proto (package tidegate.options.v1, syntax proto3)
 /* eslint-disable */
 
-// The option that declares an operation. `cargo xtask generate` derives the server's registry, the
-// action catalog and the permissions reference from it. Clients can ignore it.
+// The options that declare an operation. `cargo xtask generate` derives the server's registry, the
+// action catalog and the permissions reference from them. Clients can ignore them.
 
 import type { GenEnum, GenExtension, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, extDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tidegate/options/v1/options.proto.
  */
 export const file_tidegate_options_v1_options: GenFile = /*@__PURE__*/
-  fileDesc("CiF0aWRlZ2F0ZS9vcHRpb25zL3YxL29wdGlvbnMucHJvdG8SE3RpZGVnYXRlLm9wdGlvbnMudjEi+wEKCU9wZXJhdGlvbhInCgRraW5kGAEgASgOMhkudGlkZWdhdGUub3B0aW9ucy52MS5LaW5kEigKBWZsYWdzGAIgAygOMhkudGlkZWdhdGUub3B0aW9ucy52MS5GbGFnEikKBXF1ZXVlGAMgASgOMhoudGlkZWdhdGUub3B0aW9ucy52MS5RdWV1ZRIdChVhdWRpdGVkX2FzX2Nsb3VkdHJhaWwYBCABKAgSLAoHZGVmaW5lcxgFIAMoCzIbLnRpZGVnYXRlLm9wdGlvbnMudjEuQWN0aW9uEgwKBHVzZXMYBiADKAkSFQoNYXV0aG9yaXplZF9ieRgHIAEoCSK1AQoGQWN0aW9uEgwKBG5hbWUYASABKAkSKwoGYWNjZXNzGAIgASgOMhsudGlkZWdhdGUub3B0aW9ucy52MS5BY2Nlc3MSEQoJcmVzb3VyY2VzGAMgAygJEhkKEWRlcGVuZGVudF9hY3Rpb25zGAQgAygJEg8KB3NlY3Rpb24YBSABKAkSEwoLZGVzY3JpcHRpb24YBiABKAkSHAoUcmVzb3VyY2VfZGVzY3JpcHRpb24YByABKAkqYAoES2luZBIUChBLSU5EX1VOU1BFQ0lGSUVEEAASDQoJS0lORF9SRUFEEAESDgoKS0lORF9XUklURRACEhAKDEtJTkRfU0VTU0lPThADEhEKDUtJTkRfREVDSVNJT04QBCr5AQoERmxhZxIUChBGTEFHX1VOU1BFQ0lGSUVEEAASEQoNRkxBR19VTlNJR05FRBABEhEKDUZMQUdfUkVDT1ZFUlkQAhIZChVGTEFHX1VOU0lHTkVEX1BBWUxPQUQQAxIPCgtGTEFHX1NUQVRVUxAEEhIKDkZMQUdfREVMRUdBVEVEEAUSDwoLRkxBR19MT09LVVAQBhITCg9GTEFHX1JFVk9DQVRJT04QBxIdChlGTEFHX0NVU1RPTV9BVVRIT1JJWkFUSU9OEAgSGAoURkxBR19BVURJVEVEX0FTX1JFQUQQCRIWChJGTEFHX09NSVRfUkVTUE9OU0UQCipcCgVRdWV1ZRIVChFRVUVVRV9VTlNQRUNJRklFRBAAEhEKDVFVRVVFX1JFUE9SVFMQARIVChFRVUVVRV9TSU1VTEFUSU9OUxACEhIKDlFVRVVFX1NFQVJDSEVTEAMqVAoGQWNjZXNzEhYKEkFDQ0VTU19VTlNQRUNJRklFRBAAEg8KC0FDQ0VTU19MSVNUEAESDwoLQUNDRVNTX1JFQUQQAhIQCgxBQ0NFU1NfV1JJVEUQAzpeCglvcGVyYXRpb24SHi5nb29nbGUucHJvdG9idWYuTWV0aG9kT3B0aW9ucxjLyAMgASgLMh4udGlkZWdhdGUub3B0aW9ucy52MS5PcGVyYXRpb25SCW9wZXJhdGlvbmIGcHJvdG8z", [file_google_protobuf_descriptor]);
+  fileDesc("CiF0aWRlZ2F0ZS9vcHRpb25zL3YxL29wdGlvbnMucHJvdG8SE3RpZGVnYXRlLm9wdGlvbnMudjEi+wEKCU9wZXJhdGlvbhInCgRraW5kGAEgASgOMhkudGlkZWdhdGUub3B0aW9ucy52MS5LaW5kEigKBWZsYWdzGAIgAygOMhkudGlkZWdhdGUub3B0aW9ucy52MS5GbGFnEikKBXF1ZXVlGAMgASgOMhoudGlkZWdhdGUub3B0aW9ucy52MS5RdWV1ZRIdChVhdWRpdGVkX2FzX2Nsb3VkdHJhaWwYBCABKAgSLAoHZGVmaW5lcxgFIAMoCzIbLnRpZGVnYXRlLm9wdGlvbnMudjEuQWN0aW9uEgwKBHVzZXMYBiADKAkSFQoNYXV0aG9yaXplZF9ieRgHIAEoCSK1AQoGQWN0aW9uEgwKBG5hbWUYASABKAkSKwoGYWNjZXNzGAIgASgOMhsudGlkZWdhdGUub3B0aW9ucy52MS5BY2Nlc3MSEQoJcmVzb3VyY2VzGAMgAygJEhkKEWRlcGVuZGVudF9hY3Rpb25zGAQgAygJEg8KB3NlY3Rpb24YBSABKAkSEwoLZGVzY3JpcHRpb24YBiABKAkSHAoUcmVzb3VyY2VfZGVzY3JpcHRpb24YByABKAkqcgoJU3RhYmlsaXR5EhkKFVNUQUJJTElUWV9VTlNQRUNJRklFRBAAEhQKEFNUQUJJTElUWV9TVEFCTEUQARIcChhTVEFCSUxJVFlfQURNSU5JU1RSQVRJVkUQAhIWChJTVEFCSUxJVFlfSU5URVJOQUwQAypgCgRLaW5kEhQKEEtJTkRfVU5TUEVDSUZJRUQQABINCglLSU5EX1JFQUQQARIOCgpLSU5EX1dSSVRFEAISEAoMS0lORF9TRVNTSU9OEAMSEQoNS0lORF9ERUNJU0lPThAEKvkBCgRGbGFnEhQKEEZMQUdfVU5TUEVDSUZJRUQQABIRCg1GTEFHX1VOU0lHTkVEEAESEQoNRkxBR19SRUNPVkVSWRACEhkKFUZMQUdfVU5TSUdORURfUEFZTE9BRBADEg8KC0ZMQUdfU1RBVFVTEAQSEgoORkxBR19ERUxFR0FURUQQBRIPCgtGTEFHX0xPT0tVUBAGEhMKD0ZMQUdfUkVWT0NBVElPThAHEh0KGUZMQUdfQ1VTVE9NX0FVVEhPUklaQVRJT04QCBIYChRGTEFHX0FVRElURURfQVNfUkVBRBAJEhYKEkZMQUdfT01JVF9SRVNQT05TRRAKKlwKBVF1ZXVlEhUKEVFVRVVFX1VOU1BFQ0lGSUVEEAASEQoNUVVFVUVfUkVQT1JUUxABEhUKEVFVRVVFX1NJTVVMQVRJT05TEAISEgoOUVVFVUVfU0VBUkNIRVMQAypUCgZBY2Nlc3MSFgoSQUNDRVNTX1VOU1BFQ0lGSUVEEAASDwoLQUNDRVNTX0xJU1QQARIPCgtBQ0NFU1NfUkVBRBACEhAKDEFDQ0VTU19XUklURRADOl4KCW9wZXJhdGlvbhIeLmdvb2dsZS5wcm90b2J1Zi5NZXRob2RPcHRpb25zGMvIAyABKAsyHi50aWRlZ2F0ZS5vcHRpb25zLnYxLk9wZXJhdGlvblIJb3BlcmF0aW9uOl4KCXN0YWJpbGl0eRIeLmdvb2dsZS5wcm90b2J1Zi5NZXRob2RPcHRpb25zGMzIAyABKA4yHi50aWRlZ2F0ZS5vcHRpb25zLnYxLlN0YWJpbGl0eVIJc3RhYmlsaXR5YgZwcm90bzM", [file_google_protobuf_descriptor]);
 
 /**
  * How a method is authenticated, scheduled, authorized and audited.
@@ -146,6 +146,48 @@ export const ActionSchema: GenMessage<Action> = /*@__PURE__*/
   messageDesc(file_tidegate_options_v1_options, 1);
 
 /**
+ * The compatibility promise for a method and all messages that it uses. A message that methods
+ * share has all of their promises. See docs/reference/compatibility.md.
+ *
+ * @generated from enum tidegate.options.v1.Stability
+ */
+export enum Stability {
+  /**
+   * Invalid.
+   *
+   * @generated from enum value: STABILITY_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * For applications. Stays compatible in every 0.x and 1.x release.
+   *
+   * @generated from enum value: STABILITY_STABLE = 1;
+   */
+  STABLE = 1,
+
+  /**
+   * For operators. Can change after a minor release has deprecated it.
+   *
+   * @generated from enum value: STABILITY_ADMINISTRATIVE = 2;
+   */
+  ADMINISTRATIVE = 2,
+
+  /**
+   * For Tidegate's own programs. Works from one minor release to the next.
+   *
+   * @generated from enum value: STABILITY_INTERNAL = 3;
+   */
+  INTERNAL = 3,
+}
+
+/**
+ * Describes the enum tidegate.options.v1.Stability.
+ */
+export const StabilitySchema: GenEnum<Stability> = /*@__PURE__*/
+  enumDesc(file_tidegate_options_v1_options, 0);
+
+/**
  * The effect of an operation.
  *
  * @generated from enum tidegate.options.v1.Kind
@@ -191,7 +233,7 @@ export enum Kind {
  * Describes the enum tidegate.options.v1.Kind.
  */
 export const KindSchema: GenEnum<Kind> = /*@__PURE__*/
-  enumDesc(file_tidegate_options_v1_options, 0);
+  enumDesc(file_tidegate_options_v1_options, 1);
 
 /**
  * A deviation from the default handling. `Flag` in crates/server/api has the full rules.
@@ -281,7 +323,7 @@ export enum Flag {
  * Describes the enum tidegate.options.v1.Flag.
  */
 export const FlagSchema: GenEnum<Flag> = /*@__PURE__*/
-  enumDesc(file_tidegate_options_v1_options, 1);
+  enumDesc(file_tidegate_options_v1_options, 2);
 
 /**
  * A queue for CPU-bound work.
@@ -322,7 +364,7 @@ export enum Queue {
  * Describes the enum tidegate.options.v1.Queue.
  */
 export const QueueSchema: GenEnum<Queue> = /*@__PURE__*/
-  enumDesc(file_tidegate_options_v1_options, 2);
+  enumDesc(file_tidegate_options_v1_options, 3);
 
 /**
  * The access level of an action, as in AWS's Service Authorization Reference.
@@ -363,7 +405,7 @@ export enum Access {
  * Describes the enum tidegate.options.v1.Access.
  */
 export const AccessSchema: GenEnum<Access> = /*@__PURE__*/
-  enumDesc(file_tidegate_options_v1_options, 3);
+  enumDesc(file_tidegate_options_v1_options, 4);
 
 /**
  * Required on every public method, except for those that are transcoded onto an AWS operation.
@@ -372,4 +414,12 @@ export const AccessSchema: GenEnum<Access> = /*@__PURE__*/
  */
 export const operation: GenExtension<MethodOptions, Operation> = /*@__PURE__*/
   extDesc(file_tidegate_options_v1_options, 0);
+
+/**
+ * Required on every method.
+ *
+ * @generated from extension: tidegate.options.v1.Stability stability = 58444;
+ */
+export const stability: GenExtension<MethodOptions, Stability> = /*@__PURE__*/
+  extDesc(file_tidegate_options_v1_options, 1);
 
