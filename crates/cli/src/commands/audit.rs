@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tidegate_base::text::escape;
 use tidegate_proto::audit::v1::{
     Event, FollowEventsRequest, FollowEventsResponse, Gap, LookupAttribute, LookupEventsRequest,
-    LookupEventsResponse,
+    LookupEventsResponse, audit_service_client::AuditServiceClient,
 };
 
 use super::{
@@ -22,10 +22,11 @@ use super::{
     human::{format_table, short_arn, whole_seconds},
     output::{notice, print, print_result, print_structured, print_structured_item},
 };
-use crate::clock;
+use crate::{clock, names::Name};
 
 pub(super) use verify::{find_signed_record, minute_from_key};
 
+const FOLLOW_EVENTS: &str = "/tidegate.audit.v1.AuditService/FollowEvents";
 const COLUMNS: [&str; 7] = ["time", "principal", "event", "resource", "source", "outcome", "id"];
 
 /// Subcommands of `tidegate audit`.
@@ -76,7 +77,7 @@ pub struct EventFilters {
     ///
     /// The name or ARN of a user, role or session, a source identity, or root.
     #[arg(long)]
-    principal: Option<String>,
+    principal: Option<Name>,
     /// Filter by operation, such as AttachUserPolicy, or Alarm for alarms
     #[arg(long)]
     event: Option<String>,
@@ -122,7 +123,7 @@ impl EventFilters {
     fn attributes(&self) -> Vec<LookupAttribute> {
         let source = self.source.map(|address| address.to_string());
         let named = [
-            ("Principal", self.principal.as_deref().map(bare_name)),
+            ("Principal", self.principal.as_ref().map(|name| bare_name(name.as_str()))),
             ("EventName", self.event.as_deref().and_then(|name| name.rsplit(':').next())),
             ("SourceIPAddress", source.as_deref()),
             ("AccessKeyId", self.key.as_deref()),
@@ -336,7 +337,10 @@ async fn follow(filters: EventFilters, globals: &GlobalOptions) -> Result<(), Bo
     };
     let client = connect(globals).await?;
     let open = async || {
-        let stream = client.follow_events(request.clone()).await?;
+        let call = |channel, request| async move {
+            AuditServiceClient::new(channel).follow_events(request).await
+        };
+        let (_, stream) = client.open_stream(FOLLOW_EVENTS, &request, call).await?;
         notice!("following the audit log; press Ctrl-C to stop");
         Ok(stream)
     };

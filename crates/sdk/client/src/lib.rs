@@ -25,7 +25,6 @@
 //! To use the generated gRPC clients directly, build their requests with [`Client::sign`].
 
 mod agent;
-mod audit;
 mod call;
 mod connect;
 mod decision;
@@ -47,6 +46,8 @@ pub use connect::with_deadlines;
 pub use decision::{EvaluationError, into_result};
 pub use error::{CallError, ClientError, reason};
 pub use members::{Member, Members};
+// Only for the gateway: `Multiplex` is an internal method.
+#[doc(hidden)]
 pub use multiplex::Multiplexer;
 pub use propagation::{
     Progress, PropagationEvent, PropagationResult, PropagationWait, followers_scope,
@@ -104,10 +105,14 @@ struct Node {
     unreachable: Arc<Notify>,
 }
 
+/// Returns the chain of errors that caused a status.
+fn causes(status: &Status) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    std::iter::successors(std::error::Error::source(status), |e| e.source())
+}
+
 /// Returns whether a call failed because no connection could be established.
 fn is_connect_error(status: &Status) -> bool {
-    let mut causes = std::iter::successors(std::error::Error::source(status), |e| e.source());
-    causes.any(|cause| {
+    causes(status).any(|cause| {
         let kind = cause.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
         cause.is::<tonic::ConnectError>() || kind == Some(std::io::ErrorKind::TimedOut)
     })
@@ -149,10 +154,7 @@ impl Node {
 
     /// Adds the node's address to a transport error.
     fn add_context(&self, status: Status) -> Status {
-        let Some(mut source) = std::error::Error::source(&status) else { return status };
-        while let Some(inner) = source.source() {
-            source = inner;
-        }
+        let Some(source) = causes(&status).last() else { return status };
         Status::unavailable(format!("failed to reach `{}`: {source}", self.address))
     }
 }

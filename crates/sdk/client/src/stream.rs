@@ -33,7 +33,11 @@ pub(crate) async fn next_message<T>(
 impl Client {
     /// Opens a stream on the first node that accepts it, and returns it with that node's index.
     /// `message` must be safe to repeat.
-    pub(crate) async fn open_stream<M: Message + Clone, T, F>(
+    ///
+    /// # Errors
+    ///
+    /// Fails if the request is rejected or no node is reachable.
+    pub async fn open_stream<M: Message + Clone, T, F>(
         &self,
         path: &str,
         message: &M,
