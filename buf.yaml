@@ -1,4 +1,5 @@
-# Rules for the protocol files. `cargo xtask integration buf` checks them.
+# Lint rules for the protocol files. `cargo xtask integration buf` checks them. The rules for
+# breaking changes depend on a method's stability, and are in tests/compatibility/check_api.py.
 version: v2
 modules:
   - path: proto
@@ -6,6 +7,3 @@ lint:
   use:
     - STANDARD
     - COMMENTS
-breaking:
-  use:
-    - FILE

@@ -56,7 +56,7 @@ pub(crate) const QUICK: &[Step] = &[
     Step {
         name: "buf",
         script: "PATH=$PWD/tests/python/node_modules/.bin:$PATH; buf lint
-                 for api in tests/compatibility/*/api.binpb; do buf breaking --against $api; done",
+                 python3 tests/compatibility/check_api.py",
         requires: &[TEST_TOOLS],
     },
     Step {
@@ -179,7 +179,8 @@ pub(crate) const RELEASE: &[Step] = &[
     },
     Step {
         name: "client-libraries",
-        script: "use_release; cd tests/python; pytest -n 3 --dist loadfile clients",
+        script: "use_release; cargo build --quiet --workspace --example driver; cd tests/python
+                 pytest -n 3 --dist loadfile -m 'not timing' clients; pytest -m timing clients",
         requires: &[TEST_TOOLS],
     },
     Step {
