@@ -1,11 +1,14 @@
 """Behavior of the Python client that the shared cases do not cover."""
 
+import asyncio
 import base64
 import datetime
 import os
 import subprocess
 import sys
+import threading
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from typing import Annotated
 
 import pytest
@@ -182,6 +185,24 @@ def test_returns_to_first_node(cluster, monkeypatch):
             client.observe(write(cluster))
             assert client.check(**READ).node == "n1"
         wait_until(lambda: client.check(**READ).node == "n5", "the client is back on n5")
+
+
+def test_deadline_includes_the_wait_for_a_thread(cluster):
+    async def main():
+        loop, is_done = asyncio.get_running_loop(), threading.Event()
+        loop.set_default_executor(ThreadPoolExecutor(1))
+        busy = loop.run_in_executor(None, is_done.wait, 30)
+        async with connect(cluster, "n1", kind=AsyncClient) as client:
+            for call in (
+                client.explain(**READ, timeout=0.05),
+                client.wait_for_propagation(write(cluster), timeout=0.05),
+            ):
+                with pytest.raises(TidegateError, match="DEADLINE_EXCEEDED"):
+                    await call
+                assert not busy.done()
+            is_done.set()
+
+    asyncio.run(main())
 
 
 def test_works_in_forked_child(cluster):

@@ -13,7 +13,7 @@ import botocore.session
 
 from . import _tokens
 from ._agent import AgentToken, parse_agent
-from ._core import Core, Exchange, Operation, Step
+from ._core import Blocking, Core, Exchange, Operation, Step
 from ._errors import AccessDenied, TidegateError, invalid
 from ._plan import Plan
 from ._proto import Message
@@ -261,8 +261,8 @@ def _run(operation: Operation[T]) -> T:
         try:
             if isinstance(step, Exchange):
                 result = _exchange(step)
-            elif callable(step):
-                result = step()
+            elif isinstance(step, Blocking):
+                result = step.function()
             else:
                 result = None
                 time.sleep(step)
@@ -280,13 +280,22 @@ async def _run_async(operation: Operation[T]) -> T:
         try:
             if isinstance(step, Exchange):
                 result = await _exchange_async(step)
-            elif callable(step):
-                result = await asyncio.to_thread(step)
+            elif isinstance(step, Blocking):
+                result = await _run_in_thread(step)
             else:
                 result = None
                 await asyncio.sleep(step)
         except TidegateError as error:
             result = error
+
+
+async def _run_in_thread(step: Blocking) -> Any:
+    # Calls with later deadlines, or the application, may occupy all threads of the executor.
+    try:
+        async with asyncio.timeout(step.deadline - time.monotonic()):
+            return await asyncio.to_thread(step.function)
+    except TimeoutError:
+        return TidegateError("DEADLINE_EXCEEDED", "no node responded in time", retryable=True)
 
 
 def _exchange(step: Exchange) -> Message:

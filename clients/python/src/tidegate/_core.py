@@ -62,9 +62,16 @@ class Exchange(NamedTuple):
         return TidegateError("DEADLINE_EXCEEDED", message, retryable=True)
 
 
+class Blocking(NamedTuple):
+    """A function that blocks, and the `time.monotonic()` by which it must return."""
+
+    function: Callable[[], Any]
+    deadline: float
+
+
 T = TypeVar("T")
-# A step is an exchange, a pause in seconds, or a function that blocks.
-Step: TypeAlias = Exchange | float | Callable[[], Any]
+# A float is a pause in seconds.
+Step: TypeAlias = Exchange | Blocking | float
 Operation: TypeAlias = Generator[Step, Any, T]
 Attempt: TypeAlias = Callable[[Node, tuple[str, ...], float], Operation[T]]
 
@@ -158,7 +165,9 @@ class Core:
             request = _proto.WAIT.request(token=token, scope=scope)
             # Leaves the node time to report which nodes are missing.
             request.timeout.FromTimedelta(timedelta(seconds=remaining * 0.9))
-            response, _joined = yield lambda: node.call(_proto.WAIT, request, (), remaining)
+            response, _joined = yield Blocking(
+                lambda: node.call(_proto.WAIT, request, (), deadline - time.monotonic()), deadline
+            )
             return response.finished
 
         for part in self.tokens.all if token is None else _tokens.split(token):
@@ -228,7 +237,8 @@ class Core:
             return response
 
         def attempt(node: Node, tokens: tuple[str, ...], timeout: float) -> Operation[Message]:
-            return (yield functools.partial(call, node, tokens, time.monotonic() + timeout))
+            deadline = time.monotonic() + timeout
+            return (yield Blocking(functools.partial(call, node, tokens, deadline), deadline))
 
         return self._with_failover(attempt, extra, timeout)
 
@@ -256,7 +266,8 @@ class Core:
                 error = caught
             failures += 1
             if error.reason in _TOKEN_ERRORS:
-                if not (yield functools.partial(self._drop_rejected, node, tokens, deadline)):
+                drop = functools.partial(self._drop_rejected, node, tokens, deadline)
+                if not (yield Blocking(drop, deadline)):
                     raise error
             elif error.reason in _NODE_ERRORS or (
                 error.reason in _CALLER_ERRORS and failures <= count

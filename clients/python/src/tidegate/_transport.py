@@ -25,14 +25,15 @@ PENDING_MAX = 10_000
 # A stream is signed once, so it is replaced after this many seconds to pick up new credentials.
 STREAM_LIFETIME = 60.0
 _CHANNEL_OPTIONS = (
-    ("grpc.keepalive_time_ms", 2_000),
-    ("grpc.keepalive_timeout_ms", 5_000),
-    ("grpc.http2.ping_timeout_ms", 5_000),
+    # A silent connection is given up early enough to open another within the default deadline.
+    ("grpc.keepalive_time_ms", 1_000),
+    ("grpc.keepalive_timeout_ms", 2_500),
+    ("grpc.http2.ping_timeout_ms", 2_500),
     ("grpc.http2.max_pings_without_data", 0),
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 1_000),
     # Despite its name, this is the timeout for connecting.
-    ("grpc.min_reconnect_backoff_ms", 5_000),
+    ("grpc.min_reconnect_backoff_ms", 3_500),
     ("grpc.max_receive_message_length", 64 << 20),
     ("grpc.enable_retries", 0),
     ("grpc.use_local_subchannel_pool", 1),
