@@ -1,5 +1,7 @@
 //! Unary calls with retries and failover.
 
+use std::error::Error;
+
 use aws_lc_rs::digest::{SHA256, digest};
 use prost::{Message, bytes::Bytes};
 use rand::Rng;
@@ -7,7 +9,7 @@ use tidegate_proto::common::v1::ErrorReason;
 use tonic::{Status, client::Grpc, codegen::http::uri::PathAndQuery};
 
 use crate::{
-    CallError, Client, ClientError, JOINED_HEADER, Node, Operation,
+    CallError, Client, ClientError, JOINED_HEADER, Node, Operation, causes,
     raw::RawCodec,
     sign::{self, SigningInput},
 };
@@ -43,6 +45,13 @@ fn should_fail_over(error: &CallError) -> bool {
 pub(crate) fn is_worth_retrying(error: &CallError, attempts: u32, nodes: usize) -> bool {
     let has_untried_node = usize::try_from(attempts).is_ok_and(|attempts| attempts < nodes);
     error.retryable() || (error.kind() == ErrorReason::RequestTimeTooSkewed && has_untried_node)
+}
+
+/// An attempt that failed at the node or in the network.
+struct Failure {
+    status: Status,
+    /// True if there was no connection to send the request on.
+    is_unsent: bool,
 }
 
 impl Client {
@@ -91,18 +100,21 @@ impl Client {
     /// See [`Client::send`].
     pub async fn call_bytes(&self, path: &str, message: Bytes) -> Result<Bytes, CallError> {
         let hash = hex::encode(digest(&SHA256, &message));
-        let mut attempts = 0;
+        let (mut attempts, mut is_in_doubt) = (0, false);
         let deadline = tokio::time::Instant::now() + self.retries.total_timeout;
         let mut best_error: Option<CallError> = None;
         loop {
             attempts += 1;
             let index = self.current();
-            let error =
+            let Failure { status, is_unsent } =
                 match self.attempt(self.node(index), path, message.clone(), &hash, deadline).await?
                 {
                     Ok(response) => return Ok(response),
-                    Err(status) => CallError::from_attempts(status, attempts),
+                    Err(failure) => failure,
                 };
+            let error = CallError::from_status(status);
+            is_in_doubt |= !is_unsent && error.outcome_unknown();
+            let error = error.with_history(attempts, is_in_doubt);
             if !is_worth_retrying(&error, attempts, self.nodes.len()) {
                 return Err(error);
             }
@@ -111,7 +123,7 @@ impl Client {
             }
             let error = match best_error.take() {
                 Some(previous) if previous.priority() > error.priority() => {
-                    previous.with_attempts(attempts)
+                    previous.with_history(attempts, is_in_doubt)
                 }
                 _ => error,
             };
@@ -136,7 +148,7 @@ impl Client {
         message: Bytes,
         hash: &str,
         deadline: tokio::time::Instant,
-    ) -> Result<Result<Bytes, Status>, ClientError> {
+    ) -> Result<Result<Bytes, Failure>, ClientError> {
         let method = PathAndQuery::try_from(path).map_err(|e| ClientError::Sign(e.to_string()))?;
         let sent = self.tokens.lock().to_send();
         let input = SigningInput { authority: &node.authority, path, hash };
@@ -148,11 +160,15 @@ impl Client {
             .min(deadline.saturating_duration_since(tokio::time::Instant::now()));
         request.set_timeout(timeout);
         let mut grpc = Grpc::new(node.channel.clone());
+        let mut is_unsent = false;
         let call = async {
             grpc.ready().await.map_err(|e| Status::from_error(Box::new(e)))?;
-            grpc.unary(request, method, RawCodec).await
+            grpc.unary(request, method, RawCodec).await.inspect_err(|status| {
+                is_unsent = causes(status).any(<dyn Error>::is::<tonic::ConnectError>);
+            })
         };
-        Ok(match node.wait(timeout, Box::pin(call)).await {
+        let result = node.wait(timeout, Box::pin(call)).await;
+        Ok(match result {
             Ok(response) => {
                 let joined = response.metadata().get(JOINED_HEADER).and_then(|v| v.to_str().ok());
                 if let (Some(sent), Some(joined)) = (sent, joined) {
@@ -160,7 +176,7 @@ impl Client {
                 }
                 Ok(response.into_inner())
             }
-            Err(status) => Err(status),
+            Err(status) => Err(Failure { status, is_unsent }),
         })
     }
 }

@@ -89,6 +89,8 @@ pub enum CallError {
         retryable: bool,
         /// Number of attempts made.
         attempts: u32,
+        /// True if one of the attempts may have taken effect, whatever the others returned.
+        is_in_doubt: bool,
         /// Additional error metadata, such as `node` and `position`.
         details: BTreeMap<String, String>,
         /// The gRPC status.
@@ -128,6 +130,7 @@ impl CallError {
     /// Returns whether the call may have taken effect despite the error.
     pub fn outcome_unknown(&self) -> bool {
         match self {
+            Self::Rpc { is_in_doubt: true, .. } => true,
             Self::Rpc { status, .. } => {
                 let is_transport =
                     self.kind() == ErrorReason::Unspecified && is_transport_error(status);
@@ -151,10 +154,10 @@ impl CallError {
         }
     }
 
-    /// Sets the number of attempts.
-    pub(crate) fn with_attempts(mut self, total: u32) -> Self {
-        if let Self::Rpc { attempts, .. } = &mut self {
-            *attempts = total;
+    /// Sets the number of attempts, and whether one of them may have taken effect.
+    pub(crate) fn with_history(mut self, total: u32, any_in_doubt: bool) -> Self {
+        if let Self::Rpc { attempts, is_in_doubt, .. } = &mut self {
+            (*attempts, *is_in_doubt) = (total, any_in_doubt);
         }
         self
     }
@@ -170,6 +173,7 @@ impl CallError {
             reason: error.reason().as_str_name().trim_start_matches("ERROR_REASON_").to_owned(),
             retryable: error.retryable,
             attempts: 1,
+            is_in_doubt: false,
             details: BTreeMap::new(),
             status: Box::new(Status::unknown(error.message)),
         }
@@ -186,7 +190,8 @@ impl CallError {
                 .map(|(key, value)| (key.clone(), value.clone()))
                 .collect()
         });
-        Self::Rpc { reason, retryable, attempts, details, status: Box::new(status) }
+        let status = Box::new(status);
+        Self::Rpc { reason, retryable, attempts, is_in_doubt: false, details, status }
     }
 }
 

@@ -86,6 +86,8 @@ pub struct PropagationWait {
     token: String,
     scope: Option<Scope>,
     deadline: Instant,
+    /// Index of the node that the latest stream was opened on.
+    node: usize,
     events: Option<Streaming<WaitForPropagationResponse>>,
     reported: BTreeSet<String>,
     failures: u32,
@@ -123,7 +125,8 @@ impl PropagationWait {
             scope: self.scope.clone(),
             timeout: Some(prost_types::Duration { seconds, nanos }),
         };
-        let node = self.client.node(self.client.current());
+        self.node = self.client.current();
+        let node = self.client.node(self.node);
         let request = self.client.sign_for(node, WAIT, message)?;
         let mut service = PropagationServiceClient::new(node.channel.clone());
         let call = service.wait_for_propagation(request);
@@ -182,7 +185,7 @@ impl PropagationWait {
             self.is_finished = true;
             return Err(error);
         }
-        self.client.fail_over(self.client.current());
+        self.client.fail_over(self.node);
         tokio::time::sleep(retries.backoff(self.failures, (self.client.jitter.0)())).await;
         Ok(())
     }
@@ -205,6 +208,7 @@ impl Client {
             token: token.to_owned(),
             scope,
             deadline: Instant::now() + timeout,
+            node: self.current(),
             events: None,
             reported: BTreeSet::new(),
             failures: 0,

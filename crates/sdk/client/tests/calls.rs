@@ -170,6 +170,32 @@ async fn wait_reports_each_node_once_across_failover() {
 }
 
 #[tokio::test]
+async fn concurrent_waits_fail_over_to_the_same_node() {
+    let (first, second) = (Server::start(), Server::start());
+    first.stop();
+    second.arrivals(&[], true);
+    let client = client(&[&first, &second]).with_retries(Retries { max_attempts: 2, ..retries() });
+    let wait = || client.wait_for_propagation("token", None, Duration::from_secs(60), drop);
+    let (one, other) = tokio::join!(wait(), wait());
+    assert!(one.unwrap().covered && other.unwrap().covered);
+}
+
+#[tokio::test]
+async fn rejection_settles_outcome_only_if_no_attempt_is_in_doubt() {
+    let (stopped, server) = (Server::start(), Server::start());
+    stopped.stop();
+    let client = client(&[&stopped, &server]);
+    let remove = RemoveNodeRequest { id: 6, request_id: String::new() };
+    let denied = Reply::Error("ACCESS_DENIED", false);
+    server.script_replies([denied, Reply::Error("UNKNOWN_OUTCOME", true), denied]);
+    for is_in_doubt in [false, true] {
+        let error = client.send(&remove).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorReason::AccessDenied);
+        assert_eq!(error.outcome_unknown(), is_in_doubt);
+    }
+}
+
+#[tokio::test]
 async fn unknown_outcome_outranks_later_errors() {
     let server = Server::start();
     let client = client(&[&server]);
