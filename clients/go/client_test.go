@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"log"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
@@ -172,35 +171,6 @@ func TestCancelAndCloseEndCalls(t *testing.T) {
 	interrupts <- func() { _ = client.Close() }
 	expect(t, client.Require(ctx, request), ReasonClosed)
 	expect(t, client.Require(ctx, request), ReasonClosed)
-}
-
-// lossyConn discards its writes once the network has failed.
-type lossyConn struct {
-	net.Conn
-	isLost atomic.Bool
-}
-
-func (c *lossyConn) Write(p []byte) (int, error) {
-	if c.isLost.Load() {
-		return len(p), nil
-	}
-	return c.Conn.Write(p)
-}
-
-func TestHungConnectionIsReplaced(t *testing.T) {
-	client := newTestClient(t, Config{AttemptTimeout: 50 * time.Millisecond}, always(allow))
-	var latest atomic.Pointer[lossyConn]
-	n := client.nodes[0]
-	transport := n.transport.(*http.Transport)
-	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
-		conn, err := n.dial(ctx, network, address)
-		lossy := &lossyConn{Conn: conn}
-		latest.Store(lossy)
-		return lossy, err
-	}
-	expect(t, client.Require(ctx, request), nil)
-	latest.Load().isLost.Store(true)
-	expect(t, client.Require(ctx, request), nil)
 }
 
 func TestDeadline(t *testing.T) {

@@ -1,23 +1,28 @@
 """The behavior that all client libraries share. See clients/testdata/README.md."""
 
 import os
-import signal
 import uuid
 
 import pytest
 
 from support import drivers
 from support.agent import running_agent
-from support.clients import CASES, DOCUMENT, IAM, PATIENT, READ, policy, token_of
+from support.clients import (
+    CASES,
+    DOCUMENT,
+    IAM,
+    MIXED,
+    PATIENT,
+    READ,
+    assert_mixed,
+    assert_retryable,
+    policy,
+    token_of,
+)
 from support.tools import free_port
 
 ALLOW = {"Effect": "Allow", "Action": "docs:Read", "Resource": "*"}
 DENY = ALLOW | {"Effect": "Deny"}
-# Even requests are allowed and odd ones are denied, so that a mismatched response shows.
-MIXED = [
-    READ | {"resource": f"{DOCUMENT}{'secret' * (n % 2)}{n}", "include_message": True}
-    for n in range(200)
-]
 
 
 @pytest.fixture(scope="module", params=drivers.NAMES)
@@ -64,16 +69,6 @@ def subset(actual, expected):
     if isinstance(actual, list) and isinstance(expected, list) and len(actual) == len(expected):
         return list(map(subset, actual, expected))
     return actual
-
-
-def assert_mixed(result: dict) -> None:
-    assert [r.get("allowed", r) for r in result["results"]] == [True, False] * (len(MIXED) // 2)
-    for request, decision in list(zip(MIXED, result["results"]))[1::2]:
-        assert request["resource"] + " " in decision["message"]
-
-
-def assert_retryable(result: dict) -> None:
-    assert result.get("error", {}).get("retryable") is True, result
 
 
 @pytest.mark.parametrize("case", CASES["cases"], ids=lambda case: case["name"])
@@ -149,12 +144,6 @@ def test_fails_closed_without_nodes(driver):
     assert_retryable(driver.call("plan", **READ, rows=[], timeout_ms=50))
 
 
-def test_skips_unreachable_node(driver, cluster):
-    driver.ok("open", endpoints=[f"https://127.0.0.1:{free_port()}", *cluster.urls("n1")])
-    assert driver.ok("explain", **READ, **PATIENT)["decision"]["allowed"]
-    assert driver.ok("check", **READ, **PATIENT)["allowed"]
-
-
 def test_never_answers_from_before_own_write(driver, cluster, reader):
     name, request = reader
     driver.ok("open", endpoints=cluster.urls("n5"))
@@ -201,34 +190,6 @@ def test_wait_for_propagation(driver, cluster, reader):
     driver.ok("wait", token=token, **PATIENT)
     driver.ok("open", endpoints=cluster.urls("n5"))
     assert not driver.ok("check", **request, **PATIENT)["allowed"]
-
-
-def test_answers_while_node_is_frozen(driver, cluster):
-    driver.ok("open", endpoints=cluster.urls("n5", "n4"))
-    with cluster.frozen(driver.ok("check", **READ, **PATIENT)["node"]):
-        assert_mixed(driver.ok("concurrent", requests=MIXED, **PATIENT))
-
-
-def test_answers_if_node_freezes_before_the_handshake(driver, cluster):
-    with cluster.frozen("n5"):
-        driver.ok("open", endpoints=cluster.urls("n5", "n4"))
-        assert_mixed(driver.ok("batch", requests=MIXED, **PATIENT))
-        driver.ok("open", endpoints=cluster.urls("n5", "n4"))
-        assert driver.ok("check", **READ, **PATIENT)["node"] == "n4"
-
-
-def test_answers_while_node_is_killed(driver, cluster):
-    driver.ok("open", endpoints=cluster.urls("n5", "n4"))
-    node = driver.ok("check", **READ, **PATIENT)["node"]
-    # The node answers nothing from here on, so checks that reach it are in flight when it dies.
-    cluster.process_of(node).send_signal(signal.SIGSTOP)
-    try:
-        driver.send("concurrent", requests=MIXED, **PATIENT)
-        cluster.process_of(node).kill()
-        assert_mixed(driver.receive())
-        assert_mixed(driver.ok("batch", requests=MIXED, **PATIENT))
-    finally:
-        cluster.restart(node)
 
 
 def test_reads_are_monotonic_across_failover(driver, cluster, reader):

@@ -20,6 +20,22 @@ DOCUMENT = f"arn:aws:docs::{ACCOUNT}:document/"
 READ = {"principal": IAM + "user/ada", "action": "docs:Read", "resource": DOCUMENT + "1"}
 # The deadline of calls that must succeed, however loaded the machine is.
 PATIENT = {"timeout_ms": 60_000}
+# Even requests are allowed and odd ones are denied, so that a mismatched response shows.
+MIXED = [
+    READ | {"resource": f"{DOCUMENT}{'secret' * (n % 2)}{n}", "include_message": True}
+    for n in range(200)
+]
+
+
+def assert_mixed(result: dict, count: int = len(MIXED)) -> None:
+    """Checks the results of the first `count` requests of `MIXED`."""
+    assert [r.get("allowed", r) for r in result["results"]] == [True, False] * (count // 2)
+    for request, decision in list(zip(MIXED, result["results"]))[1::2]:
+        assert request["resource"] + " " in decision["message"]
+
+
+def assert_retryable(result: dict) -> None:
+    assert result.get("error", {}).get("retryable") is True, result
 
 
 def policy(*statements: dict) -> str:
@@ -92,6 +108,16 @@ class ClientCluster(Cluster):
 
     def process_of(self, node: str) -> subprocess.Popen:
         return self.nodes[NODES.index(node)]
+
+    @contextlib.contextmanager
+    def killed(self, node: str):
+        """Kills the process of a node, and restarts it afterwards."""
+        self.process_of(node).kill()
+        self.process_of(node).wait()
+        try:
+            yield
+        finally:
+            self.restart(node)
 
     def restart(self, node: str) -> None:
         """Kills a node of `spawn_nodes` if it is running, starts it and waits until it is ready."""

@@ -6,11 +6,14 @@ import json
 import os
 import pathlib
 import pkgutil
+import select
 import shlex
 import subprocess
 from collections.abc import Iterator
 
-NAMES = sorted(module.name for module in pkgutil.iter_modules(__path__))
+ALL = sorted(module.name for module in pkgutil.iter_modules(__path__))
+# The Rust client is a layer over the gRPC API, so its driver runs only the failure cases.
+NAMES = [name for name in ALL if name != "rust"]
 
 
 class Driver:
@@ -27,6 +30,10 @@ class Driver:
         line = self.process.stdout.readline()
         assert line, f"the driver exited with status {self.process.wait()}"
         return json.loads(line)
+
+    def has_result(self, timeout: float) -> bool:
+        """Returns whether the result of a command arrives within `timeout` seconds."""
+        return bool(select.select([self.process.stdout], [], [], timeout)[0])
 
     def call(self, op: str, **fields) -> dict:
         """Returns the result of a command, which can be an error."""
