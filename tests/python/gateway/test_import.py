@@ -133,7 +133,20 @@ def populate_minio(move: Move) -> None:
     prefix = {"StringLike": {"s3:prefix": ["${aws:username}/*"]}}
     group = {"StringEquals": {"aws:groups": ["interns"]}}
     secret = {"StringLike": {"s3:prefix": ["secret/*"]}}
+    is_public = {"StringEquals": {"s3:ExistingObjectTag/Public": ["yes"]}}
+    is_not_public = {"StringNotEquals": is_public["StringEquals"]}
+    one_byte = {"StringLike": {"s3:prefix": ["?"]}}
     policies = {
+        "loose-allow": [
+            statement("Allow", "s3:GetObject", f"{data}/tagged", Condition=is_public),
+            statement("Allow", "s3:GetObject", f"{data}/?"),
+            statement("Allow", "s3:ListBucket", data, Condition=one_byte),
+            statement("Allow", "s3:GetObject s3:GetObjectVersionAttributes", f"{data}/ada/a"),
+        ],
+        "loose-deny": [
+            statement("Deny", "s3:GetObject", f"{data}/tagged", Condition=is_not_public),
+            statement("Deny", "s3:PutObject", f"{data}/??"),
+        ],
         "home": [
             statement("Allow", "s3:*", f"{data}/${{aws:username}}/*"),
             statement("Allow", "s3:ListBucket", data, Condition=prefix),
@@ -167,6 +180,8 @@ def populate_minio(move: Move) -> None:
         "narrow": "readwrite narrow",
         "intern": "readwrite no-interns",
         "blind": "readwrite no-listing",
+        "loose-allow": "loose-allow",
+        "loose-deny": "readwrite loose-deny",
         "quarantined": "readwrite",
         "idle": "",
         "disabled": "readwrite",
@@ -302,6 +317,24 @@ def test_a_deny_of_a_prefix_covers_its_multipart_uploads(minio, imported):
     data = minio.buckets[0]
     requests = [("GET", f"/{data}?uploads&prefix=secret%2Fa"), ("GET", f"/{data}?prefix=ada%2F")]
     assert minio.differences("blind", requests) == (set(), set(), 1)
+
+
+@pytest.mark.parametrize("name", ["loose-allow", "loose-deny"])
+def test_patterns_and_tag_keys_that_iam_matches_differently_gain_nothing(minio, imported, name):
+    data, store = minio.buckets[0], minio.store
+    tags = {"x-amz-tagging": "public=yes"}
+    assert store.request(store.admin, "PUT", f"/{data}/tagged", tags).status == 200
+    attributes = {"x-amz-object-attributes": "ETag"}
+    requests = [
+        *object_requests(data, "%C3%A9"),
+        ("GET", f"/{data}?prefix=%C3%A9"),
+        ("GET", f"/{data}/tagged"),
+        ("GET", f"/{data}/ada/a"),
+        ("GET", f"/{data}/ada/a?attributes&versionId=null", b"", attributes),
+    ]
+    assert store.request(store.admin, "PUT", f"/{data}/%C3%A9").status == 200
+    gained, _, kept = minio.differences(name, requests)
+    assert not gained and kept
 
 
 def test_a_quarantine_of_a_user_stops_its_service_accounts(minio, imported):

@@ -96,6 +96,10 @@ const OBJECT_ACTIONS: &[Row] = &[
     same("RestoreObject"),
 ];
 
+/// AWS actions whose requests also need this second action in MinIO.
+const ALSO_REQUIRED: [(&str, &str); 2] =
+    [("GetObjectVersionAttributes", "GetObjectVersion"), ("PutBucketCORS", "DeleteBucketCors")];
+
 /// The object actions that MinIO decides by the bucket alone.
 pub(super) const OBJECT_ACLS: [&str; 4] =
     ["s3:GetObjectAcl", "s3:GetObjectVersionAcl", "s3:PutObjectAcl", "s3:PutObjectVersionAcl"];
@@ -115,7 +119,9 @@ impl Actions {
         let select = |rows: &[Row]| {
             let is_selected = |(action, allowed_by, denied_by): &&Row| {
                 let others = if is_deny { denied_by } else { allowed_by };
-                if others.is_empty() { applies(action) } else { others.iter().any(applies) }
+                let mut second = ALSO_REQUIRED.iter().filter(|(first, _)| first == action);
+                (is_deny || second.all(|(_, second)| applies(second)))
+                    && if others.is_empty() { applies(action) } else { others.iter().any(applies) }
             };
             rows.iter().filter(is_selected).map(|(action, ..)| format!("s3:{action}")).collect()
         };

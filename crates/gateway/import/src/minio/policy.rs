@@ -18,6 +18,8 @@ const ARN_PREFIX: &str = "arn:aws:s3:::";
 /// MinIO sets [`LISTING_KEYS`] for this action, but AWS and a gateway do not.
 const LIST_UPLOADS: &str = "s3:ListBucketMultipartUploads";
 const LISTING_KEYS: [&str; 2] = ["s3:prefix", "s3:delimiter"];
+/// MinIO denies this action to anonymous requests, whatever the bucket policy says.
+const PUT_RETENTION: &str = "s3:PutObjectRetention";
 
 /// An element with one value or a list.
 #[derive(Deserialize)]
@@ -180,6 +182,13 @@ fn has_slash(pattern: &str) -> bool {
     pattern.replace("${aws:PrincipalTag/", "").contains('/')
 }
 
+/// Returns the position of the first `?` that can match a part of an object's key. MinIO matches it
+/// with one byte, and IAM with one character.
+fn ambiguous_wildcard(pattern: &str) -> Option<usize> {
+    let name_end = pattern.find(['/', '*', '?', '$'])?;
+    pattern.match_indices('?').map(|(at, _)| at).find(|at| *at > name_end)
+}
+
 impl Statement {
     fn translate(
         &self,
@@ -203,8 +212,8 @@ impl Statement {
         if actions.all().is_empty() {
             return Ok(Vec::new());
         }
-        let (is_negated, patterns) = self.patterns(notes)?;
-        let Some(mut condition) = self.conditions(&actions.all(), notes) else {
+        let (is_negated, patterns) = self.patterns(is_bucket_policy, notes)?;
+        let Some(mut condition) = self.conditions(&actions.all(), is_bucket_policy, notes) else {
             return Ok(Vec::new());
         };
         let mut omitted = BTreeSet::new();
@@ -215,6 +224,7 @@ impl Statement {
                 .extend(listed.map(|action| {
                     format!("omits {action}, which does not apply to its resources")
                 }));
+            omitted.extend((!is_deny).then(|| PUT_RETENTION.to_owned()));
             let equals = condition.entry("StringEquals").or_default();
             equals.insert("aws:PrincipalType".to_owned(), vec!["Anonymous".to_owned()]);
         }
@@ -287,7 +297,11 @@ impl Statement {
     }
 
     /// Returns whether the statement has `NotResource`, and its patterns.
-    fn patterns(&self, notes: &mut Vec<String>) -> Result<(bool, Patterns), String> {
+    fn patterns(
+        &self,
+        is_bucket_policy: bool,
+        notes: &mut Vec<String>,
+    ) -> Result<(bool, Patterns), String> {
         let is_negated = self.resource.is_empty();
         if is_negated == self.not_resource.is_empty() {
             return Err("a statement must have either Resource or NotResource".to_owned());
@@ -296,10 +310,14 @@ impl Statement {
         let mut patterns = Patterns::default();
         for arn in self.resource.iter().chain(&self.not_resource) {
             let pattern = arn.strip_prefix(ARN_PREFIX).or((arn == "*").then_some("*"));
-            if let Some(pattern) = pattern.and_then(conditions::variables) {
+            let ambiguous = pattern.and_then(ambiguous_wildcard);
+            let portable = pattern.filter(|_| ambiguous.is_none());
+            if let Some(pattern) = portable.and_then(|p| conditions::variables(p, is_bucket_policy))
+            {
                 patterns.add(&pattern, is_restriction);
             } else if is_restriction {
-                let known = pattern.and_then(|p| p.split("${").next()).unwrap_or_default();
+                let known = pattern.and_then(|p| p.get(..ambiguous.unwrap_or(p.len())));
+                let known = known.and_then(|p| p.split("${").next()).unwrap_or_default();
                 notes.push(format!("treats the resource {arn} as {ARN_PREFIX}{known}*"));
                 patterns.add(&format!("{known}*"), true);
             } else {
@@ -310,14 +328,26 @@ impl Statement {
     }
 
     /// Returns the values by operator and key, or `None` if the statement must be omitted.
-    fn conditions(&self, actions: &[String], notes: &mut Vec<String>) -> Option<Conditions<'_>> {
-        let mut translated = Conditions::new();
+    fn conditions(
+        &self,
+        actions: &[String],
+        is_bucket_policy: bool,
+        notes: &mut Vec<String>,
+    ) -> Option<Conditions<'_>> {
+        let (mut translated, is_deny) = (Conditions::new(), self.effect == Effect::Deny);
         for (operator, keys) in &self.condition {
             for (key, values) in keys {
                 let is_new = |(key, _): &(String, _)| {
                     translated.get(operator.as_str()).is_none_or(|keys| !keys.contains_key(key))
                 };
-                let entry = conditions::translate(operator, key, values.as_slice(), actions);
+                let entry = conditions::translate(
+                    operator,
+                    key,
+                    values.as_slice(),
+                    actions,
+                    is_deny,
+                    is_bucket_policy,
+                );
                 if let Some((key, values)) = entry.filter(is_new) {
                     if let Some(tag) = key.strip_prefix("s3:ExistingObjectTag/") {
                         notes.push(format!("also matches the tag key {tag} in another case"));
@@ -326,7 +356,7 @@ impl Statement {
                     continue;
                 }
                 let cause = format!("{operator} on {key} cannot be translated");
-                if self.effect == Effect::Allow {
+                if !is_deny {
                     notes.push(format!("is omitted, because {cause}"));
                     return None;
                 }

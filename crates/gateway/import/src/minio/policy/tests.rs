@@ -71,16 +71,55 @@ fn what_cannot_be_translated_never_allows_more() {
 }
 
 #[test]
-fn a_tag_key_is_reported_because_iam_ignores_its_case() {
-    let statement = json!({
-        "Effect": "Allow",
-        "Action": ["s3:GetObjectTagging"],
-        "Resource": "arn:aws:s3:::a/*",
-        "Condition": { "StringEquals": { "s3:ExistingObjectTag/Public": "yes" } },
-    });
-    let translation = translate(&json!({ "Statement": statement }), false).unwrap();
-    assert_eq!(translation.statements.len(), 1);
-    assert_eq!(translation.notes, ["statement 1 also matches the tag key Public in another case"]);
+fn a_condition_is_kept_only_if_it_cannot_allow_more() {
+    let (get, put, tag) = ("s3:GetObject", "s3:PutObject", "s3:ExistingObjectTag/Public");
+    for (effect, action, operator, key, value, is_kept) in [
+        ("Allow", get, "StringEquals", tag, "yes", false),
+        ("Allow", get, "StringNotEquals", tag, "no", true),
+        ("Deny", get, "StringEquals", tag, "no", true),
+        ("Deny", get, "StringNotEquals", tag, "yes", false),
+        ("Allow", get, "NumericLessThan", "s3:signatureAge", "9", true),
+        ("Allow", put, "NumericLessThan", "s3:signatureAge", "9", false),
+        ("Deny", put, "NumericGreaterThan", "s3:signatureAge", "9", true),
+        ("Allow", get, "StringLike", "aws:Referer", "a?", false),
+        ("Allow", get, "StringEquals", "aws:Referer", "a?", true),
+        ("Deny", get, "StringEqualsIgnoreCase", "aws:Referer", "\u{e9}", false),
+    ] {
+        let statement = json!({
+            "Effect": effect,
+            "Action": action,
+            "Resource": "arn:aws:s3:::a/*",
+            "Condition": { operator: { key: value } },
+        });
+        let statements = translate(&json!({ "Statement": statement }), false).unwrap().statements;
+        assert_eq!(statements.len(), usize::from(is_kept || effect == "Deny"), "{statement}");
+        assert_eq!(statements.iter().any(|s| s.get("Condition").is_some()), is_kept, "{statement}");
+    }
+}
+
+#[test]
+fn a_question_mark_is_kept_only_in_a_bucket_name() {
+    for (effect, pattern, expected, notes) in [
+        ("Allow", "a?/b", Some("a?/b"), 0),
+        ("Allow", "a/?", None, 1),
+        ("Allow", "a*?", None, 1),
+        ("Deny", "a/b??/c", Some("a/b*"), 1),
+    ] {
+        let statement = |r| json!({ "Effect": effect, "Action": ["s3:PutObject"], "Resource": r });
+        let expected: Vec<Value> = expected.iter().map(|arn| statement(json!([arn]))).collect();
+        check(&statement(json!(pattern)), &json!(expected), notes);
+    }
+}
+
+#[test]
+fn anonymous_requests_get_no_variables_and_no_retention() {
+    for (action, key) in [("s3:PutObjectRetention", "*"), ("s3:GetObject", "${aws:username}/*")] {
+        let resource = format!("arn:aws:s3:::a/{key}");
+        let statement =
+            json!({ "Effect": "Allow", "Principal": "*", "Action": action, "Resource": resource });
+        let translation = translate(&json!({ "Statement": statement }), true).unwrap();
+        assert!(translation.statements.is_empty(), "{statement}");
+    }
 }
 
 #[test]
