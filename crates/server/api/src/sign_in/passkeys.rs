@@ -29,6 +29,10 @@ const CHALLENGE_LIFETIME_MS: u64 = 15 * 60_000;
 const CREDENTIAL_BYTES_MAX: usize = 4_096;
 /// How long the browser waits for the user.
 const TIMEOUT: Duration = Duration::from_mins(5);
+/// The position of the flags in authenticator data (`WebAuthn`, section 6.1).
+const FLAGS_OFFSET: usize = 32;
+/// The flag of a credential that can be synced between devices.
+const BACKUP_ELIGIBLE: u8 = 1 << 3;
 
 /// Rejects a `console.url` that would accidentally invalidate the cluster's passkeys.
 ///
@@ -109,15 +113,21 @@ pub(super) fn verify<'p>(
         "credentials": [],
         "policy": "preferred",
         "challenge": challenge(req, challenged),
-        "allow_backup_eligible_upgrade": true,
+        "allow_backup_eligible_upgrade": false,
     });
-    let (state, credential) =
-        (serde_json::from_value(state).ok()?, serde_json::from_str(&passkey.credential).ok()?);
+    let state = serde_json::from_value(state).ok()?;
+    let mut credential: Credential = serde_json::from_str(&passkey.credential).ok()?;
+    // Providers change a passkey's backup flags, and no control depends on them. The library
+    // therefore gets the current eligibility, and only rejects a backup that contradicts it.
+    let flags = response.response.authenticator_data.get(FLAGS_OFFSET)?;
+    credential.backup_eligible = flags & BACKUP_ELIGIBLE != 0;
+    // The Raft group checks the counter, because it has the latest value.
+    credential.counter = 0;
     let result =
         verifier(req).ok()?.authenticate_single_credential(response, &state, &credential).ok()?;
     // A thief can set a PIN on a key that was registered without one.
     let is_user_verified = result.user_verified() && credential.user_verified;
-    let counter = result.counter();
+    let counter = (!result.backup_eligible()).then(|| result.counter());
     Some((passkey, PasskeyAssertion { id, challenged_at: challenged, counter, is_user_verified }))
 }
 

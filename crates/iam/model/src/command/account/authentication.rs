@@ -120,8 +120,9 @@ messages! {
         id: String = (string, tag = "1");
         /// Time the challenge was issued, in milliseconds since the Unix epoch.
         challenged_at: u64 = (uint64, tag = "2");
-        /// The signature counter.
-        counter: u32 = (uint32, tag = "3");
+        /// The signature counter. `None` if the passkey can be synced, because its copies do not
+        /// share a counter.
+        counter: Option<u32> = (uint32, optional, tag = "3");
         /// `true` if the authenticator verified the user with biometrics or a PIN.
         is_user_verified: bool = (bool, tag = "4");
     }
@@ -346,10 +347,13 @@ impl ApplyContext<'_> {
                     .find(|p| p.id == used.id)
                     .ok_or_else(sign_in_failed)?;
                 require(used.challenged_at > passkey.challenged_at)?;
-                // A counter that does not increase indicates a cloned key. Synced passkeys always
-                // report 0.
-                require(used.counter > passkey.counter || passkey.counter == 0)?;
-                (passkey.challenged_at, passkey.counter) = (used.challenged_at, used.counter);
+                if let Some(counter) = used.counter {
+                    // A counter that does not increase indicates a cloned key. An authenticator
+                    // without a counter always reports 0.
+                    require(counter > passkey.counter || passkey.counter == 0)?;
+                    passkey.counter = counter;
+                }
+                passkey.challenged_at = used.challenged_at;
                 true
             }
         })
