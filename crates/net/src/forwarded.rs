@@ -17,6 +17,8 @@ use crate::proxy_protocol::TrustedProxies;
 const FORWARDED: &str = "forwarded";
 const FORWARDED_FOR: &str = "x-forwarded-for";
 const FORWARDED_PROTO: &str = "x-forwarded-proto";
+/// The headers that [`HttpProxies::client`] reads.
+pub const HEADERS: [&str; 3] = [FORWARDED, FORWARDED_FOR, FORWARDED_PROTO];
 const MISSING: &str = "is missing";
 
 /// The headers that the proxies write. They pass the other family through from the client, so it
@@ -93,6 +95,11 @@ impl FromStr for HttpProxies {
 }
 
 impl HttpProxies {
+    /// Returns whether `address` belongs to a trusted proxy.
+    pub fn contains(&self, address: IpAddr) -> bool {
+        self.addresses.contains(address)
+    }
+
     /// Returns the client of a request that `peer` sent, or `None` if that is not a trusted proxy.
     ///
     /// # Errors
@@ -119,7 +126,7 @@ impl HttpProxies {
 
     /// Rejects a host that could add an element to `Forwarded`, because nginx copies it without
     /// escaping. HTTP/2 has the host in the URI.
-    pub(crate) fn check_host(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), UnknownClient> {
+    pub fn check_host(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), UnknownClient> {
         let authority = uri.authority().map(|authority| authority.as_str().as_bytes());
         let mut hosts = headers.get_all(HOST).iter().map(HeaderValue::as_bytes).chain(authority);
         if matches!(self.family, Family::Forwarded) && hosts.any(|host| host.contains(&b',')) {

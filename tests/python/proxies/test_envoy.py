@@ -22,6 +22,7 @@ from support.tools import REPOSITORY, free_port, require
 from support.wait import wait_until
 
 AUDIENCE = "https://reports"
+BALANCER, OFFICE = "127.0.0.2", "192.0.2.1"
 ARN = f"arn:aws:reports::{ACCOUNT}:"
 STS = {"Action": "sts:*", "Resource": "*"}
 READ = {"Action": "reports:Read", "Resource": [ARN + "report/sales", ARN + "file/public/*"]}
@@ -34,6 +35,10 @@ ROUTES = {
     "fixed": {},
     "strong": {"consistency": "strong"},
     "stale": {"consistency": "bounded:0"},
+    "balanced": {"trusted_proxies": f"x-forwarded={BALANCER},fd00::/8"},
+    "rfc7239": {"trusted_proxies": f"forwarded={BALANCER}"},
+    # Envoy reaches the node from this address.
+    "only-envoy": {"trusted_proxies": "x-forwarded=127.0.0.1"},
 }
 INVALID_ROUTES = {
     "typo": {"paht": "/typo"},
@@ -49,6 +54,7 @@ INVALID_ROUTES = {
     "repeated": {"path": "/{a}/{a}"},
     "rest-first": {"path": "/{a+}/b"},
     "consistency": {"consistency": "bounded"},
+    "no-family": {"trusted_proxies": BALANCER},
 }
 
 
@@ -87,6 +93,8 @@ def configuration(cluster, ports: dict[str, int], upstream: int, authority: Auth
         if name == "tls":
             listener["filter_chains"][0]["transport_socket"] = tls_socket(authority)
         manager = listener["filter_chains"][0]["filters"][0]["typed_config"]
+        if name == "appending":
+            manager |= {"use_remote_address": True, "xff_num_trusted_hops": 1}
         authorizer = manager["http_filters"][0]["typed_config"]
         authorizer["encode_raw_headers"] = name == "raw"
         authorizer["grpc_service"]["timeout"] = "60s"
@@ -117,16 +125,20 @@ def get(cluster, iam):
     """A function that sends a request through Envoy, without normalizing its path."""
     require("envoy")
     iam.enable_outbound_web_identity_federation()
-    ports = {name: free_port() for name in ("map", "raw", "tls")}
+    ports = {name: free_port() for name in ("map", "raw", "tls", "appending")}
     file, authority = cluster.folder / "envoy.json", Authority("envoy")
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.load_verify_locations(cadata=authority.pem)
 
-    def get(path: str, token: str | None, *headers: tuple[str, str], listener="map"):
+    def get(
+        path: str, token: str | None, *headers: tuple[str, str], listener="map", peer="127.0.0.1"
+    ):
         if listener == "tls":
             connection = http.client.HTTPSConnection("127.0.0.1", ports[listener], context=tls)
         else:
-            connection = http.client.HTTPConnection("127.0.0.1", ports[listener])
+            connection = http.client.HTTPConnection(
+                "127.0.0.1", ports[listener], source_address=(peer, 0)
+            )
         connection.putrequest("GET", path)
         for header in ([("authorization", f"Bearer {token}")] if token else []) + list(headers):
             connection.putheader(*header)
@@ -224,6 +236,43 @@ def test_session_policies_and_conditions_apply(cluster, iam, get, ada):
 
     assert status({"IpAddress": {"aws:SourceIp": "127.0.0.1"}}) == 200
     assert status({"IpAddress": {"aws:SourceIp": "192.0.2.1"}}) == 403
+
+
+@pytest.mark.parametrize("listener", ["map", "raw", "appending"])
+def test_forwarding_headers_count_only_from_a_listed_peer(cluster, iam, get, listener):
+    condition = {
+        "IpAddress": {"aws:SourceIp": [OFFICE, "2001:db8::1"]},
+        "Bool": {"aws:SecureTransport": "true"},
+    }
+    bearer = token(cluster, create_user(iam, READ | {"Condition": condition}, STS))
+
+    def status(*lines: str, path="/balanced", peer=BALANCER, scheme="https", more=()) -> int:
+        headers = [("x-forwarded-for", line) for line in lines] + [("x-forwarded-proto", scheme)]
+        return get(path, bearer, *headers, *more, listener=listener, peer=peer).status
+
+    expected = {
+        (OFFICE,): 200,
+        (f"{OFFICE}:4711",): 200,
+        (f"::ffff:{OFFICE}",): 200,
+        ("[2001:db8::1]:4711, fd00::1",): 200,
+        (f"garbage, {OFFICE}, {BALANCER}",): 200,
+        ("192.0.2.9", OFFICE): 200,
+        (OFFICE, "192.0.2.9"): 403,
+        (f"{OFFICE}, 192.0.2.9",): 403,
+        (f"{OFFICE}, unknown",): 400,
+        (f"{OFFICE}, \xff",): 400,
+        ("0.0.0.0",): 400,
+        # An Envoy that appends its peer makes the balancer the client.
+        (): 403 if listener == "appending" else 400,
+    }
+    assert {lines: status(*lines) for lines in expected} == expected
+    assert status(OFFICE, scheme="http") == 403
+    assert status(OFFICE, peer="127.0.0.3") == 403
+    assert status(OFFICE, path="/fixed") == status(OFFICE, path="/only-envoy") == 403
+    standard = [("forwarded", f"for={OFFICE};proto=https")]
+    assert status(path="/rfc7239", more=standard) == 200
+    assert status(OFFICE, path="/rfc7239") == 400
+    assert status("192.0.2.9", more=standard) == 403
 
 
 def test_only_tls_is_a_secure_transport(cluster, iam, get):

@@ -5,7 +5,8 @@ mod route;
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use http::StatusCode;
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
+use tidegate_net::forwarded::{self, HttpProxies, UnknownClient};
 use tidegate_service::{Caller, Reason};
 
 // Public so that they can be fuzzed.
@@ -29,7 +30,7 @@ pub struct ClientRequest {
     pub target: String,
     /// The headers, by lowercase name. Repeated values are joined with commas.
     pub headers: BTreeMap<String, String>,
-    /// The client's address; `None` if it did not connect over IP.
+    /// The address of Envoy's peer, which may be a proxy; `None` if it did not connect over IP.
     pub address: Option<IpAddr>,
     /// True if the connection to Envoy uses TLS and the scheme is `https`.
     pub is_secure: bool,
@@ -89,6 +90,10 @@ pub async fn check(cx: &ClusterContext, request: &ClientRequest) -> Result<Verdi
         Ok(path) => path,
         Err(problem) => return invalid(StatusCode::BAD_REQUEST, problem.to_owned()),
     };
+    let context = match request.condition_keys(&route.proxies) {
+        Ok(context) => context,
+        Err(problem) => return invalid(StatusCode::BAD_REQUEST, problem.to_string()),
+    };
     let authorization = request.headers.get("authorization");
     let Some(token) = authorization.and_then(|value| bearer_token(value)) else {
         return Ok(reject(StatusCode::UNAUTHORIZED, "the request has no bearer token"));
@@ -104,7 +109,7 @@ pub async fn check(cx: &ClusterContext, request: &ClientRequest) -> Result<Verdi
     let Some(resource) = route.resource(&path).filter(|_| caller.account == route.account) else {
         return Ok(forbidden());
     };
-    let (action, context) = (route.action.to_owned(), request.condition_keys());
+    let action = route.action.to_owned();
     let request = AuthorizationRequest { action, resource, context, ..Default::default() };
     match decide(cx, &mut caller, request, &route.consistency).await {
         Ok((outcome, metadata)) if outcome.decision.is_allowed() => {
@@ -147,13 +152,35 @@ fn to_rejection(
 }
 
 impl ClientRequest {
-    fn condition_keys(&self) -> Vec<(String, Vec<String>)> {
+    /// Returns the client's address, and whether it uses TLS. The client is Envoy's peer, unless
+    /// that is one of `proxies`.
+    fn client(&self, proxies: &HttpProxies) -> Result<(Option<IpAddr>, bool), UnknownClient> {
+        let Some(peer) = self.address.filter(|peer| proxies.contains(*peer)) else {
+            return Ok((self.address, self.is_secure));
+        };
+        // A header that HTTP does not allow counts as missing.
+        let parse = |(reported, name): (&str, &'static str)| {
+            let value = HeaderValue::from_str(self.headers.get(reported)?).ok()?;
+            Some((HeaderName::from_static(name), value))
+        };
+        let names = forwarded::HEADERS.map(|name| (name, name)).into_iter();
+        let headers: HeaderMap = names.chain([(":authority", "host")]).filter_map(parse).collect();
+        proxies.check_host(&Uri::default(), &headers)?;
+        let client = proxies.client(peer, &headers)?;
+        Ok((client.map(|client| client.address), client.is_some_and(|client| client.is_secure)))
+    }
+
+    fn condition_keys(
+        &self,
+        proxies: &HttpProxies,
+    ) -> Result<Vec<(String, Vec<String>)>, UnknownClient> {
+        let (address, is_secure) = self.client(proxies)?;
         let connection = [
-            ("aws:SecureTransport", Some(self.is_secure.to_string())),
-            ("aws:SourceIp", self.address.map(|address| address.to_canonical().to_string())),
+            ("aws:SecureTransport", Some(is_secure.to_string())),
+            ("aws:SourceIp", address.map(|address| address.to_canonical().to_string())),
         ];
         let headers = HEADER_KEYS.map(|(key, name)| (key, self.headers.get(name).cloned()));
         let keys = connection.into_iter().chain(headers);
-        keys.filter_map(|(key, value)| Some((key.to_owned(), vec![value?]))).collect()
+        Ok(keys.filter_map(|(key, value)| Some((key.to_owned(), vec![value?]))).collect())
     }
 }

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use tidegate_authn::is_own_service;
 use tidegate_base::{AccountId, ArnRef};
+use tidegate_net::forwarded::HttpProxies;
 use tidegate_policy::Action;
 
 use super::path::RequestPath;
 use crate::consistency::Consistency;
 
 const PREFIX: &str = "tidegate_";
-const NAMES: [&str; 5] = ["action", "audience", "consistency", "path", "resource"];
+const NAMES: [&str; 6] =
+    ["action", "audience", "consistency", "path", "resource", "trusted_proxies"];
 /// The length of one setting.
 const SETTING_BYTES_MAX: usize = 1_024;
 /// Placeholders in a resource. Each can expand to a whole path.
@@ -23,6 +25,8 @@ pub struct Route<'a> {
     /// The audience that a token must have.
     pub(super) audience: &'a str,
     pub(super) consistency: Consistency,
+    /// The proxies in front of Envoy. The node's own list describes another network.
+    pub(super) proxies: HttpProxies,
     /// The resource's account. Only its principals are accepted.
     pub account: AccountId,
     /// `None` accepts every path.
@@ -72,10 +76,14 @@ impl<'a> Route<'a> {
         let consistency = own.get("consistency").copied().unwrap_or("eventual");
         let consistency = Consistency::from_name(consistency)
             .ok_or("tidegate_consistency must be eventual, strong or bounded:MILLISECONDS")?;
+        let proxies = own.get("trusted_proxies").copied().unwrap_or_default();
+        let proxies =
+            proxies.parse().map_err(|problem| format!("tidegate_trusted_proxies: {problem}"))?;
         Ok(Self {
             action,
             audience: required("audience")?,
             consistency,
+            proxies,
             account,
             pattern,
             resource,
