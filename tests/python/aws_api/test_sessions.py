@@ -132,6 +132,17 @@ def test_transitive_tags_and_source_identity_survive_role_chaining(cluster, sts,
     assert_error("AccessDenied", 403, cluster.client_for("iam", plain).get_user, UserName="tom")
 
 
+def test_session_token_cannot_assume_a_role_for_more_than_an_hour(cluster, iam, sts, roles):
+    iam.update_role(RoleName="second", MaxSessionDuration=7200)
+    role = {"RoleArn": ROLE + "second", "RoleSessionName": "long"}
+    assert sts.assume_role(**role, DurationSeconds=7200)
+    temporary = cluster.client_for("sts", sts.get_session_token()["Credentials"])
+    assert temporary.assume_role(**role, DurationSeconds=3600)
+    assert "1 hour session limit" in assert_error(
+        "ValidationError", 400, temporary.assume_role, **role, DurationSeconds=7200
+    )
+
+
 def test_chained_session_cannot_override_a_transitive_tag_or_exceed_an_hour(cluster, sts, roles):
     first = sts.assume_role(**TAGGED_SESSION)["Credentials"]
     other = {

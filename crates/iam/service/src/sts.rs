@@ -14,10 +14,11 @@ use std::{sync::Arc, time::Duration};
 use tidegate_authn::{ClusterKey, Session, SessionAttributes, is_session_name};
 use tidegate_base::{AccountId, Arn, ArnRef, UnixMillis};
 use tidegate_model::{
-    AccountState,
+    AccountState, CallerRef,
     command::caller_kind,
     node_local::{CLOCK_SKEW_MAX_MILLIS, QuarantineSubject, revoked_before},
     record::{Role, Tag},
+    sign_in::sign_in_session_name,
 };
 use tidegate_policy::{
     Action, Context, Decision, PolicyType, Principal, PrincipalKind, Request, ResourceFacts,
@@ -221,6 +222,17 @@ pub(crate) fn check_not_root(principal: &Principal) -> Result<(), ServiceError> 
     Err(ServiceError::denied("Roles may not be assumed by root accounts."))
 }
 
+/// Returns true if a role that `caller` assumes is limited to one hour. AWS applies the limit to
+/// all temporary credentials, including those from `GetSessionToken`, but not to a user who has
+/// signed in.
+pub fn is_role_chaining(caller: &CallerRef) -> bool {
+    match caller.kind {
+        caller_kind::ROOT | caller_kind::USER => false,
+        caller_kind::USER_SESSION => sign_in_session_name(&caller.lineage).is_none(),
+        _ => true,
+    }
+}
+
 /// Validates the requested session duration and applies the default.
 fn session_seconds(caller: &Caller, requested: u32, role: &Role) -> Result<u32, ServiceError> {
     let duration_seconds = if requested == 0 { CHAINED_SECONDS_MAX } else { requested };
@@ -230,8 +242,7 @@ fn session_seconds(caller: &Caller, requested: u32, role: &Role) -> Result<u32, 
              {SESSION_SECONDS_MIN}"
         )));
     }
-    // Role chaining.
-    if caller.reference.kind == caller_kind::SESSION && duration_seconds > CHAINED_SECONDS_MAX {
+    if is_role_chaining(&caller.reference) && duration_seconds > CHAINED_SECONDS_MAX {
         return Err(invalid(
             "The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by \
              role chaining.",

@@ -431,12 +431,14 @@ fn limits_duration_by_role_and_chaining() {
         assert_eq!(fixture.assume(&ada, &seconds(requested)).is_ok(), is_allowed, "{requested}");
     }
     let session = fixture.assume(&ada, &worker()).unwrap();
-    assert!(fixture.assume(&session, &seconds(3_600)).is_ok());
-    let chained = fixture.assume(&session, &seconds(3_601)).unwrap_err();
-    assert!(chained.message.contains("1 hour session limit"), "{chained}");
-    // Assuming a role from a `GetSessionToken` session is not role chaining.
-    let own = fixture.session_token(&ada, 0, None).unwrap();
-    assert!(fixture.assume(&fixture.caller_for_token(&own.token, NOW), &seconds(7_200)).is_ok());
+    let own = [None, Some(NOW.0)].map(|mfa_at| {
+        fixture.caller_for_token(&fixture.session_token(&ada, 0, mfa_at).unwrap().token, NOW)
+    });
+    for temporary in own.iter().chain([&session]) {
+        assert!(fixture.assume(temporary, &seconds(3_600)).is_ok());
+        let chained = fixture.assume(temporary, &seconds(3_601)).unwrap_err();
+        assert!(chained.message.contains("1 hour session limit"), "{chained}");
+    }
 }
 
 #[test]

@@ -19,7 +19,7 @@ use tidegate_model::{
     sign_in::{SetSessionRole, SignInStep},
 };
 use tidegate_policy::PrincipalKind;
-use tidegate_service::{AssumeRole, Caller, Reason, ServiceError, assume_role};
+use tidegate_service::{AssumeRole, Caller, Reason, ServiceError, assume_role, is_role_chaining};
 
 use super::{
     audit, derived,
@@ -186,7 +186,7 @@ fn assume_request(
         if !link.role.contains('/') {
             TargetResource::role(&state, &role.name).arn().clone_into(&mut request.role_arn);
         }
-        if caller.resolved.principal.kind != PrincipalKind::AssumedRole {
+        if !is_role_chaining(&caller.reference) {
             request.duration_seconds = role.session_seconds_max;
         }
         let (view, key) = (req.cluster.views.load(), req.cluster.cluster_key());
