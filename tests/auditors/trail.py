@@ -313,7 +313,10 @@ def run_tools(cluster: Cluster, workload: Workload, s3) -> None:
     }
     assert workload.all <= {
         event["EventId"]
-        for event in json.loads(aws_cli(env, "cloudtrail", "lookup-events"))["Events"]
+        for region in (HOME_REGION, "us-east-1")
+        for event in json.loads(aws_cli(env, "cloudtrail", "lookup-events", "--region", region))[
+            "Events"
+        ]
     }
     check_validate_logs(
         env, s3, "audit", f"arn:aws:cloudtrail:{HOME_REGION}:{workload.account}:trail/bucket"

@@ -12,6 +12,7 @@ import urllib.parse
 import pytest
 
 from support import raw_http
+from support.audit import lookup_events
 from support.callers import Caller, Connection, Key, policy_document, trust_policy
 from support.cluster import ACCOUNT, dev_cluster
 from support.identity_providers import OidcIssuer, SamlProvider
@@ -53,9 +54,9 @@ def create_user(root: Caller, name: str, *statements: dict) -> Caller:
 
 def lookup(root: Caller, key: str, value: str) -> list[dict]:
     """Waits for events with an attribute, and returns them."""
-    attributes = [{"AttributeKey": key, "AttributeValue": value}]
+    cluster, keys = root.connection.cluster, (root.key.id, root.key.secret)
     return wait_until(
-        lambda: root.client("cloudtrail").lookup_events(LookupAttributes=attributes)["Events"],
+        lambda: lookup_events(cluster, root.connection.node, keys, **{key: value}),
         f"an event with {key} {value}",
     )
 

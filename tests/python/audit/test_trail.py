@@ -20,7 +20,13 @@ import boto3
 import pytest
 from moto.server import ThreadedMotoServer
 
-from support.audit import FAST_DELIVERY, check_validate_logs, delivered_records, sink_settings
+from support.audit import (
+    FAST_DELIVERY,
+    check_validate_logs,
+    delivered_records,
+    lookup_records,
+    sink_settings,
+)
 from support.aws import assert_error, aws_cli
 from support.cluster import ACCOUNT, HOME_REGION, Cluster, Profile, dev_cluster
 from support.tools import REPOSITORY
@@ -175,7 +181,7 @@ def cluster(world):
 def test_forwarded_request_is_found_by_each_attribute_at_any_node(cluster, world):
     created = event_id(cluster.client("iam", "n5", keys=world.ada).create_user(UserName="carl"))
     for node in ("n1", "n4", "n5"):
-        trail = cluster.client("cloudtrail", node)
+        trail = cluster.client("cloudtrail", node, region="us-east-1")
         (record,) = wait_until(lambda: lookup(trail, ResourceName="carl"), "the record")
         assert (
             record["eventID"],
@@ -199,7 +205,7 @@ def test_forwarded_request_is_found_by_each_attribute_at_any_node(cluster, world
             trail, **{key: value + "x"}
         ), key
     assert lookup(trail, **attributes) == [record]
-    args = "cloudtrail lookup-events --page-size 1 --lookup-attributes"
+    args = "cloudtrail lookup-events --region us-east-1 --page-size 1 --lookup-attributes"
     args += " AttributeKey=EventName,AttributeValue=CreateUser"
     events = json.loads(aws_cli(cluster.environment(world.ada), *args.split()))["Events"]
     assert [event["Resources"][0]["ResourceName"] for event in events] == [
@@ -211,15 +217,32 @@ def test_forwarded_request_is_found_by_each_attribute_at_any_node(cluster, world
     assert "AdministratorAccess" in cluster.tidegate("--at", "n1", "audit", "show", created).stdout
 
 
-def test_invalid_lookups_are_rejected(world):
-    trail = world.trail
+def test_each_event_is_found_in_one_region(cluster, world):
+    def identify(node: str, region=None) -> dict:
+        return cluster.client("sts", node, region=region).get_caller_identity()
+
+    organizations = cluster.client("organizations", "n5")
+    with pytest.raises(organizations.exceptions.AWSOrganizationsNotInUseException) as raised:
+        organizations.describe_organization()
+    expected = {
+        event_id(cluster.client("iam", "n5").list_users()): "us-east-1",
+        event_id(raised.value.response): "us-east-1",
+        event_id(identify("n1")): HOME_REGION,
+        event_id(identify("n5")): "ap-southeast-2",
+        event_id(identify("n1", "us-east-1")): "us-east-1",
+    }
+    for one, region in expected.items():
+        wait_until(lambda: lookup_records(cluster, EventId=one), "the record")
+        assert [r["awsRegion"] for r in lookup_records(cluster, EventId=one)] == [region]
+        assert lookup(cluster.client("cloudtrail", region=region), EventId=one)
+    assert expected.keys() <= {record["eventID"] for record in world.search("--at", "n1")}
+
+
+def test_invalid_lookups_are_rejected(cluster, world):
+    trail = cluster.client("cloudtrail", region="us-east-1")
     token = wait_until(lambda: trail.lookup_events(MaxResults=1).get("NextToken"), "a second page")
-    assert_error(
-        "InvalidNextTokenException",
-        400,
-        world.tenant.client("cloudtrail").lookup_events,
-        NextToken=token,
-    )
+    for other in (world.tenant.client("cloudtrail", region="us-east-1"), world.trail):
+        assert_error("InvalidNextTokenException", 400, other.lookup_events, NextToken=token)
     assert_error("InvalidMaxResultsException", 400, trail.lookup_events, MaxResults=51)
     assert_error("InvalidTimeRangeException", 400, trail.lookup_events, StartTime=9, EndTime=1)
     assert_error(
@@ -370,13 +393,13 @@ def test_partitioned_region_reports_gaps_and_catches_up(cluster, world, request)
     isolated = cluster.client("cloudtrail", "n5")
     wait_until(lambda: lookup(isolated, EventId=created[1]), "its own record")
     assert (
-        not lookup(isolated, EventId=created[0])
+        not lookup_records(cluster, "n5", EventId=created[0])
         and "n1" in isolated.lookup_events()["ResponseMetadata"]["HTTPHeaders"]["x-tidegate-gaps"]
     )
     cluster.tidegate("cluster", "clear-links")
     wait_until(
         lambda: all(
-            lookup(trail, EventId=one) for trail in (isolated, world.trail) for one in created
+            lookup_records(cluster, node, EventId=one) for node in ("n5", "n1") for one in created
         ),
         "both records in both regions",
     )
@@ -451,8 +474,8 @@ def test_sinks_resume_at_their_cursor_after_an_outage_and_a_restart(cluster, wor
     def ids(records):
         return [record["eventID"] for record in records]
 
-    wait_until(lambda: lookup(world.trail, ResourceName="during-outage"), "the change")
-    everything = set(ids(lookup(world.trail)))
+    wait_until(lambda: lookup_records(world.cluster, ResourceName="during-outage"), "the change")
+    everything = set(ids(lookup_records(world.cluster)))
     wait_until(
         lambda: all(
             everything <= set(ids(r))
@@ -474,13 +497,17 @@ def test_sinks_resume_at_their_cursor_after_an_outage_and_a_restart(cluster, wor
 
 def test_authentication_failures_are_aggregated(world):
     def counts():
-        records = lookup(world.trail, EventName="AuthenticationFailed", AccessKeyId=world.ada[0])
+        records = lookup_records(
+            world.cluster, EventName="AuthenticationFailed", AccessKeyId=world.ada[0]
+        )
         return [int(record["additionalEventData"]["count"]) for record in records]
 
     wait_until(lambda: sum(counts()) >= 30, "all failures are recorded", timeout=180)
     assert sum(counts()) == 30 and len(counts()) <= 2
     # Only the client receives the canonical request, which names the signed headers.
-    records = lookup(world.trail, EventName="AuthenticationFailed", AccessKeyId=world.ada[0])
+    records = lookup_records(
+        world.cluster, EventName="AuthenticationFailed", AccessKeyId=world.ada[0]
+    )
     assert records and "x-amz-date" not in json.dumps(records)
 
 

@@ -107,7 +107,8 @@ def test_the_audit_log_can_be_searched_for_the_code_that_the_client_received(clu
     ):
         attribute = {"AttributeKey": "ErrorCode", "AttributeValue": error_code(call, **request)}
         search = functools.partial(
-            cluster.client("cloudtrail").lookup_events, LookupAttributes=[attribute]
+            cluster.client("cloudtrail", region="us-east-1").lookup_events,
+            LookupAttributes=[attribute],
         )
         events = wait_until(lambda: search()["Events"], f"a search for {attribute} has results")
         assert json.loads(events[0]["CloudTrailEvent"])["errorCode"] == recorded

@@ -230,7 +230,7 @@ def a_lookup_finds_the_calls_that_changed_a_credential(a):
     codes = {f"AuthenticationCode{n + 1}": one_time_code(seed, step + n) for n in (0, 1)}
     a.iam.enable_mfa_device(**which, **codes)
     a.iam.deactivate_mfa_device(**which)
-    trail = a.cluster.client("cloudtrail")
+    trail = a.cluster.client("cloudtrail", region="us-east-1")
 
     def events(name: str) -> set[str]:
         attribute = {"AttributeKey": "ResourceName", "AttributeValue": name}

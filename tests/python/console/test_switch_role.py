@@ -8,6 +8,7 @@ import urllib.parse
 
 import pytest
 
+from support.audit import lookup_events
 from support.cluster import ACCOUNT
 from support.console import Console
 from support.controlled_account import ControlledAccount
@@ -39,10 +40,8 @@ class Target(ControlledAccount):
         return f"arn:aws:sts::{self.id}:assumed-role/{role}/{user}"
 
     def wait_for_record(self, event: str, text: str) -> None:
-        trail = self.cluster.client("cloudtrail", keys=self.keys)
-        wanted = [{"AttributeKey": "EventName", "AttributeValue": event}]
         wait_until(
-            lambda: text in str(trail.lookup_events(LookupAttributes=wanted)["Events"]),
+            lambda: text in str(lookup_events(self.cluster, keys=self.keys, EventName=event)),
             f"a record of {event} in the role's account",
         )
 

@@ -6,11 +6,12 @@ import json
 import os
 import urllib.parse
 
-from botocore.auth import SigV4Auth
+from botocore.auth import S3SigV4Auth, SigV4Auth
 from botocore.awsrequest import AWSRequest
 
+from support.audit import lookup_records
 from support.callers import Connection, Key
-from support.cluster import dev_cluster
+from support.cluster import HOME_REGION, dev_cluster
 from support.gateway import Tenant, policy, running_gateway, unique
 from support.gateway_services import grant
 from support.hostile_text import TEXTS, assert_inert
@@ -19,10 +20,7 @@ from support.wait import wait_until
 
 def events(tenant, **attributes) -> list[dict]:
     """Returns the records that `aws cloudtrail lookup-events` finds in the tenant's account."""
-    cloudtrail = tenant.cluster.client("cloudtrail", keys=tenant.root.keys)
-    wanted = [{"AttributeKey": key, "AttributeValue": value} for key, value in attributes.items()]
-    found = cloudtrail.lookup_events(LookupAttributes=wanted)["Events"]
-    return [json.loads(event["CloudTrailEvent"]) for event in found]
+    return lookup_records(tenant.cluster, keys=tenant.root.keys, **attributes)
 
 
 def wait_for_event(tenant, response) -> dict:
@@ -32,6 +30,15 @@ def wait_for_event(tenant, response) -> dict:
         return next((event for event in found if event["requestID"] == request_id), None)
 
     return wait_until(find, "the record of the request")
+
+
+def test_a_client_cannot_sign_for_a_region_that_nobody_can_search(gateway, tenant):
+    bucket, user = gateway.create_bucket(tenant.root), tenant.user({"Action": "s3:PutObject"})
+    request = AWSRequest("GET", f"{gateway.url}/{bucket}")
+    S3SigV4Auth(user.credentials(), "s3", "no_where").add_auth(request)
+    response = gateway.request(None, "GET", f"/{bucket}", dict(request.headers))
+    assert response.code == "AccessDenied"
+    assert wait_for_event(tenant, response)["awsRegion"] == HOME_REGION
 
 
 def test_a_denial_is_recorded_once_with_its_statement(gateway, tenant):

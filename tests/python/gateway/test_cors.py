@@ -178,7 +178,7 @@ def test_a_change_needs_its_permission_and_is_recorded(gateways, gateway, tenant
         assert try_rules(client, bucket, RULE) == "AccessDenied"
     put_rules(gateway.client("s3", user), bucket, RULE)
 
-    trail = gateway.cluster.client("cloudtrail", keys=tenant.root.keys)
+    trail = gateway.cluster.client("cloudtrail", keys=tenant.root.keys, region="us-east-1")
     by_key = [{"AttributeKey": "AccessKeyId", "AttributeValue": user.key_id}]
     [found] = wait_until(lambda: trail.lookup_events(LookupAttributes=by_key)["Events"], "a record")
     event = json.loads(found["CloudTrailEvent"])

@@ -7,6 +7,7 @@ import secrets
 import pytest
 from botocore.exceptions import ClientError
 
+from support.audit import lookup_records
 from support.aws import assert_error
 from support.cluster import ACCOUNT, NODES
 from support.gateway import Identity, Tenant, policy, unique
@@ -71,10 +72,7 @@ def whoami(cluster, key: Identity, node="n1") -> str:
 
 
 def events(tenant, **attributes) -> list[dict]:
-    cloudtrail = tenant.cluster.client("cloudtrail", keys=tenant.root.keys)
-    wanted = [{"AttributeKey": key, "AttributeValue": value} for key, value in attributes.items()]
-    found = cloudtrail.lookup_events(LookupAttributes=wanted)["Events"]
-    return [json.loads(event["CloudTrailEvent"]) for event in found]
+    return lookup_records(tenant.cluster, keys=tenant.root.keys, **attributes)
 
 
 @pytest.mark.parametrize(

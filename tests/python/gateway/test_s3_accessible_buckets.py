@@ -162,7 +162,9 @@ def test_hidden_buckets_are_not_logged_as_denials(gateway, shared_tenant, bucket
     ]
 
     assert gateway.request(user, "GET", f"/{buckets[3]}").status == 403
-    cloudtrail = gateway.cluster.client("cloudtrail", keys=shared_tenant.root.keys)
+    cloudtrail = gateway.cluster.client(
+        "cloudtrail", keys=shared_tenant.root.keys, region="us-east-1"
+    )
     of_user = [{"AttributeKey": "Username", "AttributeValue": user.name}]
     events = wait_until(
         lambda: cloudtrail.lookup_events(LookupAttributes=of_user)["Events"], "the later denial"

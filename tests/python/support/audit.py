@@ -1,4 +1,4 @@
-"""Audit sinks, and checks of the files that they deliver."""
+"""Searches of the audit log, audit sinks, and checks of the files that they deliver."""
 
 import gzip
 import itertools
@@ -10,6 +10,7 @@ import time
 from botocore.exceptions import ClientError
 
 from support.aws import aws_cli
+from support.cluster import HOME_REGION
 from support.wait import wait_until
 
 # Node settings. More keys of the `[audit]` table may be appended.
@@ -18,6 +19,23 @@ FAST_DELIVERY = """
 file_interval_ms = 2000
 digest_interval_ms = 6000
 """
+
+
+def lookup_events(cluster, node="n1", keys=None, **attributes: str) -> list[dict]:
+    """Returns the events that `LookupEvents` finds at one node, in all of the cluster's regions."""
+    named = [{"AttributeKey": key, "AttributeValue": value} for key, value in attributes.items()]
+    events = []
+    for region in ("us-east-1", HOME_REGION, "ap-southeast-2"):
+        client = cluster.client("cloudtrail", node, keys=keys, region=region)
+        pages = client.get_paginator("lookup_events").paginate(LookupAttributes=named)
+        events += [event for page in pages for event in page["Events"]]
+    return events
+
+
+def lookup_records(cluster, node="n1", keys=None, **attributes: str) -> list[dict]:
+    """Like `lookup_events`, but returns the CloudTrail records."""
+    events = lookup_events(cluster, node, keys, **attributes)
+    return [json.loads(event["CloudTrailEvent"]) for event in events]
 
 
 def sink_settings(name: str, kind: str, address, node: int = 1, **more) -> str:

@@ -24,7 +24,7 @@ fn blocks(node: u64, kind: BlockKind, events: Vec<Event>) -> Vec<DecodedBlock> {
 }
 
 fn filter() -> Filter {
-    Filter { account: 1, times: 0..=u64::MAX, attributes: Vec::new() }
+    Filter { account: 1, times: 0..=u64::MAX, attributes: Vec::new(), region: None }
 }
 
 fn search_all(archive: &Archive, filter: &Filter, limit: usize) -> Vec<LoggedEvent> {

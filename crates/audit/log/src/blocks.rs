@@ -38,7 +38,7 @@ pub(crate) fn metadata_block(
 /// Marks the event of a dormant access key if it comes from a new network.
 fn flag_new_network(archive: &Archive, event: &mut Event) {
     let attributes = vec![(Attribute::AccessKeyId, event.identity.access_key.clone())];
-    let filter = Filter { account: event.account, times: 0..=event.time, attributes };
+    let filter = Filter { account: event.account, times: 0..=event.time, attributes, region: None };
     // Without the key's history, every network counts as new.
     let recent = archive
         .search(&filter, None, RECENT_REQUESTS, |_| true)

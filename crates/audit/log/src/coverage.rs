@@ -106,7 +106,7 @@ pub(crate) fn for_loss_alarms(
     let mut has_crashed = false;
     for account in accounts {
         let attributes = vec![(Attribute::EventName, format!("{:?}", Rule::RecordsLost))];
-        let filter = Filter { account, times: start..=u64::MAX, attributes };
+        let filter = Filter { account, times: start..=u64::MAX, attributes, region: None };
         let page = archive.search(&filter, None, LOSS_ALARMS_MAX, |_| true)?;
         if !page.events.iter().all(is_crash) || page.next.is_some() || page.is_truncated {
             return Ok(Some(Caveat::RecordsLost));

@@ -30,6 +30,8 @@ pub struct AuditReader {
 pub struct Search {
     /// Attribute names and values, all of which must match.
     pub attributes: Vec<(String, String)>,
+    /// The events' `awsRegion`. Defaults to all regions.
+    pub region: Option<String>,
     /// Earliest event time. Defaults to the start of the indexed period.
     pub start: Option<u64>,
     /// Latest event time.
@@ -136,6 +138,7 @@ impl AuditReader {
             // A node whose clock was ahead wrote records that are dated in the future.
             times: start..=search.end.unwrap_or(u64::MAX),
             attributes,
+            region: search.region.clone(),
         })
     }
 
@@ -162,8 +165,8 @@ impl AuditReader {
     ) -> Result<SearchResults, ServiceError> {
         let (filter, limit) = (self.filter(log, search)?, search.limit);
         let mac = Mac::new(log.cluster.cluster_key(), "audit page v1");
-        let parameters =
-            serde_json::json!([filter.account, search.attributes, search.start, search.end]);
+        let Search { attributes, region, start, end, .. } = search;
+        let parameters = serde_json::json!([filter.account, attributes, region, start, end]);
         let parameters = merkle::leaf([parameters.to_string().as_bytes()]);
         let read = || {
             let payload = mac.decode(&search.token).ok()?;

@@ -102,7 +102,7 @@ crate::messages! {
         service: String = (string, tag = "4");
         /// The operation.
         name: String = (string, tag = "5");
-        /// The region that the client called.
+        /// The region that an AWS request is signed for, or else that of the node that was called.
         region: String = (string, tag = "6");
         /// The caller.
         identity: Identity = (message, required, tag = "7");
@@ -335,7 +335,14 @@ impl Event {
             copy.response.clear();
         }
         let account_marker = format!(":{account:012}:");
-        copy.resources.retain(|arn| is_about_owner || arn.contains(&account_marker));
+        // A bucket's ARN has no account. If a change to it succeeded, the other account owns it.
+        let is_own_bucket = |arn: &str| {
+            self.error_code.is_empty()
+                && ArnRef::parse(arn)
+                    .is_some_and(|arn| arn.service == "s3" && arn.account.is_empty())
+        };
+        copy.resources
+            .retain(|arn| is_about_owner || arn.contains(&account_marker) || is_own_bucket(arn));
         if let Ok(serde_json::Value::Object(mut request)) = serde_json::from_str(&copy.request) {
             request.remove("serialNumber");
             copy.request = serde_json::Value::Object(request).to_string();

@@ -231,6 +231,8 @@ pub struct Filter {
     pub times: core::ops::RangeInclusive<u64>,
     /// An event must match all of these.
     pub attributes: Vec<(Attribute, String)>,
+    /// The event's `awsRegion`; `None` matches all regions.
+    pub region: Option<String>,
 }
 
 impl Filter {
@@ -252,6 +254,7 @@ impl Filter {
         };
         event.account == self.account
             && self.times.contains(&event.time)
+            && self.region.as_ref().is_none_or(|region| region == event.aws_region())
             && self.attributes.iter().all(has)
     }
 }

@@ -119,6 +119,15 @@ impl Event {
         source(&self.service).into_owned()
     }
 
+    /// Returns the `awsRegion`. AWS reports global services, and the root user's sign-ins, in
+    /// `us-east-1`.
+    pub(crate) fn aws_region(&self) -> &str {
+        match (self.service.as_str(), self.identity.kind.as_str()) {
+            ("iam" | "organizations", _) | ("signin", "Root") => "us-east-1",
+            _ => &self.region,
+        }
+    }
+
     fn type_name(&self) -> &'static str {
         if self.is_report {
             "AwsServiceEvent"
@@ -175,8 +184,7 @@ impl LoggedEvent {
             "eventTime": UnixMillis(event.time).to_string(),
             "eventSource": event.source(),
             "eventName": event.name,
-            // IAM is global.
-            "awsRegion": if event.service == "iam" { "us-east-1" } else { &event.region },
+            "awsRegion": event.aws_region(),
             "sourceIPAddress": event.address,
             "userAgent": event.user_agent,
             "errorCode": event.error_code,
@@ -250,6 +258,23 @@ mod tests {
         let event = Event { request: "[".repeat(127) + &"]".repeat(127), ..Event::default() };
         let file = crate::files::records(&[crate::Block::default().logged_event(0, event)]);
         assert!(serde_json::from_str::<Value>(&file).is_ok());
+    }
+
+    #[test]
+    fn global_events_are_in_us_east_1() {
+        for (service, kind, expected) in [
+            ("iam", "IAMUser", "us-east-1"),
+            ("organizations", "IAMUser", "us-east-1"),
+            ("signin", "Root", "us-east-1"),
+            ("signin", "IAMUser", "home"),
+            ("sts", "Root", "home"),
+            ("tidegate", "Root", "home"),
+        ] {
+            let identity = Identity { kind: kind.into(), ..Identity::default() };
+            let (service, region) = (service.into(), "home".into());
+            let event = Event { service, region, identity, ..Event::default() };
+            assert_eq!(event.aws_region(), expected, "{event:?}");
+        }
     }
 
     #[test]

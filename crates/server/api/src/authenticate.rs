@@ -13,7 +13,7 @@ use tidegate_authn::{
 use tidegate_aws_protocol::GLOBAL_REGION;
 use tidegate_cluster::{Cluster, ClusterHandle};
 use tidegate_replica::RegionName;
-use tidegate_service::{Caller, Reason, ServiceError, authenticate};
+use tidegate_service::{Caller, Reason, ServiceError, View, authenticate};
 
 pub use self::bearer::{bearer_token, verify_bearer};
 use crate::{
@@ -32,9 +32,9 @@ const INVOCATION_ID_HEADER: &str = "amz-sdk-invocation-id";
 /// gRPC's message prefix: one byte of flags and four of length.
 const GRPC_PREFIX_BYTES: usize = 5;
 
-/// The regions that a relayed request may be signed for, besides the cluster's own. A client signs
-/// for one region at the gateway's address, whichever node serves it. The list is fixed because
-/// nodes cache a signing key for each region.
+/// The regions that a relayed or `CloudTrail` request may be signed for, besides the cluster's own.
+/// A client signs for one region at the gateway's address, whichever node serves it. The list is
+/// fixed because nodes cache a signing key for each region.
 const AWS_REGIONS: &str = "af-south-1 ap-east-1 ap-east-2 ap-northeast-1 \
     ap-northeast-2 ap-northeast-3 ap-south-1 ap-south-2 ap-southeast-1 ap-southeast-2 \
     ap-southeast-3 ap-southeast-4 ap-southeast-5 ap-southeast-6 ap-southeast-7 ca-central-1 \
@@ -198,21 +198,21 @@ fn check_scope(
         return Err(AuthnError::IncompleteSignature("'X-Amz-Target' must be a 'SignedHeader'"));
     }
     let view = cluster.views.load();
-    // An application under test keeps the region that it is deployed in.
-    if Cluster::is_development(&view) && RegionName::new(&signature.region).is_ok() {
+    // An application under test keeps the region that it is deployed in, and a CloudTrail client
+    // selects events and log files by its region.
+    let serves_all = Cluster::is_development(&view) || is_relayed || service == Service::CloudTrail;
+    if serves_all && is_known_region(&view, &signature.region) {
         return signature.check_scope(service.name(), &[signature.region.as_str()]);
     }
-    if service != Service::CloudTrail && !is_relayed {
-        let region = head.endpoint_region(cluster.region.as_str());
-        return signature.check_scope(service.name(), &[region, GLOBAL_REGION]);
-    }
-    // Any of the cluster's regions: `validate-logs` finds files by its client's region.
-    let mut regions: Vec<&str> =
-        view.directory.nodes().map(|node| &*node.region).chain([GLOBAL_REGION]).collect();
-    if is_relayed {
-        regions.extend(AWS_REGIONS.split(' '));
-    }
-    signature.check_scope(service.name(), &regions)
+    let region = head.endpoint_region(cluster.region.as_str());
+    signature.check_scope(service.name(), &[region, GLOBAL_REGION])
+}
+
+/// Returns true if `LookupEvents` can be called for `region`.
+pub(crate) fn is_known_region(view: &View, region: &str) -> bool {
+    AWS_REGIONS.split(' ').any(|known| known == region)
+        || view.directory.nodes().any(|node| node.region == region)
+        || (Cluster::is_development(view) && RegionName::new(region).is_ok())
 }
 
 /// Buffers the body of a gRPC request and checks it against the signed hash. Only an unsigned

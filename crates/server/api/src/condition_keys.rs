@@ -6,13 +6,19 @@ use arc_swap::ArcSwapOption;
 use http::request::Parts;
 use tidegate_cluster::{Cluster, ClusterHandle};
 use tidegate_policy::Context;
-use tidegate_service::default_context_keys;
+use tidegate_service::{Caller, default_context_keys};
 
 use crate::request::{Source, joined_header};
 
 /// Condition keys and the headers that supply them.
 pub(crate) const HEADER_KEYS: [(&str, &str); 2] =
     [("aws:UserAgent", "user-agent"), ("aws:Referer", "referer")];
+
+/// Returns the caller's `aws:RequestedRegion`. For an AWS request to a regional service, this is
+/// the region that it is signed for.
+pub(crate) fn requested_region(caller: &Caller) -> Option<&str> {
+    caller.context.get("aws:RequestedRegion")?.as_slice().first().map(String::as_str)
+}
 
 /// Caches the condition keys that change once per second.
 #[derive(Debug, Default)]

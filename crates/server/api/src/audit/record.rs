@@ -38,9 +38,10 @@ use tidegate_service::{Caller, CheckLog, Reason, ServiceError};
 
 use super::facts::{self, KeyMembers};
 use crate::{
+    condition_keys::requested_region,
     error::ApiError,
     operation::{Flag, Kind, Operation},
-    request::{RequestHead, claimed_access_key, header},
+    request::{Protocol, RequestHead, claimed_access_key, header},
     state::Api,
 };
 
@@ -229,6 +230,9 @@ impl AuditRecord {
         let is_recorded = self.with_draft(|draft| {
             if let Some(days) = facts::unused_days(&self.api.cluster, caller) {
                 draft.event.set_fact(alarms::DORMANT, days.to_string());
+            }
+            if let (Protocol::Aws, Some(region)) = (self.head.protocol, requested_region(caller)) {
+                region.clone_into(&mut draft.event.region);
             }
             draft.account = Some(Arc::clone(&caller.state));
         });

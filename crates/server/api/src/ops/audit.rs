@@ -65,6 +65,7 @@ pub(crate) async fn lookup_events(
     };
     let search = Search {
         attributes: parse_attributes(request.lookup_attributes),
+        region: None,
         start: parse_millis(request.start_time.as_ref())?,
         end: parse_millis(request.end_time.as_ref())?,
         limit,

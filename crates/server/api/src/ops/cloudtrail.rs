@@ -18,7 +18,7 @@ use tidegate_audit_log::{
 use tidegate_base::UnixMillis;
 use tidegate_service::{Reason, ServiceError};
 
-use crate::{context::Context, error::ApiError};
+use crate::{condition_keys::requested_region, context::Context, error::ApiError};
 
 /// The response header that lists the nodes whose latest events may be missing.
 const GAPS_HEADER: HeaderName = HeaderName::from_static("x-tidegate-gaps");
@@ -58,6 +58,7 @@ pub(crate) async fn lookup_events(cx: &Context, input: &Value) -> Result<Value, 
     let pair = |a| (text(a, "AttributeKey").to_owned(), text(a, "AttributeValue").to_owned());
     let search = Search {
         attributes: list(input, "LookupAttributes").map(pair).collect(),
+        region: Some(requested_region(cx.caller()?).unwrap_or(cx.endpoint_region()).to_owned()),
         start: time(input, "StartTime")?,
         end: time(input, "EndTime")?.map(|second| second.saturating_add(999)),
         limit: limit.ok_or_else(|| {

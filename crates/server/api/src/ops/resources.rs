@@ -109,6 +109,7 @@ impl<'a> Write<'a> {
         cx.authorize_operator(&cx.operation().action(), &cx.account_arn(owner))?;
         let payer = limit(cx, Some(owner))?;
         let (arn, authors) = (ResourceArn::parse(arn)?, policy_authors(cx.caller()?, owner));
+        cx.audit().add_resource(arn.as_str());
         Ok(Self { cx, arn, owner, is_bypass: false, cleanup: None, payer, authors, binding: None })
     }
 

@@ -12,7 +12,7 @@ impl AuditRecord {
         self.with_draft(|draft| service.clone_into(&mut draft.event.service));
     }
 
-    /// Adds a resource that the request does not name by its ARN.
+    /// Adds the resource that the request acts on, ahead of those of its permission checks.
     pub(crate) fn add_resource(&self, arn: &str) {
         self.with_draft(|draft| draft.event.add_resource(arn));
     }

@@ -14,7 +14,10 @@ use tidegate_policy::{
 use tidegate_service::{Caller, GatewayDecision, PermissionCheck, ServiceError};
 
 use super::{ClientRequest, Permission, changes::changes_only_registry};
-use crate::{audit::facts, consistency::ConsistencyMetadata, decide::record, state::Api};
+use crate::{
+    audit::facts, authenticate::is_known_region, consistency::ConsistencyMetadata, decide::record,
+    state::Api,
+};
 
 /// The most decisions in one event.
 const DECISIONS_MAX: usize = 8;
@@ -130,12 +133,15 @@ impl Recorder<'_> {
             Some(action) => (action.service, origin.operation.as_str()),
             None => ("tidegate", "AuthorizeSignedRequest"),
         };
+        // A client can sign for any region, and must not choose one that nobody can search.
+        let is_known = is_known_region(&api.cluster.views.load(), &origin.region);
+        let region = if is_known { origin.region.as_str() } else { api.cluster.region.as_str() };
         let mut event = Event {
             id: random_id(api.cluster.platform.as_ref()).to_vec().into(),
             time: api.audit_log.now(),
             service: service.to_owned(),
             name: truncate_text(name),
-            region: truncate_text(&origin.region),
+            region: region.to_owned(),
             address: origin.address.clone(),
             user_agent: truncate_text(&origin.user_agent),
             request_id: truncate_text(&origin.request_id),
