@@ -246,7 +246,7 @@ pub fn assume_federated(
         .account_id()
         .filter(|a| Some(a) == provider_account.as_ref())
         .ok_or_else(access_denied)?;
-    let state = view.account(account).map_err(|_| access_denied())?;
+    let state = view.find_account(account)?.ok_or_else(access_denied)?;
     let role =
         arn.resource().rsplit('/').next().and_then(|n| state.role(n)).ok_or_else(access_denied)?;
     let role_arn = state.arn(tidegate_model::EntityKind::Role, &role.value.path, &role.value.name);

@@ -75,7 +75,7 @@ pub use sts::{
     AssumeRole, AssumeRoleAsService, AssumeRoot, AssumedRole, GetFederationToken, Impersonation,
     InstanceCredentials, IssuedSession, add_session_context_keys, assume_role,
     assume_role_as_service, assume_root, check_can_assume_roles, check_tags, get_federation_token,
-    get_session_token, impersonate, instance_credentials,
+    get_session_token, impersonate, instance_credentials, is_role_chaining,
 };
 pub use tidegate_model::RejectionKind;
 pub use token::{TOKEN_POSITIONS_MAX, Token};
@@ -83,7 +83,7 @@ pub use trusted::{
     UnknownPrincipal, bind_resource_policy, display_resource_policy, display_role,
     display_trust_policy, find_principals, find_unknown_principal,
 };
-pub use view::{LOG_REPLAY, View};
+pub use view::{LOG_REPLAY, UNSUPPORTED_VERSION, View};
 
 /// The status that a node reports while its store is too incomplete to serve decisions.
 pub const STORE_CATCHING_UP: &str =

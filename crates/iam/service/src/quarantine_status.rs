@@ -274,7 +274,9 @@ pub fn check_caller_status(
     resolved: &ResolvedCaller,
     now: UnixMillis,
 ) -> Result<(), ServiceError> {
-    issuer::check(view, reference)?;
+    // The issuer's check reads the accounts in the lineage, so a fence can cause its failure.
+    issuer::check(view, reference)
+        .map_err(|error| check_lineage_accounts(view, &reference.lineage).err().unwrap_or(error))?;
     if let Some(quarantine) =
         find_quarantine(view, account, &QuarantineSubject::from_caller(reference, resolved), now)
     {

@@ -1,5 +1,7 @@
 //! A snapshot of all replicated state at a node, with its log positions.
 
+mod version;
+
 use imbl::{OrdMap, OrdSet};
 use std::{sync::Arc, time::Duration};
 use tidegate_base::AccountId;
@@ -9,6 +11,7 @@ use tidegate_model::{
 };
 use tidegate_replica::{Clock, Dot, GroupId, Origin, Record};
 
+pub use self::version::UNSUPPORTED_VERSION;
 use crate::{Reason, ServiceError};
 
 /// The status that a node reports for a Raft group in [`View::replaying`].
@@ -34,6 +37,8 @@ pub struct View {
     /// Raft groups whose state may be older than what this node served before a power loss, each
     /// with a position that is certain to be new enough. Their accounts are not served before it.
     pub replaying: OrdMap<GroupId, Dot>,
+    /// True if this node acts as a build that has the test-only apply version.
+    pub supports_test_version: bool,
     /// When the view was published, on the node's monotonic clock.
     pub published_at: Duration,
     /// In a follower's view, its account's membership. Its directory has no organizations.
@@ -84,14 +89,6 @@ impl View {
     /// Returns the cluster's ID, which is empty before bootstrap.
     pub fn cluster_id(&self) -> &str {
         self.directory.cluster().map_or("", |cluster| &cluster.id)
-    }
-
-    /// Returns a Raft group's apply version.
-    pub fn apply_version(&self, group: GroupId) -> u32 {
-        if group == GroupId::DIRECTORY {
-            return self.directory.version();
-        }
-        self.groups.get(&group.0).map_or(1, GroupState::version)
     }
 
     /// Returns the last position of each ended generation of a Raft group.
@@ -163,8 +160,10 @@ impl View {
         Err(ServiceError::new(Reason::AccountFenced, message).with_detail("group", group))
     }
 
-    /// Returns an account's state, unless it is unknown, incomplete or fenced at this node.
+    /// Returns an account's state, unless it is unknown, incomplete, fenced or too new for this
+    /// node.
     pub fn account(&self, account: AccountId) -> Result<&Arc<AccountState>, ServiceError> {
+        self.check_supported(account)?;
         let group = self.group_of(account)?;
         if !self.replaying.is_empty() {
             // During a migration, the target group may have lost the account's arrival.

@@ -23,7 +23,7 @@ use tidegate_net::{
     tls::{NodeTls, Reloader},
 };
 use tidegate_replica::{Clock, GroupId, NodeId, Origin, RegionName};
-use tidegate_service::{Reason, STORE_CATCHING_UP, ServiceError, Token, View};
+use tidegate_service::{Reason, STORE_CATCHING_UP, ServiceError, Token, UNSUPPORTED_VERSION, View};
 use tidegate_store::NodeStore;
 
 use crate::{
@@ -183,6 +183,19 @@ impl Cluster {
 
     /// Rejects requests while this node is not ready to serve them.
     pub fn check_ready(&self) -> Result<(), ServiceError> {
+        self.check_serving()?;
+        if !self.views.load().is_unsupported(GroupId::DIRECTORY) {
+            return Ok(());
+        }
+        let message = format!(
+            "{} {UNSUPPORTED_VERSION} of its cluster; upgrade it, or try another node",
+            self.me
+        );
+        Err(ServiceError::new(Reason::NotReady, message).with_detail("node", self.me))
+    }
+
+    /// Like [`Self::check_ready`], but accepts a node that only needs an upgrade.
+    pub fn check_serving(&self) -> Result<(), ServiceError> {
         let reason = match *self.status.borrow() {
             // The node knows no access keys yet, so clients would conclude that theirs were
             // revoked.

@@ -9,6 +9,7 @@ use std::{
 };
 
 use tidegate_authn::{ClusterKey, PUBLIC_KEY_BYTES, recovery_public_key};
+use tidegate_model::version::TEST_VERSION;
 use tidegate_net::platform::Platform;
 use tidegate_replica::{NodeId, RegionName, RegionNameError};
 use tidegate_service::View;
@@ -107,7 +108,8 @@ impl Storage {
             // The node already belongs to a cluster and must never bootstrap another.
             config.bootstrap = None;
         }
-        let (view, digests) = load(&store, platform.has_threads())?;
+        let (mut view, digests) = load(&store, platform.has_threads())?;
+        view.supports_test_version = config.raft.apply_version_max == TEST_VERSION;
         tracing::info!(
             open = ?opened_at.saturating_sub(started_at),
             load = ?platform.monotonic().saturating_sub(opened_at),

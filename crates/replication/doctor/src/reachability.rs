@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, Group};
-use tidegate_service::{LOG_REPLAY, STORE_CATCHING_UP};
+use tidegate_service::{LOG_REPLAY, STORE_CATCHING_UP, UNSUPPORTED_VERSION};
 
 use super::{
     Finding, Findings, Level, Sample, level,
@@ -21,6 +21,7 @@ const NO_COMPLETE_STORE: &str = "start the nodes that have a complete store. If 
     run `tidegate cluster recover --recovery-key` or restore a backup; see docs/guides/recovery.md";
 const REPLAYING: &str = "the node is running; start a majority of the voters. If they are \
     lost, run `tidegate cluster recover --recovery-key`; see docs/guides/recovery.md";
+const UPGRADE: &str = "start a newer build on its data; see docs/guides/upgrade.md";
 const WRONG_CLOCK: &str = "synchronize the clocks of the node and of this machine";
 const WRONG_CLUSTER: &str =
     "another cluster is listening on this address; stop it or use different ports";
@@ -120,6 +121,7 @@ pub(super) fn check_reachability(
             _ if error.contains("is stuck") => "see the `stuck` check",
             _ if error.contains(STORE_CATCHING_UP) => CATCHING_UP,
             _ if error.contains(LOG_REPLAY) => REPLAYING,
+            _ if error.contains(UNSUPPORTED_VERSION) => UPGRADE,
             _ if error.contains("invalid peer certificate") => WRONG_CLUSTER,
             _ if error.contains("from this node's clock") => WRONG_CLOCK,
             _ if is_member(name) => RESTART,

@@ -90,7 +90,7 @@ pub enum DecideError {
         /// The limit that it exceeds.
         limit: Duration,
     },
-    /// The follower has no state yet, has lost access, or has been shut down.
+    /// The follower has no state yet, has lost access, needs an upgrade, or has been shut down.
     #[error("the follower is not deciding: {0}")]
     Unavailable(ServiceError),
     /// The request is invalid or not permitted. A node would return the same error.

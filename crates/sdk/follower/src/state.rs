@@ -83,7 +83,7 @@ pub(crate) struct Shared {
     pub(crate) client: ArcSwap<Client>,
     pub(crate) max_staleness: Duration,
     pub(crate) checkpoint: ArcSwapOption<Checkpoint>,
-    /// Set while the follower has lost access.
+    /// Set while the follower has lost access, or is too old for its account.
     pub(crate) revocation: ArcSwapOption<ServiceError>,
     pub(crate) is_shut_down: AtomicBool,
     /// True if the current stream has delivered a checkpoint.

@@ -9,11 +9,12 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use tidegate_client::{CallError, Client};
 use tidegate_decision_protocol::{duration, parse_duration};
+use tidegate_model::version::APPLY_VERSION;
 use tidegate_proto::follower::v1::{
     self as pb, FollowRequest, FollowResponse, follow_response::Event,
 };
 use tidegate_service::{
-    Reason, ServiceError,
+    Reason, ServiceError, UNSUPPORTED_VERSION,
     follower::{Entry, Fold, FoldError},
 };
 use tokio::{
@@ -192,7 +193,14 @@ impl Task {
         let (id, name, cursor) = (self.id.clone(), self.name.clone(), self.cursor.clone());
         self.streams += 1;
         let max_staleness = Some(duration(self.shared.max_staleness));
-        let start = Some(pb::Start { name, cursor, id, stream: self.streams, max_staleness });
+        let start = Some(pb::Start {
+            name,
+            cursor,
+            id,
+            stream: self.streams,
+            max_staleness,
+            apply_version_max: APPLY_VERSION,
+        });
         let _ = sender.try_send(FollowRequest { start, ..FollowRequest::default() });
         let open = timeout(OPEN_TIMEOUT, client.follow(node, ReceiverStream::new(receiver)));
         let mut responses = tokio::select! {
@@ -267,7 +275,16 @@ impl Task {
                 self.check_lag(bound, progress)
             }
             Some(Event::Revocation(revocation)) => {
-                self.revoke(Reason::AccessDenied, "the follower has lost access to its account");
+                if revocation.apply_version == 0 {
+                    self.revoke(
+                        Reason::AccessDenied,
+                        "the follower has lost access to its account",
+                    );
+                } else {
+                    let message =
+                        format!("the follower {UNSUPPORTED_VERSION} of its account: upgrade it");
+                    self.revoke(Reason::AccountFenced, &message);
+                }
                 (self.cursor, progress.is_revoked) = (revocation.cursor, true);
                 Ok(())
             }

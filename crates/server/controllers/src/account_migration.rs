@@ -291,6 +291,11 @@ impl Migrator<'_> {
         let report = loop {
             let view = self.cluster.views.load();
             let source = view.groups.get(&old.0).ok_or_else(missing)?;
+            // Otherwise older nodes would accept the account's records as those of their version.
+            if view.apply_version(*new) < source.version() {
+                let message = format!("{new} has an older apply version: upgrade its voters");
+                return Err(ServiceError::new(Reason::NotReady, message));
+            }
             match MigrationAction::next(placement, source, arrived.as_ref()).ok_or_else(missing)? {
                 MigrationAction::Fence => {
                     let fence = FenceAccount { epoch, to: new.0 };

@@ -1,5 +1,8 @@
 //! Rolling upgrades: each node announces the highest apply version it supports, and a group's
 //! leader raises the version once every voter supports the next one.
+//!
+//! The directory goes first. Its version is what takes older nodes out of service, because they do
+//! not accept a newer one from the voters of another group, who could be compromised.
 
 use std::time::Duration;
 
@@ -108,7 +111,8 @@ async fn step(cluster: &Cluster, view: &View) -> Result<(), ServiceError> {
             continue;
         }
         let next = view.apply_version(group) + 1;
-        if next <= max && voters_support(&view.directory, placement, next) {
+        let is_due = group == GroupId::DIRECTORY || next <= view.directory.version();
+        if is_due && next <= max && voters_support(&view.directory, placement, next) {
             let raise = Command::RaiseVersion(RaiseVersion { version: next });
             propose(cluster, group, caller_kind::SYSTEM, raise).await?;
             tracing::info!(%group, version = next, "raised apply version");

@@ -4,15 +4,21 @@
 use std::collections::BTreeSet;
 
 use tidegate_client::Client;
+use tidegate_follower::{DecideError, Follower};
 use tidegate_model::version::{APPLY_VERSION, TEST_VERSION, TEST_VERSION_PREFIX};
 use tidegate_proto::{
     cluster::v1::{DescribeClusterRequest, DescribeClusterResponse},
     iam::v1::{GetUserRequest, GetUserResponse, UpdateUserRequest, UpdateUserResponse},
+    membership::v1::AddGroupRequest,
+};
+use tonic::Code;
+
+use crate::harness::{
+    Cluster, NODES, any_authorize_request, call, create, eventually, rejection, setup, until, users,
 };
 
-use crate::harness::{Cluster, NODES, call, create, eventually, users};
-
 const OPERATOR: &str = "000000000001";
+const UNSUPPORTED_VERSION: &str = "does not support the apply version";
 const DESCRIBE: &str = "/tidegate.cluster.v1.ClusterService/DescribeCluster";
 const GET_USER: &str = "/tidegate.iam.v1.IamService/GetUser";
 const UPDATE_USER: &str = "/tidegate.iam.v1.IamService/UpdateUser";
@@ -34,6 +40,63 @@ fn set_version(cluster: &Cluster, node: u64, version: u32) {
     cluster.configure(node, |settings| {
         settings["raft"]["apply_version_max"] = i64::from(version).into();
     });
+}
+
+/// Checks that n5 serves nothing and blames nobody until it is upgraded.
+async fn check_older_replica(cluster: &mut Cluster) {
+    let replica = cluster.client(5).await;
+    eventually("n5 reports the version", async || cluster.logged(5, "upgrade this node") > 0).await;
+    let error = rejection(&replica, &any_authorize_request()).await;
+    assert_eq!(error.code(), Code::Unavailable, "{error}");
+    assert!(error.message().contains(UNSUPPORTED_VERSION), "{error}");
+    eventually("n5 is not ready", async || cluster.metric(5, "tidegate_ready") == 0).await;
+    for text in ["forgery", "invalid record", "differs"] {
+        assert_eq!(cluster.logged(5, text), 0, "{text}");
+    }
+    cluster.kill_nine(5);
+    cluster.start(5);
+    assert!(!cluster.wait_ready_or_exit(5).await, "a restart must not clear the fault");
+    set_version(cluster, 5, TEST_VERSION);
+    cluster.start(5);
+    cluster.wait_ready(5).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
+async fn the_directory_is_raised_first_and_stops_older_followers() {
+    let mut cluster = Cluster::configured().await;
+    for node in [1, 2, 4, 5] {
+        set_version(&cluster, node, TEST_VERSION);
+    }
+    cluster.start_all().await;
+    let home = cluster.client(1).await;
+    let add = AddGroupRequest { voters: vec![4], ..AddGroupRequest::default() };
+    setup(&home, &add).await;
+    cluster.wait_converged(&NODES).await;
+    let follower = Follower::builder(home.clone()).connect().await.unwrap();
+    let message = any_authorize_request();
+    let request = message.request.as_ref().unwrap();
+    assert!(follower.decide(request).is_ok());
+
+    set_version(&cluster, 3, TEST_VERSION);
+    cluster.kill_nine(3);
+    cluster.start(3);
+    let own = cluster.client(4).await;
+    eventually("every Raft group uses the newer version", async || {
+        let response: DescribeClusterResponse =
+            call(&own, DESCRIBE, DescribeClusterRequest {}).await.unwrap_or_default();
+        let all: Vec<u32> = response.groups.iter().map(|g| g.apply_version).collect();
+        assert!(all.last() <= all.first(), "a group is ahead of the directory: {all:?}");
+        all == [TEST_VERSION; 3]
+    })
+    .await;
+
+    let error = until("the follower stops deciding", async || follower.decide(request).err()).await;
+    let DecideError::Unavailable(error) = error else { panic!("{error}") };
+    assert!(error.message.contains(UNSUPPORTED_VERSION), "{error}");
+    assert_eq!(error.reason.row().0, "ACCOUNT_FENCED");
+    assert!(!follower.status().is_ready);
+    eventually("a node decides instead", async || follower.authorize(&message).await.is_ok()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -86,9 +149,11 @@ async fn a_version_is_raised_only_once_every_voter_supports_it() {
     home.observe_token(&moved.metadata.unwrap().token);
     assert_eq!(author(&home, "mixed0").await, OPERATOR);
 
-    // An older read replica keeps working with the same state, but an older voter fails to start.
+    check_older_replica(&mut cluster).await;
     cluster.wait_converged(&NODES).await;
     assert!(users(&cluster.client(5).await, None).await.unwrap().is_superset(&created));
+
+    // An older voter fails to start.
     set_version(&cluster, 3, APPLY_VERSION);
     cluster.kill_nine(3);
     cluster.start(3);

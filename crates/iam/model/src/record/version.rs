@@ -2,11 +2,15 @@
 //!
 //! A build supports every version up to [`APPLY_VERSION`]. A Raft group starts at version 1, and a
 //! log entry raises the version once every voter has announced support for the next one. All voters
-//! therefore apply each entry by the same rules, even if they run different builds.
+//! therefore apply each entry by the same rules, even if they run different builds. No group is
+//! raised before the directory.
 //!
 //! Tidegate 0.1 has version 1. Any change to a command's behavior requires a new version, and
 //! [`TEST_VERSION`] then increases by one. Each command declares the version that introduced it,
 //! and a Raft group rejects the command until it has reached that version.
+//!
+//! A node or follower does not serve an account that depends on a Raft group at a later version
+//! than its own, because it would ignore new restrictions. A node still stores and relays the data.
 //!
 //! A build preserves record fields that it does not know ([`preserve_unknown_fields`]). New fields
 //! go last in their message, so that a build that knows a field and one that preserves it write the

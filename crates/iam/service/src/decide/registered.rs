@@ -35,7 +35,9 @@ pub(super) fn find<'v>(
     let is_own = request.stated_owner()? == Some(caller.account)
         && AccountId::in_arn(request.resource).is_none();
     let found = view.directory.registered_resource(request.resource);
-    Ok(found.filter(|found| found.is_active() && (!is_own || found.owner() == caller.account)))
+    let found = found.filter(|f| f.is_active() && (!is_own || f.owner() == caller.account));
+    found.map(|found| view.check_supported(found.owner())).transpose()?;
+    Ok(found)
 }
 
 /// Returns true if the resource's owner and policy affect `action`.

@@ -139,11 +139,18 @@ impl Cursor {
             Reason::AccountNotFound if view.group_of(account).is_err() => false,
             _ => return None,
         };
-        let mut floor = self.reachable(view);
-        floor.join(&view.positions_of(&view.groups_of(account)));
+        let mut seen = view.positions_of(&view.groups_of(account));
         if is_node_local {
-            floor.join(&view.positions.iter().filter(|(o, _)| o.node().is_some()).collect());
+            seen.join(&view.positions.iter().filter(|(o, _)| o.node().is_some()).collect());
         }
-        Some(Self { floor: floor.iter().map(Position::new).collect(), ..self.clone() })
+        Some(self.requiring(view, &seen))
+    }
+
+    /// Returns a cursor with which only a node that has reached `positions` resumes.
+    #[must_use]
+    pub fn requiring(&self, view: &View, positions: &Clock) -> Self {
+        let mut floor = self.reachable(view);
+        floor.join(positions);
+        Self { floor: floor.iter().map(Position::new).collect(), ..self.clone() }
     }
 }

@@ -1,6 +1,6 @@
 //! Publishes merges: makes them durable, updates the view atomically, then acknowledges.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use tidegate_replica::Origin;
 use tidegate_store::StoreError;
@@ -79,14 +79,23 @@ impl GossipDriver {
     fn publish(&mut self, update: &ViewUpdate) {
         let ViewUpdate { records, positions, replaced_groups, .. } = update;
         self.views.publish(|view| {
+            let mut supported: BTreeSet<_> =
+                positions.iter().filter_map(|(o, _)| o.group()).collect();
+            supported.retain(|group| !view.is_unsupported(*group));
             for group in replaced_groups {
                 local_records::remove_group(view, *group);
             }
-            for record in records {
-                if let Err(error) = view.apply_record(record) {
-                    tracing::error!(%error, dot = %record.dot, "skipped invalid record");
-                    self.metrics.alarms.inc();
-                }
+            let skipped: Vec<_> =
+                records.iter().filter_map(|r| Some((r, view.apply_record(r).err()?))).collect();
+            // The version can follow the records that depend on it within one update.
+            for (record, error) in skipped.iter().filter(|(record, _)| !view.may_be_newer(record)) {
+                tracing::error!(%error, dot = %record.dot, "skipped invalid record");
+                self.metrics.alarms.inc();
+            }
+            for group in supported.iter().filter(|group| view.is_unsupported(**group)) {
+                let version = view.apply_version(*group);
+                tracing::error!(%group, version, "unsupported apply version; upgrade this node");
+                self.metrics.alarms.inc();
             }
             view.positions.join(positions);
         });

@@ -6,7 +6,8 @@ mod resync;
 use tidegate_model::{
     Key,
     node_local::{NodeLocalKey, Quarantine, Target, target_kind},
-    record::User,
+    record::{ApplyVersion, User},
+    version::TEST_VERSION,
 };
 use tidegate_replica::{Dot, Record, RegionName, ReplicaConfig, Stamp};
 use tidegate_service::View;
@@ -196,4 +197,26 @@ fn only_node_local_messages_are_urgent() {
     // A digest that overtook earlier pushes would trigger needless pulls.
     let (merged, published) = (Clock::default(), Clock::default());
     assert!(!Message::Digest { merged, published, digests: Vec::new() }.is_urgent());
+}
+
+#[tokio::test]
+async fn records_of_a_newer_version_are_stored_unchanged_and_not_reported() {
+    let (mut driver, ..) = driver().await;
+    let group = Origin::Group { group: GroupId(1), generation: 0 };
+    let unknown_key = Bytes::from([&[63][..], &ACCOUNT.to_be_bytes()].concat());
+    let version = ApplyVersion { version: TEST_VERSION };
+    let messages = [
+        push(group, 1, Key::ApplyVersion(1).encode(), &version),
+        push(group, 2, unknown_key.clone(), &version),
+    ];
+    for message in messages {
+        driver.handle_input(GossipInput::Verified { from: HOME, message });
+        driver.process_outputs().await.unwrap();
+        assert!(driver.views.load().is_unsupported(GroupId(1)));
+        assert_eq!(driver.metrics.alarms.get(), 1, "only the version is reported");
+    }
+    let stored = driver.store.record(&unknown_key).unwrap().unwrap();
+    assert_eq!(stored.value.unwrap(), prost::Message::encode_to_vec(&version));
+    let (restarted, _) = crate::storage::load(&driver.store, false).unwrap();
+    assert!(restarted.is_unsupported(GroupId(1)));
 }

@@ -80,7 +80,8 @@ fn owns_key(directory: &DirectoryState, group: GroupId, key: &[u8]) -> Option<bo
     })
 }
 
-/// Returns true for an apply version that would prevent this node from restarting.
+/// Returns true for an apply version that would prevent this node from restarting. Only directory
+/// voters have that authority. After an honest upgrade, the directory has the version too.
 fn is_unsupported_version(cluster: &ClusterHandle, record: &Record) -> bool {
     let version = || ApplyVersion::decode(record.value.clone()?).ok();
     Key::account(&record.key).is_none()
@@ -221,6 +222,10 @@ pub fn admit(cluster: &Cluster, from: NodeId, bytes: Bytes) -> Result<Option<Gos
     };
     Ok((!is_dropped).then(|| match check(cluster, &view, from, &mut message) {
         Ok(()) => GossipInput::Verified { from, message },
-        Err(rejection) => GossipInput::Rejected { from, rejection },
+        Err(mut rejection) => {
+            // A node that cannot interpret the directory has no basis for an accusation.
+            rejection.reason.take_if(|_| view.is_unsupported(GroupId::DIRECTORY));
+            GossipInput::Rejected { from, rejection }
+        }
     }))
 }

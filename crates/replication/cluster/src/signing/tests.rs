@@ -347,17 +347,14 @@ fn local_records_can_be_relayed_but_not_altered() {
     for change in changes {
         assert_eq!(alter(change), "invalid signature from n1");
     }
-    let unsigned = |r: &mut Record| r.value = local_record(VOTER, 4, "q2").value;
-    assert!(alter(&unsigned).ends_with("is not signed"));
     assert!(
         alter(&|r: &mut Record| r.value = None)
             .ends_with("which is not allowed in a node-local log")
     );
     // The proof must be the last field, so nothing can be appended to it.
-    let longer = |r: &mut Record| {
-        r.value = Some([&r.value.clone().unwrap()[..], &[10, 0]].concat().into());
-    };
-    assert!(alter(&longer).ends_with("is not signed"));
+    let mut longer = records[1].clone();
+    longer.value = Some([&longer.value.unwrap()[..], &[10, 0]].concat().into());
+    assert!(rejection(&victim, page(local_frame(vec![longer]))).is_some());
     // Only the writer may push its records, because a push claims that the range is complete.
     let claim = push(local_frame(vec![records[0].clone()]));
     assert_eq!(forgery_reason(&victim, claim), "n3 pushed records on behalf of n1");
@@ -396,7 +393,7 @@ fn accepts_unsigned_records_from_their_writer() {
         "a voter may relay it"
     );
     let error = victim.check(NodeId(2), &mut page(frame)).unwrap_err();
-    assert!(error.reason.unwrap().ends_with("is not signed"), "other nodes may not relay it");
+    assert_eq!(error.reason, None, "other nodes may not relay it, but are not at fault");
 }
 
 #[test]

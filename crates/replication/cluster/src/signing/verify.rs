@@ -25,7 +25,7 @@ use super::{
 pub struct RejectedFrame {
     /// The position that the frame claims to reach.
     pub dot: Dot,
-    /// Why the frame is a forgery, or `None` if its signer is not known to this node yet.
+    /// Why the frame is a forgery, or `None` if its sender may be honest.
     pub reason: Option<String>,
 }
 
@@ -154,7 +154,10 @@ impl Attestation {
                 let has_voted = view.directory.placement(group).is_some_and(|p| {
                     p.members().chain(p.former_voters.iter().map(|f| f.node)).any(|n| n == signer)
                 });
-                if !has_voted && !self.may_sign(&view, group, signer) {
+                if !has_voted
+                    && !self.may_sign(&view, group, signer)
+                    && !view.is_unsupported(GroupId::DIRECTORY)
+                {
                     let reason = format!("signed by n{signer}, which is not a voter of {group}");
                     forgeries.push((from, RejectedFrame { dot, reason: Some(reason) }));
                 }
@@ -278,7 +281,8 @@ impl Attestation {
                 if is_trusted {
                     continue;
                 }
-                return forged(format!("{} is not signed", record.dot));
+                // The sender may have received it like this from its writer.
+                return Err(None);
             };
             let root =
                 merkle_root(record_leaf(record, &payload), proof.index, proof.size, &proof.path);

@@ -42,7 +42,8 @@ impl AnyGroupState {
         }
     }
 
-    pub(super) fn version(&self) -> u32 {
+    /// Returns the Raft group's apply version.
+    pub fn version(&self) -> u32 {
         match self {
             Self::Directory(state) => state.version(),
             Self::Accounts(state) => state.version(),

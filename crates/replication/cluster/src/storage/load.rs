@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use tidegate_model::BadRecord;
 use tidegate_replica::{GroupId, Origin, Record};
 use tidegate_service::View;
 use tidegate_store::{NodeStore, StoreError};
@@ -37,9 +38,13 @@ pub(crate) fn load(
         // A resync was interrupted. The old directory still decides whose data to trust.
         for record in store.retained()? {
             if let Err(error) = view.directory.apply_record(&record) {
-                tracing::error!(%error, dot = %record.dot, "skipped invalid stored record");
+                scan.skipped.push((record, error));
             }
         }
+    }
+    // Records are read in key order, so a group's apply version is known only now.
+    for (record, error) in scan.skipped.iter().filter(|(record, _)| !view.may_be_newer(record)) {
+        tracing::error!(%error, dot = %record.dot, "skipped invalid stored record");
     }
     Ok((view, digests))
 }
@@ -52,6 +57,8 @@ struct Scan {
     /// Origins that have records beyond the stored clock. Such records come from an interrupted
     /// catch-up that has already overwritten older ones, so the origin is fetched again in full.
     unfinished: BTreeSet<Origin>,
+    /// Records that could not be applied to the view.
+    skipped: Vec<(Record, BadRecord)>,
 }
 
 fn build_view(store: &NodeStore, is_parallel: bool) -> Result<(View, Scan), StoreError> {
@@ -69,8 +76,9 @@ fn build_view(store: &NodeStore, is_parallel: bool) -> Result<(View, Scan), Stor
         };
         pipeline(is_parallel, |visit| read(store, visit), hash)
     };
-    pipeline(is_parallel, read_and_hash, |page| apply_page(&mut view, &page))?;
-    Ok((view, scan))
+    let mut skipped = Vec::new();
+    pipeline(is_parallel, read_and_hash, |page| apply_page(&mut view, &page, &mut skipped))?;
+    Ok((view, Scan { skipped, ..scan }))
 }
 
 /// Passes all records to `visit` in key order.
@@ -89,7 +97,7 @@ fn read(store: &NodeStore, visit: &mut dyn FnMut(Vec<Record>)) -> Result<(), Sto
 /// Inserting keys in ascending order leaves the nodes of a B-tree half empty. Inserting every other
 /// key first, and then the rest, fills them. The live records of one kind and account can be
 /// applied in any order.
-fn apply_page(view: &mut View, page: &[Record]) {
+fn apply_page(view: &mut View, page: &[Record], skipped: &mut Vec<(Record, BadRecord)>) {
     let prefix = page.first().and_then(|first| first.key.get(..KEY_PREFIX_BYTES));
     let is_uniform = prefix.is_some_and(|prefix| {
         page.iter().all(|record| record.value.is_some() && record.key.starts_with(prefix))
@@ -97,7 +105,7 @@ fn apply_page(view: &mut View, page: &[Record]) {
     let passes = if is_uniform { 2 } else { 1 };
     for record in (0..passes).flat_map(|pass| page.iter().skip(pass).step_by(passes)) {
         if let Err(error) = view.apply_record(record) {
-            tracing::error!(%error, dot = %record.dot, "skipped invalid stored record");
+            skipped.push((record.clone(), error));
         }
     }
 }

@@ -197,6 +197,12 @@ impl Client {
         requests: Vec<Permission>,
     ) -> Result<(Vec<Result<GatewayDecision, ServiceError>>, ConsistencyMetadata), Failure> {
         let api = cx.api()?;
+        // A newer version can let a resource's owner restrict access in other ways.
+        for Permission { request, .. } in &requests {
+            if let Some(found) = self.view.directory.registered_resource(&request.resource) {
+                self.view.check_supported(found.owner()).map_err(Failure::Node)?;
+            }
+        }
         let batch = self.evaluate(api, origin, requests).await?;
         let Batch { client: Self { signer, view, .. }, requests, results, .. } = batch;
         let groups = signer

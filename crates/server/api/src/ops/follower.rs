@@ -56,7 +56,9 @@ pub(crate) async fn follow(
     let slot = api.followers.admit(tenancy)?;
     let first = tokio::time::timeout(START_TIMEOUT.get(), input.next()).await.ok().flatten();
     let mut first = first.transpose()?.unwrap_or_default();
-    let Some(pb::Start { name, cursor, id, stream, max_staleness }) = first.start.take() else {
+    let Some(pb::Start { name, cursor, id, stream, max_staleness, apply_version_max }) =
+        first.start.take()
+    else {
         return Err(ApiError::invalid("the stream must begin with a message that has `start`"));
     };
     let is_valid = |text: &str| {
@@ -105,7 +107,7 @@ pub(crate) async fn follow(
     let ((finish, finished), (reading, read)) = (oneshot::channel(), oneshot::channel::<()>());
     let connection = cx.head().source.connection.clone();
     tokio::spawn(async move {
-        let _ = finish.send(session.run(first).await);
+        let _ = finish.send(session.run(first, apply_version_max).await);
         // Only closing the connection drops a response that is not polled. A caller could otherwise
         // keep its slots after it has lost access.
         if tokio::time::timeout(UNREAD_TIMEOUT, read).await.is_err()

@@ -110,7 +110,7 @@ impl Writer {
         // A leaving node must still report the uses that it served.
         let is_leaving = self.cluster.status() == NodeStatus::Leaving
             && !self.cluster.store_incomplete().load(Ordering::Acquire);
-        is_leaving || self.cluster.check_ready().is_ok()
+        is_leaving || self.cluster.check_serving().is_ok()
     }
 
     async fn tick(&mut self) {

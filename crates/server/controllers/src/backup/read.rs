@@ -11,7 +11,7 @@ use prost::Message as _;
 use tidegate_audit::{Block, DecodedBlock};
 use tidegate_authn::{ClusterKey, SealError};
 use tidegate_cluster::state_machine::{AnyGroupState, read_chunks};
-use tidegate_model::{Key, record::AccessKey};
+use tidegate_model::{Key, record::AccessKey, version::APPLY_VERSION};
 use tidegate_replica::GroupId;
 
 use super::{
@@ -37,6 +37,9 @@ pub enum BackupError {
     /// A format that this build does not know yet.
     #[error("the backup was written in a newer format: use a newer build")]
     NewerFormat,
+    /// A Raft group has data that this build would misread, or lose when it rewrites a record.
+    #[error("the backup has {0} at apply version {1}: use a newer build")]
+    NewerVersion(GroupId, u32),
     /// The file is truncated.
     #[error("the backup is truncated")]
     Truncated,
@@ -261,20 +264,22 @@ impl Backup {
     ///
     /// # Errors
     ///
-    /// Fails if this build cannot decode a record.
+    /// Fails if this build cannot decode a record, or does not support a group's apply version.
     pub fn contents(&self, key: &ClusterKey) -> Result<BackupContents, BackupError> {
         let mut contents =
             BackupContents { audit_events: self.audit_events, ..BackupContents::default() };
         for (group, image) in &self.images {
             let mut state = AnyGroupState::new(GroupId(*group));
             let (records, _) = read_chunks(image.chunks.clone())?;
-            for record in records {
-                let unknown =
-                    |e: tidegate_model::BadRecord| BackupError::Unsupported(e.to_string());
-                state.apply_record(&record).map_err(unknown)?;
-                if record.value.is_none() {
-                    continue;
-                }
+            let errors: Vec<_> =
+                records.iter().filter_map(|r| state.apply_record(r).err()).collect();
+            if state.version() > APPLY_VERSION {
+                return Err(BackupError::NewerVersion(GroupId(*group), state.version()));
+            }
+            if let Some(error) = errors.first() {
+                return Err(BackupError::Unsupported(error.to_string()));
+            }
+            for record in records.iter().filter(|record| record.value.is_some()) {
                 match Key::decode_at(&record.key).map(|(_, key)| key) {
                     Some(Key::Account(_)) => contents.accounts += 1,
                     Some(Key::User(..)) => contents.users += 1,

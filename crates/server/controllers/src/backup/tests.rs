@@ -1,7 +1,11 @@
 //! Truncated, modified and mixed backup files are rejected.
 
 use tidegate_authn::ClusterKey;
-use tidegate_model::{Key, record::Cluster};
+use tidegate_model::{
+    Key,
+    record::{ApplyVersion, Cluster},
+    version::TEST_VERSION,
+};
 use tidegate_replica::{Dot, Frame as Pushed, GroupId, Message as Pushing, Origin, Record, Stamp};
 
 use super::*;
@@ -12,6 +16,11 @@ fn key() -> ClusterKey {
 
 /// Builds a one-part backup that contains only the directory and an empty audit log.
 fn file(id: u8, cluster: &str) -> Vec<u8> {
+    file_with(id, cluster, Vec::new())
+}
+
+/// Like [`file`], with further keys and values in the directory.
+fn file_with(id: u8, cluster: &str, more: Vec<(Key, Vec<u8>)>) -> Vec<u8> {
     let origin = Origin::Group { group: GroupId::DIRECTORY, generation: 0 };
     let cluster_record = Cluster { id: cluster.to_owned(), ..Cluster::default() };
     let record = Record {
@@ -20,7 +29,10 @@ fn file(id: u8, cluster: &str) -> Vec<u8> {
         stamp: Stamp { epoch: 0, revision: 1 },
         dot: Dot { origin, sequence: 1 },
     };
-    let (records, after, upto) = (vec![record], 0, 1);
+    let (mut records, after, upto) = (vec![record.clone()], 0, 1);
+    for (key, value) in more {
+        records.push(Record { key: key.encode(), value: Some(value.into()), ..record.clone() });
+    }
     let frame = Pushed { origin, after, upto, records, trace: None, proof: None };
     let data = [&[0][..], &Pushing::Push { frame, hops: 0 }.encode()].concat().into();
     let head = BackupHeader { cluster_id: cluster.to_owned(), ..BackupHeader::default() };
@@ -76,4 +88,12 @@ fn rejects_other_formats() {
     assert!(matches!(read("tidegate backup 3\n"), BackupError::NewerFormat));
     assert!(matches!(read("tidegate backup 10\n"), BackupError::NewerFormat));
     assert!(matches!(read("something else entirely\n"), BackupError::NotABackup));
+}
+
+#[test]
+fn rejects_a_newer_apply_version() {
+    let version = ApplyVersion { version: TEST_VERSION }.encode_to_vec();
+    let file = file_with(1, "one", vec![(Key::ApplyVersion(0), version)]);
+    let contents = Backup::read(&*file, &key()).unwrap().contents(&key());
+    assert!(matches!(contents, Err(BackupError::NewerVersion(GroupId::DIRECTORY, TEST_VERSION))));
 }

@@ -54,7 +54,8 @@ pub fn serve_document(api: &Api, method: &Method, path: &str) -> Option<Response
     let view = api.cluster.views.load();
     // Keys stay published after the feature is disabled, so that issued tokens can be verified.
     let outbound = view.account(account).ok().and_then(|state| state.outbound());
-    let is_available = view.check_replayed(view.groups_of(account)).is_ok();
+    let is_available = view.check_replayed(view.groups_of(account)).is_ok()
+        && view.check_supported(account).is_ok();
     let (status, body) = match (outbound, document) {
         _ if !is_available => (StatusCode::SERVICE_UNAVAILABLE, json!({ "error": "unavailable" })),
         (Some(outbound), "openid-configuration") => (StatusCode::OK, discovery(outbound)),

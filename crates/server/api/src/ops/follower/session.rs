@@ -9,7 +9,7 @@ use tidegate_model::node_local::follower_phase;
 use tidegate_policy::{Principal, catalog};
 use tidegate_proto::follower::v1::{self as pb, follow_response::Event};
 use tidegate_service::{
-    Caller, Reason, ServiceError, check,
+    Caller, Reason, ServiceError, UNSUPPORTED_VERSION, check,
     follower::{
         AuditSelector, Cursor, NodeSettings, Projector, TOKENS_PER_MESSAGE_MAX,
         USES_PER_MESSAGE_MAX,
@@ -70,8 +70,10 @@ pub(super) struct Session {
     last_heard: Instant,
     /// The minute in which the caller's credentials were last recorded as used.
     used_minute: u64,
-    /// Set once the caller has lost access.
-    revocation: Option<Cursor>,
+    /// The highest apply version that the follower understands.
+    apply_version_max: u32,
+    /// Set once the follower must stop deciding.
+    revocation: Option<pb::Revocation>,
 }
 
 fn settings(cluster: &ClusterHandle) -> NodeSettings {
@@ -115,6 +117,7 @@ impl Session {
             input_items: 0,
             last_heard: Instant::now(),
             used_minute: 0,
+            apply_version_max: 1,
             revocation: None,
         }
     }
@@ -123,7 +126,9 @@ impl Session {
     pub(super) async fn run(
         mut self,
         first: pb::FollowRequest,
+        apply_version_max: u32,
     ) -> Vec<Result<pb::FollowResponse, ApiError>> {
+        self.apply_version_max = apply_version_max.max(1);
         let (api, output) = (Arc::clone(&self.api), self.output.clone());
         api.cluster.metrics.followers.connected.inc();
         let result = tokio::select! {
@@ -133,9 +138,9 @@ impl Session {
             result = self.serve(first) => result,
         };
         api.cluster.metrics.followers.connected.dec();
-        let revocation = self.revocation.map(|cursor| pb::FollowResponse {
-            event: Some(Event::Revocation(pb::Revocation { cursor: cursor.to_bytes() })),
-        });
+        let revocation = self
+            .revocation
+            .map(|revocation| pb::FollowResponse { event: Some(Event::Revocation(revocation)) });
         revocation.map(Ok).into_iter().chain(result.err().map(Err)).collect()
     }
 
@@ -186,8 +191,18 @@ impl Session {
         let (view, now) = (ReadView::current(cluster), cluster.platform.wall());
         let result = caller.revalidate(&view, now).and_then(|()| check(caller, ACTION, "*"));
         if let Err(error) = result {
-            self.revocation = self.cursor.revoked(&view, caller.account, &error);
+            let cursor = self.cursor.revoked(&view, caller.account, &error);
+            self.revocation =
+                cursor.map(|cursor| pb::Revocation { cursor: cursor.to_bytes(), apply_version: 0 });
             return Err(error);
+        }
+        let (account, apply_version) = (caller.account, view.apply_version_of(caller.account));
+        if apply_version > self.apply_version_max {
+            let cursor = self.cursor.requiring(&view, &view.positions_of(&view.groups_of(account)));
+            self.revocation = Some(pb::Revocation { cursor: cursor.to_bytes(), apply_version });
+            let message =
+                format!("the follower {UNSUPPORTED_VERSION} of account {account}: upgrade it");
+            return Err(ServiceError::new(Reason::AccountFenced, message));
         }
         view.check_ceiling(cluster, &view.groups_of(caller.account))?;
         // An open stream is a use, or the inactivity control would deactivate its access key.
