@@ -147,6 +147,7 @@ PAGES = (
     "/storage/policy?name=hostile",
     "/storage/policy?name={text}",
     "/live",
+    "/attention",
 )
 
 

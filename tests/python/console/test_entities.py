@@ -317,7 +317,7 @@ def test_lists_are_paged_and_a_large_group_is_deleted(account):
         while path:
             page = account.admin.send(path)
             assert page.heading.startswith(f"{len(expected)} users")
-            seen += re.findall(r'<td><a href="/user\?name=[^"]*">(.*?)</a>', page.text)
+            seen += re.findall(r'<td class="text"><a href="/user\?name=[^"]*">(.*?)</a>', page.text)
             path = html.unescape("".join(re.findall(r'href="([^"]*)">Show next', page.text)))
         assert seen == expected
 

@@ -79,8 +79,25 @@ def test_tree_and_policies(manager, chromium):
         console.expect_text("cloudtrail:StopLogging")
         console.check_page("organization")
         console.page.get_by_label("Search by name").fill("SHOP")
-        expect(console.page.locator(".tree :is(a, b)")).to_have_text([*PATH, "shop"])
+        expect(console.page.locator(".tree li > :is(a, b)")).to_have_text([*PATH, "shop"])
         console.expect_text("Policies in effect for shop")
+
+
+def test_tree_shows_where_policies_are_attached(manager, chromium):
+    with Console(manager.cluster, chromium, console_user(manager), account=manager.id) as console:
+        console.follow("Organization")
+        attached = console.page.locator(".tree li:has(.attached)")
+        expect(attached).to_have_text([re.compile(r"Workloads.*SCPs:\s+KeepLogs", re.S)])
+        console.follow("KeepLogs")
+        console.expect_text("AWS CloudTrail", ".policy-summary")
+        console.check_page("organization-policy")
+
+
+def test_tree_shows_that_the_default_policy_is_detached(shared_cluster):
+    manager = Manager(shared_cluster)
+    manager.api.attach_policy(PolicyId=manager.policy_url.split("=")[-1], TargetId=manager.shop)
+    manager.api.detach_policy(PolicyId="p-FullAWSAccess", TargetId=manager.shop)
+    assert sign_in(manager).send("/organization").text.count("default policy is detached") == 1
 
 
 def test_empty_results(manager, browser):

@@ -56,7 +56,9 @@ pub use compare::{
     compare_organizations, compare_policies, compare_while, compare_with_resource_policy,
     isolate_policy,
 };
-pub use external::{Exposure, ExternalAccess, ExternalAccessReport, TrustZone, external_access};
+pub use external::{
+    Exposure, ExternalAccess, ExternalAccessReport, TrustZone, external_access, external_callers,
+};
 pub use formula::{Formula, Literal, Predicate};
 pub use known::{KnownResource, Unknowns};
 pub use prove::Outcome;

@@ -75,6 +75,7 @@ export function startEditor(form) {
     one('#format-error').replaceChildren();
     // Never show results for an earlier draft next to the Save button.
     one('#notes').replaceChildren();
+    one('#policy-summary').replaceChildren();
     for (const list of all('#gains ul, #losses ul')) list.replaceChildren(create('li', {}, 'Not compared yet'));
   });
   // The server applies fixes and formats the text.

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use serde_json::Value;
-use tidegate_base::UnixMillis;
+use tidegate_base::{ArnRef, UnixMillis};
 use tidegate_policy::iam_arn;
 use tidegate_proto::audit::v1::{LookupAttribute, LookupEventsRequest, LookupEventsResponse};
 
@@ -47,6 +47,7 @@ const SUMMARY_TEMPLATES: &[(&str, &str)] = &[
     ("UpdateAssumeRolePolicy", "updated the trust policy of {roleName}"),
     ("Quarantine", "quarantined {it}"),
     ("LiftQuarantine", "lifted the quarantine on {it}"),
+    ("AdoptResource", "adopted {it}"),
     ("CreateSink", "created audit sink {sinkName}"),
     ("DeleteSink", "deleted audit sink {sinkName}"),
     ("ResumeSinks", "resumed the audit sinks"),
@@ -57,6 +58,40 @@ const SUMMARY_TEMPLATES: &[(&str, &str)] = &[
     ("SetUserMfaRequirement", "changed the MFA requirement of {it}"),
     ("UnlockUser", "unlocked {it}"),
     ("RevokeSessionsBefore", "revoked the sessions of {it}"),
+];
+
+/// The events whose resource `arn:aws:iam::ACCOUNT:root` is the account, not its root user.
+const ACCOUNT_EVENTS: &[&str] = &[
+    "ActivateResource",
+    "AddOrganizationMember",
+    "AdoptResource",
+    "ClaimResource",
+    "ConfirmResourceClaim",
+    "DeleteAccount",
+    "DeleteResourcePolicy",
+    "GetAccount",
+    "ImportAccessKey",
+    "ListQuotas",
+    "MigrateAccount",
+    "PutCorsConfiguration",
+    "PutPublicAccessBlock",
+    "PutResourcePolicy",
+    "ReleaseResource",
+    "RemoveOrganizationMember",
+    "SetQuota",
+];
+
+/// The request parameters that can name the subject of an event, each with a prefix for its value.
+const SUBJECT_PARAMETERS: [(&str, &str); 9] = [
+    ("arn", ""),
+    ("bucketName", ""),
+    ("sinkName", ""),
+    ("accountAlias", ""),
+    ("accountName", ""),
+    ("name", ""),
+    ("reviewId", "review "),
+    ("node", ""),
+    ("accessKeyId", ""),
 ];
 
 /// An audit record in `CloudTrail` format.
@@ -193,27 +228,53 @@ impl Event {
         [name].into_iter().chain(others).find(|name| !name.is_empty()).unwrap_or("Unknown")
     }
 
-    /// Returns the name of the first resource.
-    pub(crate) fn target(&self) -> &str {
-        short_name(self.get("/resources/0/ARN")).trim_end_matches('*')
+    /// Returns the name of one of the event's resources.
+    pub(crate) fn resource_label(&self, arn: &str) -> String {
+        match ArnRef::parse(arn) {
+            Some(ArnRef { service: "iam", resource: "root", account, .. })
+                if ACCOUNT_EVENTS.contains(&self.name()) =>
+            {
+                format!("account {account}")
+            }
+            _ => humanize::resource_name(arn).to_owned(),
+        }
+    }
+
+    /// Returns the name of the event's subject. The resources also include those that permissions
+    /// were only checked on: a wildcard, the account, or the parent of a new unit.
+    pub(crate) fn target(&self) -> String {
+        let named = SUBJECT_PARAMETERS.iter().find_map(|(name, prefix)| {
+            let value = self.get(&format!("/requestParameters/{name}"));
+            (!value.is_empty()).then(|| format!("{prefix}{}", humanize::resource_name(value)))
+        });
+        let is_wildcard = |arn: &str| arn.ends_with('*') && !arn.contains(":s3:::");
+        let arns = self.list("/resources").iter().map(|resource| text(resource, "/ARN"));
+        let listed = arns
+            .filter(|arn| !is_wildcard(arn))
+            .min_by_key(|arn| humanize::resource_part(arn) == Some("root"))
+            .map(|arn| self.resource_label(arn));
+        let is_organizations = self.get("/eventSource").starts_with("organizations.");
+        let found = if is_organizations { named.or(listed) } else { listed.or(named) };
+        found.unwrap_or_default()
     }
 
     pub(crate) fn summary(&self) -> String {
-        let (caller, name) = (self.caller_name(), self.name());
+        let (caller, name, target) = (self.caller_name(), self.name(), self.target());
         if !self.error().is_empty() {
             return format!("{caller} called {name}, which failed");
         }
         let mut all = SUMMARY_TEMPLATES.iter().flat_map(|row| Kind::ALL.map(|kind| (row, kind)));
         let Some(((_, pattern), kind)) = all.find(|((key, _), kind)| kind.operation(key) == name)
         else {
-            return format!("{caller} called {name}");
+            let on = if target.is_empty() { "" } else { " on " };
+            return format!("{caller} called {name}{on}{target}");
         };
         let filled = pattern.split(' ').map(|word| {
             match word.strip_prefix('{').and_then(|w| w.strip_suffix('}')) {
                 None => word,
                 Some("kind") => kind.as_str(),
-                Some("it") if self.target().is_empty() => caller,
-                Some("it") => self.target(),
+                Some("it") if target.is_empty() => caller,
+                Some("it") => target.as_str(),
                 Some(parameter) => short_name(self.get(&format!("/requestParameters/{parameter}"))),
             }
         });
@@ -312,3 +373,6 @@ pub(crate) fn timeline(
 ) -> Html {
     Html::render(&Timeline { ctx, changes, all_changes_url: link("/audit", &[("resource", arn)]) })
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,4 +1,4 @@
-//! Renders policy documents and audit records with highlighted lines.
+//! Renders policy documents and audit records as colored JSON, with highlighted lines.
 
 use askama::Template;
 use similar::{Algorithm, DiffTag};
@@ -10,18 +10,48 @@ const MAX_DIFF_CELLS: usize = 1 << 20;
 
 #[derive(Template)]
 #[template(path = "parts/code.html")]
-struct CodeListing<'a> {
-    lines: Vec<(&'a str, bool)>,
+struct CodeListing {
+    lines: Vec<(Html, bool)>,
+}
+
+#[derive(Template)]
+#[template(path = "parts/json.html")]
+struct ColoredJson<'a> {
+    tokens: Vec<(&'static str, &'a str)>,
+}
+
+/// Renders JSON with colors. It accepts any text, such as one line of a document.
+pub(crate) fn colored(json: &str) -> Html {
+    Html::render(&ColoredJson { tokens: tokenize(json) })
+}
+
+/// Splits text into tokens, each with its CSS class. Punctuation and white space have none.
+fn tokenize(mut text: &str) -> Vec<(&'static str, &str)> {
+    let is_plain = |c: char| c.is_ascii_whitespace() || "{}[]:,".contains(c);
+    let mut tokens = Vec::new();
+    while let Some(first) = text.chars().next() {
+        let (class, end) = if first == '"' {
+            let mut chars = text.chars();
+            chars.next();
+            copy_string(&mut chars, &mut String::new());
+            let is_key = chars.as_str().trim_ascii_start().starts_with(':');
+            (if is_key { "key" } else { "string" }, Some(text.len() - chars.as_str().len()))
+        } else if is_plain(first) {
+            ("", text.find(|c| !is_plain(c)))
+        } else {
+            ("literal", text.find(|c| is_plain(c) || c == '"'))
+        };
+        let (token, rest) = text.split_at(end.unwrap_or(text.len()));
+        tokens.push((class, token));
+        text = rest;
+    }
+    tokens
 }
 
 /// Renders `text` with line numbers. `is_marked` receives one-based line numbers.
 pub(crate) fn listing(text: &str, is_marked: impl Fn(usize) -> bool) -> Html {
-    Html::render(&CodeListing { lines: text.lines().zip((1..).map(is_marked)).collect() })
-}
-
-/// Renders a stored policy with line numbers.
-pub(crate) fn policy(json: &str) -> Html {
-    listing(&indent_if_minified(json), |_| false)
+    let lines = text.lines().map(colored).zip((1..).map(is_marked));
+    Html::render(&CodeListing { lines: lines.collect() })
 }
 
 /// Indents single-line JSON. Multi-line JSON keeps its author's formatting.
@@ -101,6 +131,15 @@ mod tests {
             indent_json(r#"{"b":"\", {","a": [1.0,{ }]}"#),
             "{\n  \"b\": \"\\\", {\",\n  \"a\": [\n    1.0,\n    {}\n  ]\n}"
         );
+    }
+
+    #[test]
+    fn tokens_cover_any_text() {
+        let tokens = tokenize(r#"{"a\":" : ["é", 1], "open\"#);
+        let classes: Vec<_> = tokens.iter().map(|(class, _)| *class).collect();
+        assert_eq!(classes, ["", "key", "", "string", "", "literal", "", "string"]);
+        assert_eq!(tokens[1].1, r#""a\":""#);
+        assert_eq!(colored("1 ").to_string(), r#"<span class="literal">1</span> "#);
     }
 
     #[test]

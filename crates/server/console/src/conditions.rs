@@ -48,14 +48,19 @@ fn describe_predicate(predicate: &Predicate, outcome: bool) -> String {
         Predicate::Resolves { pattern, .. } => {
             format!("{when} the variables in {pattern:?} are set")
         }
-        Predicate::Condition { entry: ConditionEntry { operator, key, values }, .. } => {
-            let values: Vec<&str> = values.iter().map(|value| &**value).collect();
-            phrase(*operator, key, &values, outcome).unwrap_or_else(|| {
-                let values: Vec<_> = values.iter().map(|value| format!("{value:?}")).collect();
-                format!("{when} {operator} {} {}", quote_key(key), values.join(", "))
-            })
-        }
+        Predicate::Condition { entry, .. } => describe_entry(entry, outcome),
     }
+}
+
+/// Describes the requests for which a condition evaluates to `outcome`.
+pub(crate) fn describe_entry(entry: &ConditionEntry, outcome: bool) -> String {
+    let ConditionEntry { operator, key, values } = entry;
+    let values: Vec<&str> = values.iter().map(|value| &**value).collect();
+    phrase(*operator, key, &values, outcome).unwrap_or_else(|| {
+        let when = if outcome { "when" } else { "when not" };
+        let values: Vec<_> = values.iter().map(|value| format!("{value:?}")).collect();
+        format!("{when} {operator} {} {}", quote_key(key), values.join(", "))
+    })
 }
 
 /// Returns `true` if `text` needs no escaping between quotes.

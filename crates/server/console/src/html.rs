@@ -121,9 +121,13 @@ mod tests {
         ]
     }
 
-    /// Returns the tags, attribute names and parse errors of a page.
+    /// Returns the tags, attribute names and parse errors of a page, except for syntax colors.
     fn structure(html: &str) -> Vec<String> {
         let describe = |token: Token| match token {
+            Token::StartTag(tag) if tag.name.as_slice() == b"span" && tag.attributes.len() == 1 => {
+                None
+            }
+            Token::EndTag(tag) if tag.name.as_slice() == b"span" => None,
             Token::StartTag(tag) => {
                 Some(format!("{:?} {:?}", tag.name, tag.attributes.keys().collect::<Vec<_>>()))
             }

@@ -65,6 +65,24 @@ pub(crate) fn short_name(arn: &str) -> &str {
     arn.rsplit(['/', ':']).next().unwrap_or(arn)
 }
 
+/// Returns the name of any resource. Only in IAM and Organizations is that the last segment: an
+/// object needs its bucket and its whole key.
+pub(crate) fn resource_name(arn: &str) -> &str {
+    match ArnRef::parse(arn) {
+        Some(parsed)
+            if parsed.resource.starts_with("oidc-provider/") && parsed.service == "iam" =>
+        {
+            provider_name(arn)
+        }
+        // An entity can be named `root` and must not be mistaken for the root user.
+        Some(ArnRef { service: "iam" | "organizations", .. }) if !arn.ends_with("/root") => {
+            short_name(arn)
+        }
+        Some(parsed) => parsed.resource,
+        None => arn,
+    }
+}
+
 /// Returns the resource part of an ARN, such as `role/ci/deploy`, or `None` for other text.
 pub(crate) fn resource_part(arn: &str) -> Option<&str> {
     ArnRef::parse(arn).map(|arn| arn.resource)

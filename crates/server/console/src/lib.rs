@@ -36,6 +36,7 @@ mod layout;
 mod managed_policies;
 mod menu;
 mod outcome;
+mod policy_view;
 mod replication;
 mod section;
 

@@ -7,13 +7,14 @@ use futures::future::BoxFuture;
 use tidegate_account_analysis::{Selection, snapshot_account, snapshot_principals};
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
-    AccountState, Collection, EntityKind, OrganizationState, RequiredPermission, TargetResource,
-    organization, record::AccountPlacement,
+    AccountState, Collection, EntityKind, OrganizationState, RegisteredResource,
+    RequiredPermission, TargetResource, organization, record::AccountPlacement,
 };
 use tidegate_policy::{Explanation, Principal, catalog::ServiceDefinitions};
 use tidegate_policy_analysis::snapshot::Account;
 use tidegate_service::{
     AuthorizationRequest, AuthorizationResponse, Caller, ServiceError, View, check_permissions,
+    display_resource_policy,
     inactivity::{AccountActivity, Coverage, LastUse},
 };
 
@@ -319,6 +320,17 @@ impl Snapshot {
             None => snapshot_account(&self.view, &self.account, self.now),
         };
         account.map_err(|error| ConsoleError::invalid(format!("Analysis is unavailable: {error}.")))
+    }
+
+    /// Returns the account's registered resources. Pages must check `tidegate:ListResources`.
+    pub(crate) fn resources(&self) -> impl Iterator<Item = &RegisteredResource> {
+        let all = self.view.directory.registered_resources_from(Some(self.account.id()), "");
+        all.map(|(_, resource)| resource)
+    }
+
+    /// Returns the policy of one of [`Self::resources`]. Pages must check `tidegate:GetResource`.
+    pub(crate) fn resource_policy(&self, resource: &RegisteredResource) -> String {
+        display_resource_policy(&self.view, resource.record())
     }
 
     /// Returns `true` if the user, role or access key with this ID and creation time has no

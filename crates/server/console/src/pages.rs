@@ -1,5 +1,6 @@
 //! The console's pages.
 
+pub(crate) mod attention;
 pub(crate) mod home;
 pub(crate) mod search;
 

@@ -60,6 +60,7 @@ impl ReplicationState {
     pub(crate) fn coverage(&self, has_change: impl Fn(&Member) -> bool) -> String {
         match (self.members.iter().filter(|member| has_change(member)).count(), self.members.len())
         {
+            (1, 1) => "the only node".to_owned(),
             (count, all) if count == all => format!("all {all} nodes"),
             (count, all) => format!("{count} of {all} nodes"),
         }

@@ -10,10 +10,10 @@ use crate::{
     node::{ConsoleError, Node},
     outcome::Outcome,
     pages::{
-        accounts, audit, cluster, compliance, controls, create, deletion, development, editor,
-        entity, home, instance_profiles, list, organization, password_policy, policy, propagation,
-        providers, report, resources, reviews, search, services, simulator, storage, suggestions,
-        who_can,
+        accounts, attention, audit, cluster, compliance, controls, create, deletion, development,
+        editor, entity, home, instance_profiles, list, organization, password_policy, policy,
+        propagation, providers, report, resources, reviews, search, services, simulator, storage,
+        suggestions, who_can,
     },
     submit,
 };
@@ -23,6 +23,7 @@ type PageHandler = for<'a> fn(&'a PageContext<'a>) -> BoxFuture<'a, Result<Page,
 /// Each page's path, menu entry and handler.
 const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/", "/", |v| Box::pin(home::page(v))),
+    ("/attention", "", |v| Box::pin(attention::page(v))),
     ("/search", "", |v| Box::pin(search::page(v))),
     ("/propagation", "/propagation", |v| Box::pin(propagation::page(v))),
     ("/users", "/users", |v| Box::pin(list::page(v, Kind::User))),

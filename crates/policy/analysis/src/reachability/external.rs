@@ -136,7 +136,24 @@ pub fn external_access(
     let resource = proof::Resource { arn: resource, policy, owner, policy_must_allow };
     let mut report = ExternalAccessReport::default();
     list_representatives(account, zone, resource, &mut report);
-    proof::complete(account, zone, resource, &mut report);
+    proof::complete(account, zone, resource, &mut report, &|| true);
+    report
+}
+
+/// Like [`external_access`], but finds only one action for each caller. Once `should_continue`
+/// returns `false`, the rest is reported as unknown.
+pub fn external_callers(
+    account: &Account,
+    zone: &TrustZone,
+    resource: &str,
+    policy: &Arc<CompiledPolicy>,
+    should_continue: &dyn Fn() -> bool,
+) -> ExternalAccessReport {
+    let owner = AccountId::in_arn(resource).unwrap_or(account.id);
+    // Access from another account always needs an allow in the resource's policy.
+    let resource = proof::Resource { arn: resource, policy, owner, policy_must_allow: false };
+    let mut report = ExternalAccessReport::default();
+    proof::complete(account, zone, resource, &mut report, should_continue);
     report
 }
 

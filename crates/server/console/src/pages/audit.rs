@@ -93,7 +93,7 @@ fn request_details(ctx: &PageContext<'_>, event: &Event) -> Html {
     for resource in event.list("/resources") {
         let arn = text(resource, "/ARN");
         section.rows.push(
-            Row::new(format!("Resource: {}", humanize::short_name(arn)), arn)
+            Row::new(format!("Resource: {}", event.resource_label(arn)), arn)
                 .linked_if_open(ctx, page_url_for_arn(arn, account)),
         );
     }

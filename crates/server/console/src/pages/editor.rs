@@ -19,8 +19,10 @@ use self::{impact::Impact, target::Target};
 use crate::{
     code,
     context::PageContext,
+    html::Html,
     layout::{DetailPage, Page},
     node::ConsoleError,
+    policy_view,
     section::Section,
 };
 
@@ -44,6 +46,16 @@ struct Editor<'a> {
     findings: Vec<Finding>,
     impact: Impact,
     can_save: bool,
+}
+
+impl Editor<'_> {
+    fn summary(&self) -> Html {
+        let kind = self.target.kind();
+        if self.ctx.request.form.has("findings_only") || is_too_long(&self.draft, kind) {
+            return Html::default();
+        }
+        policy_view::summary(self.ctx, &self.draft, kind)
+    }
 }
 
 fn level_label(finding: &Finding) -> &'static str {

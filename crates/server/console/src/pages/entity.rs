@@ -1,14 +1,14 @@
 //! The user, group and role pages, and the sections that they share.
 
 use tidegate_model::node_local::last_access_key;
-use tidegate_policy::{catalog, iam_arn};
+use tidegate_policy::{PolicyKind, catalog, iam_arn};
 
 use super::{
     create::usage, credentials, inherited, instance_profiles, listing::Manager, quarantine,
     switch_link, user_security, user_status,
 };
 use crate::{
-    access, audit_log, code,
+    access, audit_log,
     context::PageContext,
     form::{Field, Form, Input},
     html::Html,
@@ -16,6 +16,7 @@ use crate::{
     kind::Kind,
     layout::{DetailPage, Page},
     node::ConsoleError,
+    policy_view,
     request::link,
     section::{Link, Row, Section, next_page_link},
     xml::Xml,
@@ -149,7 +150,7 @@ impl<'a> Entity<'a> {
                 ),
                 (
                     link("/audit", &[("principal", arn), ("show", "all")]),
-                    format!("View activity of {name}"),
+                    "View activity".to_owned(),
                 ),
             ];
             if panel.is_quarantined() || ctx.may("tidegate:Quarantine", arn) {
@@ -306,7 +307,7 @@ impl<'a> Entity<'a> {
     fn trust(&self) -> Html {
         let mut section = Section::new("Trust policy");
         let policy = section.or_note(self.details().document("AssumeRolePolicyDocument"));
-        section.body = code::policy(&policy);
+        section.body = policy_view::document(self.ctx, &policy, PolicyKind::Trust);
         let edit = Link::new(
             "Edit trust policy",
             link("/edit", &[("kind", "trust"), ("name", self.name())]),

@@ -1,9 +1,9 @@
-//! The home page: common tasks, the user's identity and credentials, and recent changes.
+//! The home page: findings, common tasks, the user's identity and credentials, and recent changes.
 
 use askama::Template;
 use tidegate_policy::PrincipalKind;
 
-use super::{credentials, user_security};
+use super::{attention, credentials, user_security};
 use crate::{
     access, audit_log,
     command::Command,
@@ -53,7 +53,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     );
     identity.body = Html::render(&Command::new("aws sts get-caller-identity"));
     let tasks: Vec<_> = TASKS.into_iter().filter(|task| access::can_open(ctx, task.0)).collect();
-    let mut sections = Vec::new();
+    let mut sections = vec![attention::section(ctx).await];
     if !tasks.is_empty() {
         sections.push(Html::render(&CommonTasks { tasks }));
     }

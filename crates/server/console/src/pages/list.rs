@@ -60,6 +60,8 @@ struct Cell {
     column: &'static str,
     text: String,
     is_warning: bool,
+    /// CSS class that lets the cell wrap. Without one, it stays on one line.
+    class: &'static str,
 }
 
 struct TableRow<'a> {
@@ -105,9 +107,13 @@ fn cells(
 ) -> Vec<Cell> {
     let (account, name) = (&snapshot.account, entry.name);
     let arn = entry.arn(ctx, kind);
-    let cell = |column, text| Cell { column, text, is_warning: false };
-    let guarded = |column, action, text| {
-        cell(column, if ctx.is_allowed(action, &arn) { text } else { format!("requires {action}") })
+    let cell = |column, text| Cell { column, text, is_warning: false, class: "" };
+    let guarded = |column, class, action, text| {
+        if ctx.is_allowed(action, &arn) {
+            Cell { class, ..cell(column, text) }
+        } else {
+            Cell { class: "words", ..cell(column, format!("requires {action}")) }
+        }
     };
     let last_used = |time: Option<UnixMillis>, is_unknown: bool| {
         if time.is_none() && is_unknown { LastUse::UNKNOWN.to_owned() } else { ctx.ago(time) }
@@ -116,7 +122,7 @@ fn cells(
         Kind::User => {
             let groups = account.groups_of(name).filter_map(|group| account.group(group));
             let names: Vec<_> = groups.map(|group| &group.value.name).collect();
-            guarded("Groups", "iam:ListGroupsForUser", humanize::join_names(&names))
+            guarded("Groups", "text", "iam:ListGroupsForUser", humanize::join_names(&names))
         }
         Kind::Group => {
             let names: Vec<_> = account
@@ -125,13 +131,19 @@ fn cells(
                 .collect();
             guarded(
                 "Attached policies",
+                "text",
                 "iam:ListAttachedGroupPolicies",
                 humanize::join_names(&names),
             )
         }
         Kind::Role => {
             let is_unknown = snapshot.is_use_unknown(entry.id, entry.created.map_or(0, |t| t.0));
-            guarded("Last used", "iam:GetRole", last_used(snapshot.last_used(entry.id), is_unknown))
+            guarded(
+                "Last used",
+                "",
+                "iam:GetRole",
+                last_used(snapshot.last_used(entry.id), is_unknown),
+            )
         }
         Kind::Policy => {
             cell("Attached to", humanize::count(account.policy_usage(&arn).0, "identity"))
@@ -154,7 +166,8 @@ fn cells(
             cell("Key last used", if_key(last_used(user.key_used, is_unknown))),
         ]);
     }
-    cells.extend([cell("Path", entry.path.to_owned()), cell("Created", ctx.ago(entry.created))]);
+    let path = Cell { class: "text", ..cell("Path", entry.path.to_owned()) };
+    cells.extend([path, cell("Created", ctx.ago(entry.created))]);
     cells
 }
 
@@ -168,7 +181,7 @@ fn status_cell(status: &UserStatus, now: UnixMillis) -> Cell {
     if status.is_service {
         text.push_str(" (service user)");
     }
-    Cell { column: "Status", text, is_warning: !status.is_active(now.0) }
+    Cell { column: "Status", text, is_warning: !status.is_active(now.0), class: "words" }
 }
 
 /// Returns the page's entries followed by the next one, if any, and the number of matches on all

@@ -6,7 +6,10 @@ mod tree;
 use askama::Template;
 use tidegate_model::OrganizationState;
 
-use self::{policies::AccountPolicies, tree::TreePage};
+use self::{
+    policies::{AccountPolicies, Document},
+    tree::TreePage,
+};
 use crate::{
     command::Command,
     context::PageContext,
@@ -28,6 +31,8 @@ struct OrganizationPage<'a> {
     tree: TreePage,
     /// `None` unless the query names a member.
     selected: Option<AccountPolicies>,
+    /// The policy that the query names.
+    document: Option<Result<Document, ConsoleError>>,
 }
 
 impl OrganizationPage<'_> {
@@ -62,7 +67,11 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let Some(snapshot) = ctx.node.organization(OrganizationRead::Tree).await? else {
         return Ok(without_organization());
     };
-    let selected = policies::of_selected_account(ctx, &snapshot).await;
+    let selected = policies::of_selected_account(ctx, &snapshot);
+    let document = match ctx.query("policy") {
+        "" => None,
+        policy => Some(policies::document(ctx, &snapshot, policy).await),
+    };
     let organization = &snapshot.state;
     let lead = format!(
         "{} has {}, and is managed by account {}.",
@@ -72,7 +81,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     );
     let (text, from) = (ctx.query("q").to_owned(), ctx.query("from").to_owned());
     let tree = ctx.compute(move || TreePage::new(&snapshot, &text, &from)).await?;
-    Ok(Page::new(TITLE, &OrganizationPage { ctx, lead, tree, selected }))
+    Ok(Page::new(TITLE, &OrganizationPage { ctx, lead, tree, selected, document }))
 }
 
 fn without_organization() -> Page {

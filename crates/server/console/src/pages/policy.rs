@@ -1,6 +1,7 @@
 //! The managed policy page and the side-by-side version comparison.
 
 use askama::Template;
+use tidegate_policy::PolicyKind;
 
 use super::entity::Entity;
 use crate::{
@@ -12,6 +13,7 @@ use crate::{
     kind::Kind,
     layout::Page,
     node::ConsoleError,
+    policy_view,
     request::link,
     section::{Link, Row, Section, next_page_link},
 };
@@ -32,7 +34,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let (arn, default_version) = (policy.arn(), policy.details().get("DefaultVersionId"));
     let mut text = Section::new("Policy document");
     let policy_text = text.or_note(document(ctx, arn, default_version).await);
-    text.body = code::policy(&policy_text);
+    text.body = policy_view::document(ctx, &policy_text, PolicyKind::Identity);
     if !policy.is_aws_managed() {
         let edit = Link::new("Edit policy", link("/edit", &[("kind", "policy"), ("name", arn)]));
         text.actions.push(edit.requiring(ctx, "iam:CreatePolicyVersion", Some(arn)).into_html());
@@ -116,9 +118,10 @@ pub(crate) async fn versions(ctx: &PageContext<'_>) -> Result<Page, ConsoleError
         None => "These versions are too long to highlight their differences.".to_owned(),
     };
     let [removed, added] = diff.unwrap_or_default();
-    let sides = [
-        (left, code::listing(&before, |line| removed.contains(&line))),
-        (right, code::listing(&after, |line| added.contains(&line))),
-    ];
+    let side = |text: &str, marked: &[usize]| -> Html {
+        let listing = code::listing(text, |line| marked.contains(&line));
+        [listing, policy_view::summary(ctx, text, PolicyKind::Identity)].into_iter().collect()
+    };
+    let sides = [(left, side(&before, &removed)), (right, side(&after, &added))];
     Ok(Page::new("Versions", &VersionsPage { arn, lead, sides }))
 }

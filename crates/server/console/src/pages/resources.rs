@@ -1,7 +1,7 @@
 //! The resources behind gateways: a list, and one resource's owner, policy and public status.
 
 use tidegate_base::ArnRef;
-use tidegate_policy::PrincipalKind;
+use tidegate_policy::{PolicyKind, PrincipalKind};
 use tidegate_proto::resource::v1::{
     GetResourceRequest, GetResourceResponse, ListResourcesRequest, ListResourcesResponse,
     PublicAccessBlock, Resource,
@@ -10,13 +10,14 @@ use tidegate_service::ANONYMOUS;
 
 use super::storage;
 use crate::{
-    access, code,
+    access,
     command::Command,
     context::{PageContext, decode_error},
     html::Html,
     humanize::from_proto_timestamp,
     layout::{DetailPage, Page},
     node::ConsoleError,
+    policy_view,
     request::link,
     section::{Row, Section, next_page_link},
 };
@@ -122,7 +123,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     if resource.policy.is_empty() {
         policy.notes.push("No policy. Other accounts and anonymous clients have no access.".into());
     } else {
-        policy.body = code::policy(&resource.policy);
+        policy.body = policy_view::document(ctx, &resource.policy, PolicyKind::Resource);
     }
     let mut sections = vec![summary(ctx, &resource), policy.into_html()];
     let mut links = Vec::new();

@@ -21,6 +21,7 @@ use crate::{
     kind::{Kind, page_url_for_arn},
     layout::Page,
     node::{ConsoleError, ExplainedDecision, Member},
+    policy_view,
     replication::region_of,
     xml::Xml,
 };
@@ -426,7 +427,7 @@ async fn statement_view(
         };
     let source = statement.policy.source();
     let page = readable_policy_url(ctx, source).await;
-    let text = page.as_ref().and_then(|_| highlight_statement(statement)).unwrap_or_default();
+    let text = page.as_ref().and_then(|_| highlight_statement(ctx, statement)).unwrap_or_default();
     let policy = source.arn().map_or_else(|| source.to_string(), str::to_owned);
     Some(StatementView { title, policy, page: page.unwrap_or_default(), text })
 }
@@ -457,12 +458,13 @@ async fn readable_policy_url(ctx: &PageContext<'_>, source: &PolicySource) -> Op
 
 /// Renders a policy with one statement highlighted. The policy is parsed again because indenting
 /// changes line numbers.
-fn highlight_statement(statement: &StatementRef) -> Option<Html> {
+fn highlight_statement(ctx: &PageContext<'_>, statement: &StatementRef) -> Option<Html> {
     let text = code::indent_if_minified(statement.policy.text());
     let document = PolicyDocument::parse(&text, statement.policy.document()?.kind()).ok()?;
     let policy = Arc::new(CompiledPolicy::compile(statement.policy.source().clone(), &document));
     let ((first, _), (last, _)) = StatementRef { policy, index: statement.index }.position();
-    Some(code::listing(&text, |line| (first..=last).contains(&line)))
+    let listing = code::listing(&text, |line| (first..=last).contains(&line));
+    Some([listing, policy_view::summary(ctx, &text, document.kind())].into_iter().collect())
 }
 
 fn suggested_fix(change: &Change) -> SuggestedFix {

@@ -39,6 +39,7 @@ pub(super) fn complete(
     zone: &TrustZone,
     resource: Resource<'_>,
     report: &mut ExternalAccessReport,
+    should_continue: &dyn Fn() -> bool,
 ) {
     let set = foreign_set(Some(resource.policy), account, resource.owner, resource.arn);
     let documents = DocumentCache::new(&[&set]);
@@ -68,7 +69,7 @@ pub(super) fn complete(
     };
     let not_public = [internal.clone(), restricting_conditions(&documents.all())].concat();
     let public = Query { excluded: &not_public, ..query };
-    let budget = Budget::new(&|| true);
+    let budget = Budget::new(should_continue);
     for finding in &mut report.findings {
         let action = [literal_glob(finding.witness.action.lower())];
         let path = [literal_glob(&finding.witness.resource)];
@@ -84,6 +85,9 @@ pub(super) fn complete(
             kind if kind == PrincipalKind::Service || is_exempt(class) => Exposure::Any,
             _ => Exposure::Account,
         };
+        if !should_continue() {
+            return report.add_unknown(resource.arn, Exposure::Public, SearchLimit::Budget);
+        }
         let is_listed = |f: &ExternalAccess| f.exposure() <= exposure && f.caller.covers(class);
         if report.findings.iter().any(is_listed) {
             continue;

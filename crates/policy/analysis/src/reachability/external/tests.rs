@@ -24,7 +24,16 @@ fn analyze(resource: &str, statement: &str) -> ExternalAccessReport {
         organization: Some("o-own".to_owned()),
         networks: ["vpc-own".to_owned()].into(),
     };
-    external_access(&account, &zone, resource, &policy, false)
+    let report = external_access(&account, &zone, resource, &policy, false);
+    let [callers, stopped] =
+        [true, false].map(|more| external_callers(&account, &zone, resource, &policy, &|| more));
+    for exposure in [Exposure::Public, Exposure::Account, Exposure::Any] {
+        assert_eq!(callers.outcome(exposure), report.outcome(exposure), "{statement}");
+        if report.outcome(exposure) != Outcome::Proved {
+            assert_eq!(stopped.outcome(exposure), Outcome::Unknown, "{statement}");
+        }
+    }
+    report
 }
 
 fn summarize(resource: &str, statement: &str) -> Vec<String> {

@@ -78,13 +78,21 @@ impl<'a> Filter<'a> {
     }
 
     pub(super) fn command(&self) -> Command {
-        let mut command = Command::new("aws cloudtrail lookup-events");
-        for (index, (key, value)) in self.attributes.iter().enumerate() {
-            let option = if index == 0 { "--lookup-attributes " } else { "" };
-            command = command.value(option, &format!("AttributeKey={key},AttributeValue={value}"));
+        // `aws cloudtrail lookup-events` would find only the events of one region.
+        let mut command = Command::new("tidegate audit search");
+        for (key, value) in &self.attributes {
+            command = match *key {
+                "Principal" => command.value("--principal ", value),
+                "EventName" => command.value("--event ", value),
+                "ResourceName" => command.value("--resource ", value),
+                "SourceIPAddress" => command.value("--source ", value),
+                "ErrorCode" => command.value("--error ", value),
+                "ReadOnly" => command.literal("--changes"),
+                _ => command.literal("--decisions"),
+            };
         }
         let text = |time: Option<UnixMillis>| time.map(|time| time.to_string()).unwrap_or_default();
-        command.value("--start-time ", &text(self.start)).value("--end-time ", &text(self.end))
+        command.value("--since ", &text(self.start)).value("--until ", &text(self.end))
     }
 
     /// Returns the page of events that starts at `token`.

@@ -2,7 +2,7 @@
 
 use askama::Template;
 
-use crate::{context::PageContext, html::Html, section::Section};
+use crate::{code, context::PageContext, html::Html, section::Section};
 
 /// Maximum number of values in a [`list`].
 const LIST_MAX: usize = 8;
@@ -169,14 +169,20 @@ struct Snippet<'a> {
     label: &'a str,
     text: &'a str,
     is_secret: bool,
+    is_json: bool,
 }
 
 /// Renders text with a button that copies it.
 pub(crate) fn snippet(label: &str, text: &str) -> Html {
-    Html::render(&Snippet { label, text, is_secret: false })
+    Html::render(&Snippet { label, text, is_secret: false, is_json: false })
+}
+
+/// Like [`snippet`], with syntax colors.
+pub(crate) fn json_snippet(label: &str, text: &str) -> Html {
+    Html::render(&Snippet { label, text, is_secret: false, is_json: true })
 }
 
 /// Like [`snippet`], for text that the browser must not store.
 pub(crate) fn secret_snippet(label: &str, text: &str) -> Html {
-    Html::render(&Snippet { label, text, is_secret: true })
+    Html::render(&Snippet { label, text, is_secret: true, is_json: false })
 }

@@ -5,7 +5,7 @@ use tidegate_policy::{LintLevel, PolicyKind, catalog::Catalog};
 use tidegate_policy_analysis::lint_text_with;
 
 use super::{
-    controls::{self, Control, FormPage, Input, section, section_requiring, snippet},
+    controls::{self, Control, FormPage, Input, json_snippet, section, section_requiring},
     permissions,
     steps::{self, Step},
     trust::{DEFAULT_AUDIENCE, GITHUB_HOST, INSTANCE_SERVICE, Scope, Trust},
@@ -19,6 +19,7 @@ use crate::{
     layout::{DetailPage, Page},
     node::ConsoleError,
     outcome::Outcome,
+    policy_view,
     request::link,
     section::{Link, Row, Section},
     xml::Xml,
@@ -333,7 +334,8 @@ pub(crate) async fn preview(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErr
     let plan = Plan::new(ctx, selected(ctx)?).await?;
     let mut policy = Section::new("Trust policy");
     policy.rows = findings(ctx, &plan.policy).await?;
-    policy.body = snippet("trust.json", &plan.policy);
+    let summary = policy_view::summary(ctx, &plan.policy, PolicyKind::Trust);
+    policy.body = [summary, json_snippet("trust.json", &plan.policy)].into_iter().collect();
     let all = || [&plan.creation].into_iter().chain(&plan.rest);
     let mut changes = Section::new("Changes");
     changes.rows = all().map(|step| Row::new(&*step.description, step.detail())).collect();

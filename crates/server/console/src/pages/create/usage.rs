@@ -4,7 +4,7 @@ use serde_json::Value;
 use tidegate_policy::iam_arn;
 
 use super::{
-    controls::snippet,
+    controls::{json_snippet, snippet},
     trust::{DEFAULT_AUDIENCE, GITHUB_HOST, INSTANCE_SERVICE},
 };
 use crate::{
@@ -101,7 +101,7 @@ pub(crate) fn caller_policy(label: &str, arn: &str) -> Html {
         Value::from(resource)
     );
     let policy = code::indent_json(&format!(r#"{{"Version":"2012-10-17","Statement":[{allow}]}}"#));
-    snippet(label, &policy)
+    json_snippet(label, &policy)
 }
 
 fn accounts(ctx: &PageContext<'_>, arn: &str, statement: &Value) -> Section {

@@ -2,23 +2,20 @@
 
 use tidegate_base::AccountId;
 use tidegate_model::organization::{ControlPolicy, ControlPolicyType, Target};
+use tidegate_policy::PolicyKind;
 
-use super::tree::Entry;
+use super::tree::{Entry, LIST_POLICIES};
 use crate::{
-    code,
     context::PageContext,
     html::Html,
     node::{ConsoleError, OrganizationRead, OrganizationSnapshot},
+    policy_view,
 };
-
-const LIST_ACTION: &str = "organizations:ListPoliciesForTarget";
 
 pub(super) struct AccountPolicies {
     pub(super) account: Entry,
     /// Empty for the management account, which no policy limits.
     pub(super) types: Vec<PoliciesOfType>,
-    /// The policy that the query names.
-    pub(super) document: Option<Result<Document, ConsoleError>>,
 }
 
 pub(super) struct PoliciesOfType {
@@ -35,7 +32,7 @@ pub(super) struct Document {
 }
 
 /// Returns the policies of the member that the query names, if there is one.
-pub(super) async fn of_selected_account(
+pub(super) fn of_selected_account(
     ctx: &PageContext<'_>,
     snapshot: &OrganizationSnapshot,
 ) -> Option<AccountPolicies> {
@@ -46,11 +43,7 @@ pub(super) async fn of_selected_account(
     } else {
         ControlPolicyType::ALL.map(|policy_type| of_type(snapshot, id, policy_type)).into()
     };
-    let document = match ctx.query("policy") {
-        "" => None,
-        policy => Some(document(ctx, snapshot, policy).await),
-    };
-    Some(AccountPolicies { account, types, document })
+    Some(AccountPolicies { account, types })
 }
 
 fn of_type(
@@ -70,9 +63,9 @@ fn of_type(
         ),
     };
     let levels = snapshot.state.policies_in_effect(account, policy_type);
-    let may_list = |id: String| snapshot.is_allowed(LIST_ACTION, &id, Some(policy_type));
+    let may_list = |id: String| snapshot.is_allowed(LIST_POLICIES, &id, Some(policy_type));
     if !levels.iter().all(|level| may_list(level.target.id())) {
-        let note = ConsoleError::missing_permission(LIST_ACTION).message;
+        let note = ConsoleError::missing_permission(LIST_POLICIES).message;
         return PoliciesOfType { title, note, levels: Vec::new() };
     }
     let note = if levels.is_empty() { "This policy type is not enabled." } else { rule };
@@ -83,7 +76,7 @@ fn of_type(
     PoliciesOfType { title, note: note.to_owned(), levels: levels.collect() }
 }
 
-async fn document(
+pub(super) async fn document(
     ctx: &PageContext<'_>,
     snapshot: &OrganizationSnapshot,
     id: &str,
@@ -91,6 +84,10 @@ async fn document(
     let authorized = ctx.node.organization(OrganizationRead::Policy(id.to_owned())).await?;
     let missing = || ConsoleError::new("NoSuchEntity", "The policy was not found.");
     let policy = authorized.and(snapshot.state.policy(id)).ok_or_else(missing)?.clone();
-    let listing = code::policy(&policy.document);
+    let kind = match policy.policy_type() {
+        ControlPolicyType::ServiceControl => PolicyKind::ServiceControl,
+        ControlPolicyType::ResourceControl => PolicyKind::ResourceControl,
+    };
+    let listing = policy_view::document(ctx, &policy.document, kind);
     Ok(Document { policy, listing })
 }

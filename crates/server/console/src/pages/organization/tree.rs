@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_model::organization::Target;
+use tidegate_model::organization::{ControlPolicyType, Target};
 
 use crate::node::OrganizationSnapshot;
 
 /// Entries per page, not counting the ancestors that are shown for context.
 const ENTRIES_MAX: usize = 50;
 const LIST_UNITS: &str = "organizations:ListOrganizationalUnitsForParent";
+pub(super) const LIST_POLICIES: &str = "organizations:ListPoliciesForTarget";
 
 /// The root, a unit or an account.
 pub(super) struct Entry {
@@ -19,6 +20,52 @@ pub(super) struct Entry {
     is_hidden: bool,
     /// An account's role or state, if it is not an ordinary member.
     pub(super) note: &'static str,
+    /// Set only for the entries of a [`TreePage`].
+    pub(super) attached: Vec<Attached>,
+}
+
+/// The policies of one type that are attached directly to an entry.
+pub(super) struct Attached {
+    pub(super) label: &'static str,
+    /// The ID and name of each policy, except for the default one that allows everything.
+    pub(super) policies: Vec<(String, String)>,
+    pub(super) note: &'static str,
+}
+
+impl Attached {
+    const NOT_PERMITTED: &'static str = "not shown";
+
+    /// Returns `None` if the type is disabled, or if only its default policy is attached.
+    fn new(
+        snapshot: &OrganizationSnapshot,
+        id: &str,
+        policy_type: ControlPolicyType,
+    ) -> Option<Self> {
+        if !snapshot.state.record().is_enabled(policy_type) {
+            return None;
+        }
+        let target = snapshot.state.target(id)?;
+        let label = match policy_type {
+            ControlPolicyType::ServiceControl => "SCPs",
+            ControlPolicyType::ResourceControl => "RCPs",
+        };
+        if !snapshot.is_allowed(LIST_POLICIES, id, Some(policy_type)) {
+            return Some(Self { label, policies: Vec::new(), note: Self::NOT_PERMITTED });
+        }
+        let all = snapshot.state.attached_policies(target, policy_type);
+        let custom = all.iter().filter(|policy| policy.id != policy_type.full_access_id());
+        let policies: Vec<_> = custom.map(|p| (p.id.clone(), p.name.clone())).collect();
+        let note = match target {
+            _ if all.is_empty() => "unknown at this node",
+            _ if policies.is_empty() => return None,
+            Target::Account(member) if member.account == member.management_account => {
+                "no effect on this account"
+            }
+            _ if policies.len() == all.len() => "the default policy is detached",
+            _ => "",
+        };
+        Some(Self { label, policies, note })
+    }
 }
 
 impl Entry {
@@ -42,7 +89,14 @@ impl Entry {
             }
         };
         let is_account = matches!(target, Target::Account(_));
-        Self { id: target.id(), name: name.to_owned(), is_account, is_hidden, note }
+        Self {
+            id: target.id(),
+            name: name.to_owned(),
+            is_account,
+            is_hidden,
+            note,
+            attached: Vec::new(),
+        }
     }
 }
 
@@ -85,7 +139,17 @@ impl TreePage {
                 found += 1;
             }
         }
+        for (_, entry) in &mut page.entries {
+            let types = ControlPolicyType::ALL.into_iter();
+            entry.attached = types.filter_map(|t| Attached::new(snapshot, &entry.id, t)).collect();
+        }
         page
+    }
+
+    /// Returns `true` if the user may not list the policies of some entry on the page.
+    pub(super) fn has_hidden_policies(&self) -> bool {
+        let mut attached = self.entries.iter().flat_map(|(_, entry)| &entry.attached);
+        attached.any(|of_type| of_type.note == Attached::NOT_PERMITTED)
     }
 }
 
