@@ -29,6 +29,7 @@ mod service;
 pub mod settings;
 mod stream;
 pub mod upstream;
+mod verb_names;
 mod verbs;
 mod voter_change;
 
@@ -36,6 +37,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::{ArgMatches, Subcommand};
 use futures::future::LocalBoxFuture;
+use serde_json::{Value, json};
 
 use self::report::UsageError;
 use crate::BoxError;
@@ -133,6 +135,11 @@ impl GlobalOptions {
             return Err(UsageError("this command does not support --dry-run".to_owned()));
         }
         Ok(())
+    }
+
+    /// Adds `"dry_run": true` to the JSON result of a dry run.
+    pub fn mark_dry_run(&self, result: Value) -> Value {
+        if self.dry_run { output::merge(result, json!({ "dry_run": true })) } else { result }
     }
 
     /// Returns an option that is set, that only some commands implement, and that is not in

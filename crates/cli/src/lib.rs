@@ -16,6 +16,7 @@ pub mod http;
 mod init;
 mod login;
 pub mod metadata;
+pub mod names;
 pub mod ports;
 pub mod profile;
 pub mod redact;

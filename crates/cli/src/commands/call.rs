@@ -7,6 +7,7 @@ use prost::Message;
 use prost_reflect::{
     DynamicMessage, Kind as FieldKind, MessageDescriptor, MethodDescriptor, ReflectMessage, Value,
 };
+use tidegate_base::text::escape;
 use tidegate_client::Client;
 use tidegate_proto::{
     common::v1::{AtLeastAsFresh, Consistency, consistency::Mode},
@@ -19,12 +20,12 @@ use super::{
     connect, credentials, human, new_user,
     output::{self, message_to_json, notice, print_structured, string_field},
     promotion,
-    report::{UsageError, exit_code, usage_error},
-    rpc,
+    report::{UsageError, exit_code, usage_error, with_name_hint},
+    rpc, verb_names,
     verbs::{ArgKind, Verb},
     voter_change::VoterChange,
 };
-use crate::files::read_input;
+use crate::{files::read_input, names::Resolver};
 
 const PAGE_SIZE: u32 = 1_000;
 const NO_SUCH_FIELD: &str = "field not found in the protobuf descriptors";
@@ -162,7 +163,7 @@ fn parse_tags<'a>(
     Ok(Value::List(tags))
 }
 
-/// Builds the request from the command-line arguments.
+/// Builds the request from the command-line arguments, except for the names in [`verb_names`].
 fn build_request(
     verb: &Verb,
     descriptor: &MessageDescriptor,
@@ -170,7 +171,7 @@ fn build_request(
     globals: &GlobalOptions,
 ) -> Result<DynamicMessage, BoxError> {
     let mut message = DynamicMessage::new(descriptor.clone());
-    for field in verb.fields {
+    for field in verb.fields.iter().filter(|field| verb.name_use(field).is_none()) {
         match field.kind {
             ArgKind::Flag | ArgKind::RequiredFlag => {
                 if matches.get_flag(field.name) {
@@ -275,7 +276,7 @@ pub(super) fn truncate_list<T>(items: &mut Vec<T>, has_next_page: bool, max_item
     items.truncate(max_items);
 }
 
-/// Executes a command on one node and returns the response without printing it.
+/// Executes a command that has no names on one node, and returns the response without printing it.
 pub(crate) async fn execute(
     client: &Client,
     verb: &Verb,
@@ -284,11 +285,45 @@ pub(crate) async fn execute(
 ) -> Result<DynamicMessage, BoxError> {
     let method = rpc::method(verb.method)?;
     let request = build_request(verb, &method.input(), matches, globals)?;
+    send(client, verb, &method, request, globals).await
+}
+
+async fn send(
+    client: &Client,
+    verb: &Verb,
+    method: &MethodDescriptor,
+    request: DynamicMessage,
+    globals: &GlobalOptions,
+) -> Result<DynamicMessage, BoxError> {
     if verb.list.0.is_empty() {
-        rpc::send_dynamic(client, &method, &request).await
+        rpc::send_dynamic(client, method, &request).await
     } else {
-        fetch_pages(client, &method, request, verb.list.0, globals.max_items).await
+        fetch_pages(client, method, request, verb.list.0, globals.max_items).await
     }
+}
+
+/// Prints the response to a dry run. `names` are the resolved names in the request.
+fn print_dry_run(
+    verb: &Verb,
+    names: &[(&str, String)],
+    response: &DynamicMessage,
+    globals: &GlobalOptions,
+) -> Result<(), BoxError> {
+    let json = globals.mark_dry_run(message_to_json(response)?);
+    if !print_structured(globals.output, &json)? {
+        human::print_fields(response)?;
+        let sent = names.iter().filter(|(path, _)| !matches!(*path, "" | "path"));
+        let words = [verb.noun, verb.name].into_iter().chain(sent.map(|(_, name)| name.as_str()));
+        let command = words.collect::<Vec<_>>().join(" ");
+        output::print(&format!(
+            "dry run, nothing changed: `{}` would succeed\n",
+            escape(&command)
+        ))?;
+    }
+    if globals.save_profile.is_some() || names.iter().any(|(path, _)| path.is_empty()) {
+        notice!("note: a dry run does not try --attach or --save-profile");
+    }
+    Ok(())
 }
 
 /// Returns a command's request without sending it.
@@ -310,13 +345,31 @@ pub(crate) async fn run(
     if let Some(path) = &globals.save_profile {
         credentials::check_can_save(verb, path)?;
     }
-    let mut response = execute(client, verb, matches, globals).await?;
+    let method = rpc::method(verb.method)?;
+    let mut request = build_request(verb, &method.input(), matches, globals)?;
+    let mut resolver = match method.input().get_field_by_name("request_id") {
+        Some(_) => Resolver::for_write(client),
+        None => Resolver::new(client, globals.consistency.0.clone()),
+    };
+    let names = Box::pin(verb_names::resolve(&mut resolver, verb, matches)).await?;
+    let mut attach = None;
+    for (path, value) in &names {
+        match *path {
+            "" => attach = Some(value.as_str()),
+            path => set_field(&mut request, path, path, value)?,
+        }
+    }
+    let result = send(client, verb, &method, request, globals).await;
+    let mut response = with_name_hint(result, &resolver).await?;
+    if globals.dry_run {
+        print_dry_run(verb, &names, &response, globals)?;
+        return Ok(ExitCode::SUCCESS);
+    }
     if let Some(path) = &globals.save_profile {
         credentials::save(&mut response, &globals.profile, path)?;
     }
     if verb.method == new_user::METHOD
-        && !globals.dry_run
-        && let Some(token) = new_user::finish(client, &response, matches, globals).await?
+        && let Some(token) = new_user::finish(client, &response, attach, globals).await?
     {
         set_field(&mut response, "metadata.token", "token", &token)?;
     }

@@ -30,9 +30,10 @@ use super::{
         print_structured_item, proto_to_json, to_dynamic,
     },
     plan, quarantine,
-    report::{UsageError, at_agent, decision_exit_code, exit_code, usage_error},
+    report::{UsageError, at_agent, decision_exit_code, exit_code, usage_error, with_name_hint},
     rpc,
 };
+use crate::names::{Kind, Name, Resolver};
 
 /// Top-level client commands.
 #[derive(Debug, Subcommand)]
@@ -127,9 +128,9 @@ pub struct AuthorizeArgs {
     /// Resource ARN
     #[arg(default_value = "*")]
     resource: String,
-    /// Principal ARN [default: the caller]
-    #[arg(long, default_value = "")]
-    principal: String,
+    /// Name or ARN of a user or role [default: the caller]
+    #[arg(long)]
+    principal: Option<Name>,
     /// ID of an application's user, as a session of the role in --principal
     #[arg(long, value_name = "ID", requires = "principal")]
     subject: Option<String>,
@@ -206,14 +207,20 @@ async fn execute(command: ClientCommand, globals: &GlobalOptions) -> Result<Exit
         command.authorize_args().is_some() || matches!(command, ClientCommand::CanI(_));
     globals.allow_only(if is_authorization { READ_OPTIONS } else { &[] })?;
     let client = &connect(&command, globals).await?;
-    match command {
+    let mut resolver = Resolver::new(client, globals.consistency.0.clone());
+    let principal = match command.authorize_args().and_then(|args| args.principal.as_ref()) {
+        Some(name) => Box::pin(resolver.arn(name, Kind::PRINCIPALS)).await?,
+        None => String::new(),
+    };
+    let request = |args: AuthorizeArgs| build_request(args, principal);
+    let result = match command {
         ClientCommand::Status => status(client, globals.output).await,
         ClientCommand::Whoami => whoami(client, globals.output).await,
-        ClientCommand::Authorize(args) => authorize(client, args, globals).await,
-        ClientCommand::CanI(args) => authorize(client, args.into(), globals).await,
-        ClientCommand::Explain(args) => explain(client, args, globals).await,
+        ClientCommand::Authorize(args) => authorize(client, request(args)?, globals).await,
+        ClientCommand::CanI(args) => authorize(client, request(args.into())?, globals).await,
+        ClientCommand::Explain(args) => explain(client, request(args)?, globals).await,
         ClientCommand::Plan { args, absent_keys } => {
-            plan::run(client, build_request(args)?, absent_keys, globals).await
+            plan::run(client, request(args)?, absent_keys, globals).await
         }
         ClientCommand::Wait { token, scope } => {
             let result = follow_propagation(client, &token, &scope, globals).await?;
@@ -235,7 +242,8 @@ async fn execute(command: ClientCommand, globals: &GlobalOptions) -> Result<Exit
             list_followers(client, account, globals.output).await
         }
         ClientCommand::Quarantine(command) => quarantine::run(command, globals).await,
-    }
+    };
+    with_name_hint(result, &resolver).await
 }
 
 /// Connects to the agent that the command names, which needs no profile, or else to the nodes.
@@ -247,6 +255,9 @@ async fn connect(command: &ClientCommand, globals: &GlobalOptions) -> Result<Cli
             let message = "--at selects a node, but --agent or TIDEGATE_AGENT selects an agent; \
                            remove one of them";
             return Err(usage_error(message));
+        }
+        if let Some(name) = args.principal.as_ref().filter(|name| name.short().is_some()) {
+            return Err(usage_error(format!("an agent cannot look up `{name}`: pass its ARN")));
         }
         let client = Client::connect_agent(agent, args.agent_token_file.as_deref()).await?;
         return Ok(client.with_retries(globals.retries()));
@@ -323,7 +334,7 @@ fn build_subject(args: &AuthorizeArgs) -> Result<Option<ExternalSubject>, UsageE
     Ok(Some(subject))
 }
 
-fn build_request(args: AuthorizeArgs) -> Result<AuthorizationRequest, BoxError> {
+fn build_request(args: AuthorizeArgs, principal: String) -> Result<AuthorizationRequest, BoxError> {
     let mut context: Vec<ContextEntry> = Vec::new();
     for pair in &args.context {
         let (key, value) = split_pair("context entry", pair)?;
@@ -344,7 +355,7 @@ fn build_request(args: AuthorizeArgs) -> Result<AuthorizationRequest, BoxError> 
         web_identity_token: read_optional(args.web_identity_token_file.as_deref())?,
         resource_policy: read_optional(args.resource_policy.as_deref())?,
         resource_owner: args.resource_owner.unwrap_or_default(),
-        principal: args.principal,
+        principal,
         action: args.action,
         resource: args.resource,
         context,
@@ -353,13 +364,11 @@ fn build_request(args: AuthorizeArgs) -> Result<AuthorizationRequest, BoxError> 
 
 async fn authorize(
     client: &Client,
-    args: AuthorizeArgs,
+    request: AuthorizationRequest,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let message = AuthorizeRequest {
-        request: Some(build_request(args)?),
-        consistency: globals.consistency.0.clone(),
-    };
+    let message =
+        AuthorizeRequest { request: Some(request), consistency: globals.consistency.0.clone() };
     let (response, json) = rpc::send(client, message).await?;
     let decision = response.decision.as_ref().ok_or("the response has no decision")?;
     let allowed = decision.effect() == Effect::Allow;
@@ -387,13 +396,11 @@ async fn authorize(
 
 async fn explain(
     client: &Client,
-    args: AuthorizeArgs,
+    request: AuthorizationRequest,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let message = ExplainRequest {
-        request: Some(build_request(args)?),
-        consistency: globals.consistency.0.clone(),
-    };
+    let message =
+        ExplainRequest { request: Some(request), consistency: globals.consistency.0.clone() };
     let (response, json) = rpc::send(client, message).await?;
     print_result(globals.output, &json, || response.text.clone())?;
     let decision = response.decision.ok_or("the response has no decision")?;

@@ -1,6 +1,5 @@
 //! The steps that `tidegate user create` can take once the user exists.
 
-use clap::ArgMatches;
 use prost_reflect::DynamicMessage;
 use tidegate_client::Client;
 use tidegate_proto::iam::v1::{AttachUserPolicyRequest, CreateAccessKeyRequest};
@@ -16,14 +15,14 @@ pub(super) const METHOD: &str = "tidegate.iam.v1.IamService/CreateUser";
 pub(super) async fn finish(
     client: &Client,
     created: &DynamicMessage,
-    matches: &ArgMatches,
+    attach: Option<&str>,
     globals: &GlobalOptions,
 ) -> Result<Option<String>, BoxError> {
     let user = string_field(created, "user.user_name").unwrap_or_default();
     let steps = async {
         let mut metadata = None;
-        if let Some(arn) = matches.get_one::<String>("attach") {
-            let (user_name, policy_arn) = (user.clone(), arn.clone());
+        if let Some(arn) = attach {
+            let (user_name, policy_arn) = (user.clone(), arn.to_owned());
             let request = AttachUserPolicyRequest { user_name, policy_arn, ..Default::default() };
             metadata = client.send(&request).await?.metadata;
         }

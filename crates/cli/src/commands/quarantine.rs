@@ -3,8 +3,9 @@
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use tidegate_base::text::escape;
+use tidegate_base::{AccountId, text::escape};
 use tidegate_client::{Client, followers_scope};
+use tidegate_model::ids;
 use tidegate_proto::region::v1::{
     LiftQuarantineRequest, ListQuarantinesRequest, Quarantine, QuarantineRequest,
     QuarantineResponse, RevokeSessionsBeforeRequest, Target, quarantine_response::Event,
@@ -15,11 +16,14 @@ use super::{
     BoxError, GlobalOptions,
     call::{truncate_list, wire_duration},
     client::{format_arrival, format_targets, wait},
-    human::{new_table, render_table},
+    human::{new_table, render_table, short_arn},
     output::{notice, print, print_result, print_structured, print_structured_item, proto_to_json},
-    report::{WriteError, exit_code, usage_error},
+    report::{WriteError, exit_code, usage_error, with_name_hint},
     rpc,
 };
+use crate::names::{Kind, Name, Resolver};
+
+const TARGETS: &[Kind] = &[Kind::User, Kind::Role, Kind::Root];
 
 /// Subcommands of `tidegate quarantine`.
 #[derive(Debug, Subcommand)]
@@ -50,18 +54,19 @@ pub enum QuarantineCommand {
     },
     /// Revoke all existing sessions of a role
     RevokeSessions {
-        /// Role ARN
-        role_arn: String,
+        /// Role name or ARN
+        role: Name,
     },
 }
 
 /// Arguments of `tidegate quarantine add`.
 #[derive(Debug, clap::Args)]
 pub struct AddArgs {
-    /// Principal ARN, access key ID or account ID
+    /// Principal, access key ID or account ID
     ///
-    /// Accepts the ARN of a user, role or root user, and both long-term and session access key IDs.
-    target: String,
+    /// A principal is user/NAME, role/NAME, root or an ARN. An imported key can have any ID: if it
+    /// is also a principal's name, pass access-key/ID.
+    target: Name,
     /// Quarantine all accounts of the target account's tenant, including later ones (operators)
     #[arg(long)]
     tenant: bool,
@@ -73,15 +78,36 @@ pub struct AddArgs {
     duration: humantime::Duration,
 }
 
-/// Classifies a target as an ARN, an account ID or an access key ID.
-fn parse_target(text: &str) -> Whom {
-    if text.starts_with("arn:") {
-        Whom::PrincipalArn(text.to_owned())
-    } else if text.len() == 12 && text.bytes().all(|b| b.is_ascii_digit()) {
-        Whom::AccountId(text.to_owned())
-    } else {
-        Whom::AccessKeyId(text.to_owned())
+/// Returns the target for text that can only be an account ID or an access key ID.
+fn parse_id(text: &str) -> Option<Whom> {
+    if text.parse::<AccountId>().is_ok() {
+        return Some(Whom::AccountId(text.to_owned()));
     }
+    let is_generated = text.starts_with("ASIA") || ids::account_of_key(text).is_some();
+    let key = text.strip_prefix("access-key/").or(is_generated.then_some(text));
+    key.map(|id| Whom::AccessKeyId(id.to_owned()))
+}
+
+/// Classifies a target as a principal, an account ID or an access key ID.
+async fn resolve_target(name: &Name, resolver: &mut Resolver<'_>) -> Result<Whom, BoxError> {
+    let text = name.as_str();
+    if let Some(target) = parse_id(text) {
+        return Ok(target);
+    }
+    if ids::check_custom_key_id(text).is_err() {
+        return Ok(Whom::PrincipalArn(resolver.arn(name, TARGETS).await?));
+    }
+    // No request tells whether a key has this ID, so a principal's bare name is always ambiguous.
+    // A failed lookup must not prevent the quarantine of a key.
+    if let Some(parts) = name.short()
+        && let Ok((principals, _)) = resolver.candidates(parts, TARGETS).await
+        && !principals.is_empty()
+    {
+        let choices = principals.iter().map(|arn| short_arn(arn).to_owned());
+        return Err(name.ambiguous(choices.chain([format!("access-key/{text}")])).into());
+    }
+    resolver.suggest_on_failure(name, TARGETS);
+    Ok(Whom::AccessKeyId(text.to_owned()))
 }
 
 /// Runs a `tidegate quarantine` subcommand.
@@ -95,13 +121,20 @@ pub(crate) async fn run(
         _ => &[],
     })?;
     let client = &super::connect(globals).await?;
+    // Quarantines must work on a partitioned node, so lookups cannot wait for a leader.
+    let mut resolver = Resolver::new(client, None);
     match command {
-        QuarantineCommand::Add(args) => add(client, args, globals).await,
+        QuarantineCommand::Add(args) => {
+            let result = add(client, args, &mut resolver, globals).await;
+            with_name_hint(result, &resolver).await
+        }
         QuarantineCommand::List { account } => list(client, account, globals).await,
         QuarantineCommand::Lift { ids, account } => lift(client, ids, account, globals).await,
-        QuarantineCommand::RevokeSessions { role_arn } => {
+        QuarantineCommand::RevokeSessions { role } => {
+            let role_arn = Box::pin(resolver.arn(&role, &[Kind::Role])).await?;
             let request = RevokeSessionsBeforeRequest { role_arn, issued_before: None };
-            let (response, json) = rpc::send(client, request).await?;
+            let (response, json) =
+                with_name_hint(rpc::send(client, request).await, &resolver).await?;
             let before = format_time(response.issued_before.as_ref());
             print_result(globals.output, &json, || {
                 format!("revoked sessions issued before {before}\n")
@@ -118,13 +151,14 @@ fn format_time(time: Option<&prost_types::Timestamp>) -> String {
 async fn add(
     client: &Client,
     args: AddArgs,
+    resolver: &mut Resolver<'_>,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let scope = globals.wait.as_ref().and_then(|scope| scope.0.as_ref());
     if scope.is_some_and(|scope| *scope != followers_scope()) {
         return Err(usage_error("this command supports only --wait=all and --wait=followers"));
     }
-    let target = match parse_target(&args.target) {
+    let target = match Box::pin(resolve_target(&args.target, resolver)).await? {
         Whom::AccountId(id) if args.tenant => Whom::TenantAccountId(id),
         _ if args.tenant => return Err(usage_error("--tenant needs a 12-digit account ID")),
         target => target,
@@ -284,8 +318,12 @@ mod tests {
 
     #[test]
     fn parses_arn_account_and_key_targets() {
-        assert_eq!(parse_target("arn:x"), Whom::PrincipalArn("arn:x".to_owned()));
-        assert_eq!(parse_target("000000000001"), Whom::AccountId("000000000001".to_owned()));
-        assert_eq!(parse_target("AKIA12345678"), Whom::AccessKeyId("AKIA12345678".to_owned()));
+        assert_eq!(parse_id("123456789012"), Some(Whom::AccountId("123456789012".into())));
+        assert_eq!(parse_id("access-key/ada"), Some(Whom::AccessKeyId("ada".into())));
+        let key = ids::access_key_id(1, &[7; 16]);
+        assert_eq!(parse_id(&key), Some(Whom::AccessKeyId(key.clone())));
+        for other in ["ada", "user/123456789012", "arn:aws:iam::123456789012:root"] {
+            assert_eq!(parse_id(other), None, "{other}");
+        }
     }
 }

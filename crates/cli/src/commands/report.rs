@@ -8,6 +8,7 @@ use tidegate_client::{AgentAddress, CallError, ClientError};
 use tidegate_proto::common::v1::ErrorReason;
 
 use super::BoxError;
+use crate::names::{NameError, Resolver};
 
 /// Exit codes, as listed in `--help`.
 pub mod exit_code {
@@ -80,6 +81,32 @@ pub(crate) struct WriteError {
     pub(crate) source: CallError,
     /// The idempotency key to retry with.
     pub(crate) request_id: String,
+}
+
+/// A failed request, with a hint about a name in it.
+#[derive(Debug, thiserror::Error)]
+#[error("{cause}")]
+struct HintedError {
+    cause: BoxError,
+    hint: String,
+}
+
+fn failed_call<'e>(error: &'e (dyn Error + Send + Sync + 'static)) -> Option<&'e CallError> {
+    let write = error.downcast_ref::<WriteError>();
+    write.map(|write| &write.source).or_else(|| error.downcast_ref::<CallError>())
+}
+
+/// Adds a hint to a failed request, if one of the names that `resolver` has seen may be the cause.
+pub(crate) async fn with_name_hint<T>(
+    result: Result<T, BoxError>,
+    resolver: &Resolver<'_>,
+) -> Result<T, BoxError> {
+    let Err(cause) = result else { return result };
+    let reason = failed_call(&*cause).map(CallError::kind).unwrap_or_default();
+    match Box::pin(resolver.hint(reason)).await {
+        Some(hint) => Err(HintedError { cause, hint }.into()),
+        None => Err(cause),
+    }
 }
 
 /// A request to an agent that failed, or could not be sent.
@@ -222,6 +249,10 @@ fn call_details(error: &CallError, request_id: Option<&str>, hint: Option<&str>)
 
 /// Returns the full text and the exit code for an error.
 pub(crate) fn describe(error: &(dyn Error + Send + Sync + 'static)) -> (String, u8) {
+    if let Some(HintedError { cause, hint }) = error.downcast_ref::<HintedError>() {
+        let (text, exit_code) = describe(&**cause);
+        return (text.replacen('\n', &format!("\n  {}\n", one_line(hint)), 1), exit_code);
+    }
     let Some(AgentError { cause, address }) = error.downcast_ref::<AgentError>() else {
         return describe_with(error, hint);
     };
@@ -253,7 +284,7 @@ fn describe_with(
         return (error.to_string(), exit_code::USAGE);
     }
     let mut text = format!("tidegate: {}\n", one_line(&error.to_string()));
-    if error.is::<UsageError>() {
+    if error.is::<UsageError>() || error.is::<NameError>() {
         text += "  see `tidegate --help`\n";
         return (text, exit_code::USAGE);
     }
@@ -261,8 +292,7 @@ fn describe_with(
         return (text, exit_code::CHECK_UNKNOWN);
     }
     let write = error.downcast_ref::<WriteError>();
-    let call = write.map(|c| &c.source).or_else(|| error.downcast_ref::<CallError>());
-    let Some(call) = call else {
+    let Some(call) = failed_call(error) else {
         let mut cause = error.source();
         while let Some(inner) = cause {
             let message = one_line(&inner.to_string());

@@ -105,8 +105,9 @@ pub(super) async fn finish_write(
     metadata: Option<ResponseMetadata>,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let summary = if globals.dry_run { "dry run: the change is valid" } else { summary };
-    print_result(globals.output, json, || format!("{summary}\n"))?;
+    let summary =
+        if globals.dry_run { "dry run, nothing changed: the change is valid" } else { summary };
+    print_result(globals.output, &globals.mark_dry_run(json.clone()), || format!("{summary}\n"))?;
     client::wait(client, metadata.map(|metadata| metadata.token), globals).await
 }
 

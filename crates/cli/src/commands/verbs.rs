@@ -3,6 +3,8 @@
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
+use crate::names::{Kind, Name};
+
 /// How a request field appears on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ArgKind {
@@ -56,6 +58,35 @@ pub(crate) struct Verb {
     pub(crate) fields: &'static [VerbField],
     /// The response's list field and the columns to show. Empty if the response is not a list.
     pub(crate) list: (&'static str, &'static [&'static str]),
+}
+
+/// The form in which a request needs a [`Name`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum NameUse {
+    Arn,
+    /// The bare name of an existing entity.
+    Existing,
+    /// The bare name and the path of an entity to create.
+    New,
+}
+
+impl Verb {
+    /// Returns the form and the type of the entity that a field names, if it is a [`Name`].
+    pub(crate) fn name_use(&self, field: &VerbField) -> Option<(NameUse, &'static [Kind])> {
+        let bare = if self.name == "create" { NameUse::New } else { NameUse::Existing };
+        let found: (NameUse, &'static [Kind]) = match field.path {
+            "user_name" => (bare, &[Kind::User]),
+            "role_name" => (bare, &[Kind::Role]),
+            "group_name" => (bare, &[Kind::Group]),
+            // Other commands use this field for an inline policy.
+            "policy_name" if self.noun == "policy" => (bare, &[Kind::Policy]),
+            "role_arn" => (NameUse::Arn, &[Kind::Role]),
+            "policy_arn" | "permissions_boundary" => (NameUse::Arn, &[Kind::Policy]),
+            "" if field.name == "attach" => (NameUse::Arn, &[Kind::Policy]),
+            _ => return None,
+        };
+        Some(found)
+    }
 }
 
 const fn f(
@@ -164,7 +195,11 @@ fn argument(field: &VerbField) -> Arg {
 /// Builds the clap commands for all nouns and verbs.
 pub(crate) fn commands() -> Vec<Command> {
     let verb = |v: &Verb| {
-        let command = Command::new(v.name).args(v.fields.iter().map(argument));
+        let arguments = v.fields.iter().map(|field| match v.name_use(field) {
+            Some(_) => argument(field).value_parser(clap::value_parser!(Name)),
+            None => argument(field),
+        });
+        let command = Command::new(v.name).args(arguments);
         match v.about.split_once("\n\n") {
             Some((summary, _)) => command.about(summary).long_about(v.about),
             None => command.about(v.about),

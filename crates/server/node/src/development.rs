@@ -7,7 +7,7 @@ use tidegate_authn::{Secret, Session, SessionAttributes, SessionKind};
 use tidegate_base::{AccountId, Timeout};
 use tidegate_cluster::{Cluster, attestation::wait_until_registered};
 use tidegate_controllers::bootstrap::system_envelope;
-use tidegate_model::{AccountState, Command, ids, node_local::ROOT_ENTITY};
+use tidegate_model::{AccountState, Command, EntityKind, ids, node_local::ROOT_ENTITY};
 use tidegate_net::platform::random_id;
 use tidegate_replica::GroupId;
 use tidegate_service::{AssumeRoleAsService, AssumedRole, Impersonation, Reason, ServiceError};
@@ -148,6 +148,22 @@ pub(crate) async fn assume_role_as_service(
     let (now, key) = (platform.wall(), cluster.cluster_key());
     let mut entropy = |bytes: &mut [u8]| platform.entropy(bytes);
     tidegate_service::assume_role_as_service(&view, request, now, &mut entropy, key)
+}
+
+pub(crate) async fn principal_arns(cluster: &Cluster) -> [Vec<String>; 2] {
+    let view = latest_view(cluster).await;
+    let operator = view.directory.cluster().map(|cluster| cluster.operator);
+    let (mut own, mut others) = (Vec::new(), Vec::new());
+    for placement in view.directory.accounts() {
+        let id = AccountId::from_u64(placement.account).ok();
+        let Some(state) = id.and_then(|id| view.account(id).ok()) else { continue };
+        let arns = if Some(placement.account) == operator { &mut own } else { &mut others };
+        arns.push(state.root_arn());
+        let users = state.users().map(|u| (EntityKind::User, &u.value.path, &u.value.name));
+        let roles = state.roles().map(|r| (EntityKind::Role, &r.value.path, &r.value.name));
+        arns.extend(users.chain(roles).map(|(kind, path, name)| state.arn(kind, path, name)));
+    }
+    [own, others]
 }
 
 /// Credentials with which a test acts as a principal.

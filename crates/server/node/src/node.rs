@@ -215,6 +215,12 @@ impl Node {
         Box::pin(development::impersonate(&self.cluster, arn))
     }
 
+    /// Returns the ARNs of the root users, users and roles: first those of the operator's account,
+    /// then those of all others. It waits like [`Node::account_ids`].
+    pub fn principal_arns(&self) -> BoxFuture<'_, [Vec<String>; 2]> {
+        Box::pin(development::principal_arns(&self.cluster))
+    }
+
     /// Returns the IDs of all accounts. It first waits for the writes that other nodes have
     /// acknowledged, unless a leader is unreachable.
     pub fn account_ids(&self) -> BoxFuture<'_, Vec<String>> {

@@ -1,6 +1,8 @@
-//! Checks the CLI reference against the command definitions.
+//! Checks the command definitions, and the CLI reference against them.
 
-use std::fmt::Write as _;
+use std::{any::TypeId, fmt::Write as _};
+
+use tidegate_cli::names::Name;
 
 use super::*;
 
@@ -83,6 +85,9 @@ fn cli_reference_is_up_to_date() {
          Exit codes: 0 success or allowed, 1 error, 2 denied, 3 not yet propagated, 4 too stale,\n\
          5 check failed, 6 result unknown, 64 invalid usage.\n\
          Data goes to standard output; progress and errors go to standard error.\n\n\
+         Name a user, role, group or managed policy as `ada`, `user/ada`, `user/PATH/ada` or an\n\
+         ARN. An ambiguous name is an error. A lookup uses your own `iam:Get*` and `iam:List*`\n\
+         permissions. `--agent`, and commands on single policy files, need a principal's ARN.\n\n\
          Global options:\n\n",
     );
     let globals = <GlobalOptions as clap::Args>::augment_args(clap::Command::new("x"));
@@ -113,5 +118,78 @@ fn dev_supports_a_dry_run_only_of_an_import() {
     ] {
         let matches = command().try_get_matches_from(line.split(' ')).unwrap();
         assert_eq!(handles_dry_run(&matches), expected, "{line}");
+    }
+}
+
+/// Words that suggest that an argument names a principal, a group or a managed policy.
+const ENTITY_WORDS: &str = "principal principals user users role roles group groups policy \
+    policies boundary reviewer reviewers identity identities caller";
+
+/// The text arguments that mention such a word but name no such entity, as the end of
+/// `command argument`.
+const NOT_NAMES: &[&str] = &[
+    // Inline policies.
+    "put-policy POLICY",
+    "get-policy POLICY",
+    "delete-policy POLICY",
+    // Attributes of a principal, or of a request.
+    " subject",
+    " attribute",
+    " principal_id",
+    "user set type",
+    // Email addresses, services and access keys.
+    "account create EMAIL",
+    " operator_email",
+    "dev env service",
+    "gateway import exclude",
+    // Others.
+    "review items search",
+    "review assign search",
+    "review keep search",
+    "review revoke search",
+    "instance register profile-name",
+    "quarantine add reason",
+    "sign-in put-provider PROVIDER_ARN",
+];
+
+/// Collects the text arguments that mention one of [`ENTITY_WORDS`], and whether each is a `Name`.
+fn entity_arguments(path: &str, command: &clap::Command, found: &mut Vec<(String, bool)>) {
+    for arg in command.get_arguments() {
+        let parsed = arg.get_value_parser().type_id();
+        let is_name = parsed == TypeId::of::<Name>();
+        let values =
+            arg.get_value_names().unwrap_or_default().iter().map(clap::builder::Str::as_str);
+        let values = values.collect::<Vec<_>>().join(" ");
+        let is_text = parsed == TypeId::of::<String>()
+            && arg.get_action().takes_values()
+            && arg.get_possible_values().is_empty()
+            && !["FILE", "FILE,FILE", "ACCOUNT"].contains(&values.as_str());
+        let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+        let text = format!("{} {values} {help}", arg.get_id()).to_lowercase();
+        // Raft groups are not IAM groups.
+        let text =
+            if path.starts_with("tidegate cluster") { text.replace("group", "") } else { text };
+        let mut words = text.split(|c: char| !c.is_alphanumeric());
+        if is_name || is_text && words.any(|word| ENTITY_WORDS.split(' ').any(|w| w == word)) {
+            found.push((format!("{path} {}", arg.get_id()), is_name));
+        }
+    }
+    for inner in command.get_subcommands() {
+        entity_arguments(&format!("{path} {}", inner.get_name()), inner, found);
+    }
+}
+
+#[test]
+fn arguments_that_name_an_entity_have_the_shared_type() {
+    let mut found = Vec::new();
+    entity_arguments("tidegate", &command(), &mut found);
+    assert!(found.contains(&("tidegate explain principal".to_owned(), true)));
+    let plain = found.iter().filter(|(_, is_name)| !is_name).map(|(path, _)| path.as_str());
+    let plain: Vec<&str> = plain.collect();
+    let new = plain.iter().filter(|path| !NOT_NAMES.iter().any(|end| path.ends_with(end)));
+    let new: Vec<_> = new.collect();
+    assert!(new.is_empty(), "use `names::Name`, or add to NOT_NAMES: {new:#?}");
+    for end in NOT_NAMES {
+        assert!(plain.iter().any(|path| path.ends_with(end)), "remove `{end}` from NOT_NAMES");
     }
 }

@@ -14,9 +14,11 @@ use crate::{
         BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS, connect,
         human::{new_table, render_table},
         output::print_result,
+        report::with_name_hint,
         rpc,
         service::finish_write,
     },
+    names::{Kind, Name, Resolver},
 };
 
 /// Subcommands of `tidegate compliance exception`.
@@ -50,7 +52,7 @@ pub struct CreateArgs {
     control: String,
     /// User to exempt
     #[arg(long, value_name = "NAME", group = "subject")]
-    user: Option<String>,
+    user: Option<Name>,
     /// Exempt the root user
     #[arg(long, group = "subject")]
     root: bool,
@@ -79,9 +81,14 @@ pub(crate) async fn run(
     let (client, validate_only) = (connect(globals).await?, globals.dry_run);
     match command {
         ExceptionCommand::Create(args) => {
+            let mut resolver = Resolver::for_write(&client);
+            let user_name = match &args.user {
+                Some(name) => Box::pin(resolver.bare_name(name, &[Kind::User], None)).await?,
+                None => String::new(),
+            };
             let request = pb::CreateControlExceptionRequest {
                 control: args.control,
-                user_name: args.user.unwrap_or_default(),
+                user_name,
                 root: args.root,
                 reason: args.reason,
                 duration: args.duration.map(|duration| (*duration).try_into()).transpose()?,
@@ -89,7 +96,8 @@ pub(crate) async fn run(
                 request_id,
                 validate_only,
             };
-            let (response, json) = rpc::send(&client, request).await?;
+            let (response, json) =
+                with_name_hint(rpc::send(&client, request).await, &resolver).await?;
             let created = response.exception.ok_or("the response has no exception")?;
             let (id, expiry) = (created.exception_id, format_time(created.expire_date));
             let summary = format!("created exception {id}, which expires at {expiry}");

@@ -11,12 +11,17 @@ use tidegate_client::Client;
 use tidegate_proto::compliance::v1 as pb;
 
 use self::{
-    items::{Action, Filters, Selection},
+    items::{Action, Filters, Selection, resolve_reviewer},
     render::{emit, finish_write},
 };
-use crate::commands::{
-    BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS, connect, output::print,
-    report::UsageError, rpc,
+use crate::{
+    commands::{
+        BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS, connect,
+        output::print,
+        report::{UsageError, with_name_hint},
+        rpc,
+    },
+    names::{Name, Resolver},
 };
 
 /// Subcommands of `tidegate compliance review`.
@@ -51,8 +56,8 @@ pub enum ReviewCommand {
     Items {
         /// Review ID
         review: String,
-        /// Identities: user/NAME, role/NAME, an ARN or a unique ID
-        identities: Vec<String>,
+        /// Names, ARNs or unique IDs of users and roles
+        identities: Vec<Name>,
         #[command(flatten)]
         filters: Filters,
     },
@@ -60,9 +65,9 @@ pub enum ReviewCommand {
     Assign {
         #[command(flatten)]
         selection: Selection,
-        /// New reviewer: user/NAME, role/NAME, root or an ARN
+        /// Name or ARN of the new reviewer
         #[arg(long, value_name = "REVIEWER")]
-        to: String,
+        to: Name,
     },
     /// Decide to keep access
     Keep(DecideArgs),
@@ -116,12 +121,22 @@ pub struct Settings {
     /// Identities to review
     #[arg(long, value_enum, default_value = "all")]
     scope: Scope,
-    /// Reviewer: user/NAME, role/NAME, root or an ARN (repeatable)
+    /// Name or ARN of a reviewer (repeatable)
     #[arg(long = "reviewer", value_name = "REVIEWER", value_delimiter = ' ')]
-    reviewers: Vec<String>,
+    reviewers: Vec<Name>,
     /// Days until a review is due
     #[arg(long, value_name = "DAYS", default_value_t = 30)]
     due_days: u32,
+}
+
+impl Settings {
+    async fn reviewers(&self, resolver: &mut Resolver<'_>) -> Result<Vec<String>, BoxError> {
+        let mut reviewers = Vec::new();
+        for name in &self.reviewers {
+            reviewers.push(resolve_reviewer(name, resolver).await?);
+        }
+        Ok(reviewers)
+    }
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -178,15 +193,19 @@ pub(crate) async fn run(
             items::list(&review, &identities, &filters, globals).await
         }
         ReviewCommand::Assign { selection, to } => {
-            items::change(&selection, &Action::Assign(to), globals).await
+            let client = connect(globals).await?;
+            let mut resolver = Resolver::for_write(&client);
+            let action = Action::Assign(resolve_reviewer(&to, &mut resolver).await?);
+            with_name_hint(items::change(&client, &selection, &action, globals).await, &resolver)
+                .await
         }
         ReviewCommand::Keep(DecideArgs { selection, reason }) => {
             let action = Action::Decide(pb::ReviewDecision::Keep, reason);
-            items::change(&selection, &action, globals).await
+            items::change(&connect(globals).await?, &selection, &action, globals).await
         }
         ReviewCommand::Revoke(DecideArgs { selection, reason }) => {
             let action = Action::Decide(pb::ReviewDecision::Revoke, reason);
-            items::change(&selection, &action, globals).await
+            items::change(&connect(globals).await?, &selection, &action, globals).await
         }
         ReviewCommand::SignOff { review, digest, comment } => {
             sign_off(review, digest, comment, globals).await
@@ -212,16 +231,17 @@ async fn start(
     settings: Settings,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
+    let client = connect(globals).await?;
+    let mut resolver = Resolver::for_write(&client);
     let request = pb::StartAccessReviewRequest {
         name,
         scope: settings.scope.number(),
-        reviewer_arns: settings.reviewers,
+        reviewer_arns: settings.reviewers(&mut resolver).await?,
         due_days: settings.due_days,
         request_id: globals.request_id_or_random(),
         validate_only: globals.dry_run,
     };
-    let client = connect(globals).await?;
-    let (response, json) = rpc::send(&client, request).await?;
+    let (response, json) = with_name_hint(rpc::send(&client, request).await, &resolver).await?;
     let review = response.review.ok_or("the response has no review")?;
     let summary = format!("started review {}", review.review_id);
     finish_write(&client, &json, &summary, response.metadata, globals).await
@@ -232,16 +252,17 @@ async fn schedule(
     settings: Settings,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
+    let client = connect(globals).await?;
+    let mut resolver = Resolver::for_write(&client);
     let request = pb::PutAccessReviewScheduleRequest {
         scope: settings.scope.number(),
         interval_days,
-        reviewer_arns: settings.reviewers,
+        reviewer_arns: settings.reviewers(&mut resolver).await?,
         due_days: settings.due_days,
         request_id: globals.request_id_or_random(),
         validate_only: globals.dry_run,
     };
-    let client = connect(globals).await?;
-    let (response, json) = rpc::send(&client, request).await?;
+    let (response, json) = with_name_hint(rpc::send(&client, request).await, &resolver).await?;
     let summary = match interval_days {
         0 => "removed the schedule".to_owned(),
         days => format!("a review starts every {days} days"),

@@ -12,7 +12,7 @@ use std::{
 use serde_json::{Value as Json, json};
 use tidegate_base::{AccountId, ArnRef, text::escape};
 use tidegate_policy::{
-    CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Principal, PrincipalKind, Value,
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Principal, Value,
     catalog::ServiceDefinitions,
 };
 use tidegate_policy_analysis::{
@@ -30,6 +30,7 @@ use super::{
     account::{self, AccountContextArgs},
     assumptions::Assumptions,
     files,
+    organization::{find_principal, not_a_member},
     trail::{self, TrailArgs},
     who_can::verdict_json,
 };
@@ -40,6 +41,7 @@ use crate::{
         report::{CheckStatus, UsageError, usage_error},
     },
     export::is_export,
+    names::Name,
 };
 
 mod losses;
@@ -55,11 +57,11 @@ pub(crate) struct CompareArgs {
     /// Policy type [default: every type that both files could be]
     #[arg(long, value_enum)]
     kind: Option<PolicyKindArg>,
-    /// Principal to compare for: an ARN, a service or `anonymous`
+    /// Principal to compare for: a name, an ARN, a service or `anonymous`
     ///
     /// For a role outside the input, name one of its sessions. Defaults to every principal.
-    #[arg(long, value_name = "ARN")]
-    principal: Option<String>,
+    #[arg(long)]
+    principal: Option<Name>,
     /// Account that owns the resources of a resource policy
     #[arg(long, value_name = "ACCOUNT")]
     resource_account: Option<AccountId>,
@@ -134,7 +136,6 @@ fn compare_and_print(
             (false, false) => (compare_policy_files(args, services)?, None),
             _ => return Err(usage_error("cannot compare an account with a policy")),
         };
-    let assumed = assumed.and_comparison(args.principal.as_deref());
     let assumed = assumed.and_all(comparison.assumptions.iter().copied());
     let json = trail::add_to(to_json(&comparison), replay.as_ref());
     if !print_structured(format, &assumed.add_to(json))? {
@@ -152,31 +153,26 @@ fn compare_account_files(
     let (old, new) = (args.context.read(&args.old)?, args.context.read(&args.new)?);
     account::require_organization(&new)?;
     let new = Account { services: services.clone(), ..new };
-    let only = args.principal.as_deref();
+    let snapshots = [old.clone(), new.clone()].map(Snapshot::from);
+    let only = args.principal.as_ref().map(|name| find_principal(name, &snapshots.each_ref()));
+    let only = only.transpose()?;
+    let only = only.as_deref();
     if let Some(arn) = only.filter(|a| old.member(a).is_none() && new.member(a).is_none()) {
-        if AccountId::in_arn(arn).is_some_and(|id| id == old.id || id == new.id) {
-            return Err(usage_error(format!("principal `{arn}` not found in either account")));
+        if let Some(home) = [&new, &old].into_iter().find(|a| AccountId::in_arn(arn) == Some(a.id))
+        {
+            return Err(not_a_member(arn, home));
         }
-        check_outsider(arn)?;
+        parse_principal(arn)?;
     }
-    let assumed = Assumptions::for_account(&new).and_versions([&old, &new]);
+    let assumed = Assumptions::for_account(&new).and_versions([&old, &new]).and_comparison(only);
     let comparison = compare_accounts(&old, &new, only);
-    let replay = args.trail.replay_for([old, new].map(Snapshot::from).each_ref(), true, only)?;
+    let replay = args.trail.replay_for(snapshots.each_ref(), true, only)?;
     Ok(((comparison, assumed), replay))
 }
 
 fn reject_policy_flags(args: &CompareArgs) -> Result<(), BoxError> {
     if args.kind.is_some() || args.resource_account.is_some() {
         return Err(usage_error("--kind and --resource-account apply only to policy files"));
-    }
-    Ok(())
-}
-
-/// Checks a `--principal` from outside the compared accounts. A user name such as `ada.king` would
-/// otherwise be taken for a service that has no access.
-fn check_outsider(name: &str) -> Result<(), UsageError> {
-    if parse_principal(name)?.kind == PrincipalKind::Service && !name.contains(".amazonaws.") {
-        return Err(UsageError(format!("`{name}` is neither an ARN nor an AWS service")));
     }
     Ok(())
 }
@@ -216,7 +212,8 @@ fn compare_policy_files(
         return Err(usage_error("--resource-account applies only to policies with a Principal"));
     }
     let mut only = None;
-    if let Some(arn) = &args.principal {
+    let name = args.principal.as_ref().map(Name::as_str);
+    if let Some(arn) = name {
         let principal = parse_principal(arn)?;
         let policy_must_allow = kind.has_principals();
         only = Some(CompareScope { owner, policy_must_allow, ..CompareScope::for_arn(principal) });
@@ -233,7 +230,7 @@ fn compare_policy_files(
     }
     let kinds: Vec<&str> = readings.iter().map(|(kind, _)| kind_name(*kind)).collect();
     let kinds = format!("the policy's type is {} (see --kind)", kinds.join(" or "));
-    Ok((comparison, Assumptions::default().and(kinds).and_owner(owner)))
+    Ok((comparison, Assumptions::default().and(kinds).and_owner(owner).and_comparison(name)))
 }
 
 fn kind_name(kind: PolicyKind) -> &'static str {

@@ -16,10 +16,13 @@ use tidegate_policy_analysis::{NameValidator, escalation::Goal};
 
 use self::{baseline::Baseline, results::Results};
 use super::{account::AccountContextArgs, services::CatalogArgs};
-use crate::commands::{
-    BoxError, GlobalOptions,
-    output::{OutputFormat, notice, print, print_structured},
-    report::{UsageError, exit_code, usage_error},
+use crate::{
+    commands::{
+        BoxError, GlobalOptions,
+        output::{OutputFormat, notice, print, print_structured},
+        report::{UsageError, exit_code, usage_error},
+    },
+    names::Name,
 };
 
 /// Arguments of `tidegate policy escalation`.
@@ -48,8 +51,8 @@ pub(super) struct EscalationArgs {
     #[arg(long, alias = "resource-account", value_name = "ACCOUNT")]
     in_account: Option<AccountId>,
     /// Search only from this principal (repeatable)
-    #[arg(long, value_name = "ARN")]
-    principal: Vec<String>,
+    #[arg(long)]
+    principal: Vec<Name>,
     /// Replay each path's IAM and STS calls on an in-memory copy
     #[arg(long)]
     verify: bool,
@@ -95,8 +98,8 @@ impl EscalationArgs {
     }
 
     /// Returns the principals to search from. A baseline needs every privileged identity.
-    fn starts(&self) -> &[String] {
-        if self.baseline.is_some() { &[] } else { &self.principal }
+    fn starts<'a>(&self, principals: &'a [String]) -> &'a [String] {
+        if self.baseline.is_some() { &[] } else { principals }
     }
 
     /// Describes the goal as a noun phrase.
@@ -129,11 +132,11 @@ pub(super) async fn run(
     args.validate(services)?;
     let started = Instant::now();
     let baseline = args.baseline.as_ref().map(|path| Baseline::read(path, args)).transpose()?;
-    let mut results = match &args.account {
+    let (mut results, principals) = match &args.account {
         Some(path) => source::search_files(args, path)?,
         None => source::search_live(args, globals).await?,
     };
-    check_principals(args, &results)?;
+    check_principals(&principals, &results)?;
     if let Some((mut baseline, path)) = baseline.zip(args.baseline.as_ref()) {
         let ways = results.ways.take().ok_or("the node does not support baselines; upgrade it")?;
         if args.update_baseline {
@@ -141,7 +144,7 @@ pub(super) async fn run(
             notice!("wrote `{}`", path.display());
         }
         let should_continue = || args.deadline.is_none_or(|limit| started.elapsed() < *limit);
-        baseline.apply(&mut results, &ways, args, &should_continue);
+        baseline.apply(&mut results, &ways, args, &principals, &should_continue);
     }
     match (args.format, globals.output) {
         (Some(Format::Mermaid), _) => print(&mermaid::render(&results))?,
@@ -152,13 +155,13 @@ pub(super) async fn run(
 }
 
 /// Fails if a `--principal` has no result, so that a typo does not look like "no path".
-fn check_principals(args: &EscalationArgs, results: &Results) -> Result<(), BoxError> {
+fn check_principals(principals: &[String], results: &Results) -> Result<(), BoxError> {
     let is_missing = |arn: &&String| results.rows.iter().all(|row| row.principal != **arn);
-    let Some(arn) = args.principal.iter().find(is_missing) else { return Ok(()) };
+    let Some(arn) = principals.iter().find(is_missing) else { return Ok(()) };
     if let Some(reason) = results.gaps.unread_reason(arn) {
         return Err(format!("`{arn}` is unknown because its account was not read: {reason}").into());
     }
-    let expected = "the ARN of a user, a role or a principal that a role trusts";
+    let expected = "the ARN, with its path, of a user, a role or a principal that a role trusts";
     Err(usage_error(format!("`{arn}` was not found; pass {expected}")))
 }
 

@@ -42,7 +42,7 @@ pub(crate) struct ExplainArgs {
     resource: String,
     /// Organization export that supplies the principal and the policies
     ///
-    /// The principal can then also be a role. See docs/guides/organization-export.md.
+    /// The principal can then also be a role, or a name. See docs/guides/organization-export.md.
     #[arg(long, value_name = "DIR")]
     #[arg(conflicts_with_all = ["scp", "rcp", "principal_org", "principal_id"])]
     export: Option<PathBuf>,

@@ -10,13 +10,14 @@ use std::{
     time::SystemTime,
 };
 
-use self::usage::{PrincipalFilter, Usage};
+use self::usage::Usage;
 use tidegate_base::text::escape;
 
 use crate::{
     BoxError,
     commands::{GlobalOptions, audit::parse_time, output},
     files::read_error,
+    names::Name,
     profile::ACCESS_LOG_FILE,
 };
 
@@ -26,11 +27,11 @@ const LINE_BYTES_MAX: u64 = 32 << 20;
 /// Arguments of `tidegate policy generate`.
 #[derive(Debug, clap::Args)]
 pub(super) struct GenerateArgs {
-    /// Principal: an ARN, user/NAME or role/NAME
+    /// Name or ARN of a user or role
     ///
     /// A role matches all of its sessions.
     #[arg(long)]
-    principal: PrincipalFilter,
+    principal: Name,
     /// Ignore earlier requests: 10min, 2026-12-18 or 2026-12-18T10:00:00Z
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     since: Option<SystemTime>,

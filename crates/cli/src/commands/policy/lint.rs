@@ -140,8 +140,11 @@ pub(crate) fn run(
     if let Some(path) = &args.junit {
         files::write_junit(path, &report::junit(&results, args.fail_on.into()))?;
     }
-    if !print_structured(globals.output, &report::to_json(&results))? {
+    if !print_structured(globals.output, &globals.mark_dry_run(report::to_json(&results)))? {
         print(&report::to_text(&results))?;
+        if globals.dry_run {
+            notice!("dry run, nothing changed");
+        }
         let mut findings = results.iter().flat_map(|result| &result.findings);
         if catalog.defined().is_empty() && findings.any(|f| f.code == LintCode::UnknownService) {
             notice!("note: to lint policies for your own services, pass --service or --online");

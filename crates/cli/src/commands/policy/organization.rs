@@ -12,10 +12,38 @@ use tidegate_policy_analysis::{
 use crate::{
     commands::{
         BoxError,
-        report::{UnknownResult, UsageError, usage_error},
+        report::{UnknownResult, UsageError},
     },
     export,
+    names::{Kind, Name},
 };
+
+/// Returns the ARNs of the accounts' root users, users and roles.
+pub(super) fn member_arns<'a>(accounts: impl IntoIterator<Item = &'a Account>) -> Vec<&'a str> {
+    accounts.into_iter().flat_map(|account| &account.members).map(|member| &*member.arn).collect()
+}
+
+/// Returns the ARN for the short name of a principal in `snapshots`, and any other text as is.
+pub(super) fn find_principal(name: &Name, snapshots: &[&Snapshot]) -> Result<String, BoxError> {
+    let arns = member_arns(snapshots.iter().flat_map(|snapshot| snapshot.accounts.values()));
+    let unread = snapshots.iter().find_map(|snapshot| snapshot.unread.keys().next());
+    if let Some(id) = unread.filter(|_| name.short().is_some()) {
+        let example = name.select(Kind::PRINCIPALS, &arns)?.map(|arn| format!(", such as `{arn}`"));
+        return Err(UnknownResult(format!(
+            "`{name}` is unknown because account {id} was not read: pass an ARN{}",
+            example.unwrap_or_default()
+        ))
+        .into());
+    }
+    Ok(name.find(Kind::PRINCIPALS, &arns, "the input")?)
+}
+
+/// Returns the error for an ARN that is not one of the account's principals.
+pub(super) fn not_a_member(arn: &str, account: &Account) -> BoxError {
+    let place = format!("account {}", account.id);
+    let error = |name: Name| name.not_found(Kind::PRINCIPALS, &member_arns([account]), &place);
+    arn.parse().map_or_else(BoxError::from, |name| error(name).into())
+}
 
 /// An export and its compiled accounts.
 pub(super) struct LoadedExport {
@@ -46,9 +74,7 @@ impl LoadedExport {
                 let text = format!("`{arn}` is unknown because its account was not read: {reason}");
                 Err(UnknownResult(text).into())
             }
-            (None, None) => {
-                Err(usage_error(format!("`{arn}` is not a user or role in the export")))
-            }
+            (None, None) => Err(not_a_member(arn, account)),
         }
     }
 

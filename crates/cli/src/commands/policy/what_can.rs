@@ -12,28 +12,31 @@ use tidegate_policy_analysis::{
     reachability::{
         Formula, Grant, Outcome, ServiceAccess, StatementAccess, Verdict, WhatCan, what_can,
     },
-    snapshot::Account,
+    snapshot::{Account, Snapshot},
 };
 
 use super::{
     account::AccountArgs,
     assumptions::Assumptions,
     decision::statement_json,
-    organization::Gaps,
+    organization::{Gaps, find_principal, member_arns, not_a_member},
     registry::Registry,
     who_can::{access_verdict_json, describe_access, verdict_json},
 };
-use crate::commands::{
-    BoxError, human,
-    output::{OutputFormat, merge, print, print_structured},
-    report::{CheckStatus, UnknownResult, UsageError},
+use crate::{
+    commands::{
+        BoxError, human,
+        output::{OutputFormat, merge, print, print_structured},
+        report::{CheckStatus, UnknownResult},
+    },
+    names::{Kind, Name},
 };
 
 /// Arguments of `tidegate policy what-can`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct WhatCanArgs {
-    /// ARN of the root user, a user, a role or a role session
-    principal: String,
+    /// Name or ARN of the root user, a user, a role or a role session
+    principal: Name,
     #[command(flatten)]
     account: AccountArgs,
     /// Expand wildcards into individual actions
@@ -51,22 +54,25 @@ pub(super) async fn run(
     registry: Option<&Registry>,
     format: OutputFormat,
 ) -> Result<ExitCode, BoxError> {
-    let is_own = |id| Some(id) == AccountId::in_arn(&args.principal);
-    let (assumed, account, gaps) = if let Some(export) = args.account.read_organization(is_own)? {
-        let account = export.member(&args.principal)?.0.clone();
-        (Assumptions::for_organization(&export.compiled), account, export.gaps())
-    } else {
-        let account = args.account.read()?;
-        (Assumptions::for_account(&account), account, Gaps::default())
-    };
+    let name = &args.principal;
+    let is_needed = |id| name.short().is_some() || Some(id) == AccountId::in_arn(name.as_str());
+    let (arn, assumed, account, gaps) =
+        if let Some(export) = args.account.read_organization(is_needed)? {
+            let arn = find_principal(name, &[&export.compiled])?;
+            let account = export.member(&arn)?.0.clone();
+            let own = Snapshot { unread: export.compiled.unread.clone(), ..account.clone().into() };
+            (arn, Assumptions::for_organization(&own), account, export.gaps())
+        } else {
+            let account = args.account.read()?;
+            let arn = name.find(Kind::PRINCIPALS, &member_arns([&account]), "the input")?;
+            (arn, Assumptions::for_account(&account), account, Gaps::default())
+        };
     let other = if registry.is_some() { " outside the account's registry" } else { "" };
     let assumed = assumed
         .and(format!("no trust policy, and no resource policy{other}, grants more"))
         .and("aws:ResourceAccount is the principal's own account");
     let account = Account { services: services.clone(), ..account };
-    let member = account.member(&args.principal).ok_or_else(|| {
-        UsageError(format!("`{}` is not a user or role in account {}", args.principal, account.id))
-    })?;
+    let member = account.member(&arn).ok_or_else(|| not_a_member(&arn, &account))?;
     let found = what_can(&account, &member).map_err(UnknownResult::because)?;
     let catalog = Catalog::new(services);
     let expand = args.expand.then_some(&catalog);

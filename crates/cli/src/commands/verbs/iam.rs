@@ -5,15 +5,15 @@ use super::{ArgKind, NO_LIST, Verb, VerbField, f};
 const ACCOUNT: VerbField = f("account_id", "ACCOUNT", ArgKind::Required, "12-digit account ID");
 const ORGANIZATION: VerbField =
     f("organization_id", "ORGANIZATION", ArgKind::Required, "Organization ID, from `account get`");
-const USER: VerbField = f("user_name", "USER", ArgKind::Required, "User name");
+const USER: VerbField = f("user_name", "USER", ArgKind::Required, "User name or ARN");
 const USER_OR_CALLER: VerbField =
-    f("user_name", "USER", ArgKind::Optional, "User name [default: the caller]");
+    f("user_name", "USER", ArgKind::Optional, "User name or ARN [default: the caller]");
 const ROLE_OPTION: VerbField =
     f("role_name", "role", ArgKind::Option, "Select a role instead of a user");
 const PROVIDER: VerbField = f("name", "NAME", ArgKind::Required, "Provider name shown at sign-in");
-const GROUP: VerbField = f("group_name", "GROUP", ArgKind::Required, "Group name");
-const ROLE: VerbField = f("role_name", "ROLE", ArgKind::Required, "Role name");
-const ARN: VerbField = f("policy_arn", "POLICY_ARN", ArgKind::Required, "Managed policy ARN");
+const GROUP: VerbField = f("group_name", "GROUP", ArgKind::Required, "Group name or ARN");
+const ROLE: VerbField = f("role_name", "ROLE", ArgKind::Required, "Role name or ARN");
+const ARN: VerbField = f("policy_arn", "POLICY", ArgKind::Required, "Managed policy name or ARN");
 const INLINE: VerbField = f("policy_name", "POLICY", ArgKind::Required, "Policy name");
 const DOCUMENT: VerbField =
     f("policy_document", "FILE", ArgKind::File, "Policy file, or - for stdin");
@@ -25,14 +25,10 @@ const BOUNDARY: VerbField = f(
     "permissions_boundary",
     "permissions-boundary",
     ArgKind::Option,
-    "ARN of the permissions boundary policy",
+    "Name or ARN of the boundary policy",
 );
-const BOUNDARY_ARN: VerbField = f(
-    "permissions_boundary",
-    "POLICY_ARN",
-    ArgKind::Required,
-    "ARN of the permissions boundary policy",
-);
+const BOUNDARY_ARN: VerbField =
+    f("permissions_boundary", "POLICY", ArgKind::Required, "Name or ARN of the boundary policy");
 const TAGS: VerbField = f("tags", "tag", ArgKind::Tags, "Tag (repeatable)");
 const ETAG: VerbField =
     f("etag", "etag", ArgKind::Option, "Fail unless the entity still has this etag");
@@ -117,7 +113,7 @@ verbs! {
             PATH,
             BOUNDARY,
             TAGS,
-            f("", "attach", ArgKind::LocalOption, "ARN of a managed policy to attach"),
+            f("", "attach", ArgKind::LocalOption, "Name or ARN of a managed policy to attach"),
         ] NO_LIST;
     "user" "get" "Show a user" Iam/GetUser [USER_OR_CALLER] NO_LIST;
     "user" "update" "Change a user's name or path"
@@ -221,7 +217,7 @@ verbs! {
         Iam/DeleteRolePermissionsBoundary [ROLE] NO_LIST;
     "role" "assume" "Get temporary credentials for a role"
         Sts/AssumeRole [
-            f("role_arn", "ROLE_ARN", ArgKind::Required, "Role ARN"),
+            f("role_arn", "ROLE", ArgKind::Required, "Role name or ARN"),
             f("role_session_name", "SESSION", ArgKind::Required, "Session name"),
             f("duration_seconds", "duration-seconds", ArgKind::Option,
                 "Session duration in seconds"),

@@ -114,8 +114,15 @@ pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
         // The files contain keys, so make them private to the user.
         let umask = rustix::process::umask(Mode::from_raw_mode(0o077));
         if globals.dry_run {
-            for (source, plan) in args.cluster.imports()?.plans {
-                output::print(&format!("Would import {source}\n{}", plan.report))?;
+            let plans = args.cluster.imports()?.plans;
+            let describe = plans.iter().map(|(source, plan)| {
+                serde_json::json!({ "source": source, "report": plan.report.to_string() })
+            });
+            let json = serde_json::json!({ "imports": describe.collect::<Vec<_>>() });
+            if !output::print_structured(globals.output, &globals.mark_dry_run(json))? {
+                for (source, plan) in plans {
+                    output::print(&format!("Would import {source}\n{}", plan.report))?;
+                }
             }
             return Ok(ExitCode::SUCCESS);
         }

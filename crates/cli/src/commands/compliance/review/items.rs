@@ -1,6 +1,6 @@
 //! Selects the items of a review, and assigns or decides them in batches.
 
-use std::process::ExitCode;
+use std::{collections::BTreeSet, process::ExitCode};
 
 use clap::{Args, ValueEnum};
 use serde_json::json;
@@ -9,7 +9,13 @@ use tidegate_model::compliance::reviews::BATCH_MAX;
 use tidegate_proto::{common::v1::ResponseMetadata, compliance::v1 as pb};
 
 use super::render::{self, emit, finish_write};
-use crate::commands::{BoxError, GlobalOptions, connect, output::notice, report::usage_error};
+use crate::{
+    commands::{BoxError, GlobalOptions, connect, output::notice},
+    names::{self, Name, NameError, Parts, Resolver},
+};
+
+const IDENTITIES: &[names::Kind] = &[names::Kind::User, names::Kind::Role];
+const REVIEWERS: &[names::Kind] = &[names::Kind::User, names::Kind::Role, names::Kind::Root];
 
 /// Conditions on items, all of which must hold.
 #[derive(Debug, Args)]
@@ -25,8 +31,8 @@ pub struct Filters {
     #[arg(long, value_name = "TEXT")]
     search: Option<String>,
     /// Only items assigned to this reviewer
-    #[arg(long, value_name = "ARN")]
-    assigned_to: Option<String>,
+    #[arg(long, value_name = "REVIEWER")]
+    assigned_to: Option<Name>,
     /// Only items that you can decide
     #[arg(long)]
     mine: bool,
@@ -59,7 +65,12 @@ enum Kind {
 }
 
 impl Filters {
-    fn to_proto(&self) -> pb::ReviewFilter {
+    async fn to_proto(&self, mut resolver: Resolver<'_>) -> Result<pb::ReviewFilter, BoxError> {
+        let reviewer_arn = match &self.assigned_to {
+            Some(name) => Box::pin(resolver.arn(name, REVIEWERS)).await?,
+            None => String::new(),
+        };
+        resolver.require_verified()?;
         let decision = match self.decision {
             None => pb::ReviewDecision::Unspecified,
             Some(Decision::Pending) => pb::ReviewDecision::Pending,
@@ -72,18 +83,18 @@ impl Filters {
             Some(Kind::ServiceUser) => pb::ReviewIdentityKind::ServiceUser,
             Some(Kind::Role) => pb::ReviewIdentityKind::Role,
         };
-        pb::ReviewFilter {
+        Ok(pb::ReviewFilter {
             decision: decision.into(),
             kind: kind.into(),
             search: self.search.clone().unwrap_or_default(),
-            reviewer_arn: self.assigned_to.clone().unwrap_or_default(),
+            reviewer_arn,
             decidable: self.mine,
             changed: self.changed,
             administrator: self.administrator,
             unused_days: self.unused_days.unwrap_or(0),
             without_mfa: self.without_mfa,
             identity_ids: Vec::new(),
-        }
+        })
     }
 }
 
@@ -92,9 +103,9 @@ impl Filters {
 pub struct Selection {
     /// Review ID
     review: String,
-    /// Identities: user/NAME, role/NAME, an ARN or a unique ID
+    /// Names, ARNs or unique IDs of users and roles
     #[arg(required_unless_present = "all")]
-    identities: Vec<String>,
+    identities: Vec<Name>,
     /// Select all pending items that match the filters
     ///
     /// A decision skips the items that you cannot decide, changed items unless --changed is set,
@@ -114,26 +125,80 @@ pub(super) enum Action {
     Decide(pb::ReviewDecision, String),
 }
 
+/// Returns a reviewer as the API accepts it: an ARN, or a type and a name without a path.
+pub(super) async fn resolve_reviewer(
+    name: &Name,
+    resolver: &mut Resolver<'_>,
+) -> Result<String, BoxError> {
+    if name.short().is_some_and(|parts| parts.kind.is_some() && parts.path.is_none()) {
+        resolver.suggest_on_failure(name, REVIEWERS);
+        return Ok(name.to_string());
+    }
+    Box::pin(resolver.arn(name, REVIEWERS)).await
+}
+
 fn is_named(item: &pb::ReviewItem, name: &str) -> bool {
-    [item.identity_id.as_str(), &item.arn, &render::short_name(&item.arn)]
-        .iter()
-        .any(|known| known.eq_ignore_ascii_case(name))
+    Parts::parse(name).zip(Parts::parse(&item.arn)).is_some_and(|(name, arn)| name.matches(arn))
+}
+
+/// Returns the unique IDs of the items that `names` select, and requires an item for each name.
+fn select(
+    items: &[pb::ReviewItem],
+    names: &[Name],
+    review: &str,
+) -> Result<BTreeSet<String>, NameError> {
+    let arns: Vec<&str> = items.iter().map(|item| item.arn.as_str()).collect();
+    let (mut ids, place) = (BTreeSet::new(), format!("the matching items of review {review}"));
+    for name in names {
+        let has_id = |item: &&pb::ReviewItem| item.identity_id.eq_ignore_ascii_case(name.as_str());
+        let mut found: Vec<_> = items.iter().filter(has_id).collect();
+        if found.is_empty() {
+            let arn = name.find(IDENTITIES, &arns, &place)?;
+            found.extend(items.iter().filter(|item| is_named(item, &arn)));
+        }
+        if found.is_empty() {
+            return Err(name.not_found(IDENTITIES, &arns, &place));
+        }
+        ids.extend(found.into_iter().map(|item| item.identity_id.clone()));
+    }
+    Ok(ids)
 }
 
 /// Fetches all matching items. If `names` is not empty, returns only those, and requires each.
 async fn fetch(
     client: &Client,
     review: &str,
-    names: &[String],
-    mut filter: pb::ReviewFilter,
+    names: &[Name],
+    filter: pb::ReviewFilter,
     globals: &GlobalOptions,
 ) -> Result<pb::ListAccessReviewItemsResponse, BoxError> {
-    // For a single name, a search avoids fetching the whole review.
+    let mut found = None;
+    // For a single name, a search avoids fetching the whole review. A bare name could be an ID.
     if let ([name], "") = (names, filter.search.as_str())
-        && let Some((_, last)) = name.rsplit_once('/')
+        && let Some(parts) = name.parts().filter(|parts| parts.kind.is_some())
     {
-        last.clone_into(&mut filter.search);
+        let search = pb::ReviewFilter { search: parts.name.to_owned(), ..filter.clone() };
+        let page = fetch_pages(client, review, search, globals).await?;
+        found = (!page.items.is_empty()).then_some(page);
     }
+    let mut all = match found {
+        Some(found) => found,
+        None => fetch_pages(client, review, filter, globals).await?,
+    };
+    if !names.is_empty() {
+        let ids = select(&all.items, names, review)?;
+        all.items.retain(|item| ids.contains(&item.identity_id));
+        all.matching = None;
+    }
+    Ok(all)
+}
+
+async fn fetch_pages(
+    client: &Client,
+    review: &str,
+    filter: pb::ReviewFilter,
+    globals: &GlobalOptions,
+) -> Result<pb::ListAccessReviewItemsResponse, BoxError> {
     let mut request = pb::ListAccessReviewItemsRequest {
         review_id: review.to_owned(),
         filter: Some(filter),
@@ -149,26 +214,18 @@ async fn fetch(
         all.usage_gap = all.usage_gap.max(page.usage_gap);
         all.next_page_token = page.next_page_token;
     }
-    if let Some(missing) = names.iter().find(|n| !all.items.iter().any(|item| is_named(item, n))) {
-        return Err(usage_error(format!(
-            "no item of review {review} matches `{missing}`: use user/NAME, role/NAME, an ARN or \
-             a unique ID"
-        )));
-    }
-    if !names.is_empty() {
-        all.items.retain(|item| names.iter().any(|name| is_named(item, name)));
-        all.matching = None;
-    }
     Ok(all)
 }
 
 pub(super) async fn list(
     review: &str,
-    names: &[String],
+    names: &[Name],
     filters: &Filters,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let found = fetch(&connect(globals).await?, review, names, filters.to_proto(), globals).await?;
+    let client = connect(globals).await?;
+    let filter = filters.to_proto(Resolver::new(&client, globals.consistency.0.clone())).await?;
+    let found = fetch(&client, review, names, filter, globals).await?;
     if !found.usage_gap.is_empty() {
         notice!("note: {}", found.usage_gap);
     }
@@ -250,21 +307,21 @@ async fn send(
 }
 
 pub(super) async fn change(
+    client: &Client,
     selection: &Selection,
     action: &Action,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let Selection { review, identities, all, filters } = selection;
-    let mut filter = filters.to_proto();
+    let mut filter = filters.to_proto(Resolver::for_write(client)).await?;
     if *all && filters.decision.is_none() {
         filter.set_decision(pb::ReviewDecision::Pending);
     }
-    let client = connect(globals).await?;
-    let mut items = fetch(&client, review, identities, filter, globals).await?.items;
+    let mut items = fetch(client, review, identities, filter, globals).await?.items;
     let skipped = if *all { skip_items(&mut items, filters, action) } else { 0 };
     let (mut done, mut metadata) = (0, None);
     for batch in items.chunks(BATCH_MAX) {
-        let sent = send(&client, review, batch, action, globals.dry_run).await;
+        let sent = send(client, review, batch, action, globals.dry_run).await;
         if sent.is_err() && done > 0 && !globals.dry_run {
             notice!("{done} of {} items were recorded before the error", items.len());
         }
@@ -278,5 +335,5 @@ pub(super) async fn change(
         Action::Decide(..) => format!("{count} to keep"),
     };
     let json = json!({ "items": done, "skipped": skipped });
-    finish_write(&client, &json, &summary, metadata, globals).await
+    finish_write(client, &json, &summary, metadata, globals).await
 }

@@ -34,7 +34,9 @@ pub(super) async fn finish_write(
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let prefix = if globals.dry_run { "dry run, nothing changed: " } else { "" };
-    print_result(globals.output, json, || format!("{prefix}{summary}\n"))?;
+    print_result(globals.output, &globals.mark_dry_run(json.clone()), || {
+        format!("{prefix}{summary}\n")
+    })?;
     client::wait(client, metadata.map(|metadata| metadata.token), globals).await
 }
 

@@ -20,14 +20,19 @@ use tidegate_policy_analysis::{
 };
 
 use super::{
-    CHANGES, CompareArgs, Outcomes, change_name, check_outsider, difference_json, losses,
+    CHANGES, CompareArgs, Outcomes, change_name, difference_json, losses, parse_principal,
     reject_policy_flags, truncated_list, write_gain,
 };
 use crate::{
     BoxError,
     commands::{
         output::{OutputFormat, print, print_structured},
-        policy::{assumptions::Assumptions, files::pluralize, organization::Gaps, trail},
+        policy::{
+            assumptions::Assumptions,
+            files::pluralize,
+            organization::{Gaps, find_principal},
+            trail,
+        },
     },
 };
 
@@ -45,13 +50,15 @@ pub(super) fn run(
     reject_policy_flags(args)?;
     let old = args.context.read_organization(&args.old, |_| true)?;
     let new = args.context.read_organization(&args.new, |_| true)?;
-    let only = args.principal.as_deref();
+    let find = |name| find_principal(name, &[&old.compiled, &new.compiled]);
+    let only = args.principal.as_ref().map(find).transpose()?;
+    let only = only.as_deref();
     let accounts = || old.compiled.accounts.values().chain(new.compiled.accounts.values());
     if let Some(arn) = only {
         if accounts().any(|account| AccountId::in_arn(arn) == Some(account.id)) {
             old.member(arn).or_else(|_| new.member(arn))?;
         } else {
-            check_outsider(arn)?;
+            parse_principal(arn)?;
         }
     }
     let replay = args.trail.replay_for([&old.compiled, &new.compiled], true, only)?;

@@ -85,11 +85,12 @@ impl Baseline {
         results: &mut Results,
         ways: &Ways,
         args: &EscalationArgs,
+        principals: &[String],
         should_continue: &dyn Fn() -> bool,
     ) {
         let outsiders = outsiders(results);
-        select(results, &args.principal);
-        let changes = widenings(&self.ways, ways, &args.goal(), &args.principal, should_continue);
+        select(results, principals);
+        let changes = widenings(&self.ways, ways, &args.goal(), principals, should_continue);
         let changed: BTreeSet<&String> = changes.iter().map(|change| &change.subject).collect();
         for row in &mut results.rows {
             row.accepted = self.accepts_unknown(row)

@@ -15,10 +15,13 @@ use crate::{
     clock,
     commands::{
         BoxError, GlobalOptions, connect,
-        policy::{account::require_organization, assumptions::Assumptions},
+        policy::{
+            account::require_organization, assumptions::Assumptions, organization::find_principal,
+        },
         report::usage_error,
     },
     export,
+    names::{Kind, Resolver},
 };
 
 const RPC: &str = "/tidegate.iam.v1.AnalysisService/FindEscalationPaths";
@@ -27,8 +30,10 @@ const NODE_WORK_MAX: Duration = Duration::from_mins(2);
 
 /// The accounts to search, and their copy for `--verify`.
 type Loaded = (Snapshot, Option<Sandbox>);
+/// The results, and the ARNs for `--principal`.
+type Searched = (Results, Vec<String>);
 
-pub(super) fn search_files(args: &EscalationArgs, path: &Path) -> Result<Results, BoxError> {
+pub(super) fn search_files(args: &EscalationArgs, path: &Path) -> Result<Searched, BoxError> {
     let now = clock::now();
     let is_organization = export::is_export(path);
     let load = if is_organization { load_organization } else { load_account };
@@ -38,9 +43,11 @@ pub(super) fn search_files(args: &EscalationArgs, path: &Path) -> Result<Results
     {
         return Err(usage_error(format!("{id} is not an active account in the export")));
     }
+    let principals = args.principal.iter().map(|name| find_principal(name, &[&input]));
+    let principals = principals.collect::<Result<Vec<_>, _>>()?;
     let mut options = Options::new(args.goal(), now);
     options.account = args.in_account;
-    options.principals = args.starts().iter().cloned().collect();
+    options.principals = args.starts(&principals).iter().cloned().collect();
     options.include_ways = args.baseline.is_some();
     options.work_limit = args.work_limit.unwrap_or(options.work_limit);
     let report = progress::search(&input, &options, args.deadline.map(Duration::from));
@@ -54,7 +61,7 @@ pub(super) fn search_files(args: &EscalationArgs, path: &Path) -> Result<Results
     if is_organization && !results.gaps.has_unread_accounts() {
         results.summarize_wildcard_accounts();
     }
-    Ok(results)
+    Ok((results, principals))
 }
 
 fn load_organization(
@@ -87,12 +94,17 @@ fn load_account(args: &EscalationArgs, path: &Path, now: UnixMillis) -> Result<L
 pub(super) async fn search_live(
     args: &EscalationArgs,
     globals: &GlobalOptions,
-) -> Result<Results, BoxError> {
+) -> Result<Searched, BoxError> {
     let client = connect(globals).await?;
+    let mut resolver = Resolver::new(&client, globals.consistency.0.clone());
+    let mut principals = Vec::new();
+    for name in &args.principal {
+        principals.push(Box::pin(resolver.arn(name, Kind::PRINCIPALS)).await?);
+    }
     let message = FindEscalationPathsRequest {
         action: args.action.clone().unwrap_or_default(),
         resource: args.action.as_ref().map(|_| args.resource.clone()).unwrap_or_default(),
-        principals: args.starts().to_vec(),
+        principals: args.starts(&principals).to_vec(),
         include_ways: args.baseline.is_some(),
         verify: args.verify,
         consistency: globals.consistency.0.clone(),
@@ -120,7 +132,11 @@ pub(super) async fn search_live(
         replays = serde_json::from_slice(&verification).map_err(invalid)?;
     }
     let report = serde_json::from_slice(&report).map_err(invalid)?;
-    Ok(Results::new(args, report, Assumptions::default(), |principal, _| {
+    let results = Results::new(args, report, Assumptions::default(), |principal, _| {
         replays.remove(principal).or_else(|| replays.remove(&format!("{principal} beyond")))
-    }))
+    });
+    if principals.iter().any(|arn| results.rows.iter().all(|row| row.principal != *arn)) {
+        resolver.require_verified()?;
+    }
+    Ok((results, principals))
 }

@@ -16,7 +16,7 @@ use crate::{
         policy::{
             account::check_owner,
             files,
-            organization::{Gaps, LoadedExport},
+            organization::{Gaps, LoadedExport, find_principal},
             who_can::policy_must_allow,
         },
         report::UnknownResult,
@@ -31,14 +31,19 @@ const SESSION_NAME: &str = "any-session";
 /// Fails if the decision depends on a principal or a policy that is not available.
 pub(super) fn resolve(args: &ExplainArgs, path: &Path) -> Result<(ResolvedCase, Gaps), BoxError> {
     let mut scenario = args.scenario.clone();
-    let name = scenario.principal.clone().unwrap_or_default();
+    if let Some(name) = args.scenario.principal.as_ref().filter(|name| name.short().is_some()) {
+        let all = LoadedExport::read(path, |_| true)?.compiled;
+        scenario.principal = Some(find_principal(name, &[&all])?.parse()?);
+    }
+    let name = scenario.principal.as_ref().map(ToString::to_string).unwrap_or_default();
     let partition = ArnRef::parse(&name).map_or("aws", |arn| arn.partition);
     let home = AccountId::in_arn(&name);
     if let (Some(id), Some((_, role))) = (home, name.rsplit_once('/'))
         && name.contains(&format!(":{id}:role/"))
     {
         let session = format!("arn:{partition}:sts::{id}:assumed-role/{role}/{SESSION_NAME}");
-        (scenario.principal, scenario.session_issuer) = (Some(session), Some(name.clone()));
+        (scenario.principal, scenario.session_issuer) =
+            (Some(session.parse()?), Some(name.parse()?));
     }
     let (actions, resources) = ([args.action.clone()], [args.resource.clone()]);
     let query = scenario.to_scenario(&actions, &resources)?;

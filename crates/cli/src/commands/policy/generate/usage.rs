@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    str::FromStr,
     time::{Duration, SystemTime},
 };
 
@@ -14,6 +13,8 @@ use tidegate_gateway_protocol::{
     least_privilege::{Observations, POLICY_SIZE_MAX, Replacements},
 };
 
+use crate::names::{Kind, Name, Parts, distance};
+
 /// Maximum number of principals or actions that a message lists.
 const LISTED_MAX: usize = 20;
 /// Maximum number of access keys whose undecided requests are remembered.
@@ -22,64 +23,19 @@ const ACCESS_KEYS_MAX: usize = 4_096;
 const STACK_OPERATIONS: [&str; 4] =
     ["CreateStack", "DeleteStack", "ExecuteChangeSet", "UpdateStack"];
 
-/// A principal in the form that all of its requests share: without a path or a session name.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Identity {
-    account: Option<String>,
-    /// `root`, or a type and a name such as `role/app`, in lower case.
-    name: String,
-    session: Option<String>,
+/// Returns `true` if `signer` is the principal or one of its sessions.
+fn is_signer(principal: Parts<'_>, signer: Parts<'_>) -> bool {
+    principal.matches(signer) && principal.session.is_none_or(|own| Some(own) == signer.session)
 }
 
-impl Identity {
-    fn parse(text: &str) -> Option<Self> {
-        let (account, resource) = match ArnRef::parse(text) {
-            Some(ArnRef { service: "iam" | "sts", region: "", account, resource, .. }) => {
-                (Some(account), resource)
-            }
-            None if !text.contains(':') => (None, text),
-            _ => return None,
-        };
-        let (name, session) = match *resource.split('/').collect::<Vec<_>>() {
-            ["root"] => ("root".to_owned(), None),
-            [_, .., ""] => return None,
-            ["assumed-role", role, session] => (format!("role/{role}"), Some(session)),
-            [kind @ ("user" | "role" | "federated-user"), .., name] => {
-                (format!("{kind}/{name}"), None)
-            }
-            _ => return None,
-        };
-        Some(Self {
-            account: account.map(str::to_owned),
-            name: name.to_ascii_lowercase(),
-            session: session.map(str::to_owned),
-        })
-    }
-}
-
-/// The value of `--principal`.
-#[derive(Clone, Debug)]
-pub(super) struct PrincipalFilter {
-    text: String,
-    identity: Identity,
-}
-
-impl FromStr for PrincipalFilter {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let identity = Identity::parse(text).ok_or("expected an ARN, user/NAME or role/NAME")?;
-        Ok(Self { text: text.to_owned(), identity })
-    }
-}
-
-impl PrincipalFilter {
-    fn matches(&self, other: &Identity) -> bool {
-        let Identity { account, name, session } = &self.identity;
-        *name == other.name
-            && (account.is_none() || *account == other.account)
-            && (session.is_none() || *session == other.session)
-    }
+/// Returns the ARN that all requests of a signer share: without a session name or a path.
+fn identity(signer: Parts<'_>) -> Option<String> {
+    let (name, owner) = (signer.name.to_ascii_lowercase(), signer.owner?);
+    let arn = match signer.entity_kind()? {
+        Kind::FederatedUser => format!("arn:{}:sts::{}:federated-user/{name}", owner.0, owner.1),
+        kind => Parts { name: &name, ..Parts::default() }.to_arn(kind, owner),
+    };
+    Some(arn)
 }
 
 /// The first [`LISTED_MAX`] distinct names.
@@ -125,12 +81,14 @@ struct AccessKey {
 /// The permissions that one principal used.
 #[derive(Debug)]
 pub(super) struct Usage {
-    principal: PrincipalFilter,
+    principal: Name,
     since: Option<SystemTime>,
     include_denied: bool,
     observations: Observations,
-    /// The accounts of the matching principals.
-    accounts: Names,
+    /// An ARN of each matching principal, by its [`identity`].
+    signers: BTreeMap<String, String>,
+    /// The principals whose names resemble the requested one.
+    similar_principals: Names,
     other_principals: Names,
     omitted_actions: Names,
     explicitly_denied_actions: Names,
@@ -148,7 +106,7 @@ pub(super) struct Usage {
 
 impl Usage {
     pub(super) fn new(
-        principal: PrincipalFilter,
+        principal: Name,
         since: Option<SystemTime>,
         key_prefixes: Vec<String>,
         include_denied: bool,
@@ -158,7 +116,8 @@ impl Usage {
             since,
             include_denied,
             observations: Observations::with_key_prefixes(key_prefixes),
-            accounts: Names::default(),
+            signers: BTreeMap::new(),
+            similar_principals: Names::default(),
             other_principals: Names::default(),
             omitted_actions: Names::default(),
             explicitly_denied_actions: Names::default(),
@@ -225,12 +184,23 @@ impl Usage {
             return;
         };
         self.has_node_records |= is_own_service(&record.service);
-        let Some(signer) = Identity::parse(arn).filter(|found| self.principal.matches(found))
+        let pair = self.principal.parts().zip(Parts::parse(arn));
+        let signer = pair.filter(|(wanted, signer)| is_signer(*wanted, *signer));
+        let Some((identity, session)) = signer.and_then(|(_, s)| Some((identity(s)?, s.session)))
         else {
             self.other_principals.insert(arn);
+            if let Some((wanted, signer)) = pair
+                && distance(wanted.name, signer.name).is_some()
+                && let Some(role) = identity(signer)
+            {
+                self.similar_principals.insert(if signer.session.is_some() { &role } else { arn });
+            }
             return;
         };
-        self.accounts.insert(&signer.account.unwrap_or_default());
+        if self.signers.len() < LISTED_MAX {
+            let shown = if session.is_some() { &identity } else { arn }.clone();
+            self.signers.insert(identity, shown);
+        }
         if let Some(key) = self.access_key(record) {
             key.is_of_principal = true;
         }
@@ -278,17 +248,20 @@ impl Usage {
             self.undecided.has_more |= key.undecided.has_more;
         }
         let (mut notes, mut warnings) = (self.input_notes(), Vec::new());
-        let name = &self.principal.text;
-        let policy = match (self.accounts.list(), self.observations.policy()) {
-            (None, _) => Err(match self.other_principals.list() {
-                Some(others) => format!("found no requests from {name}, only from: {others}"),
+        let name = &self.principal;
+        let similar = Vec::from_iter(&self.similar_principals.names);
+        let hint = name.suggest(Kind::PRINCIPALS, &similar).map(|hint| format!("; {hint}"));
+        let policy = match (self.signers.len(), self.observations.policy()) {
+            (0, _) => Err(match self.other_principals.list() {
+                Some(others) => {
+                    let hint = hint.unwrap_or_default();
+                    format!("found no requests from {name}, only from: {others}{hint}")
+                }
                 None => "found no requests from any principal".to_owned(),
             }),
-            (Some(accounts), _) if self.accounts.names.len() > 1 => {
-                Err(format!("{name} exists in several accounts ({accounts}): pass its ARN"))
-            }
-            (Some(_), None) => Err(format!("found no allowed requests from {name}")),
-            (Some(_), Some(policy)) => {
+            (2.., _) => Err(name.ambiguous(self.signers.values().cloned()).to_string()),
+            (1, None) => Err(format!("found no allowed requests from {name}")),
+            (1, Some(policy)) => {
                 let generalized = policy.generalized.iter();
                 notes.extend(generalized.map(|pattern| format!("generalized keys to {pattern}")));
                 notes.extend(replacement_notes(&policy.replacements));

@@ -5,7 +5,10 @@ use futures::future::join_all;
 use serde::Deserialize;
 use serde_json::json;
 use tidegate_base::{Timeout, UnixMillis};
-use tidegate_cli::http::HttpResponse;
+use tidegate_cli::{
+    http::HttpResponse,
+    names::{Kind, Name, NameError},
+};
 use tidegate_mock_protocol::{
     references::LAMBDA,
     role_aliases::{Instance, RoleAlias, instance_id},
@@ -43,18 +46,49 @@ struct Target {
     instance: Option<Instance>,
 }
 
+/// Returns the ARN for a short name: in the operator's account, or else in any other. The inner error
+/// means that nothing matches.
+async fn complete(
+    node: &Node,
+    wanted: &str,
+    kinds: &[Kind],
+) -> Result<Result<String, NameError>, HttpResponse> {
+    let invalid = |error: NameError| failure(("VALIDATION_ERROR", false), &error.to_string());
+    let name: Name = wanted.parse().map_err(invalid)?;
+    let groups = node.principal_arns().await;
+    for arns in &groups {
+        if let Some(arn) = name.select(kinds, arns).map_err(invalid)? {
+            return Ok(Ok(arn));
+        }
+    }
+    Ok(Err(name.not_found(kinds, &groups.concat(), "the cluster")))
+}
+
+async fn find_principal(node: &Node, name: Option<&str>) -> Result<Option<String>, HttpResponse> {
+    let Some(name) = name else { return Ok(None) };
+    let found = complete(node, name, Kind::PRINCIPALS).await?;
+    found.map(Some).map_err(|error| failure(("NO_SUCH_ENTITY", false), &error.to_string()))
+}
+
 /// Finds the role that `wanted` stands for.
 async fn resolve(cluster: &DevCluster, node: &Node, wanted: &str) -> Result<Target, HttpResponse> {
     let mut arn = wanted.to_owned();
     if instance_id(wanted).is_none() {
-        let request = AssumeRoleAsService { role: wanted, ..Default::default() };
-        let error = node.assume_role_as_service(request).await.err();
-        let missing = error.filter(|error| error.reason.row().0 == "NO_SUCH_ENTITY");
-        let Some((missing, gateways)) = missing.zip(cluster.gateways()) else {
-            return Ok(Target { role: arn, ..Target::default() });
+        let missing = match complete(node, wanted, &[Kind::Role]).await? {
+            Ok(role) => {
+                let request = AssumeRoleAsService { role: &role, ..Default::default() };
+                match node.assume_role_as_service(request).await {
+                    Err(error) if error.reason.row().0 == "NO_SUCH_ENTITY" => error.to_string(),
+                    _ => return Ok(Target { role, ..Target::default() }),
+                }
+            }
+            Err(error) => error.to_string(),
+        };
+        let Some(gateways) = cluster.gateways() else {
+            return Err(failure(("NO_SUCH_ENTITY", false), &missing));
         };
         let all = gateways.role_aliases(&node.account_ids().await).await;
-        let alias = select(all, wanted, &missing.to_string())
+        let alias = select(all, wanted, &missing)
             .map_err(|(code, message)| failure((code, true), &message))?;
         if instance_id(&alias.arn).is_none() {
             return Ok(Target {
@@ -105,7 +139,11 @@ pub(super) async fn issue(state: &AdminState, body: &[u8]) -> HttpResponse {
         },
         None => return error_response(400, "VALIDATION_ERROR", NO_INSTANCE),
     };
-    let result = match (&body.principal, &body.role) {
+    let principal = match find_principal(node, body.principal.as_deref()).await {
+        Ok(principal) => principal,
+        Err(response) => return response,
+    };
+    let result = match (&principal, &body.role) {
         (Some(arn), None) if service.or(session_name).is_none() => node.impersonate(arn).await,
         (None, Some(_)) => {
             let service = service.or(target.service);
@@ -126,11 +164,8 @@ pub(super) async fn issue(state: &AdminState, body: &[u8]) -> HttpResponse {
                 let timeout = PROPAGATION_TIMEOUT.get();
                 join_all(cluster.nodes().iter().map(|node| node.covers(token, timeout))).await;
             }
-            let body = json!({
-                "AccessKeyId": key.id,
-                "SecretAccessKey": key.secret,
-                "Arn": body.principal,
-            });
+            let (id, secret) = (key.id, key.secret);
+            let body = json!({ "AccessKeyId": id, "SecretAccessKey": secret, "Arn": principal });
             HttpResponse::json(200, &body)
         }
         Ok(PrincipalCredentials::Session(issued)) => {

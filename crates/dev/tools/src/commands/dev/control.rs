@@ -17,6 +17,7 @@ use tokio::{net::TcpStream, time::timeout};
 use tidegate_cli::{
     BoxError,
     commands::{GlobalOptions, environment, output, report::CheckStatus},
+    names::Name,
     profile::{self, AdminEndpoint},
 };
 
@@ -38,14 +39,14 @@ pub(super) struct DevEnvArgs {
     /// Act as this user, role, role session or root user, whatever its policies allow
     ///
     /// A user without an active access key gets a new one.
-    #[arg(long, value_name = "ARN", conflicts_with = "role")]
-    principal: Option<String>,
+    #[arg(long, value_name = "NAME", conflicts_with = "role")]
+    principal: Option<Name>,
     /// Use a session of this role, as the service that the role trusts would get it
     ///
     /// Also accepts a Lambda function or an EC2 instance's ID, whose region is then selected, or
     /// the logical ID of a role, function or instance, as `ID` or `STACK/ID`.
-    #[arg(long, value_name = "NAME_OR_ARN")]
-    role: Option<String>,
+    #[arg(long, value_name = "NAME")]
+    role: Option<Name>,
     /// Service that assumes the role, such as lambda.amazonaws.com [default: the only trusted one]
     #[arg(long, value_name = "NAME", requires = "role")]
     service: Option<String>,
@@ -110,6 +111,7 @@ async fn variables(
     let (mut credentials, mut region, mut metadata) = (None, None, None);
     if args.role.is_some() || args.principal.is_some() {
         let DevEnvArgs { principal, role, service, imds, .. } = args;
+        let [principal, role] = [principal, role].map(|name| name.as_ref().map(Name::as_str));
         let request =
             json!({ "principal": principal, "role": role, "service": service, "imds": imds });
         let (body, _) = admin_request(globals, "/credentials", Some(request)).await?;

@@ -41,6 +41,8 @@ fn matches_principals() {
     for (filter, arn, expected) in [
         ("user/ada", ADA, true),
         (ADA, ADA, true),
+        ("ada", ADA, true),
+        ("app", SESSION, true),
         ("user/ad", ADA, false),
         ("user/team", ADA, false),
         ("role/ada", ADA, false),
@@ -52,12 +54,8 @@ fn matches_principals() {
         ("role/one", SESSION, false),
         ("root", "arn:aws:iam::111122223333:root", true),
     ] {
-        let found =
-            PrincipalFilter::from_str(filter).unwrap().matches(&Identity::parse(arn).unwrap());
+        let found = is_signer(Parts::parse(filter).unwrap(), Parts::parse(arn).unwrap());
         assert_eq!(found, expected, "{filter} {arn}");
-    }
-    for invalid in ["ada", "user/", "group/a", "arn:aws:s3:::user/a"] {
-        assert!(PrincipalFilter::from_str(invalid).is_err(), "{invalid}");
     }
 }
 
@@ -132,7 +130,8 @@ fn explains_why_there_is_no_policy() {
         (vec![], "from any principal"),
         (vec![allowed(SESSION)], SESSION),
         (vec![record(ADA, "denied", &[("s3:A", "implicit_deny")])], "no allowed requests"),
-        (vec![allowed(ADA), allowed("arn:aws:iam::999999999999:user/ada")], "several accounts"),
+        (vec![allowed(ADA), allowed("arn:aws:iam::999999999999:user/ada")], "is ambiguous"),
+        (vec![allowed("arn:aws:iam::111122223333:user/adam")], "did you mean `user/adam`?"),
     ] {
         let error = report(ada(false), &lines).policy.unwrap_err();
         assert!(error.contains(expected), "{error}");
