@@ -1,6 +1,6 @@
 //! Checks the command definitions, and the CLI reference against them.
 
-use std::{any::TypeId, fmt::Write as _};
+use std::{any::TypeId, collections::BTreeMap, fmt::Write as _};
 
 use tidegate_cli::names::Name;
 
@@ -29,7 +29,38 @@ fn write_wrapped(page: &mut String, prefix: &str, indent: &str, text: &str) {
     writeln!(page, "{line}").unwrap();
 }
 
-fn write_reference(page: &mut String, path: &str, command: &mut clap::Command) {
+/// The first command that has an argument, by the argument's name and help.
+type FirstUses = BTreeMap<(String, String), String>;
+
+/// Describes each argument once. Later commands refer to the first for an option, and show a
+/// positional argument only in their usage.
+fn write_arguments(page: &mut String, path: &str, arguments: &[clap::Arg], seen: &mut FirstUses) {
+    let (mut list, mut shared) = (String::new(), BTreeMap::<String, Vec<String>>::new());
+    for a in arguments {
+        let name = a.get_long().map_or_else(|| format!("{}", a.get_id()), |l| format!("--{l}"));
+        let help = argument_help(a);
+        let first = seen.entry((name.clone(), help.clone())).or_insert_with(|| path.to_owned());
+        if first == path {
+            write_wrapped(&mut list, "- ", "  ", &format!("`{name}`: {help}"));
+        } else if !a.is_positional() {
+            shared.entry(first.replacen("tidegate ", "", 1)).or_default().push(format!("`{name}`"));
+        }
+    }
+    for (first, names) in shared {
+        let link = format!("[`{first}`](#tidegate-{})", first.replace(' ', "-"));
+        write_wrapped(&mut list, "- ", "  ", &format!("{}: see {link}", names.join(", ")));
+    }
+    if !list.is_empty() {
+        write!(page, "\n{list}").unwrap();
+    }
+}
+
+fn write_reference(
+    page: &mut String,
+    path: &str,
+    command: &mut clap::Command,
+    seen: &mut FirstUses,
+) {
     let arguments: Vec<_> = command
         .get_arguments()
         .filter(|a| !a.is_global_set() && !a.is_hide_set() && a.get_id() != "help")
@@ -48,14 +79,7 @@ fn write_reference(page: &mut String, path: &str, command: &mut clap::Command) {
         for line in usage.trim_start_matches("Usage: ").lines() {
             write_wrapped(page, "    ", "        ", line);
         }
-        if !arguments.is_empty() {
-            writeln!(page).unwrap();
-        }
-        for a in &arguments {
-            let name = a.get_long().map_or_else(|| format!("{}", a.get_id()), |l| format!("--{l}"));
-            let help = argument_help(a);
-            write_wrapped(page, "- ", "  ", &format!("`{name}`: {help}"));
-        }
+        write_arguments(page, path, &arguments, seen);
     }
     let names: Vec<String> = command
         .get_subcommands()
@@ -64,7 +88,7 @@ fn write_reference(page: &mut String, path: &str, command: &mut clap::Command) {
         .collect();
     for name in names {
         let inner = command.find_subcommand_mut(&name).unwrap();
-        write_reference(page, &format!("{path} {name}"), inner);
+        write_reference(page, &format!("{path} {name}"), inner, seen);
     }
 }
 
@@ -96,7 +120,7 @@ fn cli_reference_is_up_to_date() {
         let name = a.get_long().unwrap_or_default();
         write_wrapped(&mut page, "- ", "  ", &format!("`--{name}`: {help}"));
     }
-    write_reference(&mut page, "tidegate", &mut root);
+    write_reference(&mut page, "tidegate", &mut root, &mut FirstUses::new());
     let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/cli.md");
     if std::env::var_os("TIDEGATE_UPDATE").is_some() {
         std::fs::write(&path, &page).unwrap();
