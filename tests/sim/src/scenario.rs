@@ -1,6 +1,6 @@
 //! Scenario files, which set the cluster, workload, faults and duration of a run in TOML.
 //!
-//! Omitted values are generated from the seed. `docs/guides/simulator.md` describes every field.
+//! Omitted values are generated from the seed.
 
 mod steps;
 
