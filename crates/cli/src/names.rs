@@ -8,7 +8,7 @@ mod live;
 
 use std::{collections::BTreeSet, fmt, str::FromStr};
 
-use tidegate_base::{ArnRef, path_and_name};
+use tidegate_base::{ArnRef, path_and_name, shell};
 use tidegate_policy::internals::is_typo;
 
 pub(crate) use self::live::Resolver;
@@ -280,9 +280,11 @@ fn of_kinds<'a>(
     parsed.filter(|(_, parts)| parts.kind.is_some_and(|kind| kinds.contains(&kind)))
 }
 
-/// Quotes the first choices, and joins them with `or`.
+/// Joins the first choices with `or`. They are quoted for a shell, because a path can contain any
+/// punctuation.
 fn alternatives(choices: impl IntoIterator<Item = String>) -> String {
-    let mut quoted: Vec<String> = choices.into_iter().map(|text| format!("`{text}`")).collect();
+    let quote = |text: String| format!("`{}`", shell::quote(&text));
+    let mut quoted: Vec<String> = choices.into_iter().map(quote).collect();
     if let Some(more @ 1..) = quoted.len().checked_sub(CHOICES_MAX) {
         quoted.truncate(CHOICES_MAX);
         quoted.push(format!("one of {more} more"));

@@ -1,6 +1,7 @@
 """Names of principals, groups and policies on the command line, and dry runs."""
 
 import json
+import re
 import subprocess
 
 import pytest
@@ -136,6 +137,34 @@ def test_review_items_are_found_by_name(cli):
     assert "`user/idle`?" in cli(f"compliance review items {review} user/idel", code=USAGE)
     assert "1 item" in cli(f"compliance review assign {review} user/eng/idle --to blind")
     cli(f"compliance review cancel {review}")
+
+
+def test_a_name_cannot_pass_for_the_id_of_another_review_item(cluster, cli):
+    victim = cluster.client("iam").get_user(UserName="idle")["User"]["UserId"]
+    cli("user create --wait=all", victim)
+    started = json.loads(cli("compliance review start --reviewer ada -o json"))
+    review = started["review"]["review_id"]
+    output = cli(f"compliance review assign {review} {victim} --to blind", code=USAGE)
+    assert f"`{IAM}:user/eng/idle`" in output and f"`{IAM}:user/{victim}`" in output
+    cli(f"compliance review cancel {review}")
+
+
+def test_a_suggested_arn_is_safe_to_paste(cluster, cli, tmp_path):
+    def words(text: str) -> list[str]:
+        command = ["sh", "-c", f"printf '%s\\n' {text}"]
+        return subprocess.check_output(command, cwd=tmp_path, text=True).split()
+
+    path = "/$(id>ran)'/"
+    cli("user create hostile --path", path)
+    cli("role create hostile --trust", cluster.folder / "trust.json")
+    for line, code in (
+        ("explain s3:GetObject --principal hostile", USAGE),
+        ("quarantine add hostile --reason test", USAGE),
+        (f"user delete {IAM}:user/hostile", 1),
+    ):
+        [choice] = re.findall(r"`([^`]*\$[^`]*)`", cli(line, code=code))
+        assert words(choice)[0].endswith(f"user{path}hostile"), line
+    assert not (tmp_path / "ran").exists()
 
 
 def test_offline_commands_accept_names(cluster, tmp_path):

@@ -7,7 +7,7 @@ use prost::Message;
 use prost_reflect::{
     DynamicMessage, Kind as FieldKind, MessageDescriptor, MethodDescriptor, ReflectMessage, Value,
 };
-use tidegate_base::text::escape;
+use tidegate_base::shell;
 use tidegate_client::Client;
 use tidegate_proto::{
     common::v1::{AtLeastAsFresh, Consistency, consistency::Mode},
@@ -314,11 +314,8 @@ fn print_dry_run(
         human::print_fields(response)?;
         let sent = names.iter().filter(|(path, _)| !matches!(*path, "" | "path"));
         let words = [verb.noun, verb.name].into_iter().chain(sent.map(|(_, name)| name.as_str()));
-        let command = words.collect::<Vec<_>>().join(" ");
-        output::print(&format!(
-            "dry run, nothing changed: `{}` would succeed\n",
-            escape(&command)
-        ))?;
+        let command = words.map(shell::quote).collect::<Vec<_>>().join(" ");
+        output::print(&format!("dry run, nothing changed: `{command}` would succeed\n"))?;
     }
     if globals.save_profile.is_some() || names.iter().any(|(path, _)| path.is_empty()) {
         notice!("note: a dry run does not try --attach or --save-profile");

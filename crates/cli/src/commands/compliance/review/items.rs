@@ -152,6 +152,11 @@ fn select(
     for name in names {
         let has_id = |item: &&pb::ReviewItem| item.identity_id.eq_ignore_ascii_case(name.as_str());
         let mut found: Vec<_> = items.iter().filter(has_id).collect();
+        // A user or role can be named after the ID of another.
+        let namesake = items.iter().find(|item| !has_id(item) && is_named(item, name.as_str()));
+        if let (Some(owner), Some(namesake)) = (found.first(), namesake) {
+            return Err(name.ambiguous([owner.arn.clone(), namesake.arn.clone()]));
+        }
         if found.is_empty() {
             let arn = name.find(IDENTITIES, &arns, &place)?;
             found.extend(items.iter().filter(|item| is_named(item, &arn)));
