@@ -53,6 +53,20 @@ def test_refresh_token_reuse_revokes_derived_sessions(cluster):
     cluster.wait_for_record("Alarm", "TokenReused", "quin")
 
 
+def test_credentials_cannot_assume_a_role_for_more_than_an_hour(cluster):
+    user = cluster.create_user("ravi", "signin:*", "sts:AssumeRole")
+    trust = policy({"Action": "sts:AssumeRole", "Principal": {"AWS": ACCOUNT}})
+    created = cluster.iam.create_role(
+        RoleName="long", AssumeRolePolicyDocument=trust, MaxSessionDuration=7200
+    )
+    role = {"RoleArn": created["Role"]["Arn"], "RoleSessionName": "long"}
+    sts = LoginClient(Browser(cluster).signed_in(user)).login().client("sts")
+    assert sts.assume_role(**role, DurationSeconds=3600)
+    assert "1 hour session limit" in assert_error(
+        "ValidationError", 400, sts.assume_role, **role, DurationSeconds=7200
+    )
+
+
 def test_lost_refresh_responses_can_be_retried(cluster):
     browser = Browser(cluster).signed_in(cluster.create_user("lou", "signin:*"))
     cli, robbed = LoginClient(browser).login(), LoginClient(browser).login()

@@ -14,7 +14,7 @@ use std::{sync::Arc, time::Duration};
 use tidegate_authn::{ClusterKey, Session, SessionAttributes, is_session_name};
 use tidegate_base::{AccountId, Arn, ArnRef, UnixMillis};
 use tidegate_model::{
-    AccountState, CallerRef,
+    AccountState,
     command::caller_kind,
     node_local::{CLOCK_SKEW_MAX_MILLIS, QuarantineSubject, revoked_before},
     record::{Role, Tag},
@@ -223,18 +223,20 @@ pub(crate) fn check_not_root(principal: &Principal) -> Result<(), ServiceError> 
 }
 
 /// Returns true if a role that `caller` assumes is limited to one hour. AWS applies the limit to
-/// all temporary credentials, including those from `GetSessionToken`, but not to a user who has
-/// signed in.
-pub fn is_role_chaining(caller: &CallerRef) -> bool {
-    match caller.kind {
+/// all temporary credentials, including those from `GetSessionToken` and `aws login`, but not to a
+/// user who switches roles in the console.
+pub fn is_role_chaining(caller: &Caller, now: UnixMillis) -> bool {
+    match caller.reference.kind {
         caller_kind::ROOT | caller_kind::USER => false,
-        caller_kind::USER_SESSION => sign_in_session_name(&caller.lineage).is_none(),
+        caller_kind::USER_SESSION => sign_in_session_name(&caller.reference.lineage)
+            .and_then(|name| caller.state.sign_in_session(&name, now.0))
+            .is_none_or(|session| session.grant.is_some()),
         _ => true,
     }
 }
 
 /// Validates the requested session duration and applies the default.
-fn session_seconds(caller: &Caller, requested: u32, role: &Role) -> Result<u32, ServiceError> {
+fn session_seconds(is_chained: bool, requested: u32, role: &Role) -> Result<u32, ServiceError> {
     let duration_seconds = if requested == 0 { CHAINED_SECONDS_MAX } else { requested };
     if duration_seconds < SESSION_SECONDS_MIN {
         return Err(invalid(format!(
@@ -242,7 +244,7 @@ fn session_seconds(caller: &Caller, requested: u32, role: &Role) -> Result<u32, 
              {SESSION_SECONDS_MIN}"
         )));
     }
-    if is_role_chaining(&caller.reference) && duration_seconds > CHAINED_SECONDS_MAX {
+    if is_chained && duration_seconds > CHAINED_SECONDS_MAX {
         return Err(invalid(
             "The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by \
              role chaining.",
@@ -301,7 +303,8 @@ pub fn assume_role(
         })
         .map_err(|error| if is_same_account { error } else { opaque(action) })?;
     }
-    let duration_seconds = session_seconds(caller, request.duration_seconds, role)?;
+    let is_chained = is_role_chaining(caller, now);
+    let duration_seconds = session_seconds(is_chained, request.duration_seconds, role)?;
     let lineage = checked_lineage(view, caller, &target, now)?;
     check_policies(&request.policies)?;
     let is_assumed_with_mfa = request.mfa_at.or(caller.reference.mfa_at).is_some();

@@ -186,7 +186,7 @@ fn assume_request(
         if !link.role.contains('/') {
             TargetResource::role(&state, &role.name).arn().clone_into(&mut request.role_arn);
         }
-        if !is_role_chaining(&caller.reference) {
+        if !is_role_chaining(caller, req.cx.now()) {
             request.duration_seconds = role.session_seconds_max;
         }
         let (view, key) = (req.cluster.views.load(), req.cluster.cluster_key());
