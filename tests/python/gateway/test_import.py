@@ -136,6 +136,7 @@ def populate_minio(move: Move) -> None:
     is_public = {"StringEquals": {"s3:ExistingObjectTag/Public": ["yes"]}}
     is_not_public = {"StringNotEquals": is_public["StringEquals"]}
     one_byte = {"StringLike": {"s3:prefix": ["?"]}}
+    is_old = {"NumericGreaterThanIfExists": {"s3:signatureAge": [600_000]}}
     policies = {
         "loose-allow": [
             statement("Allow", "s3:GetObject", f"{data}/tagged", Condition=is_public),
@@ -146,6 +147,7 @@ def populate_minio(move: Move) -> None:
         "loose-deny": [
             statement("Deny", "s3:GetObject", f"{data}/tagged", Condition=is_not_public),
             statement("Deny", "s3:PutObject", f"{data}/??"),
+            statement("Deny", "s3:PutObject", f"{move.buckets[1]}/aged", Condition=is_old),
         ],
         "home": [
             statement("Allow", "s3:*", f"{data}/${{aws:username}}/*"),
@@ -335,6 +337,14 @@ def test_patterns_and_tag_keys_that_iam_matches_differently_gain_nothing(minio, 
     assert store.request(store.admin, "PUT", f"/{data}/%C3%A9").status == 200
     gained, _, kept = minio.differences(name, requests)
     assert not gained and kept
+
+
+def test_a_deny_of_uploads_without_a_signature_age_covers_presigned_urls(minio, imported):
+    for server in (minio.store, minio.gateway):
+        s3 = server.client("s3", minio.keys["loose-deny"])
+        for key, expected in (("a", True), ("aged", False)):
+            url = s3.generate_presigned_url("put_object", {"Bucket": minio.buckets[1], "Key": key})
+            assert is_allowed(server, None, "PUT", url) == expected, (server.url, key)
 
 
 def test_a_quarantine_of_a_user_stops_its_service_accounts(minio, imported):

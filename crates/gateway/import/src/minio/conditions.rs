@@ -74,7 +74,8 @@ pub(super) fn translate(
         "aws:EpochTime" | "s3:max-keys" => is_numeric,
         // MinIO authorizes an upload before it sets this key.
         "s3:signatureAge" => {
-            is_numeric && (is_read || is_deny && operator.starts_with("NumericGreaterThan"))
+            let is_older = matches!(operator, "NumericGreaterThan" | "NumericGreaterThanEquals");
+            is_numeric && (is_read || is_deny && is_older)
         }
         "aws:Referer"
         | "aws:UserAgent"

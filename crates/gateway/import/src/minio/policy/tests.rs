@@ -81,6 +81,7 @@ fn a_condition_is_kept_only_if_it_cannot_allow_more() {
         ("Allow", get, "NumericLessThan", "s3:signatureAge", "9", true),
         ("Allow", put, "NumericLessThan", "s3:signatureAge", "9", false),
         ("Deny", put, "NumericGreaterThan", "s3:signatureAge", "9", true),
+        ("Deny", put, "NumericGreaterThanIfExists", "s3:signatureAge", "9", false),
         ("Allow", get, "StringLike", "aws:Referer", "a?", false),
         ("Allow", get, "StringEquals", "aws:Referer", "a?", true),
         ("Deny", get, "StringEqualsIgnoreCase", "aws:Referer", "\u{e9}", false),
