@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
 use tidegate_policy::{
-    ActionBlock, ConditionEntry, PolicyDocument, PolicyKind, PrincipalBlock, ResourceBlock,
-    Statement, StatementEffect,
+    ActionBlock, ConditionEntry, PolicyDocument, PolicyKind, PrincipalBlock, PrincipalPair,
+    ResourceBlock, Statement, StatementEffect,
     catalog::{AccessLevel, Catalog, Service},
     resource_control,
 };
@@ -246,11 +246,20 @@ fn access_levels(
 }
 
 fn principals(block: &PrincipalBlock) -> Cell {
-    let names = || block.listed().iter().map(|(_, name)| &**name);
+    let names = || block.listed().iter().map(principal_name);
     match block {
         PrincipalBlock::NotPrincipal(_) => Cell::new("Anyone except", names()),
         _ if names().any(|name| name == "*") => Cell::plain("Anyone"),
         _ => Cell::new("", names()),
+    }
+}
+
+/// Only the wildcard of an `AWS` principal stands for anyone.
+fn principal_name((kind, name): &PrincipalPair) -> &str {
+    match (&**kind, &**name) {
+        ("Service", "*") => "* (services only)",
+        ("Federated", "*") => "* (identity providers only)",
+        (_, name) => name,
     }
 }
 
