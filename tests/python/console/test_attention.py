@@ -5,13 +5,14 @@ import re
 
 import pytest
 
+from support.audit import lookup_events
 from support.callers import Connection
+from support.cluster import ACCOUNT
 from support.console import Console
 from support.gateway import Tenant
 from support.sign_in import PASSWORD, Browser, policy
 from support.wait import wait_until
 
-OTHER = "210987654321"
 GITHUB = "token.actions.githubusercontent.com"
 OUTSIDE, ADMINISTRATORS = "Public or outside access", "Administrators without MFA"
 READ_ALL = {
@@ -52,11 +53,11 @@ def account(shared_cluster) -> Account:
     iam, own = account.iam, {"AWS": account.id}
     account.share("attention-site", "*")
     account.share("attention-blocked", "*", restrict_public_buckets=True)
-    account.share("attention-shared", {"AWS": OTHER})
+    account.share("attention-shared", {"AWS": ACCOUNT})
     account.share("attention-private", own)
     account.trusting("open", {"AWS": "*"})
     external_id = {"StringEquals": {"sts:ExternalId": "x"}}
-    account.trusting("vendor", {"AWS": OTHER}, Condition=external_id)
+    account.trusting("vendor", {"AWS": ACCOUNT}, Condition=external_id)
     account.trusting("service", {"Service": "ec2.amazonaws.com"})
     provider = iam.create_open_id_connect_provider(Url=f"https://{GITHUB}", ClientIDList=["sts"])
     account.trusting(
@@ -95,7 +96,8 @@ def test_findings(account):
         "boss": "No MFA",
         "climber": "No MFA",
     }, found
-    assert f"account {OTHER} (with conditions)" in found["vendor"]
+    assert f"account {ACCOUNT} (with conditions)" in found["vendor"]
+    assert found["open"] == "Public. Role open to any account."
 
 
 def test_home_page_leads_with_findings(account, chromium):
@@ -130,10 +132,9 @@ def test_a_missing_permission_is_reported_but_not_attempted(shared_cluster, deni
     assert ("Root user" in found) == (ADMINISTRATORS not in unchecked)
     findings(browser, "/")
     browser.send("/groups", {"Action": "CreateGroup", "GroupName": "last"})
-    trail = shared_cluster.client("cloudtrail", keys=account.root.keys)
 
     def events() -> list[dict] | None:
-        found = trail.lookup_events()["Events"]
+        found = lookup_events(shared_cluster, keys=account.root.keys)
         return found if any(event["EventName"] == "CreateGroup" for event in found) else None
 
     recorded = wait_until(events, "the last request is in the audit log")

@@ -27,7 +27,7 @@ DOCUMENT = policy(
 def console(shared_cluster, chromium):
     iam = shared_cluster.iam
     iam.create_policy(PolicyName="summarized", PolicyDocument=DOCUMENT)
-    trust = policy({"Action": "sts:AssumeRole", "Principal": {"AWS": "210987654321"}})
+    trust = policy({"Action": "sts:AssumeRole", "Principal": {"AWS": ACCOUNT}})
     iam.create_role(RoleName="summarized", AssumeRolePolicyDocument=trust)
     iam.put_role_policy(RoleName="summarized", PolicyName="own", PolicyDocument=DOCUMENT)
     shared_cluster.register_bucket(BUCKET, READ | {"Principal": "*"})
@@ -40,7 +40,7 @@ PAGES = {
     "managed": (f"/policy?name={MANAGED}", "All resources except"),
     "versions": (f"/versions?name={MANAGED}&left=v1&right=v1", "without TLS"),
     "inline": ("/edit?kind=role&name=summarized&inline=own", "All actions except"),
-    "trust": ("/role?name=summarized", "210987654321"),
+    "trust": ("/role?name=summarized", ACCOUNT),
     "bucket": (f"/resource?name={BUCKET}", "Anyone"),
     "simulator": ("/simulator?principal=role/summarized&action=sqs:SendMessage", "Amazon SQS"),
 }

@@ -143,6 +143,10 @@ impl Summary {
         for ((is_allow, subject, index), patterns) in groups.iter().take(ROWS_MAX) {
             let Some(statement) = statements.get(*index) else { continue };
             let (service, mut access) = describe(catalog, subject, patterns, &mut budget);
+            // "Limited: write" would be a misleading description of `sts:AssumeRole`.
+            if kind == PolicyKind::Trust && matches!(subject, Subject::Service(_)) {
+                access.clear();
+            }
             if kind == PolicyKind::ResourceControl && !is_allow {
                 let is_ignored =
                     |text: &&str| resource_control::supported_patterns(text).is_empty();

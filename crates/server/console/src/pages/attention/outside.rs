@@ -100,6 +100,11 @@ impl Search<'_> {
         }
         // Only a deleted principal appears as its unique ID.
         result.findings.retain(|f| f.exposure() <= Exposure::Account && !f.caller.is_unique_id());
+        // `"AWS": "*"` also matches an anonymous client, which cannot assume a role.
+        let is_any_account = |f: &ExternalAccess| matches!(f.caller.kind, CallerKind::AnyAccount);
+        if kind == "Role" && result.findings.iter().any(is_any_account) {
+            result.findings.retain(|f| !matches!(f.caller.kind, CallerKind::Anonymous));
+        }
         let is_public = result.findings.iter().any(|access| access.public);
         let shown = result.findings.iter().filter(|access| access.public == is_public);
         let callers: Vec<_> = shown.map(describe).collect::<BTreeSet<_>>().into_iter().collect();
