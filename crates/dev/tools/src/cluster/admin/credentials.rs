@@ -46,8 +46,8 @@ struct Target {
     instance: Option<Instance>,
 }
 
-/// Returns the ARN for a short name: in the operator's account, or else in any other. The inner error
-/// means that nothing matches.
+/// Returns the ARN for a short name: in the operator's account, or else in any other. The inner
+/// error means that nothing matches.
 async fn complete(
     node: &Node,
     wanted: &str,
