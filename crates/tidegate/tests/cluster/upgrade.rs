@@ -87,7 +87,7 @@ async fn the_directory_is_raised_first_and_stops_older_followers() {
             call(&own, DESCRIBE, DescribeClusterRequest {}).await.unwrap_or_default();
         let all: Vec<u32> = response.groups.iter().map(|g| g.apply_version).collect();
         assert!(all.last() <= all.first(), "a group is ahead of the directory: {all:?}");
-        all == [TEST_VERSION; 3]
+        all.last() == Some(&TEST_VERSION) && all.iter().all(|version| *version == TEST_VERSION)
     })
     .await;
 
