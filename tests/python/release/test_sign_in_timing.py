@@ -18,7 +18,10 @@ RATE = 100
 SECONDS = 30
 ADDRESSES = 200
 NAMES = 10_000
-LATENCY_SECONDS_MAX = 1
+# At first the flood's addresses have no history, so a correct sign-in can wait as long as a wrong
+# one: up to the queue's timeout of two seconds. One more second covers the check and the write.
+LATENCY_SECONDS_MAX = 3
+MEDIAN_SECONDS_MAX = 1
 
 
 @pytest.fixture
@@ -92,3 +95,5 @@ def test_correct_sign_ins_stay_fast_during_a_flood(cluster):
     print(f"correct, before: {summary(baseline)}\ncorrect, during: {summary(times)}")
     assert set(statuses) == {303}
     assert max(times) < LATENCY_SECONDS_MAX
+    # If there were no priority, correct sign-ins would wait as long as the flood does.
+    assert statistics.median(times) < MEDIAN_SECONDS_MAX
