@@ -8,6 +8,7 @@ import xml.etree.ElementTree
 import pytest
 from botocore.exceptions import ClientError
 
+from support.audit import lookup_events
 from support.aws import TRUST, allow, error_code
 from support.callers import Connection
 from support.cluster import ACCOUNT
@@ -105,12 +106,9 @@ def test_the_audit_log_can_be_searched_for_the_code_that_the_client_received(clu
             "MalformedCertificateException",
         ),
     ):
-        attribute = {"AttributeKey": "ErrorCode", "AttributeValue": error_code(call, **request)}
-        search = functools.partial(
-            cluster.client("cloudtrail", region="us-east-1").lookup_events,
-            LookupAttributes=[attribute],
-        )
-        events = wait_until(lambda: search()["Events"], f"a search for {attribute} has results")
+        code = error_code(call, **request)
+        search = functools.partial(lookup_events, cluster, ErrorCode=code)
+        events = wait_until(search, f"a search for {code} has results")
         assert json.loads(events[0]["CloudTrailEvent"])["errorCode"] == recorded
         assert "private key" not in events[0]["CloudTrailEvent"]
 

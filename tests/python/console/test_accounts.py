@@ -72,7 +72,8 @@ def test_account_lifecycle(cluster, chromium, operator):
 def test_role_is_created_through_a_read_replica(cluster, operator):
     page = create(Browser(cluster, "n5").signed_in(operator), "from-replica", role="Admin")
     assert "/switchrole?" in page.text, page
-    assert re.search(r'"Resource": "arn:aws:iam::\d{12}:role/Admin"', html.unescape(page.text))
+    text = html.unescape(re.sub("</?span[^>]*>", "", page.text))
+    assert re.search(r'"Resource": "arn:aws:iam::\d{12}:role/Admin"', text)
     iam = root_client(cluster, page)
     (statement,) = iam.get_role(RoleName="Admin")["Role"]["AssumeRolePolicyDocument"]["Statement"]
     assert statement["Principal"] == {"AWS": f"arn:aws:iam::{ACCOUNT}:root"}

@@ -79,7 +79,7 @@ def test_range_is_kept_through_paging_and_the_export_has_all_pages(mia):
 
 
 def test_range_includes_both_days_and_no_others(mia):
-    day = re.search(r'"wide">(\d{4}-\d\d-\d\d) ', get(mia, "/audit").text)[1]
+    day = re.search(r"<td>(\d{4}-\d\d-\d\d) ", get(mia, "/audit").text)[1]
     assert "/event?id=" in get(mia, "/audit", **{"from": day, "until": day}).text
     assert "/event?id=" not in get(mia, "/audit", **{"from": NEXT_WEEK}).text
     assert "/event?id=" not in get(mia, "/audit", until=YESTERDAY).text
