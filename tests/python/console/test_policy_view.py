@@ -66,3 +66,9 @@ def test_summary_follows_the_draft(console):
     console.expect_text("Limited: write", "#policy-summary")
     draft.fill("{")
     console.expect_text("No summary", "#policy-summary")
+
+
+@pytest.mark.parametrize(("action", "is_typo"), [("s3:GetObjet", True), ("shop:Refund", False)])
+def test_simulator_points_out_a_misspelled_action(console, action, is_typo):
+    console.page.goto(f"/simulator?principal=role/summarized&action={action}")
+    assert ("is not a known action" in console.page.content()) == is_typo

@@ -220,3 +220,8 @@ def test_a_dry_run_says_so(cluster, cli, line):
 def test_a_dry_run_saves_no_profile(cli, tmp_path):
     cli("key create idle --dry-run --save-profile", tmp_path / "idle.toml")
     assert not (tmp_path / "idle.toml").exists()
+
+
+def test_a_failed_wait_says_that_the_change_was_applied(cli):
+    assert "the change was applied" in cli("user create waited --wait=region:nowhere-1", code=1)
+    cli("user get waited")

@@ -169,7 +169,7 @@ def test_stacks_copy_and_use_profiles(dev):
     assert iam.list_instance_profiles(PathPrefix="/stack/")["InstanceProfiles"]
     stacks.update_stack(StackName=name, TemplateBody=template({"Ref": "Role"}))
     assert session(dev, "App").startswith("own/i-")
-    assert dev.tidegate("dev", "findings").stdout == "No findings.\n"
+    assert dev.tidegate("dev", "findings").stdout == "No findings in the deployed resources.\n"
     stacks.delete_stack(StackName=name)
     assert not iam.list_instance_profiles(PathPrefix="/stack/")["InstanceProfiles"]
     assert "does not exist" in session(dev, "own")

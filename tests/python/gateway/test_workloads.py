@@ -98,7 +98,7 @@ def test_subscription_findings_follow_the_current_policies(dev):
     set_queue(sqs, queue, Policy=policy(grant(SNS, "sqs:SendMessage", topic + "-other")))
     expect(dev, ("subscription", queue, SNS, "sqs:SendMessage", queue))
     set_queue(sqs, queue, Policy=policy(grant(SNS, "sqs:SendMessage", topic)))
-    assert dev.tidegate("dev", "findings").stdout == "No findings.\n"
+    assert dev.tidegate("dev", "findings").stdout == "No findings in the deployed resources.\n"
 
     set_queue(sqs, queue, KmsMasterKeyId="alias/aws/sqs")
     expect(dev, ("subscription", queue, SNS, "kms:"))

@@ -456,7 +456,9 @@ pub(crate) async fn wait(
         print(&format!("token  {token}\n"))?;
     }
     let Some(scope) = &globals.wait else { return Ok(ExitCode::SUCCESS) };
-    let result = follow_propagation(client, &token, scope, globals).await?;
+    let result = follow_propagation(client, &token, scope, globals)
+        .await
+        .inspect_err(|_| notice!("note: the change was applied, but waiting for it failed"))?;
     eprint(&format!("{}\n", summarize(&result)));
     Ok(propagation_exit_code(&result))
 }

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, path::Path, process::ExitCode};
 use tidegate_base::{Timeout, shell};
 use tidegate_client::Credentials;
 use tidegate_cluster::propagation_delay::PropagationModel;
-use tidegate_proto::cluster::v1::DescribeNodeRequest;
+use tidegate_proto::{cluster::v1::DescribeNodeRequest, common::v1::ErrorReason};
 
 use crate::{
     BoxError,
@@ -109,16 +109,24 @@ pub fn shell_exports(variables: &Variables) -> String {
     exports + &unsets
 }
 
-/// Returns the node's propagation model if it delays changes, or `None` if it does not or the node
-/// is down.
+/// Returns the node's propagation model if it delays changes, or `None` if it does not or the
+/// model cannot be read.
 async fn delay_model(profile: &Profile, endpoint: &Endpoint) -> Option<String> {
     let describe = async {
         let client = profile::connect(profile, &endpoint.node).await.ok()?;
-        client.send(&DescribeNodeRequest {}).await.ok()
+        Some(client.send(&DescribeNodeRequest {}).await)
     };
-    let Ok(Some(node)) = tokio::time::timeout(DESCRIBE_TIMEOUT.get(), describe).await else {
-        output::notice!("{} did not respond: using the home region, without delays", endpoint.node);
-        return None;
+    let name = &endpoint.node;
+    let node = match tokio::time::timeout(DESCRIBE_TIMEOUT.get(), describe).await {
+        Ok(Some(Ok(node))) => node,
+        Ok(Some(Err(error))) if error.kind() == ErrorReason::AccessDenied => {
+            output::notice!("Using the home region. To test with delays, add `--at {name}`.");
+            return None;
+        }
+        _ => {
+            output::notice!("{name} did not respond: using the home region, without delays");
+            return None;
+        }
     };
     let model = node.propagation_model;
     model.parse::<PropagationModel>().is_ok_and(PropagationModel::has_delay).then_some(model)

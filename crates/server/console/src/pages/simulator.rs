@@ -243,6 +243,13 @@ async fn simulate<'a>(ctx: &'a PageContext<'a>) -> Result<SimulatorPage<'a>, Con
         reasoning: explanation.to_string(),
     };
     let mut lead = reason(&explained, &resource);
+    let known = catalog::Catalog::new(&ctx.viewer.services);
+    if let Some((prefix, _)) = action.split_once(':')
+        && known.service(prefix).is_some()
+        && known.action(action).is_none()
+    {
+        lead.insert_str(0, &format!("{action} is not a known action: check its spelling. "));
+    }
     if *principal == *ctx.viewer.principal.arn {
         lead.push_str(
             " This result applies to your current session and its MFA status. The result for \

@@ -191,16 +191,17 @@ fn select(
     wanted: &str,
     missing: &str,
 ) -> Result<RoleAlias, (&'static str, String)> {
-    let all =
-        all.map_err(|e| ("NOT_READY", format!("{missing}. Failed to list functions: {e}")))?;
+    // A suggestion already ends the sentence.
+    let missing = format!("{missing}{}", if missing.ends_with('?') { "" } else { "." });
+    let all = all.map_err(|e| ("NOT_READY", format!("{missing} Failed to list functions: {e}")))?;
     let (code, text, listed) = match RoleAlias::select(&all, wanted).as_slice() {
         [one] => return Ok((*one).clone()),
         [] if all.is_empty() => {
-            ("NO_SUCH_ENTITY", format!("{missing}. No function is deployed"), vec![])
+            ("NO_SUCH_ENTITY", format!("{missing} No function is deployed"), vec![])
         }
         [] => (
             "NO_SUCH_ENTITY",
-            format!("{missing}. Functions and logical IDs: "),
+            format!("{missing} Functions and logical IDs: "),
             all.iter().collect(),
         ),
         many => {

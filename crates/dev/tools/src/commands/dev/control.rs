@@ -201,7 +201,7 @@ pub(super) async fn findings(strict: bool, globals: &GlobalOptions) -> Result<Ex
             }
         }
         let count = match wrong.len() {
-            0 => "No findings".to_owned(),
+            0 => "No findings in the deployed resources".to_owned(),
             1 => "1 finding".to_owned(),
             count => format!("{count} findings"),
         };
