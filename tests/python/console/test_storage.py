@@ -79,8 +79,10 @@ def save(browser: Browser, bucket: str, *statements: dict, **more):
 
 
 def wait_for_record(tenant, event: str, *texts: str) -> dict:
+    """Waits for the record of a success. Those of earlier failures can arrive first."""
+
     def find():
-        found = tenant.records(event)
+        found = (record for record in tenant.records(event) if "errorCode" not in record)
         return next((r for r in found if all(text in json.dumps(r) for text in texts)), None)
 
     return wait_until(find, f"a record of {event} with {texts}")
@@ -192,7 +194,7 @@ def test_policy_is_checked_and_recorded_as_at_a_gateway(gateway, cluster, tenant
     assert gateway.request(Identity(*cluster.keys), "GET", f"/{bucket}").status == 200
 
     record = wait_for_record(tenant, "PutBucketPolicy", "s3:ListBucket", '"position"')
-    assert record["eventSource"] == "s3.amazonaws.com" and "errorCode" not in record
+    assert record["eventSource"] == "s3.amazonaws.com"
     assert record["requestParameters"]["bucketName"] == bucket
     assert arn(bucket) in [resource["ARN"] for resource in record["resources"]]
     wait_for_record(tenant, "Alarm", "ExternalAccessGranted", bucket)

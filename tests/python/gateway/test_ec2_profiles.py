@@ -172,7 +172,7 @@ def test_stacks_copy_and_use_profiles(dev):
     assert dev.tidegate("dev", "findings").stdout == "No findings in the deployed resources.\n"
     stacks.delete_stack(StackName=name)
     assert not iam.list_instance_profiles(PathPrefix="/stack/")["InstanceProfiles"]
-    assert "does not exist" in session(dev, "own")
+    assert "was not found" in session(dev, "own")
 
     # The placeholder of a deleted profile must not keep its name taken.
     iam.remove_role_from_instance_profile(InstanceProfileName="direct", RoleName="admin-role")

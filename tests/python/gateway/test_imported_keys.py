@@ -9,6 +9,7 @@ from botocore.exceptions import ClientError
 
 from support.audit import lookup_records
 from support.aws import assert_error
+from support.callers import Connection
 from support.cluster import ACCOUNT, NODES
 from support.gateway import Identity, Tenant, policy, unique
 from support.wait import wait_until
@@ -140,7 +141,15 @@ def test_an_id_cannot_shadow_another_identifier(shared_tenant, other_tenant):
     for key_id in (issued, issued[:12] + "A" * 8):
         assert_rejected(shared_tenant, Identity(key_id, SECRET, arn=key.arn), "another account")
     assert_rejected(shared_tenant, Identity(key.key_id, "short", arn=key.arn), "VALIDATION_ERROR")
-    assert_rejected(shared_tenant, Identity(key.key_id, SECRET), "root keys cannot be imported")
+    root = {
+        "account_id": shared_tenant.id,
+        "access_key_id": key.key_id,
+        "secret_access_key": SECRET,
+    }
+    response = Connection(shared_tenant.cluster).operator.call(
+        "AccountService/ImportAccessKey", root
+    )
+    assert "root keys cannot be imported" in response.message
 
 
 def test_a_reused_id_does_not_accept_the_old_secret(shared_tenant):

@@ -3,10 +3,9 @@
 The permission matrix covers each operation's permissions, retries and audit record.
 """
 
-import json
-
 import pytest
 
+from support.audit import lookup_records
 from support.callers import Caller, Connection, Key, policy_document
 from support.permission_matrix.entities import numbered
 from support.permission_matrix.matrix import is_read
@@ -245,11 +244,8 @@ def test_condition_keys(org):
 def test_write_has_a_token_and_an_audit_record(org):
     response = org.manager.call("organizations CreatePolicy", org.new_policy())
     assert response.token
-    id = {"AttributeKey": "EventId", "AttributeValue": response.headers["x-tidegate-event-id"]}
-    (event,) = wait_until(
-        lambda: org.manager.call_ok("cloudtrail LookupEvents", LookupAttributes=[id])["Events"],
-        "the audit record",
-    )
-    record = json.loads(event["CloudTrailEvent"])
+    cluster, key = org.manager.connection.cluster, org.manager.key
+    id, keys = response.headers["x-tidegate-event-id"], (key.id, key.secret)
+    (record,) = wait_until(lambda: lookup_records(cluster, keys=keys, EventId=id), "the record")
     assert record["eventSource"] == "organizations.amazonaws.com"
     assert record["requestParameters"]["content"] == CONTENT
