@@ -69,7 +69,8 @@ def failure(page: Page) -> str:
 
 
 def snippets(page: Page) -> list[str]:
-    return [html.unescape(text) for text in re.findall("<pre[^>]*>(.*?)</pre>", page.text, re.S)]
+    plain = re.sub("</?span[^>]*>", "", page.text)
+    return [html.unescape(text) for text in re.findall("<pre[^>]*>(.*?)</pre>", plain, re.S)]
 
 
 @pytest.fixture(scope="module")
