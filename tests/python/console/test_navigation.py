@@ -126,7 +126,7 @@ def test_failed_listing_is_reported(mia):
 def test_pages_are_accessible_and_escape_the_query(chromium, cluster):
     with Console(cluster, chromium, "mia") as console:
         page, box = console.page, console.page.get_by_role("searchbox")
-        expect(page.locator("main h2").first).to_have_text("Common tasks")
+        expect(page.locator("main h2").nth(1)).to_have_text("Common tasks")
         console.check_page("home-tasks")
         for text in ('"></title><img src=x id=injected>', "zebra"):
             box.fill(text)
