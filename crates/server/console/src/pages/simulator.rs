@@ -242,14 +242,7 @@ async fn simulate<'a>(ctx: &'a PageContext<'a>) -> Result<SimulatorPage<'a>, Con
         missing_keys: explanation.missing_keys.join(", "),
         reasoning: explanation.to_string(),
     };
-    let mut lead = reason(&explained, &resource);
-    let known = catalog::Catalog::new(&ctx.viewer.services);
-    if let Some((prefix, _)) = action.split_once(':')
-        && known.service(prefix).is_some()
-        && known.action(action).is_none()
-    {
-        lead.insert_str(0, &format!("{action} is not a known action: check its spelling. "));
-    }
+    let mut lead = spelling_note(ctx, action) + &reason(&explained, &resource);
     if *principal == *ctx.viewer.principal.arn {
         lead.push_str(
             " This result applies to your current session and its MFA status. The result for \
@@ -257,6 +250,16 @@ async fn simulate<'a>(ctx: &'a PageContext<'a>) -> Result<SimulatorPage<'a>, Con
         );
     }
     Ok(SimulatorPage { ctx, heading, lead, result: Some(result) })
+}
+
+/// Returns a sentence if the action's service is known and has no such action, or else nothing.
+fn spelling_note(ctx: &PageContext<'_>, action: &str) -> String {
+    let known = catalog::Catalog::new(&ctx.viewer.services);
+    let service = action.split_once(':').and_then(|(prefix, _)| known.service(prefix));
+    if service.is_none() || known.action(action).is_some() {
+        return String::new();
+    }
+    format!("{action} is not a known action: check its spelling. ")
 }
 
 /// Returns the text to show if no change is suggested.
