@@ -1,8 +1,8 @@
 //! Withholds accounts whose data a newer apply version may have written.
 //!
-//! Such data can contain restrictions that this build would ignore. A Raft group's version is one
-//! of its records, and a view contains a prefix of the group's log, so no view has newer data
-//! without the version. The directory is raised first, but its record can arrive later.
+//! Such data can contain restrictions that this build would ignore. A Raft group's apply version
+//! is replicated in order with its other records, so a view that has newer data also has the newer
+//! version. The directory is raised first, but its record can arrive later.
 
 #[cfg(test)]
 mod tests;
