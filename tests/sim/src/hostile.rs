@@ -139,11 +139,12 @@ async fn quarantine_thief(node: u64) -> Result<String, BoxError> {
 }
 
 /// Creates openings for the adversary: gossip gaps, lost quorums and a voter with an empty disk.
+/// Returns the number of replaced stores.
 fn inject_faults(
     stage: &mut Harness<'_, '_>,
     random: &mut ChaCha8Rng,
     replica: u64,
-) -> Result<(), BoxError> {
+) -> Result<usize, BoxError> {
     let voter = random.random_range(1..=3);
     let down = match random.random_range(0..3) {
         0 => vec![replica],
@@ -153,14 +154,16 @@ fn inject_faults(
     for node in &down {
         stage.cluster.cut_power(stage.sim, *node, 0);
     }
-    if down.contains(&voter) && random.random_bool(0.5) {
+    let is_replaced = down.contains(&voter) && random.random_bool(0.5);
+    if is_replaced {
         stage.cluster.replace_store(stage.sim, voter, BTreeMap::new());
     }
     stage.advance(random.random_range(500..4_000))?;
     for node in down {
         stage.cluster.restart(stage.sim, node);
     }
-    stage.advance(random.random_range(3_000..6_000))
+    stage.advance(random.random_range(3_000..6_000))?;
+    Ok(usize::from(is_replaced))
 }
 
 /// Revokes the compromised node, through the API if `has_key` and otherwise through the
@@ -231,7 +234,7 @@ pub(crate) fn run(
     adversary.set_quarantine_id(
         stage.run_client("contain", retry(async move || quarantine_thief(replica).await))?,
     );
-    inject_faults(&mut stage, &mut random, replica)?;
+    let replaced_stores = inject_faults(&mut stage, &mut random, replica)?;
 
     let mut violations = Vec::new();
     for (name, is_over) in [("during", false), ("after", true)] {
@@ -246,7 +249,7 @@ pub(crate) fn run(
         let stored = loop {
             // Stores are swept once per second after the revocation arrives.
             stage.advance(1_000)?;
-            match checks::check_stores(stage.cluster, &baseline, is_over) {
+            match checks::check_stores(stage.cluster, &baseline, replaced_stores, is_over) {
                 Err(_) if is_over && stage.sim.elapsed() < end => {}
                 stored => break stored,
             }

@@ -43,6 +43,8 @@ use crate::{
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 /// Time for nodes to measure a change of the clocks and to act on it, in milliseconds.
 const SETTLE_MS: u64 = 4_000;
+/// How long a starting node waits for a voter before it trusts its own clock (ADR 26).
+const WARM_UP: Duration = Duration::from_secs(1);
 /// Jump sizes in seconds: an hour, two hours and a year.
 const JUMPS: [i64; 3] = [3_600, 7_200, 365 * 86_400];
 /// How many seconds a correct timestamp may be ahead of the simulation's time.
@@ -164,19 +166,26 @@ async fn doctor(jump: &Jump, check: &str) -> Result<(Vec<String>, Vec<String>), 
     ))
 }
 
-/// Writes and requests a session at every node, before it can have measured the jump.
-async fn check_immediately(jump: Jump, user: Credentials) -> Result<(), BoxError> {
+/// Writes and requests a session at every node, before it can have measured the jump. After a
+/// restart, the voters may still be starting when a node's warm-up ends.
+async fn check_immediately(
+    jump: Jump,
+    user: Credentials,
+    restarted_at: Option<Duration>,
+) -> Result<(), BoxError> {
     let latest = jump.majority_error().max(0) + TOLERANCE;
     let check = async |node| {
         let client = jump.client(node)?;
         let name = host(node);
-        let (ahead, session) =
-            tokio::join!(write(&client, &name), assume(&client, &user, "worker"));
+        let issue = async { assume(&client, &user, "worker").await.ok().map(|_| elapsed()) };
+        let (ahead, issued_at) = tokio::join!(write(&client, &name), issue);
         let ahead = ahead.unwrap_or_default();
         ensure(ahead <= latest, format!("a write at n{node} is dated {ahead} s ahead"))?;
         // Until a node has read the clocks that jumped, it cannot know that it is the outlier.
         let must_refuse = jump.majority_error() == 0 && jump.is_outvoted(node);
-        ensure(!must_refuse || session.is_err(), format!("n{node} issued a session"))
+        let is_excused = |at| restarted_at.is_some_and(|restart| at >= restart + WARM_UP);
+        let is_wrong = must_refuse && !issued_at.is_none_or(is_excused);
+        ensure(!is_wrong, format!("n{node} issued a session"))
     };
     join_all(NODES.map(|(node, _)| check(node))).await.into_iter().collect()
 }
@@ -303,7 +312,8 @@ impl ClockTest<'_, '_> {
         for node in &jump.nodes {
             self.stage.cluster.set_clock_error(*node, jump.seconds * 1_000);
         }
-        if self.random.random_bool(0.3) {
+        let restarted_at = self.random.random_bool(0.3).then(|| self.stage.sim.elapsed());
+        if restarted_at.is_some() {
             // After a power failure, no node has a reading from before the jump.
             self.counts.add("starts with a wrong clock", jump.nodes.len() as u64);
             for (node, _) in NODES {
@@ -312,7 +322,7 @@ impl ClockTest<'_, '_> {
             }
             self.stage.advance(self.random.random_range(100..1_500))?;
         }
-        self.run_client(check_immediately(jump.clone(), self.user.clone()))?;
+        self.run_client(check_immediately(jump.clone(), self.user.clone(), restarted_at))?;
         self.stage.advance(SETTLE_MS)?;
         let session = self.run_client(check_settled(jump.clone(), self.user.clone()))?;
         if jump.majority_error() != 0 {

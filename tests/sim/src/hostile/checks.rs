@@ -84,10 +84,11 @@ pub(super) async fn check_responses(
 }
 
 /// Checks that clocks and stores stay within their bounds and that revocation removes all of the
-/// adversary's data.
+/// adversary's data. Each replaced store gives an honest node a second incarnation.
 pub(super) fn check_stores(
     cluster: &SimCluster,
     baseline: &Baseline,
+    replaced_stores: usize,
     is_over: bool,
 ) -> Result<(), BoxError> {
     let compromised = Some(NodeId(baseline.compromised));
@@ -107,7 +108,7 @@ pub(super) fn check_stores(
             rest.iter().map(|(origin, _)| (origin.node(), origin.group())).collect();
         let max_origins = baseline.cluster.groups.len() + baseline.honest().len();
         ensure(
-            rest.len() <= writers.len().min(max_origins),
+            rest.len() <= writers.len().min(max_origins) + replaced_stores,
             format!("the clock of n{node} has grown: {rest:?}"),
         )?;
         ensure(
