@@ -81,7 +81,8 @@ def test_real_stores(tidegate, stores, tmp_path, kind):
 
     with altered(store, watch) as proxy:
         verdicts = probe(tidegate, proxy, tmp_path / "store.json")
-    assert {name for name in verdicts if verdicts[name] == "yes"} == set(EXPECTED[kind].split())
+    supported = {name for name in verdicts if verdicts[name] == "yes"}
+    assert supported == set(EXPECTED[kind].split()), verdicts
     assert set(outside) == {("GET", "/")} and buckets(store) == before
 
 

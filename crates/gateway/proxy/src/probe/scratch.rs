@@ -17,7 +17,8 @@ use tidegate_gateway_protocol::{
 use super::{Check, Probe, ProbeFailure, require};
 use crate::upstream::element;
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+/// SeaweedFS makes racing writers back off, so the last of eight can wait for over 20 seconds.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The operations that create an object.
 pub(super) const WRITES: [Operation; 3] =
     [Operation::PutObject, Operation::CopyObject, Operation::CompleteMultipartUpload];
