@@ -31,13 +31,14 @@ def postgresql_server() -> Iterator[str]:
         options = {"cwd": folder, "stdout": subprocess.DEVNULL}
         if os.geteuid() == 0:
             shutil.chown(folder, "nobody")
-            options["user"] = "nobody"
+        # The option `user` would make Python call `fork`, which is unsafe while gRPC is in use.
+        user = ["setpriv", "--reuid=nobody"] if os.geteuid() == 0 else []
         initdb = [prefix + "initdb", "-U", "test", "-A", "trust", "-E", "UTF8", "--no-locale"]
-        subprocess.run([*initdb, "--no-sync", "data"], check=True, **options)
+        subprocess.run([*user, *initdb, "--no-sync", "data"], check=True, **options)
         # No result may depend on the session's time zone.
         settings = ["--listen_addresses=", "--fsync=off", "--jit=off", "--timezone=Asia/Kathmandu"]
         command = [prefix + "postgres", "-D", "data", "-k", folder, "-p", "5432", *settings]
-        with subprocess.Popen(command, **options) as server:
+        with subprocess.Popen([*user, *command], **options) as server:
             try:
                 probe = [prefix + "pg_isready", "-q", "-h", folder, "-p", "5432", "-U", "test"]
                 wait_until(lambda: subprocess.run(probe).returncode == 0, "PostgreSQL is ready")
