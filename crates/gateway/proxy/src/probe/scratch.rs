@@ -17,7 +17,7 @@ use tidegate_gateway_protocol::{
 use super::{Check, Probe, ProbeFailure, require};
 use crate::upstream::element;
 
-/// SeaweedFS makes racing writers back off, so the last of eight can wait for over 20 seconds.
+/// Some stores make racing writers back off, so the last of eight can wait for over 20 seconds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The operations that create an object.
 pub(super) const WRITES: [Operation; 3] =
