@@ -1,6 +1,8 @@
 """A voter's memory levels off under a steady load that leaves the accounts' size unchanged.
 
-docs/concepts/scale.md explains the growth until then.
+docs/concepts/scale.md explains the growth until then. The steady load would take hours to fill the
+buffers and caches, so the test makes the store's cache small and starts with a burst of writes. It
+also keeps tombstones only briefly, so that those of the burst are gone when it starts to measure.
 """
 
 import concurrent.futures
@@ -14,19 +16,37 @@ import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
 from support.aws import READ_POLICY_JSON
+from support.callers import Connection
 from support.gateway import Identity, Tenant, running_gateway, running_store, unique
 from support.production import production_cluster
 
 MINUTES = max(1, 30 * int(os.environ.get("SOAK_PERCENT", 100)) // 100)
+WARM_UP_MINUTES = 10
 VOTERS = (1, 2, 3)
 HEAP_MIB_MAX, LATE_GROWTH_MAX = 256, 0.15
 # A node caches each session name that it sees, and the cache would take hours to fill.
 SESSION_NAMES = 1_000
+SETTINGS = ("--set", f"store.cache_bytes={2 << 20}", "--set", "gossip.tombstone_grace_ms=5000")
+BURST_USERS = 20_000
 
 
 def heap_mib(cluster, node: int) -> float:
     status = pathlib.Path(f"/proc/{cluster.processes[node].pid}/status").read_text()
     return int(re.search(r"RssAnon:\s+(\d+)", status)[1]) / 1024
+
+
+def fill_buffers(cluster) -> None:
+    connection = Connection(cluster, read_your_writes=False)
+
+    def create_and_delete(number: int) -> None:
+        call, name = connection.operator.call_ok, {"UserName": f"burst-{number}"}
+        call("IamService/CreateUser", **name)
+        call("IamService/PutUserPolicy", **name, PolicyName="Own", PolicyDocument=READ_POLICY_JSON)
+        call("IamService/DeleteUserPolicy", **name, PolicyName="Own")
+        call("IamService/DeleteUser", **name)
+
+    with connection.channel, concurrent.futures.ThreadPoolExecutor(32) as pool:
+        list(pool.map(create_and_delete, range(BURST_USERS)))
 
 
 def repeat_for_a_minute(action, per_second: int) -> int:
@@ -74,11 +94,12 @@ def workload(cluster, gateway) -> dict:
 @pytest.mark.timeout(2 * 3600)
 def test_a_voters_memory_levels_off(tidegate):
     with (
-        production_cluster(tidegate) as cluster,
+        production_cluster(tidegate, args=SETTINGS) as cluster,
         running_store("rclone") as store,
         running_gateway(cluster, store) as gateway,
         concurrent.futures.ThreadPoolExecutor() as pool,
     ):
+        fill_buffers(cluster)
         rates, failures = workload(cluster, gateway), 0
         samples = {node: [] for node in VOTERS}
         for minute in range(1, MINUTES + 1):
@@ -89,5 +110,5 @@ def test_a_voters_memory_levels_off(tidegate):
     assert failures <= MINUTES
     for sizes in samples.values():
         assert max(sizes) < HEAP_MIB_MAX
-        # Memory rises in steps, so compare peaks. A shortened run ends while the caches still fill.
-        assert max(sizes) <= max(sizes[:20]) * (1 + LATE_GROWTH_MAX)
+        # Memory rises in steps, so compare peaks.
+        assert max(sizes) <= max(sizes[:WARM_UP_MINUTES]) * (1 + LATE_GROWTH_MAX)
