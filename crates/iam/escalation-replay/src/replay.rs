@@ -143,7 +143,7 @@ impl Run<'_> {
         if !needs(step, ConditionKind::Mfa) {
             return Ok(caller);
         }
-        let credentials = self.sandbox.with_mfa(&caller);
+        let credentials = self.sandbox.with_mfa(&caller)?;
         self.sandbox.caller(&credentials)
     }
 
@@ -242,7 +242,7 @@ impl Run<'_> {
             Call::EnableMfaDevice => {
                 let mut held = self.held.values().filter_map(|held| sandbox.caller(held).ok());
                 let owner = held.find(|held| *held.resolved.principal.arn == *step.resource);
-                owner.map(|owner| sandbox.with_mfa(&owner))
+                owner.map(|owner| sandbox.with_mfa(&owner)).transpose()?
             }
             _ => key,
         })

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use tidegate_authn::{ClusterKey, NodeKey};
+use tidegate_authn::{ClusterKey, NodeKey, Session};
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     ACCESS_KEYS_MAX, AccountState, CallerRef, Command, EntityKind, Envelope, Membership, Rejection,
@@ -15,7 +15,7 @@ use tidegate_policy::{Context, Organization};
 use tidegate_policy_analysis::{export::OrganizationExport, snapshot::Account};
 use tidegate_service::{
     AssumeRole, Caller, Reason, ServiceError, View, assume_role, authorize_command,
-    encoded_condition_keys, find_principals, find_unknown_principal, sign_in,
+    encoded_condition_keys, find_principals, find_unknown_principal, get_session_token, sign_in,
 };
 
 /// The log index of every command. It is above the indexes of any real log.
@@ -153,14 +153,14 @@ impl Sandbox {
     }
 
     /// Returns credentials like the caller's that were authenticated with MFA.
-    pub(crate) fn with_mfa(&mut self, caller: &Caller) -> CallerRef {
-        let mut session = caller.reference.clone();
-        if session.kind == caller_kind::USER {
-            let user = caller.resolved.principal.entity_id.to_string();
-            let new = self.new_session(caller_kind::USER_SESSION, session.account, user);
-            session = CallerRef { lineage: session.lineage, ..new };
+    pub(crate) fn with_mfa(&mut self, caller: &Caller) -> Result<CallerRef, ServiceError> {
+        let mfa_at = Some(self.now.0);
+        if caller.reference.kind != caller_kind::USER {
+            return Ok(CallerRef { mfa_at, ..caller.reference.clone() });
         }
-        CallerRef { mfa_at: Some(self.now.0), ..session }
+        self.issue(|copy, fill, key| {
+            Ok(get_session_token(&copy.view, caller, 0, mfa_at, copy.now, fill, key)?.session)
+        })
     }
 
     fn new_session(&mut self, kind: u32, account: u64, id: String) -> CallerRef {
@@ -234,11 +234,21 @@ impl Sandbox {
         caller: &Caller,
         request: &AssumeRole,
     ) -> Result<CallerRef, ServiceError> {
+        self.issue(|copy, fill, key| {
+            Ok(assume_role(&copy.view, caller, request, copy.now, fill, key)?.session)
+        })
+    }
+
+    /// Calls an STS operation with a source of entropy and a key, and returns the new session.
+    fn issue<F>(&mut self, operation: F) -> Result<CallerRef, ServiceError>
+    where
+        F: FnOnce(&Self, &mut dyn FnMut(&mut [u8]), &ClusterKey) -> Result<Session, ServiceError>,
+    {
         let key = KEY.as_ref().ok_or_else(|| missing("the copy's session key"))?;
         let mut entropy = self.entropy().into_iter().cycle();
         let mut fill = |bytes: &mut [u8]| bytes.fill_with(|| entropy.next().unwrap_or_default());
-        let role = assume_role(&self.view, caller, request, self.now, &mut fill, key)?;
-        Ok(sign_in::caller(&self.view, &role.session, self.now, Context::default())?.reference)
+        let session = operation(self, &mut fill, key)?;
+        Ok(sign_in::caller(&self.view, &session, self.now, Context::default())?.reference)
     }
 }
 

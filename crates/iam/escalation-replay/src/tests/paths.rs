@@ -1,6 +1,10 @@
 //! Replays known paths, and paths that were tampered with.
 
 use serde_json::{Value, json};
+use tidegate_model::{
+    Command,
+    compliance::{ChangeUserStatus, StatusChange, StatusUpdate},
+};
 use tidegate_policy_analysis::{
     escalation::{Call, Goal, Options, Path, search},
     export::OrganizationExport,
@@ -172,6 +176,23 @@ fn does_not_refute_a_role_chain_that_is_too_long_for_tidegate() {
     let path = report.finding(&arn(0)).unwrap().outcome.path().unwrap();
     let replay = Sandbox::from_export(&export, NOW).unwrap().replay(&arn(0), path, &options);
     assert_eq!(letters(&replay).replace('R', ""), "-", "{replay:?}");
+}
+
+#[test]
+fn a_service_user_can_get_a_session_with_mfa() {
+    let mut with_mfa = allow("iam:PutUserPolicy");
+    with_mfa["Condition"] = json!({"Bool": {"aws:MultiFactorAuthPresent": "true"}});
+    let enroll = allow(["iam:CreateVirtualMFADevice", "iam:EnableMFADevice"].as_slice());
+    let export = organization(&[enroll, with_mfa], &[]);
+    let report = search(&export.snapshot(|_| true).unwrap(), &options(), &|| true);
+    let path = report.finding(ADA).unwrap().outcome.path().unwrap();
+    let mut sandbox = Sandbox::from_export(&export, NOW).unwrap();
+    let update = StatusUpdate { is_service: Some(true), ..StatusUpdate::default() };
+    let change =
+        ChangeUserStatus { user: "ada".into(), change: Some(StatusChange::Update(update)) };
+    sandbox.arrange(222_222_222_222, Command::ChangeUserStatus(change)).unwrap();
+    let replay = sandbox.replay(ADA, path, &options());
+    assert_eq!(letters(&replay), "RRRR", "{replay:?}");
 }
 
 #[test]

@@ -239,7 +239,7 @@ impl Walk<'_> {
                 self.sandbox.commit(caller, commands::create_device(&device)).ok()?;
                 let command = commands::enable_device(&device, user, self.sandbox.now.0);
                 self.sandbox.commit(caller, command).ok()?;
-                self.held.push(self.sandbox.with_mfa(&owner));
+                self.held.push(self.sandbox.with_mfa(&owner).ok()?);
                 return Some(());
             }
             Call::DeleteAccessKey => delete_access_key(state, user),
