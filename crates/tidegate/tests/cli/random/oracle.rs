@@ -204,7 +204,10 @@ impl World {
         let Some(mut member) = self.members().into_iter().find(is_named) else {
             return witness_caller(witness).filter(|caller| !self.has_account(caller.account()));
         };
-        if self.form == Form::Directory {
+        // A session tag can replace a role's tag, but cannot remove it.
+        let has_session_tag = member.is(PrincipalKind::AssumedRole)
+            && witness["context"]["aws:PrincipalTag/team"].is_string();
+        if self.form == Form::Directory || has_session_tag {
             member.principal = with_witness_tags(member.principal, witness);
         }
         (self.has_organization || witness["context"]["aws:PrincipalOrgID"].is_null())
