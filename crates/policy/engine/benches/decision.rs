@@ -262,6 +262,7 @@ fn six_kib() -> String {
     };
     let statements: Vec<String> = (0..19).map(statement).collect();
     format!(r#"{{"Version":"2012-10-17","Statement":[{}]}}"#, statements.join(","))
+        .replace(char::is_whitespace, "")
 }
 
 /// Baseline policy type for serde, without spans, grammar checks or duplicate key detection.
