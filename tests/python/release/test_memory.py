@@ -20,8 +20,9 @@ from support.callers import Connection
 from support.gateway import Identity, Tenant, running_gateway, running_store, unique
 from support.production import production_cluster
 
-MINUTES = max(1, 30 * int(os.environ.get("SOAK_PERCENT", 100)) // 100)
 WARM_UP_MINUTES = 10
+# A shortened run keeps the whole warm-up, and has at least one sample to compare with it.
+MINUTES = WARM_UP_MINUTES + max(1, 20 * int(os.environ.get("SOAK_PERCENT", 100)) // 100)
 VOTERS = (1, 2, 3)
 HEAP_MIB_MAX, LATE_GROWTH_MAX = 256, 0.15
 # A node caches each session name that it sees, and the cache would take hours to fill.
