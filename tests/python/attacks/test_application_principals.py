@@ -339,7 +339,7 @@ def test_audit_log_names_the_subject_but_not_the_token(env, app, issuer):
     common = {"principal": role, "action": "shop:Get", "resource": resource}
     assert common | {"subject": "ada", "provider": issuer.arn} in recorded
     assert common | {"subject": "bob", "tagKeys": ["tier"], "resourceOwner": ACCOUNT} in recorded
-    assert token.split(".")[2] not in text + search()
+    assert token.split(".")[2] not in text + search("--limit", "1000")
 
 
 def test_only_a_veto_has_a_message_unless_it_is_requested(env, app):

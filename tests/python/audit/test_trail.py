@@ -235,7 +235,9 @@ def test_each_event_is_found_in_one_region(cluster, world):
         wait_until(lambda: lookup_records(cluster, EventId=one), "the record")
         assert [r["awsRegion"] for r in lookup_records(cluster, EventId=one)] == [region]
         assert lookup(cluster.client("cloudtrail", region=region), EventId=one)
-    assert expected.keys() <= {record["eventID"] for record in world.search("--at", "n1")}
+    # The lookups above are recorded too, and can outnumber the default limit.
+    records = world.search("--at", "n1", "--limit", "10000")
+    assert expected.keys() <= {record["eventID"] for record in records}
 
 
 def test_invalid_lookups_are_rejected(cluster, world):

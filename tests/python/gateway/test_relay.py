@@ -145,7 +145,9 @@ def test_policies_and_the_audit_log_see_the_client(gateway, gateways, tenant):
         assert call_iam(gateway, user, LIST_USERS, REMOTE, **{header: "127.0.0.1"}).status == 400
 
     def audited():
-        events = gateway.client("cloudtrail", tenant.root).lookup_events()["Events"]
+        by_event = [{"AttributeKey": "EventName", "AttributeValue": "CreateGroup"}]
+        trail = gateway.client("cloudtrail", tenant.root)
+        events = trail.lookup_events(LookupAttributes=by_event)["Events"]
         records = (json.loads(event["CloudTrailEvent"]) for event in events)
         request_id = denied.headers["x-amzn-requestid"]
         return next((record for record in records if record["requestID"] == request_id), None)

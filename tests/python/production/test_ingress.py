@@ -79,7 +79,9 @@ def test_the_voter_sees_the_client_and_its_scheme(site, is_secure):
     assert create_group(denied).code == create_group(site.elsewhere).code == "AccessDenied"
 
     def audited():
-        events = site.cluster.client("cloudtrail", region="us-east-1").lookup_events()["Events"]
+        by_event = [{"AttributeKey": "EventName", "AttributeValue": "CreateGroup"}]
+        trail = site.cluster.client("cloudtrail", region="us-east-1")
+        events = trail.lookup_events(LookupAttributes=by_event)["Events"]
         records = (json.loads(event["CloudTrailEvent"]) for event in events)
         request_id = response.headers["x-amzn-requestid"]
         return next((record for record in records if record.get("requestID") == request_id), None)
