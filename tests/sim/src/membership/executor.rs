@@ -14,7 +14,7 @@ use tidegate_proto::{
     cluster::v1::{ChangeVotersRequest, Node, RegisterNodeRequest, RemoveNodeRequest},
     membership::v1::{MigrateAccountRequest, TransferLeaderRequest},
 };
-use tidegate_replica::{Clock, GroupId};
+use tidegate_replica::Clock;
 use tokio::sync::{mpsc, oneshot};
 use turmoil::Sim;
 
@@ -56,8 +56,8 @@ pub(super) struct Executor<'a, 'b> {
     copies: BTreeMap<u64, (Duration, DiskImage)>,
     /// When each log was rolled back, by group and Raft ID.
     pub(super) rolled_back: BTreeMap<(u32, u64), Duration>,
-    /// Recovered groups whose only copy was destroyed, with the positions that the recovery kept.
-    pub(super) lost_copies: Vec<(GroupId, Clock)>,
+    /// The positions that a recovery kept, for each group whose only copy was destroyed.
+    pub(super) lost_copies: Vec<Clock>,
     /// The error of the last recovery after the faults ended, or an empty string.
     pub(super) recovery_error: String,
     has_network_fault: bool,

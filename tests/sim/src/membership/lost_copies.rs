@@ -44,7 +44,7 @@ impl Executor<'_, '_> {
                 let is_copy = |clock: &Clock| has_state_at(clock, &ends);
                 let is_seed = ledger.seeds.get(&(group.0, generation)) == Some(&node);
                 if (is_seed || clock.get(next) > 0) && !others.iter().any(is_copy) {
-                    self.lost_copies.push((group, ends));
+                    self.lost_copies.push(ends);
                 }
             }
         }
@@ -66,17 +66,15 @@ impl Executor<'_, '_> {
     }
 
     /// Returns true if `error`, from a recovery, advises restoring a backup and is right to: the
-    /// operator destroyed the group's only copy, and none of `members` can replace it.
+    /// operator destroyed a group's only copy, and none of `members` can replace it. The error may
+    /// name another group, whose only copy is on a node that was stopped for lacking this one.
     pub(super) fn needs_backup(
         &self,
         error: &str,
         members: &BTreeSet<u64>,
     ) -> Result<bool, BoxError> {
         let clocks = self.complete_clocks(&(members & &self.present))?;
-        let is_lost = |(group, ends): &(GroupId, Clock)| {
-            error.contains(&format!("the state of {group} "))
-                && !clocks.iter().any(|clock| has_state_at(clock, ends))
-        };
+        let is_lost = |ends: &Clock| !clocks.iter().any(|clock| has_state_at(clock, ends));
         Ok(error.contains("restore a backup") && self.lost_copies.iter().any(is_lost))
     }
 }

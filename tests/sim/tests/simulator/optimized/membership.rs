@@ -168,6 +168,18 @@ fn recoveries_are_deterministic() {
 
 #[test]
 #[ignore = "integration tier"]
+fn only_some_recovered_groups_survive() {
+    check("membership", "436..437");
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn first_node_wipes_its_store_and_has_no_peers() {
+    check("membership", "438..439");
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn random_steps() {
     check("membership", "0..5");
 }
