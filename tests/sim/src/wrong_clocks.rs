@@ -220,7 +220,8 @@ async fn check_settled(jump: Jump, user: Credentials) -> Result<Credentials, Box
     let ahead = retry(async || write(&client, "settled").await).await?;
     let latest = jump.majority_error().max(0) + TOLERANCE;
     ensure(ahead <= latest, format!("a write is dated {ahead} s ahead"))?;
-    assume(&client, &user, "worker").await
+    // A node that restarts far ahead is too stale until it has heard from the new leaders.
+    retry(async || assume(&client, &user, "worker").await).await
 }
 
 /// Resets the Raft groups that `doctor` reports, as the operator, and returns their number.
