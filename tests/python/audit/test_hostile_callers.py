@@ -330,9 +330,8 @@ def test_saml_sign_ins_are_recorded_with_the_whole_name_id(cluster, connection):
     for event, name in (("ConsoleLogin", "late"), ("AssumeRoleWithSAML", "misdirected")):
         record = cluster.wait_for_record(event, f'"federatedSubject": "{name}"', arn)
         assert record["userIdentity"] == {"type": "Unknown"} and record["errorMessage"]
-    for event in ("ConsoleLogin", "AssumeRoleWithSAML"):
-        found = cluster.tidegate_json("audit", "search", "--event", event, "--limit", "1000")
-        assert "forged" not in json.dumps(found)
+    found = json.dumps(cluster.tidegate_json("audit", "search", "--limit", "10000"))
+    assert "misdirected" in found and "forged" not in found
 
 
 def test_root_password_change_is_recorded_as_in_aws(cluster, connection):

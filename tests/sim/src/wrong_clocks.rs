@@ -221,7 +221,11 @@ async fn check_settled(jump: Jump, user: Credentials) -> Result<Credentials, Box
     let latest = jump.majority_error().max(0) + TOLERANCE;
     ensure(ahead <= latest, format!("a write is dated {ahead} s ahead"))?;
     // A node that restarts far ahead is too stale until it has heard from the new leaders.
-    retry(async || assume(&client, &user, "worker").await).await
+    retry(async || match assume(&client, &user, "worker").await {
+        Err(error) if error.to_string().contains("TOO_STALE") => Err(error),
+        outcome => Ok(outcome),
+    })
+    .await?
 }
 
 /// Resets the Raft groups that `doctor` reports, as the operator, and returns their number.

@@ -70,7 +70,9 @@ impl Executor<'_, '_> {
             // A node with discarded entries is ready until it wipes its store. It then knows only
             // its configured peers, which the operator may have to update.
             self.advance(RESYNC_DELAY_MS)?;
-            let Some(later) = self.converge(1)? else { return Ok(()) };
+            survey = self.survey()?;
+            self.update_peers(&survey);
+            let Some(later) = self.converge(0)? else { return Ok(()) };
             survey = later;
         }
 

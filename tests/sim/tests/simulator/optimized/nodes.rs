@@ -197,6 +197,14 @@ fn only_inactive_users_are_disabled() {
 
 #[test]
 #[ignore = "integration tier"]
+fn sessions_resume_after_a_restart_with_clocks_a_year_ahead() {
+    let scenario = "scenarios/wrong-clocks.toml";
+    let [output] = run_parallel([&["--shrink", "0", "--scenario", scenario, "--seed", "392"]]);
+    assert!(output.status.success(), "{}", stdout_text(&output));
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn wrong_clocks_do_not_poison_raft_groups() {
     let scenario = "scenarios/wrong-clocks.toml";
     let [output] = run_parallel([&["--shrink", "0", "--scenario", scenario, "--seeds", "0..2"]]);
