@@ -4,8 +4,6 @@ import pytest
 
 from support.recipes import pages_in_group, run_page
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("page", pages_in_group("operations"))
 def test_page(page, tidegate):

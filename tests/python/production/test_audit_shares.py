@@ -12,8 +12,6 @@ from support.gateway import Tenant, unique
 from support.production import ONE_VOTER, production_cluster
 from support.wait import wait_until
 
-pytestmark = pytest.mark.slow
-
 LIMIT = 2 << 20
 SMALL = ["--set", f"audit.bytes_max={LIMIT}"]
 EXHAUSTED = "exhausted its share of the audit log"

@@ -14,8 +14,6 @@ from support.gateway import Identity, running_gateway, running_store
 from support.production import ONE_VOTER, production_cluster
 from support.wait import wait_until
 
-pytestmark = pytest.mark.slow
-
 EXPIRATION = "tidegate_certificate_expiration_timestamp_seconds"
 FAILING = "tidegate_tls_reload_failing"
 

@@ -11,8 +11,6 @@ from support.production import ONE_VOTER, production_cluster
 from support.sign_in import PASSWORD, Browser, totp
 from support.wait import wait_until
 
-pytestmark = pytest.mark.slow
-
 VOTER, REPLICA = 1, 2
 TOPOLOGY = (*ONE_VOTER, "--replica", "eu-central-1")
 

@@ -19,8 +19,6 @@ from support.prometheus import (
 from support.tools import REPOSITORY, require
 from support.wait import wait_until
 
-pytestmark = pytest.mark.slow
-
 GUIDE = "docs/guides/monitoring.md"
 REQUESTS = "tidegate_requests_total"
 # Has a series for each of the operator's sinks, and the test cluster has none.

@@ -7,8 +7,6 @@ import pytest
 from support.production import ONE_VOTER, production_cluster
 from support.wait import wait_until
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def cluster(tidegate):

@@ -19,8 +19,6 @@ from support.production import ONE_VOTER, production_cluster
 from support.tools import REPOSITORY
 from support.wait import wait_until
 
-pytestmark = pytest.mark.slow
-
 VOTER, STANDBY, REPLICA = 1, 2, 3
 TOPOLOGY = (*ONE_VOTER, "--standby", "us-east-1", "--replica", "ap-southeast-2")
 
