@@ -38,9 +38,9 @@ class Project:
         file.write_text(text)
         os.utime(file, (LONG_AGO, LONG_AGO))
 
-    def build(self) -> subprocess.CompletedProcess:
+    def build(self, subcommand="build") -> subprocess.CompletedProcess:
         subprocess.run([REPOSITORY / ".ci/sync", self.checkout, self.folder], check=True)
-        command = ["cargo", "build", "--offline", "--color=never", "--target-dir", "target"]
+        command = ["cargo", subcommand, "--offline", "--color=never", "--target-dir", "target"]
         return subprocess.run(command, cwd=self.folder, capture_output=True, text=True)
 
     def run(self) -> str:
@@ -87,6 +87,24 @@ def test_a_change_and_its_revert_are_noticed(project, path, changed, output):
 def test_a_deleted_file_is_noticed(project, path):
     (project.checkout / path).unlink()
     assert project.build().returncode != 0
+
+
+def test_a_new_file_that_conflicts_with_a_module_is_noticed(project):
+    project.write("src/word/mod.rs", word("two"))
+    assert "E0761" in project.build().stderr
+
+
+def test_new_lint_settings_are_noticed(project):
+    assert "disallowed" not in project.build("clippy").stderr
+    project.write("clippy.toml", 'disallowed-macros = ["std::print"]')
+    assert "disallowed" in project.build("clippy").stderr
+
+
+def test_a_new_file_elsewhere_compiles_nothing(project):
+    project.write("docs/one.md", "")
+    project.run()
+    project.write("docs/two.md", "")
+    assert "Compiling" not in project.build().stderr
 
 
 def test_a_deleted_program_does_not_survive(project):
