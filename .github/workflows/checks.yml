@@ -34,6 +34,8 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+          # The upgrade check builds the previous release from its commit.
+          fetch-depth: 0
       - name: Fetch the Sigma rules
         run: |
           git config --global --add safe.directory "$PWD"

@@ -169,7 +169,13 @@ pub(crate) const RELEASE: &[Step] = &[
     Step {
         name: "python",
         script: "use_release; cd tests/python
-                 pytest -n 3 --durations 20 -m 'not (timing or instructions or soak)' release",
+                 pytest -n 3 --durations 20 release \
+                   -m 'not (timing or instructions or upgrade or soak)'",
+        requires: &[TEST_TOOLS],
+    },
+    Step {
+        name: "upgrade",
+        script: "use_release; cd tests/python; pytest -s release/test_upgrade.py",
         requires: &[TEST_TOOLS],
     },
     Step {
@@ -327,3 +333,6 @@ pub(crate) const FIX: &[Step] = &[
         requires: &[TEST_TOOLS],
     },
 ];
+
+#[cfg(test)]
+mod tests;

@@ -371,7 +371,8 @@ class Gateway(Server):
         }
 
     def start(self, args=(), tls=False, at="n1", nodes=None) -> None:
-        """Starts the gateway. `nodes` limits its profile to the endpoints with those names."""
+        """Starts the gateway. `nodes` limits its profile to the endpoints with those names. If
+        `at` is `None`, it uses all of them."""
         self._create_user(args)
         if nodes:
             head, *endpoints = self.profile.read_text().split("[[endpoints]]")
@@ -379,14 +380,17 @@ class Gateway(Server):
             self.profile.write_text("[[endpoints]]".join([head, *endpoints]))
         if tls:
             args = [*args, *self._create_certificate()]
-        self.spawn(
-            *(self.cluster.program, "--profile", self.profile, "--at", at, "gateway"),
+        self.arguments = [
+            *("--profile", self.profile, *(("--at", at) if at else ()), "gateway"),
             *("--upstream", self.store.url, "--listen", f"127.0.0.1:{self.port}"),
             *("--admin-listen", self.admin_url.removeprefix("http://")),
             *("--access-log", self.access_log, "--print-ready", *args),
-            env=self.variables,
-            stdout=subprocess.PIPE,
-        )
+        ]
+        self.launch(self.cluster.program)
+
+    def launch(self, program: str) -> None:
+        """Runs `program` with the arguments that `start` chose, and waits until it is ready."""
+        self.spawn(program, *self.arguments, env=self.variables, stdout=subprocess.PIPE)
         ready = self.process.stdout.readline()
         assert ready.startswith(b"ready"), f"the gateway failed to start:\n{self.log_tail()}"
 

@@ -90,13 +90,15 @@ class ProductionCluster(Profile):
         self.tidegate("cluster", "register-node", node, region, *addresses)
         return node
 
-    def start(self, *nodes, args: Sequence = (), env: dict | None = None, wait=True) -> None:
+    def start(
+        self, *nodes, args: Sequence = (), env: dict | None = None, wait=True, program=None
+    ) -> None:
         """Starts nodes, by default all that are not running. `args` can include `--set`.
-        A value of `None` in `env` unsets the variable."""
+        A value of `None` in `env` unsets the variable. `program` overrides the cluster's binary."""
         nodes = [node_id(n) for n in nodes] or [n for n in self.nodes if not self.is_running(n)]
         for node in nodes:
             assert not self.is_running(node), f"n{node} is already running"
-            command = [self.program, "node", "--config", self.config_path(node), *args]
+            command = [program or self.program, "node", "--config", self.config_path(node), *args]
             variables = os.environ | {"TIDEGATE_LOG": LOG_FILTER} | (env or {})
             variables = {name: value for name, value in variables.items() if value is not None}
             with (self.folder / f"n{node}.log").open("a") as log:
