@@ -256,6 +256,12 @@ def test_scopes_and_claims(shared_cluster, provider):
     assert provider.scope == "openid groups email"
 
 
+def test_user_with_200_groups_signs_in(shared_cluster, provider):
+    provider.enable(shared_cluster, "entra", "--scopes", "groups")
+    groups = [*(f"{n:036}" for n in range(199)), "staff"]
+    assert provider.sign_in(Browser(shared_cluster), ACCOUNT, "entra", groups).status == 303
+
+
 def test_federated_user_gets_only_temporary_credentials(gateway, cluster, provider):
     provider.enable(cluster, "okta", "--scopes", "groups")
     bucket, other = (gateway.create_bucket(Identity(*cluster.keys)) for _ in range(2))

@@ -163,7 +163,8 @@ class SamlProvider:
         der = base64.b64encode(self.certificate.public_bytes(serialization.Encoding.DER)).decode()
         self.metadata = METADATA.format(der=der)
 
-    def response(self, attributes, *, signed=True, age=0, **changes):
+    def response(self, attributes, *, signed=True, age=0, more_attributes="", **changes):
+        """`attributes` has the values of AWS's attributes, and `more_attributes` is XML."""
         at = datetime.datetime.now(datetime.timezone.utc) - datetime.timedelta(seconds=age)
         fields = {
             "id": "_a",
@@ -177,6 +178,7 @@ class SamlProvider:
                 for name, value in attributes.items()
             ),
         } | changes
+        fields["attributes"] += more_attributes
         root = etree.fromstring(RESPONSE.format(assertion=ASSERTION.format(**fields), **fields))
         at = root.find(".//{urn:oasis:names:tc:SAML:2.0:assertion}Assertion")
         if not signed:

@@ -1,55 +1,74 @@
 //! A verified identity from an external provider: condition keys, session tags and source identity.
 
+use std::collections::BTreeMap;
+
 /// Maximum number of session tags (AWS, "Passing session tags").
 const TAGS_MAX: usize = 50;
 /// Maximum lengths of a tag's key and value.
 const TAG_CHARS_MAX: (usize, usize) = (128, 256);
-/// Maximum total length of one condition key's values, which are stored in the session token.
-pub(crate) const KEY_CHARS_MAX: usize = 2_048;
+/// Maximum total length, in bytes, of the values of a condition key that a session token stores.
+pub(crate) const SESSION_KEY_BYTES_MAX: usize = 2_048;
 
 /// Condition keys asserted by an identity provider. Policies compare keys case-insensitively, so
 /// keys are unique ignoring case, and additional claims cannot override verified ones.
+///
+/// A claim is never omitted, because a `Deny` does not apply to an absent key. It either has all of
+/// its values or is unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claims {
-    keys: Vec<(String, Vec<String>)>,
-    verified: usize,
+    verified: Vec<(String, Vec<String>)>,
+    /// The other claims, by their key in lowercase.
+    additional: BTreeMap<String, AdditionalClaim>,
 }
 
-/// Two claims map to the same condition key but have different values.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("Two claims with different values are the same condition key: {0:.128}")]
-pub struct AmbiguousClaim(pub String);
+/// A claim that only trust policies can test.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct AdditionalClaim {
+    /// The condition key, as the provider spelled it.
+    key: String,
+    /// The values, or `None` if they are unknown.
+    values: Option<Vec<String>>,
+}
 
 impl Claims {
     /// Creates a set from the verified claims, such as subject and audience. Sessions retain these.
     pub fn verified(keys: impl IntoIterator<Item = (String, Vec<String>)>) -> Self {
-        let keys: Vec<_> = keys.into_iter().collect();
-        Self { verified: keys.len(), keys }
+        Self { verified: keys.into_iter().collect(), additional: BTreeMap::new() }
     }
 
     /// Adds a claim beyond the verified ones. A verified key is never overwritten.
     ///
-    /// # Errors
-    ///
-    /// Fails if another additional claim has the same key and a different value.
-    pub fn add(&mut self, key: String, values: Vec<String>) -> Result<(), AmbiguousClaim> {
-        match self.keys.iter().position(|(known, _)| known.eq_ignore_ascii_case(&key)) {
-            None => self.keys.push((key, values)),
-            Some(index) if index < self.verified => {}
-            Some(index) if self.keys.get(index).is_some_and(|(_, known)| *known == values) => {}
-            Some(_) => return Err(AmbiguousClaim(key)),
+    /// The key becomes unknown if `values` is `None`, or if an earlier claim gave it other values.
+    pub fn add(&mut self, key: String, values: Option<Vec<String>>) {
+        if self.verified.iter().any(|(verified, _)| verified.eq_ignore_ascii_case(&key)) {
+            return;
         }
-        Ok(())
+        let lowercase = key.to_ascii_lowercase();
+        match self.additional.get_mut(&lowercase) {
+            Some(earlier) if earlier.values == values => {}
+            Some(earlier) => earlier.values = None,
+            None => {
+                self.additional.insert(lowercase, AdditionalClaim { key, values });
+            }
+        }
     }
 
-    /// Returns all keys with their values.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &[String])> {
-        self.keys.iter().map(|(key, values)| (key.as_str(), values.as_slice()))
+    /// Returns the keys whose values are known, with those values.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &[String])> {
+        let additional = self.additional.values();
+        let known = additional.filter_map(|claim| Some((&*claim.key, claim.values.as_deref()?)));
+        self.session_keys().chain(known)
+    }
+
+    /// Returns the keys that the provider asserted, but whose values a policy cannot test.
+    pub fn unknown_keys(&self) -> impl Iterator<Item = &str> {
+        let unknown = self.additional.values().filter(|claim| claim.values.is_none());
+        unknown.map(|claim| claim.key.as_str())
     }
 
     /// Returns the verified keys, which a session retains.
     pub fn session_keys(&self) -> impl Iterator<Item = (&str, &[String])> {
-        self.iter().take(self.verified)
+        self.verified.iter().map(|(key, values)| (key.as_str(), values.as_slice()))
     }
 }
 

@@ -40,7 +40,7 @@ mod verified;
 
 pub use certificate::{Certificate, CertificateError};
 pub use dpop::{pkce_challenge, sign_dpop, verify_dpop};
-pub use federated::{AmbiguousClaim, Claims, FederatedIdentity, is_session_name};
+pub use federated::{Claims, FederatedIdentity, is_session_name};
 pub use instance::{InstanceSecret, InstanceSecretError};
 pub use jose::{JwkError, JwkSet, Jws, JwsAlgorithm, JwsError};
 pub use mac::{Mac, MacError};

@@ -5,14 +5,16 @@
 //! against the account's provider and the time, and [`CheckedToken::verify`] verifies the
 //! signature.
 
+mod claims;
 mod keys;
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use tidegate_base::UnixMillis;
 
-use crate::{Claims, FederatedIdentity, JwkError, JwkSet, Jws, JwsError, federated::KEY_CHARS_MAX};
+use crate::{FederatedIdentity, JwkError, JwkSet, Jws, JwsError};
 
+use claims::{claim_values, condition_keys};
 pub use keys::{JwksAction, JwksCacheEntry, JwksCachePolicy};
 
 /// Allowed clock skew between an issuer and the cluster, in seconds (AWS,
@@ -20,15 +22,10 @@ pub use keys::{JwksAction, JwksCacheEntry, JwksCachePolicy};
 pub const CLOCK_SKEW_SECONDS: u64 = 300;
 /// Maximum length of a subject (`OpenID` Connect Core, section 2).
 const SUBJECT_CHARS_MAX: usize = 255;
-/// Maximum number of condition keys derived from one token.
-const KEYS_MAX: usize = 64;
 
 /// The session tags claim, which is also the prefix of the flattened form.
 const TAGS_CLAIM: &str = "https://aws.amazon.com/tags";
 const SOURCE_IDENTITY_CLAIM: &str = "https://aws.amazon.com/source_identity";
-/// Claims that describe the token rather than the identity.
-const TOKEN_METADATA_CLAIMS: [&str; 9] =
-    ["iss", "exp", "iat", "nbf", "jti", "nonce", "at_hash", "c_hash", "auth_time"];
 
 /// An invalid ID token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -157,16 +154,6 @@ impl IdentityToken {
         self.claims.get("nonce")?.as_str()
     }
 
-    /// Returns the names of the claims that cannot be condition keys, because of their name, type
-    /// or length.
-    pub fn unusable_claims(&self) -> Vec<String> {
-        let unusable = self.claims.iter().filter(|(name, value)| {
-            let is_read = name.starts_with(TAGS_CLAIM) || *name == SOURCE_IDENTITY_CLAIM;
-            !is_read && (name.contains("://") || claim_values(value).is_none())
-        });
-        unusable.map(|(name, _)| name.clone()).collect()
-    }
-
     /// Returns a string member of an object-valued claim.
     pub fn nested_string(&self, claim: &str, member: &str) -> Option<&str> {
         self.claims.get(claim)?.get(member)?.as_str()
@@ -247,7 +234,6 @@ impl IdentityToken {
             audience,
             ..FederatedIdentity::default()
         };
-        identity.claims = self.condition_keys(name, &identity)?;
         self.read_tags(&mut identity)?;
         if let Some(source) = self.claims.get(SOURCE_IDENTITY_CLAIM) {
             let source = source.as_str().ok_or(OidcError::MissingClaim(SOURCE_IDENTITY_CLAIM))?;
@@ -256,43 +242,7 @@ impl IdentityToken {
         if let Some(message) = identity.validation_error() {
             return Err(OidcError::Claim(message));
         }
-        Ok(CheckedToken { jws: self.jws, identity })
-    }
-
-    /// Converts the claims to condition keys: `issuer:aud`, `issuer:sub`, `issuer:amr`, and any
-    /// other scalar or list claim.
-    fn condition_keys(
-        &self,
-        name: &str,
-        identity: &FederatedIdentity,
-    ) -> Result<Claims, OidcError> {
-        let key = |claim: &str| format!("{name}:{claim}");
-        let mut verified = vec![
-            (key("aud"), vec![identity.audience.clone()]),
-            (key("sub"), vec![identity.subject.clone()]),
-        ];
-        if let Some(methods) = self.claims.get("amr").and_then(claim_values) {
-            verified.push((key("amr"), methods));
-        }
-        if self.claims.contains_key("azp")
-            && let Some(original) = self.claims.get("aud").and_then(claim_values)
-        {
-            verified.push((key("oaud"), original));
-        }
-        let mut claims = Claims::verified(verified);
-        for (claim, value) in &self.claims {
-            // These names are reserved even if the token does not have the claim.
-            let names = ["aud", "sub", "amr", "oaud"].iter().chain(&TOKEN_METADATA_CLAIMS);
-            let is_reserved = names.into_iter().any(|name| name.eq_ignore_ascii_case(claim))
-                || claim.contains("://");
-            if claims.iter().len() >= KEYS_MAX {
-                break;
-            }
-            if let (false, Some(strings)) = (is_reserved, claim_values(value)) {
-                claims.add(key(claim), strings).map_err(|e| OidcError::Claim(e.to_string()))?;
-            }
-        }
-        Ok(claims)
+        Ok(CheckedToken { token: self, provider: name.to_owned(), identity })
     }
 
     /// Reads session tags in both formats that AWS supports: nested and flattened.
@@ -332,20 +282,28 @@ impl IdentityToken {
 /// A token whose claims are valid but whose signature has not been verified.
 #[derive(Clone, Debug)]
 pub struct CheckedToken {
-    jws: Jws,
+    token: IdentityToken,
+    /// The provider's URL without the scheme.
+    provider: String,
+    /// The identity without its condition keys, which are built only for a genuine token.
     identity: FederatedIdentity,
 }
 
 impl CheckedToken {
     /// Returns the underlying JWS, for key selection.
     pub fn jws(&self) -> &Jws {
-        &self.jws
+        &self.token.jws
     }
 
     /// Verifies the signature with the issuer's keys and returns the identity.
+    ///
+    /// # Errors
+    ///
+    /// `UnknownKey` or `Signature`; `Claim` if a session could not store a claim that it retains.
     pub fn verify(self, keys: &JwkSet) -> Result<FederatedIdentity, OidcError> {
-        keys.verify(&self.jws)?;
-        Ok(self.identity)
+        keys.verify(&self.token.jws)?;
+        let claims = condition_keys(&self.token.claims, &self.provider, &self.identity)?;
+        Ok(FederatedIdentity { claims, ..self.identity })
     }
 }
 
@@ -361,22 +319,6 @@ pub fn certificate_thumbprint(der: &[u8]) -> String {
 )]
 fn truncate_seconds(seconds: f64) -> Option<u64> {
     (seconds.is_finite() && (0.0..1e15).contains(&seconds)).then_some(seconds as u64)
-}
-
-/// Returns a claim's values as strings, or `None` if it is an object, null or too long for a
-/// condition key.
-fn claim_values(claim: &Value) -> Option<Vec<String>> {
-    let one = |value: &Value| match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Bool(flag) => Some(flag.to_string()),
-        Value::Number(number) => Some(number.to_string()),
-        Value::Null | Value::Array(_) | Value::Object(_) => None,
-    };
-    let all: Vec<String> = match claim {
-        Value::Array(items) => items.iter().map(one).collect::<Option<_>>()?,
-        other => vec![one(other)?],
-    };
-    (all.iter().map(String::len).sum::<usize>() <= KEY_CHARS_MAX).then_some(all)
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
 //! Role sessions for identities that an external provider has authenticated. There is no IAM
 //! caller, so only the role's trust policy and its account's RCPs are evaluated.
 
+use std::sync::Arc;
+
 use tidegate_authn::{
     ClusterKey, FederatedIdentity, SessionAttributes, SessionFederation, SessionTag, payload_hash,
 };
@@ -13,7 +15,10 @@ use tidegate_model::{
     record::{Role, Tag},
     resource::{OidcProvider, ResourceBody},
 };
-use tidegate_policy::{Action, Budget, Context, PolicySet, Principal, Request, WorkLimit};
+use tidegate_policy::{
+    Action, Assumption, Budget, Context, Guardrails, PolicySet, Principal, Request, UnknownKeys,
+    WorkLimit,
+};
 
 use crate::{
     AssumedRole, ServiceError, View,
@@ -110,16 +115,36 @@ pub(crate) fn to_log_record(sealed: SessionFederation) -> Federation {
     Federation { provider: sealed.provider, keys: sealed.keys.into_iter().map(key).collect() }
 }
 
-/// Adds the identity's condition keys for evaluating the trust policy.
+/// Adds the identity's condition keys for evaluating the trust policy. A claim that cannot be added
+/// is unknown, so it satisfies no `Allow` and lifts no `Deny`.
 fn trust_context(mut context: Context, identity: &FederatedIdentity) -> Context {
     let tag = |(key, value): &(String, String)| Tag { key: key.clone(), value: value.clone() };
     let tags: Vec<Tag> = identity.tags.iter().map(tag).collect();
     let source = identity.source_identity.as_deref().unwrap_or_default();
     add_session_context_keys(&mut context, &tags, &identity.transitive_tag_keys, source);
-    for (key, claim_values) in identity.claims.iter() {
-        context.insert_claim(key, to_condition_value(claim_values));
-    }
+    let known = identity.claims.iter().map(|(key, values)| (key, to_condition_value(values)));
+    let mut unknown = context.insert_claims(known);
+    unknown.extend(identity.claims.unknown_keys());
+    // The request's own value for a key stays valid, whatever the provider claims.
+    unknown.retain(|key| context.get(key).is_none());
+    let undetermined = unknown.into_iter().map(str::to_owned).collect();
+    let unknown = UnknownKeys { undetermined, inherited: Vec::new() };
+    context.set_unknown_keys(Arc::new(unknown), Assumption::Worst);
     context
+}
+
+/// Returns an unknown claim that caused a denial, if other values could have allowed the request.
+fn deciding_unknown_claim(
+    guardrails: &Guardrails<'_>,
+    set: &PolicySet,
+    request: &Request<'_>,
+) -> Option<String> {
+    let key = guardrails.add_to(set).missing_keys(None, request).into_iter().next()?;
+    let context = request.context.clone().assuming(Assumption::Best);
+    guardrails
+        .authorize(set, &Request { context: &context, ..*request })
+        .is_allowed()
+        .then_some(key)
 }
 
 fn not_authorized(action: &str) -> ServiceError {
@@ -162,7 +187,13 @@ pub(crate) fn check_trust(
         let decision = guardrails.authorize(&set, &request);
         budget.check()?;
         if !decision.is_allowed() {
-            return Err(not_authorized(action));
+            return Err(match deciding_unknown_claim(&guardrails, &set, &request) {
+                Some(key) => ServiceError::denied(format!(
+                    "Not authorized to perform {action}: a policy tests {key:.400}, but the \
+                     identity provider did not send its values as one list of text"
+                )),
+                None => not_authorized(action),
+            });
         }
     }
     Ok(())

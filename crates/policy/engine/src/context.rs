@@ -104,6 +104,14 @@ pub struct Context {
     unknown_keys: Option<(Arc<UnknownKeys>, Assumption)>,
 }
 
+/// Returns `true` if a key is in the `aws` or a service namespace.
+fn is_reserved(key: &str) -> bool {
+    let prefix = key.split(':').next().unwrap_or_default();
+    let is_word = prefix.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+    prefix.eq_ignore_ascii_case("aws")
+        || (is_word && !prefix.eq_ignore_ascii_case("saml") && catalog::service(prefix).is_some())
+}
+
 impl Context {
     /// Sets `key`, replacing any previous value.
     pub fn insert(&mut self, key: &str, value: impl Into<Value>) {
@@ -145,6 +153,13 @@ impl Context {
         self.unknown_keys = (!is_empty).then_some((keys, assumption));
     }
 
+    /// Returns the context with another assumption about its unknown keys.
+    #[must_use]
+    pub fn assuming(mut self, assumption: Assumption) -> Self {
+        self.unknown_keys = self.unknown_keys.map(|(keys, _)| (keys, assumption));
+        self
+    }
+
     pub(crate) fn unknown_keys(&self) -> Option<&(Arc<UnknownKeys>, Assumption)> {
         self.unknown_keys.as_ref()
     }
@@ -168,15 +183,28 @@ impl Context {
     /// Sets a key asserted by an external party, such as an identity provider. Existing keys and
     /// keys in the `aws` or a service namespace are ignored, so that a provider cannot forge them.
     pub fn insert_claim(&mut self, key: &str, value: impl Into<Value>) {
-        let prefix = key.split(':').next().unwrap_or_default();
-        let is_word = prefix.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
-        let reserved = prefix.eq_ignore_ascii_case("aws")
-            || (is_word
-                && !prefix.eq_ignore_ascii_case("saml")
-                && catalog::service(prefix).is_some());
-        if !reserved && self.get(key).is_none() {
+        if !is_reserved(key) && self.get(key).is_none() {
             self.insert(key, value);
         }
+    }
+
+    /// Sets keys as [`Self::insert_claim`] does, in time that is linear in their number. They must
+    /// differ from each other in more than case. Returns the keys that were ignored.
+    pub fn insert_claims<'k>(
+        &mut self,
+        claims: impl Iterator<Item = (&'k str, Value)>,
+    ) -> Vec<&'k str> {
+        let mut accepted = Vec::new();
+        let mut ignored = Vec::new();
+        for (key, value) in claims {
+            if is_reserved(key) || self.get(key).is_some() {
+                ignored.push(key);
+            } else {
+                accepted.push((key.to_ascii_lowercase().into(), value));
+            }
+        }
+        self.entries.extend(accepted);
+        ignored
     }
 
     /// Returns the context with `key` set.

@@ -65,6 +65,9 @@ fn extracts_identity_from_valid_token() {
             entry("idp.example.com/realm:aud", "tide"),
             entry("idp.example.com/realm:sub", "ada"),
             entry("idp.example.com/realm:amr", "pwd,mfa"),
+            entry("idp.example.com/realm:exp", "1800000600"),
+            entry("idp.example.com/realm:iat", "1799999990"),
+            entry("idp.example.com/realm:iss", "https://idp.example.com/realm"),
             entry("idp.example.com/realm:repo", "a/b"),
         ]
     );
@@ -77,18 +80,72 @@ fn claim_in_different_case_cannot_override() {
     let issuer = Issuer::new();
     let forged = json!({ "SUB": "root", "Aud": "other", "AMR": "mfa", "oAud": "other" });
     let identity = issuer.validate(&claims_with(&forged)).unwrap();
-    let keys: Vec<_> = identity.claims.iter().map(|(k, v)| (k, v.join(","))).collect();
-    let entry = |claim: &str, value: &str| (format!("{NAME}:{claim}"), value.to_owned());
-    assert_eq!(
-        keys.iter().map(|(k, v)| ((*k).to_owned(), v.clone())).collect::<Vec<_>>(),
-        [entry("aud", "tide"), entry("sub", "ada")]
-    );
-    let ambiguous =
-        issuer.validate(&claims_with(&json!({ "repo": "a/b", "REPO": "evil/b" }))).unwrap_err();
-    assert!(
-        matches!(&ambiguous, OidcError::Claim(message) if message.contains("same condition key"))
-    );
-    assert!(issuer.validate(&claims_with(&json!({ "repo": "a/b", "REPO": "a/b" }))).is_ok());
+    assert_eq!(identity.claims, issuer.validate(&valid_claims()).unwrap().claims);
+}
+
+/// The state of a condition key after validation.
+#[derive(Debug, PartialEq)]
+enum Key {
+    Absent,
+    Unknown,
+    /// The values, joined with commas.
+    Known(String),
+    /// The token was rejected.
+    Refused,
+}
+
+/// Adds `more` to a valid token, and returns the state of the key for `claim`.
+fn key_for(claim: &str, more: &Value) -> Key {
+    let mut claims = valid_claims();
+    claims.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    let claims = match Issuer::new().validate(&claims) {
+        Ok(identity) => identity.claims,
+        Err(OidcError::Claim(_)) => return Key::Refused,
+        Err(error) => panic!("{error}"),
+    };
+    let wanted = format!("{NAME}:{claim}");
+    if claims.unknown_keys().any(|key| key.eq_ignore_ascii_case(&wanted)) {
+        return Key::Unknown;
+    }
+    let found = claims.iter().find(|(key, _)| key.eq_ignore_ascii_case(&wanted));
+    found.map_or(Key::Absent, |(_, values)| Key::Known(values.join(",")))
+}
+
+#[test]
+fn a_claim_is_whole_or_unknown_or_refuses_the_token() {
+    let known = |text: &str| Key::Known(text.to_owned());
+    let groups: Vec<String> = (0..200).map(|n| format!("{n:036}")).collect();
+    let mut crowded = json!({ "groups": "a" });
+    for n in 0..500 {
+        crowded[format!("c{n}")] = json!(n);
+    }
+    let namespaced = "https://example.com/groups";
+    let cases = [
+        ("groups", json!({ "groups": groups }), known(&groups.join(","))),
+        ("groups", crowded, known("a")),
+        ("groups", json!({ "groups": ["a", null, 7, true] }), known("a,7,true")),
+        ("groups", json!({ "groups": null }), Key::Absent),
+        ("groups", json!({ "address": { "city": "Kiel" } }), Key::Absent),
+        ("groups", json!({ "groups": { "a": true } }), Key::Unknown),
+        ("groups", json!({ "groups": ["a", ["b"]] }), Key::Unknown),
+        ("groups", json!({ "groups": "a", "GROUPS": "a" }), known("a")),
+        ("groups", json!({ "groups": "a", "GROUPS": "b" }), Key::Unknown),
+        ("groups", json!({ "_claim_names": { "groups": "src1" } }), Key::Unknown),
+        ("groups", json!({ "groups": "a", "_claim_names": { "groups": "src1" } }), Key::Unknown),
+        ("groups", json!({ "hasgroups": true }), Key::Unknown),
+        ("groups", json!({ "hasgroups": false }), Key::Absent),
+        (namespaced, json!({ namespaced: ["a"] }), known("a")),
+        ("amr", json!({ "amr": ["pwd", null] }), known("pwd")),
+        ("amr", json!({ "amr": [{ "method": "otp" }] }), known(r#"{"method":"otp"}"#)),
+        ("amr", json!({ "amr": groups }), Key::Refused),
+        ("amr", json!({ "_claim_names": { "amr": "src1" } }), Key::Refused),
+        ("amr", json!({ "_claim_names": { TAGS_CLAIM: "src1" } }), Key::Refused),
+        ("oaud", json!({ "azp": "tide", "aud": ["a", null] }), known("a")),
+        ("oaud", json!({ "azp": "tide", "aud": groups }), Key::Refused),
+    ];
+    for (claim, more, expected) in cases {
+        assert_eq!(key_for(claim, &more), expected, "{:.200}", more.to_string());
+    }
 }
 
 #[test]

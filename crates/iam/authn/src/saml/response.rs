@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Claims, FederatedIdentity,
-    federated::{KEY_CHARS_MAX, is_session_name},
+    federated::{SESSION_KEY_BYTES_MAX, is_session_name},
 };
 
 /// Maximum length of a base64-encoded response (AWS, `AssumeRoleWithSAML`).
@@ -207,6 +207,10 @@ fn signed_assertion<'a>(
     if count_elements("EncryptedAssertion") > 0 {
         return Err(malformed("encrypted assertions are not supported"));
     }
+    // Ignoring one could hide a tag or a condition key from a `Deny`.
+    if count_elements("EncryptedAttribute") > 0 {
+        return Err(malformed("encrypted attributes are not supported"));
+    }
     let assertion = xml::only_child(root, ASSERTION, "Assertion");
     let is_response_signed = is_signed(root, &metadata.keys)?;
     let Some(assertion) = assertion.filter(|_| count_elements("Assertion") == 1) else {
@@ -231,7 +235,7 @@ fn name_id<'a>(assertion: Node<'a, 'a>) -> Result<(&'a str, String), SamlError> 
         .and_then(|subject| xml::only_child(subject, ASSERTION, "NameID"))
         .ok_or(malformed("the subject has no NameID"))?;
     let subject = xml::text(name);
-    if subject.is_empty() || subject.len() > KEY_CHARS_MAX {
+    if subject.is_empty() || subject.len() > SESSION_KEY_BYTES_MAX {
         return Err(malformed("the subject's NameID is empty or too long"));
     }
     Ok((xml::attribute(name, "Format").unwrap_or_default(), subject))
@@ -354,8 +358,7 @@ fn read_attributes(assertion: Node<'_, '_>, result: &mut SamlIdentity) -> Result
     let mut names: Vec<String> = Vec::new();
     for attribute in statements.flat_map(|s| xml::children(s, ASSERTION, "Attribute")) {
         let Some(name) = xml::attribute(attribute, "Name") else { continue };
-        let values: Vec<String> =
-            xml::children(attribute, ASSERTION, "AttributeValue").map(xml::text).collect();
+        let values = attribute_values(attribute);
         if let Some(aws_name) = name.strip_prefix(AWS_ATTRIBUTE_PREFIX) {
             if names.iter().any(|n| n == aws_name) && aws_name != "Role" {
                 return Err(SamlError::Attribute(format!(
@@ -363,14 +366,17 @@ fn read_attributes(assertion: Node<'_, '_>, result: &mut SamlIdentity) -> Result
                 )));
             }
             names.push(aws_name.to_owned());
+            let values = values.ok_or_else(|| {
+                SamlError::Attribute(format!("{aws_name:.128} must be text in AuthnResponse"))
+            })?;
             read_aws_attribute(aws_name, values, result)?;
             continue;
         }
-        let key = ATTRIBUTES.iter().find(|(known, _)| *known == name).map(|(_, key)| *key);
-        let fits_limit = values.iter().map(String::len).sum::<usize>() <= KEY_CHARS_MAX;
-        if let (Some(key), true) = (key, fits_limit && !values.is_empty()) {
-            let added = result.identity.claims.add(format!("saml:{key}"), values);
-            added.map_err(|e| SamlError::Attribute(e.to_string()))?;
+        let has_no_value = values.as_ref().is_some_and(Vec::is_empty);
+        if let Some((_, key)) = ATTRIBUTES.iter().find(|(known, _)| *known == name)
+            && !has_no_value
+        {
+            result.identity.claims.add(format!("saml:{key}"), values);
         }
     }
     if result.roles.is_empty() {
@@ -386,6 +392,18 @@ fn read_attributes(assertion: Node<'_, '_>, result: &mut SamlIdentity) -> Result
         return Err(SamlError::Attribute(message.to_owned()));
     }
     Ok(())
+}
+
+/// Returns an attribute's values, or `None` if one of them contains an element.
+fn attribute_values(attribute: Node<'_, '_>) -> Option<Vec<String>> {
+    let mut values = Vec::new();
+    for value in xml::children(attribute, ASSERTION, "AttributeValue") {
+        if value.first_element_child().is_some() {
+            return None;
+        }
+        values.push(xml::text(value));
+    }
+    Some(values)
 }
 
 /// Reads an attribute that AWS defines.

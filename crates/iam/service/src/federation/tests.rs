@@ -75,7 +75,7 @@ fn identity_of(subject: &str) -> FederatedIdentity {
     let key = |name: &str, value: &str| (name.to_owned(), vec![value.to_owned()]);
     let verified = [key("idp.example.com:aud", "tide"), key("idp.example.com:sub", subject)];
     let mut claims = Claims::verified(verified);
-    claims.add("idp.example.com:other".into(), vec!["x".into()]).unwrap();
+    claims.add("idp.example.com:other".into(), Some(vec!["x".into()]));
     FederatedIdentity {
         subject: subject.into(),
         issuer: "https://idp.example.com".into(),
@@ -184,7 +184,7 @@ fn denials_are_indistinguishable() {
 fn claims_cannot_override_request_context() {
     let trust = trust().replace("idp.example.com:aud", "aws:SourceIp").replace("tide", "10.0.0.1");
     let mut forger = identity();
-    forger.claims.add("aws:SourceIp".into(), vec!["10.0.0.1".into()]).unwrap();
+    forger.claims.add("aws:SourceIp".into(), Some(vec!["10.0.0.1".into()]));
     let from = |address: Option<&str>| {
         let context = address.map(|a| Context::default().with("aws:SourceIp", a));
         assume(&trust, &assertion(&forger), |r| r.context = context.unwrap_or_default()).is_ok()

@@ -69,7 +69,7 @@ struct Assertion<'a> {
     /// The prefix of the provider's condition keys.
     key_prefix: &'a str,
     /// An additional name and its values, for the audit record if no role matches.
-    diagnosis: (&'a str, &'a [String]),
+    diagnosis: Option<(&'a str, &'a [String])>,
     is_unsolicited: bool,
     /// The path and fields with which the role selection form resubmits the response.
     resubmit: (&'a str, &'a [(&'a str, &'a str)]),
@@ -428,7 +428,7 @@ pub(super) async fn saml(req: &StepContext<'_>) -> HandlerResult {
         session_name: &response.session_name,
         roles: roles.cloned().collect(),
         key_prefix: "saml:",
-        diagnosis: ("Role", &pairs),
+        diagnosis: Some(("Role", &pairs)),
         is_unsolicited: response.in_response_to.is_none(),
         resubmit: (
             &format!("/signin/saml/{account}/{}", selected.name),
@@ -458,7 +458,6 @@ pub(super) async fn oidc(req: &StepContext<'_>) -> HandlerResult {
     if token.issuer() != issuer || token.nonce() != Some(id) {
         return Err(rejected("its issuer or nonce does not match the request").into());
     }
-    let unusable = token.unusable_claims();
     let validated = token
         .check(&resource.name, core::slice::from_ref(client_id), UnixMillis(req.now()))
         .map_err(rejected)?;
@@ -487,7 +486,7 @@ pub(super) async fn oidc(req: &StepContext<'_>) -> HandlerResult {
         session_name: &derived_session_name(arn, &identity.subject),
         roles: roles.map(|role| state.arn(EntityKind::Role, &role.path, &role.name)).collect(),
         key_prefix: &format!("{}:", resource.name),
-        diagnosis: ("unusable claims", &unusable),
+        diagnosis: None,
         is_unsolicited: false,
         resubmit: (
             req.parts.uri.path(),
