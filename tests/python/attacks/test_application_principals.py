@@ -206,6 +206,40 @@ def test_token_is_verified_against_the_trust_policy(env, app, issuer):
     assert outcome(app, role, web_identity_token=token()) == DENY
 
 
+def outcome_with_entries(app, principal, entries, **fields) -> str:
+    """Like `outcome`, for a context in which a key can occur more than once."""
+    context = [{"key": key, "values": values} for key, values in entries]
+    request = build(principal, **fields) | {"context": context}
+    response = app.call("DecisionService/Authorize", {"request": request})
+    return response.body["decision"]["effect"] if response.ok else response.code
+
+
+def test_repeated_key_cannot_hide_a_value(env, app):
+    denies = deny("shop:group", "banned", operator="ForAnyValue:StringEquals")
+    user = env.user(EVERYTHING, denies, deny("aws:ResourceTag/env", "prod"))
+    for entries, expected in (
+        ([("shop:group", ["staff"]), ("shop:group", ["staff"])], ALLOW),
+        ([("shop:group", ["banned"]), ("shop:Group", ["staff"])], INVALID),
+        ([("aws:ResourceTag/env", ["prod"]), ("aws:ResourceTag/Env", ["dev"])], EXPLICIT),
+        ([("aws:ResourceTag/env", ["prod"]), ("aws:ResourceTag/env", [])], INVALID),
+    ):
+        assert outcome_with_entries(app, user.arn, entries) == expected, entries
+
+
+def test_decision_to_assume_a_role_drops_no_tag(env, app):
+    denies = deny("aws:TagKeys", "admin", operator="ForAnyValue:StringEquals")
+    user = env.user(EVERYTHING, denies, deny("aws:RequestTag/env", "prod"))
+    fields = {"action": "sts:AssumeRole", "resource": create_role(env, EVERYTHING)}
+    team = ("aws:RequestTag/team", ["blue"])
+    for entries, expected in (
+        ([("aws:RequestTag/env", ["prod"])], EXPLICIT),
+        ([("aws:RequestTag/Env", ["dev"]), ("aws:RequestTag/env", ["prod"])], INVALID),
+        ([team, ("aws:TagKeys", ["team", "admin"])], INVALID),
+        ([("aws:TagKeys", ["admin"])], EXPLICIT),
+    ):
+        assert outcome_with_entries(app, user.arn, entries, **fields) == expected, entries
+
+
 def test_token_provides_the_keys_of_its_session(env, app, issuer):
     keys = {
         "aws:PrincipalTag/tier": "gold",

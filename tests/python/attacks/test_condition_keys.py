@@ -4,6 +4,7 @@ import datetime
 
 import pytest
 
+from support import raw_http
 from support.escalation import OpenCall, both_protocols, boto3_only, deny, grpc_only
 
 pytestmark = pytest.mark.replicated
@@ -55,6 +56,21 @@ def test_source_ip_ignores_forwarding_headers(env):
             )
             response = caller.call("iam CreateGroup", {"GroupName": env.unique("New")})
             assert response.code == expected, f"{network} at {node}"
+
+
+@boto3_only
+@pytest.mark.parametrize(("key", "header"), [("UserAgent", b"user-agent"), ("Referer", b"referer")])
+def test_header_that_is_not_ascii_is_still_tested(env, key, header):
+    denies = deny(f"aws:{key}", "*banned*", operator="StringLike")
+    eve = env.user({"Action": "iam:CreateGroup"}, denies)
+    for node in ("n1", "n4"):
+        endpoint = env.cluster.endpoint(node)
+        for value, expected in ((b"fine \xff", 200), (b"banned \xff", 403)):
+            fields = {"Action": "CreateGroup", "GroupName": env.unique("New")}
+            request = raw_http.iam_request(endpoint, (eve.key.id, eve.key.secret), fields)
+            request = request.replace(b"\r\n", b"\r\n%s: %s\r\n" % (header, value), 1)
+            with raw_http.connect(env.cluster, endpoint["aws"]) as connection:
+                assert raw_http.exchange(connection, request) == expected, f"{value} at {node}"
 
 
 @both_protocols

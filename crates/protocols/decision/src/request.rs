@@ -123,15 +123,37 @@ impl AuthorizationRequest {
         Ok(validated)
     }
 
-    /// Checks the context against the key types that `services` declare. A definition can reject a
-    /// value, but never changes how policies evaluate it.
+    /// Checks the context of an application's request, after [`Self::validate`] has bounded it.
+    /// Values must have the key types that `services` declare. A definition can reject a value, but
+    /// never changes how policies evaluate it.
     ///
     /// # Errors
-    /// `ValidationError` if a value does not have its key's type.
-    pub fn check_declared_keys(&self, services: &ServiceDefinitions) -> Result<(), ServiceError> {
+    /// `ValidationError` if a value does not have its key's type, or would replace another one.
+    pub fn check_context(&self, services: &ServiceDefinitions) -> Result<(), ServiceError> {
+        self.check_repeated_keys()?;
         self.context.iter().try_for_each(|(name, values)| {
             services.condition_key(name).map_or(Ok(()), |key| check_values(key, values))
         })
+    }
+
+    /// Rejects an entry that would hide an earlier one from the policies. Only tags can repeat a key,
+    /// because [`Context::add`] keeps all of their values.
+    fn check_repeated_keys(&self) -> Result<(), ServiceError> {
+        for (index, (name, values)) in self.context.iter().enumerate() {
+            for (earlier_name, earlier_values) in self.context.iter().take(index) {
+                if !earlier_name.eq_ignore_ascii_case(name) || earlier_values == values {
+                    continue;
+                }
+                let is_tag = Context::is_tag_key(name);
+                if !is_tag || values.len() != 1 || earlier_values.len() != 1 {
+                    return Err(invalid(format!(
+                        "the condition key {name:.QUOTED_CHARS$} is set twice, and keys are not \
+                         case-sensitive: send all of its values in one entry"
+                    )));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns true if deciding the request may have to wait for an identity provider.

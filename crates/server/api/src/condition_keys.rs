@@ -8,7 +8,7 @@ use tidegate_cluster::{Cluster, ClusterHandle};
 use tidegate_policy::Context;
 use tidegate_service::{Caller, default_context_keys};
 
-use crate::request::{Source, joined_header};
+use crate::request::Source;
 
 /// Condition keys and the headers that supply them.
 pub(crate) const HEADER_KEYS: [(&str, &str); 2] =
@@ -74,8 +74,12 @@ impl GlobalKeys {
             context.insert("aws:SecureTransport", false);
         }
         for (key, name) in HEADER_KEYS {
-            if let Some(value) = joined_header(parts, name) {
-                context.insert(key, value);
+            // A header that is not ASCII must not look absent, or it would evade a `Deny`.
+            let lines = parts.headers.get_all(name).iter();
+            let lines: Vec<_> =
+                lines.map(|line| String::from_utf8_lossy(line.as_bytes())).collect();
+            if !lines.is_empty() {
+                context.insert(key, lines.join(","));
             }
         }
         context

@@ -7,7 +7,8 @@
 
 use tidegate_base::AccountId;
 use tidegate_model::{
-    CallerRef, RequiredPermission, TargetResource, permissions::is_resource_tag, record::Tag,
+    CallerRef, DUPLICATE_TAG_KEYS, RequiredPermission, TargetResource,
+    permissions::is_resource_tag, record::Tag,
 };
 use tidegate_policy::{
     Action, Context, Effect, PolicyType, Principal, Request, WorkLimit,
@@ -17,6 +18,7 @@ use tidegate_policy::{
 use super::evaluate::{Evaluation, Verdict, first_value, implicit_deny};
 use crate::{
     Reason, ServiceError,
+    error::invalid,
     quarantine_status::check_not_quarantined,
     sts::{
         add_session_context_keys, attributes, check_not_root,
@@ -127,6 +129,18 @@ impl Evaluation<'_> {
                 Some(Tag { key, value: value.as_slice().first().cloned().unwrap_or_default() })
             })
             .collect();
+        // `tags` replaces the context's tags below, so it must not lack any of them.
+        let has_variant = |key: &str| self.context.tag_variants(key).next().is_some();
+        if self.context.keys().any(|key| key.starts_with(REQUEST_TAG) && has_variant(key)) {
+            return Err(invalid(DUPLICATE_TAG_KEYS));
+        }
+        let has_tag = |key: &String| tags.iter().any(|tag| tag.key.eq_ignore_ascii_case(key));
+        if !tags.is_empty()
+            && let Some(keys) = self.context.get("aws:TagKeys")
+            && !keys.as_slice().iter().all(has_tag)
+        {
+            return Err(invalid("each key in aws:TagKeys needs a value in aws:RequestTag/KEY"));
+        }
         let unknown = CallerRef::default();
         let identity = first_value(context, "sts:SourceIdentity");
         let session = attributes(self.credentials.unwrap_or(&unknown), &tags, &[], identity)?;
