@@ -136,8 +136,8 @@ impl AuthorizationRequest {
         })
     }
 
-    /// Rejects an entry that would hide an earlier one from the policies. Only tags can repeat a key,
-    /// because [`Context::add`] keeps all of their values.
+    /// Rejects an entry that would hide an earlier one from the policies. Only tags can repeat a
+    /// key, because [`Context::add`] keeps all of their values.
     fn check_repeated_keys(&self) -> Result<(), ServiceError> {
         for (index, (name, values)) in self.context.iter().enumerate() {
             for (earlier_name, earlier_values) in self.context.iter().take(index) {

@@ -15,9 +15,9 @@ const SECRET_WORDS: [&str; 6] = ["token", "secret", "passw", "credential", "jwt"
 const TOKEN_METADATA: [&str; 9] =
     ["iss", "exp", "iat", "nbf", "jti", "nonce", "at_hash", "c_hash", "auth_time"];
 
-/// Returns the claims and session tags that a trust policy can test, the names of the claims that it
-/// cannot, and `more`, as `name=["value"]; ...`. The names lack `prefix`, which all condition keys
-/// of the provider have.
+/// Returns the claims and session tags that a trust policy can test, the names of the claims that
+/// it cannot, and `more`, as `name=["value"]; ...`. The names lack `prefix`, which all condition
+/// keys of the provider have.
 pub(super) fn summarize(
     identity: &FederatedIdentity,
     prefix: &str,
