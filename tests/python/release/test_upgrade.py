@@ -1,6 +1,6 @@
 """A rolling upgrade from the real previous release, with the steps of docs/guides/upgrade.md.
 
-Two runs of `tidegate check` verify the consistency guarantees, one from each version. After every
+`tidegate check` from each version verifies the consistency guarantees throughout. After every
 step, `Application` verifies that all sessions and tokens issued so far still work everywhere.
 """
 
@@ -188,12 +188,24 @@ class Application:
 
         user = self.tenant.user(self.may_read)
         self.tenant.iam.delete_access_key(UserName=user.name, AccessKeyId=user.key_id)
-        self.revoked.append(user)
+        self.add_revoked(user)
 
         role = self.tenant.role(self.may_read)
-        self.revoked.append(self.assume(role, node=1))
-        name = role.rpartition("/")[2]
-        self.tidegate("--at", "n1", "quarantine", "revoke-sessions", name, "--wait=all")
+        session = self.assume(role, node=1)
+        self.tidegate("--at", "n1", "quarantine", "revoke-sessions", role)
+        self.add_revoked(session)
+
+    def add_revoked(self, who: Identity) -> None:
+        """Waits until every node rejects revoked credentials. They must never work again."""
+        self.tidegate("--at", "n1", "user", "create", unique("marker"), "--wait=all")
+        for node in self.cluster.nodes:
+            wait_until(
+                lambda node=node: self.is_rejected(who, node), f"n{node} to reject {who.arn}"
+            )
+        self.revoked.append(who)
+
+    def is_rejected(self, who: Identity, node: int) -> bool:
+        return self.identify(who, node) == ("ExpiredToken" if who.token else "InvalidClientTokenId")
 
     def identify(self, who: Identity, node: int) -> str:
         """Returns the caller's ARN, or the error code."""
@@ -213,8 +225,7 @@ class Application:
         for session in self.sessions:
             assert self.identify(session, node) == session.arn, f"on n{node}"
         for who in self.revoked:
-            expected = "AccessDenied" if who.token else "InvalidClientTokenId"
-            assert self.identify(who, node) == expected, f"{who.arn} on n{node}"
+            assert self.is_rejected(who, node), f"{who.arn} on n{node}"
         with Client(
             self.cluster.endpoint(node)["address"],
             credentials=self.tenant.root.credentials(),
@@ -228,7 +239,8 @@ class Application:
             response = self.gateway.request(session, "GET", self.object_path)
             assert (response.status, response.body) == (200, b"data"), session.arn
         for who in self.revoked:
-            assert self.gateway.request(who, "GET", self.object_path).status == 403, who.arn
+            code = self.gateway.request(who, "GET", self.object_path).code
+            assert code == ("AccessDenied" if who.token else "InvalidAccessKeyId"), who.arn
 
     def verify_agent(self) -> None:
         def allows_locally() -> bool:
@@ -289,6 +301,10 @@ def test_rolling_upgrade(tidegate, previous, tmp_path):
         )
         application = Application(tenant, gateway, agent, tmp_path)
 
+        # The followers of 0.1's checker decide only if its account owns this bucket.
+        root = Identity(*cluster.keys)
+        assert gateway.request(root, "PUT", "/tidegate-check").status == 200
+
         # Followers are upgraded after the nodes, so only the previous checker has any. They stop
         # deciding when the apply version rises, so only the current checker runs until the end.
         previous_checker = stack.enter_context(
@@ -330,6 +346,11 @@ def test_rolling_upgrade(tidegate, previous, tmp_path):
         operator.raise_apply_version()
         application.verify("let the apply version rise")
         print_report("current checker", current_checker.finish())
+
+        assert gateway.request(root, "DELETE", "/tidegate-check").status == 204
+        with running_checker(tidegate, cluster, tmp_path / "final") as final_checker:
+            operator.wait_for_writes(1, 10 * SNAPSHOT_EVERY)
+            print_report("current checker with followers", final_checker.finish())
 
         application.verify_audit_log(node=1)
         cluster.wait_ready()

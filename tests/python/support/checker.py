@@ -17,6 +17,7 @@ class Checker:
     def __init__(self, program: str, cluster, folder: pathlib.Path, args):
         self.log = folder / "log"
         self.report = folder / "report.json"
+        self.has_followers = "--followers=0" not in args
         command = [program, "--profile", cluster.profile_path, "check", "--duration", "1h"]
         with self.log.open("w") as log:
             self.process = subprocess.Popen(
@@ -35,6 +36,8 @@ class Checker:
         report = json.loads(self.report.read_text())
         assert {g["verdict"] for g in report["guarantees"]} == {"passed"}, self.log_tail()
         assert report["leftovers"] == []
+        if self.has_followers:
+            assert any(g["exercised_on_followers"] for g in report["guarantees"]), self.log_tail()
         return report
 
     def log_tail(self) -> str:

@@ -1,6 +1,7 @@
 //! The kinds of register that the checker uses, and how each is read and written through the public
 //! API.
 
+use tidegate_base::AccountId;
 use tidegate_client::{CallError, Client, Credentials, Operation};
 use tidegate_history::log::{ReadConsistency, State, WriteId};
 use tidegate_proto::{
@@ -314,6 +315,8 @@ pub(crate) fn grant_request(arn: &str) -> AuthorizationRequest {
         principal: arn.to_owned(),
         action: "s3:GetObject".to_owned(),
         resource: "arn:aws:s3:::tidegate-check/key".to_owned(),
+        // Otherwise the bucket could belong to another account, and a follower would not decide.
+        resource_owner: AccountId::in_arn(arn).map(|id| id.to_string()).unwrap_or_default(),
         ..AuthorizationRequest::default()
     }
 }
