@@ -77,6 +77,8 @@ TOKENS = {
     "distributed groups": ({"_claim_names": {"groups": "src1"}}, UNKNOWN),
     "omitted groups": ({"hasgroups": True}, UNKNOWN),
     "untested object": ({"groups": guids(1), "address": {"city": "Kiel"}}, ALLOWED),
+    "untested object named like a wildcard": ({"groups": guids(1), "g*": {"a": 1}}, ALLOWED),
+    "untested objects in amr": ({"amr": [{"method": "otp"}]}, ALLOWED),
     "untested distributed claim": ({"_claim_names": {"roles": "src1"}}, ALLOWED),
 }
 
@@ -122,11 +124,13 @@ def entitlements(*values: str) -> str:
     return ATTRIBUTE.format(name=ENTITLEMENT, value=separator.join(values))
 
 
-NESTED = f"<saml:NameID>{BANNED}</saml:NameID>"
+NESTED = f"<group>{BANNED}</group>"
 RESPONSES = {
     "200 values": (entitlements(*guids(199), BANNED), DENIED),
     "200 other values": (entitlements(*guids(200)), ALLOWED),
     "nested element": (entitlements(NESTED), UNKNOWN),
+    "name ID": (entitlements(f"<saml:NameID>{BANNED}</saml:NameID>"), DENIED),
+    "another name ID": (entitlements("<saml:NameID>abc</saml:NameID>"), ALLOWED),
     "two attributes": (entitlements(*guids(1)) + entitlements(BANNED), UNKNOWN),
     "untested nested element": (ATTRIBUTE.format(name="urn:oid:2.5.4.3", value=NESTED), ALLOWED),
     "nested element in a tag": (

@@ -127,7 +127,9 @@ fn trust_context(mut context: Context, identity: &FederatedIdentity) -> Context 
     unknown.extend(identity.claims.unknown_keys());
     // The request's own value for a key stays valid, whatever the provider claims.
     unknown.retain(|key| context.get(key).is_none());
-    let undetermined = unknown.into_iter().map(str::to_owned).collect();
+    // A final `*` would be a wildcard. A second one makes it part of the name.
+    let escape = |key: &str| if key.ends_with('*') { format!("{key}*") } else { key.to_owned() };
+    let undetermined = unknown.into_iter().map(escape).collect();
     let unknown = UnknownKeys { undetermined, inherited: Vec::new() };
     context.set_unknown_keys(Arc::new(unknown), Assumption::Worst);
     context

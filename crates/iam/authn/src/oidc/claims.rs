@@ -7,6 +7,8 @@ use crate::{Claims, FederatedIdentity, federated::SESSION_KEY_BYTES_MAX};
 
 /// The keys that a session retains. No other claim can set them, even if the token lacks them.
 const SESSION_KEYS: [&str; 4] = ["aud", "sub", "amr", "oaud"];
+/// The tag and length that precede each value in a session token.
+const VALUE_OVERHEAD_BYTES: usize = 2;
 /// Names the claims whose values must be fetched from elsewhere (`OpenID` Connect Core, section
 /// 5.6.2). Microsoft Entra ID sends it instead of more than 200 groups.
 const DISTRIBUTED_CLAIMS: &str = "_claim_names";
@@ -31,16 +33,26 @@ pub(super) fn condition_keys(
         (key("aud"), vec![identity.audience.clone()]),
         (key("sub"), vec![identity.subject.clone()]),
     ];
-    if let Some(methods) = session_values(token, "amr")? {
-        verified.push((key("amr"), methods));
+    let mut optional = vec![("amr", token.get("amr"))];
+    if token.contains_key("azp") {
+        optional.push(("oaud", token.get("aud")));
     }
-    if token.contains_key("azp")
-        && let Some(original) = session_values(token, "aud")?
-    {
-        verified.push((key("oaud"), original));
+    let mut unknown = Vec::new();
+    for (name, value) in optional {
+        let Some(value) = value.filter(|value| !value.is_null()) else { continue };
+        if let Some(values) = claim_values(value) {
+            check_session_size(name, &values)?;
+            verified.push((key(name), values));
+        } else {
+            // Some issuers send `amr` as a list of objects.
+            unknown.push(key(name));
+        }
     }
 
     let mut claims = Claims::verified(verified);
+    for key in unknown {
+        claims.add(key, None);
+    }
     for (claim, value) in token {
         // A null claim has no value (`OpenID` Connect Core, section 5.3.2).
         if !has_own_key(claim) && !is_session_key(claim) && !value.is_null() {
@@ -79,41 +91,26 @@ fn omitted_claims(token: &Map<String, Value>) -> Vec<&str> {
     names
 }
 
-/// Returns the values of a claim that a session retains, or `None` if the token lacks it.
-///
-/// A session cannot mark a key as unknown, so it stores a nested value as JSON text. Some issuers
-/// send `amr` as a list of objects.
-fn session_values(
-    token: &Map<String, Value>,
-    claim: &str,
-) -> Result<Option<Vec<String>>, OidcError> {
-    let Some(value) = token.get(claim).filter(|value| !value.is_null()) else {
-        return Ok(None);
-    };
-    let values: Vec<String> =
-        members(value).map(|member| scalar(member).unwrap_or_else(|| member.to_string())).collect();
-    if values.iter().map(String::len).sum::<usize>() > SESSION_KEY_BYTES_MAX {
+/// Checks that a session can store the values of a claim.
+fn check_session_size(claim: &str, values: &[String]) -> Result<(), OidcError> {
+    let size: usize = values.iter().map(|value| value.len() + VALUE_OVERHEAD_BYTES).sum();
+    if size > SESSION_KEY_BYTES_MAX {
         return Err(OidcError::Claim(format!(
             "The claim {claim} is longer than the {SESSION_KEY_BYTES_MAX} bytes that a session can \
              store"
         )));
     }
-    Ok(Some(values))
+    Ok(())
 }
 
 /// Returns a claim's values as strings, or `None` if it is null or contains an object or a nested
-/// list.
+/// list. A null member of a list is no value.
 pub(super) fn claim_values(claim: &Value) -> Option<Vec<String>> {
     if claim.is_null() {
         return None;
     }
-    members(claim).map(scalar).collect()
-}
-
-/// Iterates over the members of a list that are not null. Any other value is its own only member.
-fn members(claim: &Value) -> impl Iterator<Item = &Value> {
-    let all = claim.as_array().map_or(core::slice::from_ref(claim), Vec::as_slice);
-    all.iter().filter(|member| !member.is_null())
+    let members = claim.as_array().map_or(core::slice::from_ref(claim), Vec::as_slice);
+    members.iter().filter(|member| !member.is_null()).map(scalar).collect()
 }
 
 /// Returns a string, number or boolean as text.

@@ -394,14 +394,21 @@ fn read_attributes(assertion: Node<'_, '_>, result: &mut SamlIdentity) -> Result
     Ok(())
 }
 
-/// Returns an attribute's values, or `None` if one of them contains an element.
+/// Returns an attribute's values, or `None` if one of them is not text.
 fn attribute_values(attribute: Node<'_, '_>) -> Option<Vec<String>> {
     let mut values = Vec::new();
     for value in xml::children(attribute, ASSERTION, "AttributeValue") {
-        if value.first_element_child().is_some() {
+        // `eduPersonTargetedID` wraps its text in a `NameID`.
+        let is_wrapped =
+            value.children().filter(Node::is_element).count() == 1 && xml::text(value).is_empty();
+        let element = match xml::only_child(value, ASSERTION, "NameID") {
+            Some(name_id) if is_wrapped => name_id,
+            _ => value,
+        };
+        if element.first_element_child().is_some() {
             return None;
         }
-        values.push(xml::text(value));
+        values.push(xml::text(element));
     }
     Some(values)
 }
