@@ -222,6 +222,7 @@ def test_repeated_key_cannot_hide_a_value(env, app):
         ([("shop:group", ["banned"]), ("shop:Group", ["staff"])], INVALID),
         ([("aws:ResourceTag/env", ["prod"]), ("aws:ResourceTag/Env", ["dev"])], EXPLICIT),
         ([("aws:ResourceTag/env", ["prod"]), ("aws:ResourceTag/env", [])], INVALID),
+        ([("shop:group", ["banned"]), ("shop:other", []), ("shop:group", ["staff"])], INVALID),
     ):
         assert outcome_with_entries(app, user.arn, entries) == expected, entries
 

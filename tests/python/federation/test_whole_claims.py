@@ -151,4 +151,7 @@ def test_saml(anonymous, provider, attributes, expected):
         "SAMLAssertion": base64.b64encode(response).decode(),
     }
     found = outcome(anonymous.assume_role_with_saml, "saml:edupersonentitlement", **parameters)
-    assert found == expected if expected in (ALLOWED, DENIED, UNKNOWN) else expected in found
+    if expected in (ALLOWED, DENIED, UNKNOWN):
+        assert found == expected
+    else:
+        assert expected in found

@@ -12,8 +12,8 @@ pub(crate) const SESSION_KEY_BYTES_MAX: usize = 2_048;
 /// Condition keys asserted by an identity provider. Policies compare keys case-insensitively, so
 /// keys are unique ignoring case, and additional claims cannot override verified ones.
 ///
-/// A claim is never omitted, because a `Deny` does not apply to an absent key. It either has all of
-/// its values or is unknown.
+/// A `Deny` does not apply to an absent key, so a claim whose values cannot be tested is kept as
+/// unknown. Only trust policies see unknown and additional claims.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claims {
     verified: Vec<(String, Vec<String>)>,

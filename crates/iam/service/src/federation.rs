@@ -122,11 +122,15 @@ fn trust_context(mut context: Context, identity: &FederatedIdentity) -> Context 
     let tags: Vec<Tag> = identity.tags.iter().map(tag).collect();
     let source = identity.source_identity.as_deref().unwrap_or_default();
     add_session_context_keys(&mut context, &tags, &identity.transitive_tag_keys, source);
-    let known = identity.claims.iter().map(|(key, values)| (key, to_condition_value(values)));
-    let mut unknown = context.insert_claims(known);
-    unknown.extend(identity.claims.unknown_keys());
-    // The request's own value for a key stays valid, whatever the provider claims.
-    unknown.retain(|key| context.get(key).is_none());
+    // The request's own value for a key stays valid, whatever the provider claims. Check that
+    // before the claims are added, because a look-up scans the whole context.
+    let is_unset = |key: &str| context.get(key).is_none();
+    let mut unknown: Vec<&str> =
+        identity.claims.unknown_keys().filter(|key| is_unset(key)).collect();
+    let known: Vec<_> = identity.claims.iter().filter(|(key, _)| is_unset(key)).collect();
+    let known = known.into_iter().map(|(key, values)| (key, to_condition_value(values)));
+    let ignored = context.insert_claims(known);
+    unknown.extend(ignored);
     // A final `*` would be a wildcard. A second one makes it part of the name.
     let escape = |key: &str| if key.ends_with('*') { format!("{key}*") } else { key.to_owned() };
     let undetermined = unknown.into_iter().map(escape).collect();

@@ -140,17 +140,17 @@ impl AuthorizationRequest {
     /// key, because [`Context::add`] keeps all of their values.
     fn check_repeated_keys(&self) -> Result<(), ServiceError> {
         for (index, (name, values)) in self.context.iter().enumerate() {
-            for (earlier_name, earlier_values) in self.context.iter().take(index) {
-                if !earlier_name.eq_ignore_ascii_case(name) || earlier_values == values {
-                    continue;
-                }
-                let is_tag = Context::is_tag_key(name);
-                if !is_tag || values.len() != 1 || earlier_values.len() != 1 {
-                    return Err(invalid(format!(
-                        "the condition key {name:.QUOTED_CHARS$} is set twice, and keys are not \
-                         case-sensitive: send all of its values in one entry"
-                    )));
-                }
+            // The previous entry for this key has been compared with the ones before it.
+            let mut earlier = self.context.iter().take(index);
+            let previous = earlier.rfind(|(other, _)| other.eq_ignore_ascii_case(name));
+            let Some((_, previous_values)) = previous else { continue };
+            let are_tags =
+                Context::is_tag_key(name) && values.len() == 1 && previous_values.len() == 1;
+            if !are_tags && previous_values != values {
+                return Err(invalid(format!(
+                    "the condition key {name:.QUOTED_CHARS$} is set twice, and keys are not \
+                     case-sensitive: send all of its values in one entry"
+                )));
             }
         }
         Ok(())

@@ -134,6 +134,10 @@ impl Evaluation<'_> {
         if self.context.keys().any(|key| key.starts_with(REQUEST_TAG) && has_variant(key)) {
             return Err(invalid(DUPLICATE_TAG_KEYS));
         }
+        let unknown = CallerRef::default();
+        let identity = first_value(context, "sts:SourceIdentity");
+        let session = attributes(self.credentials.unwrap_or(&unknown), &tags, &[], identity)?;
+        // `attributes` has limited the number of tags, and so the cost of this check.
         let has_tag = |key: &String| tags.iter().any(|tag| tag.key.eq_ignore_ascii_case(key));
         if !tags.is_empty()
             && let Some(keys) = self.context.get("aws:TagKeys")
@@ -141,9 +145,6 @@ impl Evaluation<'_> {
         {
             return Err(invalid("each key in aws:TagKeys needs a value in aws:RequestTag/KEY"));
         }
-        let unknown = CallerRef::default();
-        let identity = first_value(context, "sts:SourceIdentity");
-        let session = attributes(self.credentials.unwrap_or(&unknown), &tags, &[], identity)?;
         add_session_context_keys(context, &tags, &[], &session.source_identity);
         Ok(required_actions(&session))
     }
