@@ -6,8 +6,8 @@ pub(crate) mod issuer;
 use std::sync::{Arc, OnceLock};
 
 use tidegate_authn::{
-    CachedKey, ClusterKey, RequestSignature, Secret, Session, SessionError, SessionKind,
-    SessionTag, SigningKey, SigningKeyCache,
+    AuthnError, CachedKey, ClusterKey, RequestSignature, Secret, Session, SessionError,
+    SessionKind, SessionTag, SigningKey, SigningKeyCache,
 };
 use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{
@@ -24,8 +24,9 @@ use crate::{CheckLog, Denial, Reason, ServiceError, View, check_caller_status, f
 /// limit a caller could match long values against all of its own patterns.
 pub(crate) const ENFORCEMENT_STEPS: u64 = 20_000_000;
 
-/// An authenticated principal.
+/// An authenticated principal. Other crates get one only from functions that check its status.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Caller {
     /// The caller's identity as recorded in the Raft log.
     pub reference: CallerRef,
@@ -109,15 +110,26 @@ fn secret_unavailable(id: &str) -> ServiceError {
     ServiceError::new(Reason::NotReady, message)
 }
 
-/// Looks up the access key of a signed request and returns the caller and the signing key. The
-/// signature is not verified here: verify it with the returned key, then cache the key.
+/// The reason that a signed request has no caller.
+#[derive(Debug)]
+pub enum AuthenticationError {
+    /// The signature is not valid.
+    Signature(AuthnError),
+    /// The credentials are unknown or unusable. The reason is [`Reason::NotReady`] if this node has
+    /// neither the secret nor a signing key derived from it.
+    Credentials(ServiceError),
+}
+
+impl From<ServiceError> for AuthenticationError {
+    fn from(error: ServiceError) -> Self {
+        Self::Credentials(error)
+    }
+}
+
+/// Returns the caller of a signed request. `verify` checks the signature with the signing key.
 ///
-/// Quarantined keys and sessions are rejected here, before signature verification, so that no front
-/// end can skip the check.
-///
-/// # Errors
-///
-/// [`Reason::NotReady`] if this node has neither the secret nor a signing key derived from it.
+/// The caller's status is checked only after that. An access key ID is no secret, so a client that
+/// knows nothing else must not learn of a quarantine, a revocation or a disabled user.
 pub fn authenticate(
     view: &View,
     cluster_key: &ClusterKey,
@@ -125,36 +137,52 @@ pub fn authenticate(
     presented: &RequestSignature,
     now: UnixMillis,
     context: Context,
-) -> Result<(Caller, CachedKey), ServiceError> {
-    let (state, reference, key) = look_up(view, cluster_key, cache, presented, now, false)?;
-    Ok((Caller::resolve(view, state, reference, now, context)?, key))
+    verify: impl FnOnce(&SigningKey) -> Result<(), AuthnError>,
+) -> Result<Caller, AuthenticationError> {
+    let (state, reference, key) = look_up(view, cluster_key, cache, presented, now)?;
+    verify(&key.key).map_err(AuthenticationError::Signature)?;
+    let caller = Caller::resolve(view, state, reference, now, context)?;
+    cache.insert(key);
+    Ok(caller)
 }
 
 /// Like [`authenticate`], for a request that a gateway relays. Accepts a service account.
-///
-/// # Errors
-///
-/// Those of [`authenticate`].
 pub fn authenticate_relayed(
     view: &View,
     cluster_key: &ClusterKey,
     cache: &SigningKeyCache,
     presented: &RequestSignature,
     now: UnixMillis,
-) -> Result<(Caller, CachedKey), ServiceError> {
-    let (state, reference, key) = look_up(view, cluster_key, cache, presented, now, true)?;
-    let resolved = state.resolve_relayed(&reference, now.0)?;
-    Ok((Caller::checked(view, state, reference, resolved, now, Context::default())?, key))
+    verify: impl FnOnce(&SigningKey) -> Result<(), AuthnError>,
+) -> Result<Caller, AuthenticationError> {
+    let (state, reference, key) = look_up(view, cluster_key, cache, presented, now)?;
+    verify(&key.key).map_err(AuthenticationError::Signature)?;
+    let resolved = state.resolve_relayed(&reference, now.0).map_err(ServiceError::from)?;
+    let caller = Caller::checked(view, state, reference, resolved, now, Context::default())?;
+    cache.insert(key);
+    Ok(caller)
 }
 
-/// Returns the account, the credentials and the signing key that a signature names.
+/// Checks that the session token of an authenticated request, and its issuer's key, are still
+/// valid. [`Caller::revalidate`] checks the rest.
+pub fn revalidate_session_token(
+    view: &View,
+    cluster_key: &ClusterKey,
+    cache: &SigningKeyCache,
+    presented: &RequestSignature,
+    now: UnixMillis,
+) -> Result<(), ServiceError> {
+    look_up(view, cluster_key, cache, presented, now).map(drop)
+}
+
+/// Returns the account, the credentials and the signing key that a signature names. Its errors
+/// reach clients that have proved nothing.
 fn look_up<'v>(
     view: &'v View,
     cluster_key: &ClusterKey,
     cache: &SigningKeyCache,
     presented: &RequestSignature,
     now: UnixMillis,
-    is_relayed: bool,
 ) -> Result<(&'v Arc<AccountState>, CallerRef, CachedKey), ServiceError> {
     let id = &presented.access_key_id;
     let account = view.directory.account_of_key(id).ok_or_else(|| unknown_key_error(id))?;
@@ -164,11 +192,6 @@ fn look_up<'v>(
         None => {
             let stored =
                 state.access_key(id).filter(|k| k.active).ok_or_else(|| unknown_key_error(id))?;
-            // A read replica would otherwise report a voter's rejection as a signature mismatch.
-            state.check_key_age(stored, now.0)?;
-            if !is_relayed {
-                stored.check_not_service_account()?;
-            }
             let mut lineage = state.access_key_lineage(&stored.user);
             lineage.extend(stored.service_account.iter().flat_map(|s| &s.owner_keys).cloned());
             let key = cache.get(presented, stored.secret_version(), || {
@@ -238,6 +261,18 @@ impl Caller {
         let membership = view.membership(account);
         let group = view.group_of(account)?;
         Ok(Self { reference, account, group, state, resolved, context, membership, checks: None })
+    }
+
+    /// Returns a copy whose permission checks are neither recorded nor metered.
+    #[must_use]
+    pub fn without_check_log(&self) -> Self {
+        Self { checks: None, ..self.clone() }
+    }
+
+    /// Returns a copy with other condition keys.
+    #[must_use]
+    pub fn with_context(&self, context: Context) -> Self {
+        Self { context, ..self.clone() }
     }
 
     /// Runs a permission check of up to `steps_max` steps.

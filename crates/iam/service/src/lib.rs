@@ -41,8 +41,8 @@ mod trusted;
 mod view;
 
 pub use authenticate::{
-    Caller, authenticate, authenticate_relayed, check, check_in, check_permissions,
-    guardrails::guardrails, unknown_key_error,
+    AuthenticationError, Caller, authenticate, authenticate_relayed, check, check_in,
+    check_permissions, guardrails::guardrails, revalidate_session_token, unknown_key_error,
 };
 pub use bearer::{BearerToken, CALLER_CLAIM, STS_CLAIM};
 pub use caller_token::{open_caller_token, seal_caller_token};

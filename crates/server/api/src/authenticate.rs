@@ -13,7 +13,7 @@ use tidegate_authn::{
 use tidegate_aws_protocol::GLOBAL_REGION;
 use tidegate_cluster::{Cluster, ClusterHandle};
 use tidegate_replica::RegionName;
-use tidegate_service::{Caller, Reason, ServiceError, View, authenticate};
+use tidegate_service::{AuthenticationError, Caller, Reason, ServiceError, View, authenticate};
 
 pub use self::bearer::{bearer_token, verify_bearer};
 use crate::{
@@ -66,7 +66,7 @@ pub(crate) async fn verify_head(
     }
     let keys = || condition_keys(api, head, head.endpoint_region(api.cluster.region.as_str()));
     if let Some(session) = head.session.as_deref() {
-        let caller = Box::new(Caller { context: keys(), ..session.clone() });
+        let caller = Box::new(session.with_context(keys()));
         return Ok(Some(Authenticated { caller, signature: None }));
     }
     if head.operation.has(Flag::Bearer)
@@ -130,11 +130,6 @@ pub async fn verify_signature(
     let region =
         if is_aws { &signature.region } else { head.endpoint_region(cluster.region.as_str()) };
     let now = cluster.platform.wall();
-    let look_up = || {
-        let (view, context) = (cluster.views.load(), condition_keys(api, head, region));
-        authenticate(&view, cluster.cluster_key(), &api.signing_keys, &signature, now, context)
-            .map(|(caller, key)| (Box::new(caller), key))
-    };
     let verify = |key: &SigningKey| {
         let now = cluster.platform.real_wall();
         if is_aws {
@@ -143,23 +138,29 @@ pub async fn verify_signature(
             signature.verify(key, parts.uri.path(), &grpc_header, now)
         }
     };
-    let (caller, key) = match look_up() {
+    let attempt = || {
+        let (view, context) = (cluster.views.load(), condition_keys(api, head, region));
+        let cluster_key = cluster.cluster_key();
+        authenticate(&view, cluster_key, &api.signing_keys, &signature, now, context, verify)
+            .map(Box::new)
+    };
+    let caller = match attempt() {
         // A read replica holds no secrets. Sessions need none.
-        Err(error) if error.reason == Reason::NotReady && signature.session_token.is_none() => {
-            // A voter reports only that it rejects a request. Any key reveals the faults that do
-            // not depend on the secret, such as clock skew, which SDKs correct when they see it.
+        Err(AuthenticationError::Credentials(error))
+            if error.reason == Reason::NotReady && signature.session_token.is_none() =>
+        {
+            // Any key reveals the faults that do not depend on the secret, such as clock skew,
+            // which SDKs correct when they see it. These need no voter.
             match verify(&SigningKey::derive(&Secret::new(String::new()), &signature)) {
                 Ok(()) | Err(AuthnError::SignatureDoesNotMatch) => {}
                 Err(error) => return Err(error.into()),
             }
             let request = forward::encode_request(head, body.clone(), None);
             Box::pin(signing_keys::fetch(api, &signature, request, timeout)).await?;
-            look_up()?
+            attempt()?
         }
         result => result?,
     };
-    verify(&key.key)?;
-    api.signing_keys.insert(key);
     Ok((caller, signature))
 }
 

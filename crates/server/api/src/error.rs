@@ -5,7 +5,7 @@ use core::fmt;
 use tidegate_authn::{AuthnError, SignatureDetails};
 use tidegate_aws_protocol::{AwsError, Code};
 use tidegate_model::Rejection;
-use tidegate_service::{Reason, ServiceError};
+use tidegate_service::{AuthenticationError, Reason, ServiceError};
 
 /// A failed request, in the form of each protocol. AWS protocols report an error code, and gRPC
 /// reports a [`Reason`]; whichever the error was created with determines the other.
@@ -142,6 +142,15 @@ impl From<Rejection> for ApiError {
 impl From<AuthnError> for ApiError {
     fn from(error: AuthnError) -> Self {
         Self::from_parts(error.clone().into(), error.into())
+    }
+}
+
+impl From<AuthenticationError> for ApiError {
+    fn from(error: AuthenticationError) -> Self {
+        match error {
+            AuthenticationError::Signature(error) => error.into(),
+            AuthenticationError::Credentials(error) => error.into(),
+        }
     }
 }
 

@@ -377,7 +377,7 @@ impl OrganizationSnapshot {
     /// Returns the organization of the caller's account, if it is in one.
     pub fn new(view: Arc<View>, caller: &Caller) -> Option<Self> {
         let state = view.directory.organization_of(caller.account)?.clone();
-        Some(Self { state, view, caller: Caller { checks: None, ..caller.clone() } })
+        Some(Self { state, view, caller: caller.without_check_log() })
     }
 
     /// Returns whether the user is allowed `action` on the root, unit or account with this ID.

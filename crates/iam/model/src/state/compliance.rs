@@ -222,8 +222,7 @@ impl AccountState {
     ///
     /// # Errors
     ///
-    /// `AccessKeyExpired`. The signature may not have been verified yet, so the message reveals
-    /// neither the key's owner nor the account's settings.
+    /// `AccessKeyExpired`. The message reveals neither the key's owner nor the account's settings.
     pub fn check_key_age(&self, key: &AccessKey, now: u64) -> Result<(), Rejection> {
         if !self.is_key_expired(key, self.controls(), now) {
             return Ok(());

@@ -358,7 +358,12 @@ fn rejects_quarantined_caller_on_authentication_and_revalidation() {
     let authenticate_as = |view: &View, user: &str| {
         let (key, cache) = (cluster_key(), SigningKeyCache::default());
         let signature = signed_request(&key_id(ACCOUNT, user));
-        authenticate(view, &key, &cache, &signature, NOW, Context::default()).map(|(c, _)| c)
+        let result =
+            authenticate(view, &key, &cache, &signature, NOW, Context::default(), |_| Ok(()));
+        result.map_err(|error| match error {
+            crate::AuthenticationError::Credentials(error) => error,
+            crate::AuthenticationError::Signature(error) => error.into(),
+        })
     };
     let mut authenticated = authenticate_as(&fixture.view, "ada").unwrap();
     let created = fixture.quarantine(arn(ADA));

@@ -1,7 +1,5 @@
 //! Checks that a leader runs against its own view before it appends a proposal to the log.
 
-use std::sync::Arc;
-
 use tidegate_base::AccountId;
 use tidegate_consensus::Group;
 use tidegate_model::{
@@ -69,7 +67,7 @@ pub(super) fn check(cluster: &ClusterHandle, envelope: &Envelope) -> Result<(), 
     let view = cluster.views.load();
     let now = cluster.platform.wall();
     let Ok(account) = AccountId::from_u64(reference.account) else { return unknown() };
-    let (Ok(state), Ok(group)) = (view.account(account), view.group_of(account)) else {
+    let (Ok(state), Ok(_)) = (view.account(account), view.group_of(account)) else {
         return unknown();
     };
     let Ok(resolved) = state.resolve(reference, now.0) else { return unknown() };
@@ -79,10 +77,7 @@ pub(super) fn check(cluster: &ClusterHandle, envelope: &Envelope) -> Result<(), 
     }
     let malformed = |_| ServiceError::new(Reason::ValidationError, "malformed request context");
     let context = envelope.context().map_err(malformed)?;
-    let membership = view.membership(account);
-    let (reference, state) = (reference.clone(), Arc::clone(state));
-    let caller =
-        Caller { reference, account, group, state, resolved, context, membership, checks: None };
+    let caller = Caller::resolve(&view, state, reference.clone(), now, context)?;
     match (lift, operator_action) {
         (Some(lift), _) => check_foreign_lift(&view, &caller, lift),
         (None, Some(action)) => check_operator(&view, &caller, action, envelope.account),

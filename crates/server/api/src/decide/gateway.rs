@@ -17,8 +17,8 @@ use tidegate_net::{connection_limiter::source_key, fair_limiter};
 use tidegate_policy::{Budget, Context as Keys, Exhausted, UnknownKeys, WorkLimit};
 use tidegate_replica::GroupId;
 use tidegate_service::{
-    Actor, Caller, GatewayDecision, Reason, ServiceError, authenticate_relayed, check_gateway_key,
-    decide_for_gateway, decide_visibility,
+    Actor, AuthenticationError, Caller, GatewayDecision, Reason, ServiceError,
+    authenticate_relayed, check_gateway_key, decide_for_gateway, decide_visibility,
 };
 
 use self::audit::Recorder;
@@ -138,17 +138,18 @@ impl Client {
         };
         let view = ReadView::for_account(cluster, consistency, account, cx.remaining()).await?;
         let (keys, now) = (&api.relayed_signing_keys, cx.now());
-        let found = authenticate_relayed(&view, cluster.cluster_key(), keys, scope, now);
-        let (signer, key) = found.map_err(|error| match error.reason {
-            Reason::NotReady => Failure::Node(match view.group_of(account) {
-                Ok(group) => cx.forward_to(group),
-                Err(_) => error,
-            }),
-            Reason::AccountFenced | Reason::Internal => Failure::Node(error),
-            _ => Failure::Client(error),
+        let found = authenticate_relayed(&view, cluster.cluster_key(), keys, scope, now, verify);
+        let signer = found.map_err(|error| match error {
+            AuthenticationError::Signature(error) => error.into(),
+            AuthenticationError::Credentials(error) => match error.reason {
+                Reason::NotReady => Failure::Node(match view.group_of(account) {
+                    Ok(group) => cx.forward_to(group),
+                    Err(_) => error,
+                }),
+                Reason::AccountFenced | Reason::Internal => Failure::Node(error),
+                _ => Failure::Client(error),
+            },
         })?;
-        verify(&key.key)?;
-        keys.insert(key);
         let payer = view.directory.tenancy(account.as_u64());
         cx.hold(api.limits.signed_clients.try_acquire(payer).ok_or_else(throttled)?);
         api.usage.record_credentials(&signer, &scope.service, Some(scope.region.as_str()), now);

@@ -41,7 +41,7 @@ pub(super) async fn fetch(
     timeout: Duration,
 ) -> Fetched {
     let mut fetched = Fetched::default();
-    let mut caller = Caller { checks: None, ..caller.clone() };
+    let mut caller = caller.without_check_log();
     if caller.revalidate(view, api.cluster.platform.wall()).is_ok() {
         let work = fetch_into(&mut fetched, api, view, &caller, requests, permission);
         // Keys that arrived in time are kept.

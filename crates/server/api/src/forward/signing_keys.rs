@@ -9,15 +9,59 @@ use tidegate_audit_log::DAY_MILLIS;
 use tidegate_authn::{RequestSignature, Secret, SigningKey, amz_date};
 use tidegate_base::UnixMillis;
 use tidegate_cluster::{Cluster, ClusterHandle, peers::PeerCallError};
+use tidegate_decision_protocol::status_message;
 use tidegate_proto::peer::v1::{DayKey, ForwardedCall, GrantRequest};
 use tidegate_replica::GroupId;
-use tidegate_service::{Reason, ServiceError};
+use tidegate_service::{Reason, RejectionKind, ServiceError};
+use tonic::Status;
 
 use super::{ATTEMPT_TIMEOUT, voters, with_standbys};
 use crate::state::Api;
 
 /// The number of days after today for which a replica gets signing keys.
 const DAYS_AHEAD: u64 = 2;
+
+/// The metadata entry of a rejection that has the number of its [`Reason`].
+const REASON_KEY: &str = "tidegate-reason";
+/// The metadata entry that has the number of its [`RejectionKind`], if it has one.
+const KIND_KEY: &str = "tidegate-kind";
+/// The details that a rejection can have. Each has a metadata entry of the same name.
+const DETAIL_KEYS: [&str; 2] = ["quarantine", "until"];
+
+/// Encodes the error that the client would have received from this node. Without the secret, the
+/// replica cannot tell whether the client may learn of a quarantine.
+pub fn rejection_to_status(error: &ServiceError) -> Status {
+    let mut status = Status::unauthenticated(status_message(&error.message));
+    status.metadata_mut().insert(REASON_KEY, (error.reason as i32).into());
+    if let Some(kind) = error.kind {
+        status.metadata_mut().insert(KIND_KEY, (kind as i32).into());
+    }
+    for (key, value) in error.details.iter().filter(|(key, _)| DETAIL_KEYS.contains(key)) {
+        if let Ok(value) = value.parse() {
+            status.metadata_mut().insert(*key, value);
+        }
+    }
+    status
+}
+
+/// Reverses [`rejection_to_status`].
+fn rejection_from_status(status: &Status) -> ServiceError {
+    let entry = |key: &str| status.metadata().get(key)?.to_str().ok();
+    let number = |key: &str| entry(key)?.parse::<i32>().ok();
+    let Some(reason) = number(REASON_KEY).and_then(Reason::from_number) else {
+        // Version 0.1 sends no reason, and its message can name a quarantine for any signature.
+        let message = "the signature does not match the request";
+        return ServiceError::new(Reason::SignatureDoesNotMatch, message);
+    };
+    let mut error = ServiceError::new(reason, status.message());
+    error.kind = number(KIND_KEY).and_then(|kind| RejectionKind::try_from(kind).ok());
+    for key in DETAIL_KEYS {
+        if let Some(value) = entry(key) {
+            error = error.with_detail(key, value);
+        }
+    }
+    error
+}
 
 /// Derives the signing keys for a verified signature: those of its date, today and the next days.
 /// Returns `None` if this node does not hold the secret either.
@@ -73,8 +117,7 @@ pub(crate) async fn fetch(
                 return Ok(());
             }
             Err(PeerCallError::Status(status)) if status.code() == tonic::Code::Unauthenticated => {
-                let message = "the signature does not match the request";
-                return Err(ServiceError::new(Reason::SignatureDoesNotMatch, message));
+                return Err(rejection_from_status(&status));
             }
             Err(error) => cause = format!("{node}: {error}"),
         }

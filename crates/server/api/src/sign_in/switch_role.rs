@@ -190,7 +190,7 @@ fn assume_request(
             request.duration_seconds = role.session_seconds_max;
         }
         let (view, key) = (req.cluster.views.load(), req.cluster.cluster_key());
-        let caller = Caller { checks: None, ..caller.clone() };
+        let caller = caller.without_check_log();
         let mut entropy = |bytes: &mut [u8]| req.cx.fill_random(bytes);
         let trial = assume_role(&view, &caller, &request, req.cx.now(), &mut entropy, key);
         trial.is_ok().then_some(request)

@@ -20,12 +20,12 @@ impl ConsoleAgent<'_> {
         let is_global = action.split(':').next() == Some(Service::Iam.name());
         let region = if is_global { GLOBAL_REGION } else { cluster.region.as_str() };
         let context = api.global_keys.for_request(cluster, &self.parts, &self.source(), region);
-        Caller { context, ..self.user.caller.clone() }
+        self.user.caller.with_context(context)
     }
 
     /// Checks a permission as enforcement would, and records nothing.
     pub(super) fn check(&self, permission: &Permission) -> bool {
-        let caller = Caller { checks: None, ..self.caller_for(&permission.action) };
+        let caller = self.caller_for(&permission.action).without_check_log();
         let target = match &permission.target {
             PermissionTarget::Arn(arn) => TargetResource::by_arn(&caller.state, arn),
             PermissionTarget::Entity(kind, name) => {

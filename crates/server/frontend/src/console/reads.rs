@@ -206,7 +206,7 @@ impl Explain {
         let state = self.history.state_at(view.origin(caller.group), position, caller.account)?;
         let mut earlier = view.clone();
         earlier.groups.insert(caller.group.0, state);
-        let mut caller = Caller { checks: None, ..caller.clone() };
+        let mut caller = caller.without_check_log();
         if *self.request.principal == *caller.resolved.principal.arn {
             caller.state = Arc::clone(earlier.account(caller.account).ok()?);
             caller.resolved = caller.state.resolve(&caller.reference, cx.now().0).ok()?;

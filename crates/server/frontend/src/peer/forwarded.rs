@@ -109,7 +109,7 @@ impl ForwardedRequests {
             Reason::InvalidClientTokenId if api.cluster.is_read_replica() => {
                 Status::failed_precondition(error.to_string())
             }
-            _ => Status::unauthenticated(error.to_string()),
+            _ => signing_keys::rejection_to_status(error.service()),
         })?;
         signing_keys::derive(&api.cluster, &signature)
             .ok_or_else(|| Status::failed_precondition("this node does not have the secret either"))

@@ -8,11 +8,10 @@ use http::HeaderName;
 use prost::Message as _;
 use tidegate_authn::RequestSignature;
 use tidegate_decision_protocol::to_wire_error;
-use tidegate_policy::Context as Keys;
 use tidegate_proto::gateway::v1::{
     MultiplexRequest, MultiplexResponse, multiplex_response::Outcome,
 };
-use tidegate_service::{Caller, ServiceError, authenticate, check_in};
+use tidegate_service::{Caller, ServiceError, check_in, revalidate_session_token};
 use tracing::Instrument as _;
 
 use super::AUTHORIZE_ACTION;
@@ -112,7 +111,7 @@ impl StreamState {
         if let Some(signature) = &self.session {
             // Only the token names the node that issued it, which may have been evicted since.
             let (key, now) = (api.cluster.cluster_key(), api.cluster.platform.wall());
-            authenticate(&view, key, &api.signing_keys, signature, now, Keys::default())?;
+            revalidate_session_token(&view, key, &api.signing_keys, signature, now)?;
         }
         api.revalidate_caller(&mut self.caller, &view)
     }
