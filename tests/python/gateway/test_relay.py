@@ -243,3 +243,19 @@ def test_failover_to_a_read_replica(tidegate, stores):
             iam.put_user_policy(UserName=gateway.user.name, PolicyName="No", PolicyDocument=deny)
             response = call_iam(gateway, tenant.root, LIST_USERS)
             assert response.status == 503 and gateway.user.name.encode() not in response.body
+
+
+@pytest.mark.parametrize(
+    "service", ["access-analyzer", "iam", "sts", "cloudtrail", "organizations", "tidegate"]
+)
+def test_no_credential_scope_reaches_a_node_s_other_paths(gateway, service):
+    for method, path in [
+        ("POST", "/kubernetes/000000000001/prod"),
+        ("POST", "/kubernetes/000000000001/policy/validation"),
+        ("GET", "/.well-known/authzen-configuration"),
+        ("POST", "/access/v1/evaluation"),
+        ("GET", "/policy/validation/../../.well-known/authzen-configuration"),
+    ]:
+        for target in (path, "/strong" + path):
+            response = gateway.request(Identity("made", "up"), method, target, service=service)
+            assert response.status >= 400 and "x-tidegate-node" not in response.headers, target

@@ -11,13 +11,25 @@ use crate::{Error, ErrorKind};
 const UNSIGNED_ACTIONS: [&str; 2] = ["AssumeRoleWithSAML", "AssumeRoleWithWebIdentity"];
 /// The paths of a node's AWS endpoint, without slashes. Each selects a consistency mode.
 const ENDPOINT_PATHS: [&str; 4] = ["", "eventual", "read-your-writes", "strong"];
+/// The paths of the operations of IAM Access Analyzer that nodes support. A node's AWS port also
+/// serves paths that are not for a gateway's clients, and the credential scope is not verified yet.
+const ANALYZER_PATHS: [&str; 4] = [
+    "/policy/check-access-not-granted",
+    "/policy/check-no-new-access",
+    "/policy/check-no-public-access",
+    "/policy/validation",
+];
 /// The prefix of the headers in which gateways and nodes describe a client.
 const RESERVED_HEADER_PREFIX: &str = "x-tidegate-relay";
 /// Maximum length of an operation's name in the access log.
 const NAME_BYTES: usize = 64;
 
-fn is_endpoint_path(head: &Parts) -> bool {
-    ENDPOINT_PATHS.contains(&head.uri.path().trim_matches('/'))
+fn is_endpoint_path(path: &str) -> bool {
+    ENDPOINT_PATHS.contains(&path.trim_matches('/'))
+}
+
+fn is_analyzer_path(path: &str) -> bool {
+    ANALYZER_PATHS.iter().filter_map(|known| path.strip_suffix(known)).any(is_endpoint_path)
 }
 
 fn action(form: &[u8]) -> Option<&[u8]> {
@@ -37,7 +49,7 @@ pub fn is_unsigned_sts(head: &Parts) -> bool {
         head.method == Method::POST
             && media_type.trim().eq_ignore_ascii_case("application/x-www-form-urlencoded")
     };
-    is_sts && is_endpoint_path(head)
+    is_sts && is_endpoint_path(head.uri.path())
 }
 
 /// Checks that a request for `service`, one of Tidegate's own, may be relayed.
@@ -46,18 +58,25 @@ pub fn is_unsigned_sts(head: &Parts) -> bool {
 /// `NotImplemented` if the service is not an AWS API; `InvalidRequest` for a method or path that
 /// the service does not have, or a header that only a gateway may send.
 pub fn check(head: &Parts, service: &str) -> Result<(), Error> {
-    let has_path = match service {
-        "iam" | "sts" | "cloudtrail" | "organizations" => is_endpoint_path(head),
-        "access-analyzer" => head.uri.path().starts_with('/'),
+    let invalid = |message: String| Err(Error::new(ErrorKind::InvalidRequest, message));
+    match service {
+        "iam" | "sts" | "cloudtrail" | "organizations" => {
+            if !is_endpoint_path(head.uri.path()) {
+                let paths = "`/`, `/eventual`, `/read-your-writes` or `/strong`";
+                return invalid(format!("The path of a request for {service} must be {paths}."));
+            }
+        }
+        "access-analyzer" => {
+            if !is_analyzer_path(head.uri.path()) {
+                let operations = "ValidatePolicy, CheckNoNewAccess, CheckAccessNotGranted and \
+                                  CheckNoPublicAccess";
+                return invalid(format!("Of {service}, Tidegate supports only {operations}."));
+            }
+        }
         _ => {
             let message = format!("The service {service} is not available through the gateway.");
             return Err(Error::new(ErrorKind::NotImplemented, message));
         }
-    };
-    let invalid = |message: String| Err(Error::new(ErrorKind::InvalidRequest, message));
-    if !has_path {
-        let paths = "`/`, `/eventual`, `/read-your-writes` or `/strong`";
-        return invalid(format!("The path of a request for {service} must be {paths}."));
     }
     if head.method != Method::GET && head.method != Method::POST {
         return invalid(format!("The method of a request for {service} must be GET or POST."));
@@ -116,6 +135,10 @@ mod tests {
             ("iam", "POST /read-your-writes", FORM, Ok(())),
             ("access-analyzer", "POST /strong/policy/validation", NONE, Ok(())),
             ("organizations", "POST /", NONE, Ok(())),
+            ("access-analyzer", "POST /policy/check-no-new-access", NONE, Ok(())),
+            ("access-analyzer", "POST /kubernetes/1/a", NONE, invalid),
+            ("access-analyzer", "POST /kubernetes/1/policy/validation", NONE, invalid),
+            ("access-analyzer", "POST /policy/../access/v1/evaluation", NONE, invalid),
             ("iam", "GET /signin", NONE, invalid),
             ("sts", "OPTIONS /", NONE, invalid),
             ("sts", "POST /", ("X-Tidegate-Relay", "10.0.0.1"), invalid),

@@ -101,6 +101,9 @@ async fn receive(
         if parts.method == Method::OPTIONS {
             return preflight();
         }
+    } else if kubernetes::cluster_path(&parts).is_some() || authzen::is_authzen(&parts) {
+        // A gateway can be public while this port is not. Version 0.1 relays these paths.
+        return reject(api, &parts, &ApiError::invalid("a gateway may relay only AWS requests"));
     }
     let body = pipeline::read_aws_body(api, &parts, body, source.address).await;
     let admit = |body: Bytes| {
