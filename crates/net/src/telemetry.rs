@@ -3,4 +3,5 @@
 pub mod metrics;
 mod sampler;
 pub mod server;
+pub mod stderr;
 pub mod trace;

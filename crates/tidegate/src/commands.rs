@@ -19,7 +19,7 @@ use tidegate_cli::{
 };
 use tidegate_cluster::config::TelemetryConfig;
 use tidegate_dev::commands::{check, demo, dev};
-use tidegate_net::telemetry::trace::Telemetry;
+use tidegate_net::telemetry::{stderr, trace::Telemetry};
 
 /// Self-hosted, AWS-compatible IAM and STS with observable, bounded propagation
 #[derive(Debug, Parser)]
@@ -109,10 +109,24 @@ pub(crate) async fn run(args: impl Iterator<Item = OsString>) -> ExitCode {
             Ok(parsed) => parsed,
             Err(error) => return print_usage(&error),
         };
-    match Box::pin(dispatch(&matches, &globals)).await {
+    if is_server(&matches) {
+        stderr::start_queue();
+    }
+    let code = match Box::pin(dispatch(&matches, &globals)).await {
         Ok(code) => code,
         Err(error) => report::report(&error),
-    }
+    };
+    stderr::flush();
+    code
+}
+
+/// Returns true if the command must keep serving while nobody reads its standard error. The other
+/// commands wait for the reader, and lose no output.
+fn is_server(matches: &clap::ArgMatches) -> bool {
+    matches!(
+        matches.subcommand().map(|(name, args)| (name, args.subcommand_name())),
+        Some(("node" | "serve" | "gateway" | "agent" | "dev", None))
+    )
 }
 
 /// Prints the requested help or the usage error, and returns the exit code.

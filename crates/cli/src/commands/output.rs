@@ -112,9 +112,8 @@ pub(crate) fn print_styled(line: &str, style: &'static str) -> Result<(), BoxErr
 }
 
 /// Like [`print`], but writes to stderr.
-#[expect(clippy::print_stderr, reason = "the text is escaped")]
 pub fn eprint(text: &str) {
-    eprint!("{}", sanitize(text));
+    tidegate_net::telemetry::stderr::write(sanitize(text));
 }
 
 /// Formats a message and writes it to stderr as exactly one line.

@@ -219,6 +219,7 @@ impl Metrics {
         self.status.register(&mut registry);
         self.followers.register(&mut registry);
         self.register(&mut registry);
+        super::stderr::register_metric(&mut registry);
         let mut text = String::new();
         match encode(&mut text, &registry) {
             Ok(()) => text,

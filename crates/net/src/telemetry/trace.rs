@@ -23,7 +23,7 @@ use tracing_subscriber::{
     util::SubscriberInitExt,
 };
 
-use super::sampler::BoundedSampler;
+use super::{sampler::BoundedSampler, stderr};
 
 /// The default fraction of traces that are exported.
 pub const DEFAULT_SAMPLE_RATIO: f64 = 0.01;
@@ -102,18 +102,21 @@ impl<'w> FormatFields<'w> for EscapedFields {
     }
 }
 
-/// Writes to standard error, and escapes the unprintable characters that JSON allows in strings.
-/// Each write is a whole line.
-struct EscapedJson;
+/// Passes log lines to [`stderr::write`]. Each write is a whole line.
+struct LogWriter {
+    /// JSON allows unprintable characters in strings, so they are escaped here.
+    is_json: bool,
+}
 
-impl io::Write for EscapedJson {
+impl io::Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        io::stderr().write_all(escape_multiline(&String::from_utf8_lossy(line)).as_bytes())?;
+        let text = String::from_utf8_lossy(line);
+        stderr::write(if self.is_json { escape_multiline(&text).into() } else { text.into() });
         Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
+        Ok(())
     }
 }
 
@@ -132,9 +135,10 @@ pub fn install(
     let spans = || EnvFilter::new(SPAN_FILTER);
     let filter = || EnvFilter::try_new(filter).unwrap_or_else(|_| EnvFilter::new("info"));
     let use_color = io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    let log = tracing_subscriber::fmt::layer().with_writer(io::stderr).with_ansi(use_color);
+    let writer = move || LogWriter { is_json: json };
+    let log = tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(use_color);
     let log: Box<dyn Layer<Registry> + Send + Sync> = if json {
-        log.json().with_writer(|| EscapedJson).with_filter(filter()).boxed()
+        log.json().with_filter(filter()).boxed()
     } else {
         log.fmt_fields(EscapedFields).with_target(false).with_filter(filter()).boxed()
     };

@@ -12,7 +12,10 @@ use prometheus_client::{
     registry::Registry,
 };
 use tidegate_follower::Status;
-use tidegate_net::{telemetry::metrics::register_tls_status, tls::Reloader};
+use tidegate_net::{
+    telemetry::{metrics::register_tls_status, stderr},
+    tls::Reloader,
+};
 
 /// The measurements that the follower's status does not include.
 #[derive(Clone)]
@@ -39,6 +42,7 @@ impl Metrics {
     pub(crate) fn encode(&self, status: &Status) -> String {
         let mut registry = Registry::with_prefix("tidegate_agent");
         register_tls_status(&mut registry, &self.certificates.status());
+        stderr::register_metric(&mut registry);
         for (name, help, is_set) in [
             ("ready", "1 if the agent can decide locally", status.is_ready),
             ("connected", "1 if the agent is receiving changes", status.is_connected),

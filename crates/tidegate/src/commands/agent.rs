@@ -124,9 +124,9 @@ pub(crate) async fn run(args: AgentArgs, globals: &GlobalOptions) -> Result<Exit
     let AgentArgs { listen, socket_mode, token_file, admin_listen, print_ready, .. } = args;
     let config = Config { listen, socket_mode, token_file, admin_listen, certificates };
     let server = Server::start(&config, follower.clone()).await?;
-    eprintln!("Listening on {}", server.address());
+    output::eprint(&format!("Listening on {}\n", server.address()));
     if let Some(address) = server.admin_address() {
-        eprintln!("Health checks and metrics are at http://{address}");
+        output::eprint(&format!("Health checks and metrics are at http://{address}\n"));
     }
     let mut is_starting = true;
     let result: Result<ExitCode, BoxError> = loop {

@@ -147,6 +147,7 @@ pub(super) async fn supervise(
 /// Re-executes the current program so that no in-memory state survives. Returns only on failure.
 fn replace_process() -> std::io::Error {
     use std::os::unix::process::CommandExt as _;
+    tidegate_net::telemetry::stderr::flush();
     match std::env::current_exe() {
         Ok(program) => std::process::Command::new(program).args(std::env::args_os().skip(1)).exec(),
         Err(error) => error,

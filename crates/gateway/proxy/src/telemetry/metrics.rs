@@ -15,7 +15,10 @@ use prometheus_client::{
 };
 use tidegate_gateway_protocol::access_log::{Outcome, Record};
 use tidegate_mock_protocol::services::Services;
-use tidegate_net::{telemetry::metrics::CertificateLabel, tls::ReloadStatus};
+use tidegate_net::{
+    telemetry::{metrics::CertificateLabel, stderr},
+    tls::ReloadStatus,
+};
 
 /// The most accounts with their own series. Those that appear later share the label `other`.
 const ACCOUNTS_MAX: usize = 1_000;
@@ -69,6 +72,7 @@ fn add_duration(registry: &mut Registry, name: &str, help: &str) -> Histogram {
 impl Metrics {
     pub(crate) fn new() -> Self {
         let mut registry = Registry::with_prefix("tidegate_gateway");
+        stderr::register_metric(&mut registry);
         let r = &mut registry;
         let metrics = Self {
             requests: add(r, "requests", "Requests by service, outcome and HTTP status"),
