@@ -9,8 +9,9 @@ import subprocess
 import sys
 
 import pytest
+import requests
 
-from support.tools import require
+from support.tools import REPOSITORY, require
 from support.wait import wait_until
 
 APPLICATION = """
@@ -157,3 +158,37 @@ def test_reports_missing_programs(tidegate, folder):
     (folder / "sitecustomize.py").write_text("raise SystemExit")
     dev(tidegate, "run", "--", "./missing", code=127, PYTHONPATH=".")
     dev(tidegate, "--mock", "--audit-only", "run", "true", code=64)
+
+
+def python_tag(marker: pathlib.Path) -> dict:
+    """Returns a CloudFormation request whose template creates a directory if moto obeys it."""
+    template = f"Description: !!python/object/apply:os.mkdir ['{marker}']\nResources: {{}}"
+    return {
+        "data": {"Action": "CreateStack", "StackName": "a", "TemplateBody": template},
+        "headers": {"Authorization": "AWS4-HMAC-SHA256 Credential=a/b/us-east-1/cloudformation/c"},
+    }
+
+
+def test_moto_serves_only_its_gateway(tidegate, folder):
+    dev(tidegate, "--mock", "--detach", "--base-port=0")
+    try:
+        url = json.loads(dev(tidegate, "status", "-o", "json").stdout)["upstream"]
+        response = requests.post(url, **python_tag(folder / "marker"))
+        assert not (folder / "marker").exists() and response.status_code == 403
+        for secret in ("", "wrong", "é"):
+            headers = {"x-tidegate-mock-secret": secret}
+            assert requests.post(f"{url}moto-api/reset", headers=headers).status_code == 403
+        dev(tidegate, "reset")
+    finally:
+        dev(tidegate, "stop")
+
+
+def test_moto_loads_yaml_safely(folder):
+    launcher = REPOSITORY / "crates/dev/tools/src/cluster/serve_moto.py"
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    with subprocess.Popen([sys.executable, launcher], **pipes) as moto:
+        print("secret", file=moto.stdin, flush=True)
+        request = python_tag(folder / "marker")
+        request["headers"]["x-tidegate-mock-secret"] = "secret"
+        response = requests.post(f"http://127.0.0.1:{int(moto.stdout.readline())}", **request)
+    assert not (folder / "marker").exists() and response.status_code == 200

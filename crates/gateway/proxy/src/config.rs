@@ -214,12 +214,23 @@ pub struct UpstreamConfig {
     pub key: Option<UpstreamKey>,
     /// The only account that may use services other than S3, unless the upstream is moto.
     pub account: Option<String>,
+    /// Headers to add to every request, such as the secret of the moto that `tidegate dev` starts.
+    pub headers: http::HeaderMap,
 }
 
 impl UpstreamConfig {
     /// Returns settings that detect the kind and region, and have no key.
     pub fn new(url: Uri) -> Self {
-        Self { url, kind: None, profile: None, region: None, ca: None, key: None, account: None }
+        Self {
+            url,
+            kind: None,
+            profile: None,
+            region: None,
+            ca: None,
+            key: None,
+            account: None,
+            headers: http::HeaderMap::new(),
+        }
     }
 }
 

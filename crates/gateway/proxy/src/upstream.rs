@@ -13,14 +13,14 @@ use std::{
 
 use bytes::Bytes;
 use http::{
-    Method, Request, Uri,
+    HeaderMap, Method, Request, Uri,
     uri::{Authority, Scheme},
 };
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
+    client::legacy::{Client, ResponseFuture, connect::HttpConnector},
     rt::{TokioExecutor, TokioTimer},
 };
 use rustls::{ClientConfig, RootCertStore};
@@ -109,6 +109,7 @@ pub(crate) struct Upstream {
     authority: Authority,
     key: UpstreamKey,
     signing_key: LastSigningKey,
+    headers: HeaderMap,
     client: Reloadable<HttpClient>,
     metrics: Arc<Metrics>,
     failure_log: LogThrottle,
@@ -134,6 +135,7 @@ impl Upstream {
             authority,
             key: config.key.clone().unwrap_or_else(placeholder),
             signing_key: LastSigningKey::default(),
+            headers: config.headers.clone(),
             client: http_client(config.ca.as_deref(), CONNECT_TIMEOUT.get(), reloader)?,
             metrics,
             failure_log: LogThrottle::default(),
@@ -278,13 +280,20 @@ impl Upstream {
         uri.path_and_query(target).build()
     }
 
+    /// Adds the configured headers to a request, and sends it.
+    fn start(&self, mut request: Request<Body>) -> ResponseFuture {
+        for (name, value) in &self.headers {
+            request.headers_mut().insert(name, value.clone());
+        }
+        self.client.get().request(request)
+    }
+
     async fn exchange(
         &self,
         request: Request<Body>,
     ) -> Result<http::Response<Incoming>, hyper_util::client::legacy::Error> {
         let start = Instant::now();
-        let response = self.client.get().request(request);
-        let response = response.await;
+        let response = self.start(request).await;
         self.metrics.upstream_duration.observe(start.elapsed().as_secs_f64());
         response
     }

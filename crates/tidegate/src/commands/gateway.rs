@@ -198,6 +198,7 @@ impl UpstreamArgs {
             ca: self.upstream_ca.clone(),
             key: upstream_key()?,
             account: None,
+            headers: http::HeaderMap::new(),
         })
     }
 }
@@ -351,12 +352,12 @@ pub(super) async fn serve(
         server = Server::start(config) => server?,
     };
     let url = server.urls().join(" ");
-    eprintln!("Listening on {url}");
+    output::eprint(&format!("Listening on {url}\n"));
     if let Some(url) = server.admin_url() {
-        eprintln!("Health checks and metrics are at {url}");
+        output::eprint(&format!("Health checks and metrics are at {url}\n"));
     }
     for sentence in server.statement() {
-        eprintln!("{sentence}");
+        output::eprint(&format!("{sentence}\n"));
     }
     let mut is_starting = true;
     loop {
@@ -365,9 +366,11 @@ pub(super) async fn serve(
                 result?;
                 is_starting = false;
                 if let Some(sentence) = server.unregistered_buckets().await {
-                    eprintln!("{sentence}");
+                    output::eprint(&format!("{sentence}\n"));
                 }
                 if args.print_ready {
+                    // Whoever waits for this line expects the startup messages to be complete.
+                    tidegate_net::telemetry::stderr::flush();
                     output::print(&format!("ready {url}\n"))?;
                 }
             }

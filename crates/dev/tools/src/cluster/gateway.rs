@@ -193,7 +193,9 @@ impl DevGateways {
             let upstream = url::Url::parse(&self.options.upstream.url.to_string())?;
             let client =
                 reqwest::Client::builder().no_proxy().timeout(RESET_TIMEOUT.get()).build()?;
-            client.post(upstream.join("/moto-api/reset")?).send().await?.error_for_status()?;
+            let request = client.post(upstream.join("/moto-api/reset")?);
+            let headers = self.options.upstream.headers.clone();
+            request.headers(headers).send().await?.error_for_status()?;
         }
         Ok(())
     }

@@ -5,12 +5,12 @@ use std::{
     process::Stdio,
 };
 
-use http::Uri;
+use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use tidegate_base::Timeout;
 use tidegate_cli::BoxError;
 use tidegate_files::{Access, OutputDir};
 use tokio::{
-    io::{AsyncBufReadExt as _, BufReader},
+    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
     process::{Child, ChildStdin, Command},
 };
 
@@ -21,12 +21,16 @@ const START_TIMEOUT: Timeout = Timeout::from_secs(120);
 /// Prefixes of the variables that reconfigure moto, or give it access to AWS.
 const REMOVED_PREFIXES: [&str; 6] =
     ["AWS_", "INITIAL_NO_AUTH_", "MOTO_", "S3_", "TEST_", "WERKZEUG_"];
+/// The header without which `serve_moto.py` rejects a request.
+const SECRET_HEADER: HeaderName = HeaderName::from_static("x-tidegate-mock-secret");
 
 /// A moto process.
 pub(crate) struct Moto {
     child: Child,
     /// moto exits when this pipe closes, which also happens if this process is killed.
-    _stdin: Option<ChildStdin>,
+    stdin: ChildStdin,
+    /// Every local user can reach moto's port, and moto checks no credentials.
+    secret: String,
     log: PathBuf,
 }
 
@@ -69,11 +73,23 @@ impl Moto {
             .kill_on_drop(true)
             .spawn()
             .map_err(|error| not_installed(&error.to_string()))?;
-        Ok(Self { _stdin: child.stdin.take(), child, log: dir.join(LOG_FILE) })
+        let stdin = child.stdin.take().ok_or("no pipe to moto")?;
+        let secret = hex::encode(rand::random::<[u8; 32]>());
+        Ok(Self { child, stdin, secret, log: dir.join(LOG_FILE) })
+    }
+
+    /// Returns the headers that every request to moto needs.
+    pub(crate) fn headers(&self) -> Result<HeaderMap, BoxError> {
+        let mut secret = HeaderValue::from_str(&self.secret)?;
+        secret.set_sensitive(true);
+        Ok(HeaderMap::from_iter([(SECRET_HEADER, secret)]))
     }
 
     /// Waits until moto is listening, and returns its URL.
     pub(crate) async fn ready(&mut self) -> Result<Uri, BoxError> {
+        // Other users can read a command line, and child processes inherit the environment. If the
+        // write fails, moto has exited, which is reported below with its cause.
+        let _exited = self.stdin.write_all(format!("{}\n", self.secret).as_bytes()).await;
         let mut lines = BufReader::new(self.child.stdout.take().ok_or("no pipe to moto")?).lines();
         let line = tokio::time::timeout(START_TIMEOUT.get(), lines.next_line())
             .await

@@ -1,15 +1,47 @@
-"""Serves moto on a free loopback port, prints the port, and exits at the end of stdin."""
+"""Serves moto on a free loopback port, prints the port, and exits at the end of stdin.
 
+The first line of stdin is a secret that every request must have. moto itself never sends it, so a
+client cannot make moto call its own port, as with an SNS subscription.
+"""
+
+import hmac
 import os
 import sys
 
 sys.path = [path for path in sys.path if path not in ("", os.getcwd())]
 
 try:
-    from moto.server import ThreadedMotoServer
+    import yaml
+    from moto.server import DomainDispatcherApplication, ThreadedMotoServer
 except ImportError as error:
     print(error)
     raise
+
+SECRET = sys.stdin.readline().strip().encode()
+if not SECRET:
+    sys.exit("expected a secret on standard input")
+
+
+class TemplateLoader(yaml.SafeLoader):
+    """Replaces the loaders that call any Python function. moto adds CloudFormation's tags to it."""
+
+
+for module in (yaml, yaml.loader):
+    module.Loader = module.FullLoader = module.UnsafeLoader = TemplateLoader
+
+dispatch = DomainDispatcherApplication.__call__
+
+
+def dispatch_with_secret(application, environ, start_response):
+    # The header is removed, so that moto cannot store it or pass it on.
+    presented = environ.pop("HTTP_X_TIDEGATE_MOCK_SECRET", "")
+    if hmac.compare_digest(presented.encode(), SECRET):
+        return dispatch(application, environ, start_response)
+    start_response("403 Forbidden", [("Content-Type", "text/plain")])
+    return [b"This moto serves only its gateway. Run `tidegate dev env` for the endpoint.\n"]
+
+
+DomainDispatcherApplication.__call__ = dispatch_with_secret
 
 server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
 server.start()

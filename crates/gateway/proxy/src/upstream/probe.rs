@@ -109,7 +109,7 @@ impl Upstream {
     }
 
     async fn read(&self, request: Request<Body>) -> Result<http::Response<String>, StartError> {
-        let response = timeout(STARTUP_TIMEOUT.get(), self.client.get().request(request)).await;
+        let response = timeout(STARTUP_TIMEOUT.get(), self.start(request)).await;
         let response = response.map_err(|error| self.unreachable(&error))?;
         let response = response.map_err(|error| self.unreachable(&error))?;
         let response = self.collect(response.map(body::streamed)).await;

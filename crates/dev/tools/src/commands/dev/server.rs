@@ -125,7 +125,10 @@ impl Server {
             }
             upstream = Some(moto.insert(Moto::spawn(layout.dir())?).ready().await?);
         }
-        let gateway = upstream.clone().map(|url| args.gateway.options(url)).transpose()?;
+        let mut gateway = upstream.clone().map(|url| args.gateway.options(url)).transpose()?;
+        if let (Some(options), Some(moto)) = (&mut gateway, &moto) {
+            options.upstream.headers = moto.headers()?;
+        }
         let mut cluster =
             DevCluster::start(layout.dir(), network, storage, args.allow_unknown_actions).await?;
         if args.gateway.mock {
