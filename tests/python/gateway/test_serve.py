@@ -2,9 +2,13 @@
 
 import json
 import os
+import re
 import subprocess
+import time
+import tomllib
 
 import pytest
+import requests
 
 from support.chromium import launch_chromium
 from support.serve import EMAIL, prepared
@@ -221,3 +225,33 @@ def test_later_start_restores_no_credential(serve):
     assert serve.request(serve.identity(), "GET", f"/{bucket}").status == 200
     assert serve.can_sign_in(NEW_PASSWORD) and not serve.can_sign_in(first)
     assert not (serve.dir / "storage.password").exists()
+
+
+def test_a_stream_of_denials_is_written_in_batches_and_none_is_lost(unstarted):
+    serve, sent = unstarted, 0
+    serve.start()
+    bucket = serve.create_bucket(serve.identity())
+
+    def written() -> int:
+        metrics = requests.get(f"http://{node_metrics}/metrics").text
+        return int(re.search(r"(?m)^tidegate_audit_records_total (\d+)", metrics)[1])
+
+    def is_deferred() -> bool:
+        """Sends a denied request, and returns whether its record misses several flush intervals."""
+        nonlocal sent
+        before, sent = written(), sent + 1
+        assert serve.request(None, "GET", f"/{bucket}/{sent}").status == 403
+        deadline = time.monotonic() + 1.5
+        while written() == before and time.monotonic() < deadline:
+            time.sleep(0.05)
+        return written() == before
+
+    (config,) = serve.dir.glob("*/node.toml")
+    node_metrics = tomllib.loads(config.read_text())["listen"]["metrics"]
+    assert any(is_deferred() for _ in range(20))
+    assert sent > 5, "an occasional denial does not wait"
+    serve.process.terminate()
+    assert serve.process.wait(90) == 0
+    serve.start()
+    search = "audit", "search", "--decisions", "--denied", "--event", "GetObject", "-o", "json"
+    assert len(json.loads(serve.tidegate(*search, profile="storage.toml"))["Records"]) == sent

@@ -22,6 +22,9 @@ const BACKPRESSURE_BYTES: usize = 4 << 20;
 /// Maximum backlog size. The second half is reserved for vital events.
 const BYTES_MAX: usize = 64 << 20;
 
+/// Backlog size at which a batch of deferrable events is worth a commit.
+const BATCH_BYTES: usize = 64 << 10;
+
 /// Approximate size of an event in its block's index.
 pub(crate) const INDEX_BYTES: usize = 256;
 /// Requests in flight may overdraw a bucket by half of what it refills in this time.
@@ -258,6 +261,8 @@ pub(crate) struct Backlog {
     events: Vec<(Vec<u8>, Pool)>,
     /// Size of `events` plus the events that the writer has taken but not yet written.
     bytes: usize,
+    /// True if one of `events` must not wait for a batch.
+    is_urgent: bool,
     accepted: SharedBudget,
     /// Accepted requests, by user or role.
     principals: Budget,
@@ -294,6 +299,7 @@ impl Backlog {
         Self {
             events: Vec::new(),
             bytes: 0,
+            is_urgent: false,
             is_disk_low: false,
             dropped: BTreeMap::new(),
             reporting: Vec::new(),
@@ -367,6 +373,13 @@ impl Backlog {
         self.bytes += event.len() + INDEX_BYTES;
         self.shares.add_pending(pool, account, event.len() + INDEX_BYTES);
         self.events.push((event, pool));
+        self.is_urgent |=
+            !matches!(pool, Pool::Rejected | Pool::Anonymous | Pool::Public | Pool::SignIn);
+    }
+
+    /// Returns true if there are a few events, all of requests that need no permission to cause.
+    pub(crate) fn is_deferrable(&self) -> bool {
+        !self.events.is_empty() && !self.is_urgent && self.bytes < BATCH_BYTES
     }
 
     /// Counts an event instead of recording it, and reports the loss to `account`.
@@ -467,6 +480,7 @@ impl Backlog {
 
     /// Adds a vital event that the cluster itself has generated.
     pub(crate) fn push_service_event(&mut self, event: &Event) {
+        self.is_urgent = true;
         if self.bytes < BYTES_MAX {
             self.enqueue(event.encode_to_vec(), event.pool(), event.paying_account());
         } else {
@@ -479,6 +493,7 @@ impl Backlog {
         let Payer { account, principal, credential, reserve, charge, time, .. } = payer;
         let tenancy = self.shares.tenancy(account);
         let bytes = encoded.len();
+        self.is_urgent |= is_vital;
         if charge == Charge::Lookup {
             if event.is_denied() {
                 self.push_denial(event);
@@ -543,6 +558,7 @@ impl Backlog {
     /// [`Self::mark_written`].
     pub(crate) fn take(&mut self) -> (Vec<(Vec<u8>, Pool)>, u64, usize) {
         self.shares.start_flush();
+        self.is_urgent = false;
         (core::mem::take(&mut self.events), core::mem::take(&mut self.gap), self.bytes)
     }
 

@@ -19,9 +19,10 @@ use tidegate_service::ServiceError;
 use crate::{
     log::{AuditLog, FILE},
     pull,
+    writer::BATCH_INTERVAL,
 };
 
-/// Every node has signed an event this long after its request.
+/// Every node has signed an event this long after its request, unless it waits for a batch.
 const SIGNED_WITHIN: Duration = Duration::from_secs(1);
 /// How often, and how many times, [`Export::prepare`] checks whether the peers' events are here.
 const SYNC_INTERVAL: Duration = Duration::from_millis(100);
@@ -48,6 +49,7 @@ impl Export {
     /// blocks with events from `since` on.
     pub async fn prepare(log: &AuditLog, since: u64) -> Result<Self, ServiceError> {
         let started = log.now();
+        log.wake_writer.notify_one();
         tokio::time::sleep(SIGNED_WITHIN).await;
         let signed = log.now();
         let unsynced = || -> Vec<(NodeId, u64)> {
@@ -66,8 +68,11 @@ impl Export {
             tokio::time::sleep(SYNC_INTERVAL).await;
         }
         let (unsynced, times): (Vec<NodeId>, Vec<u64>) = unsynced().into_iter().unzip();
+        // Another node's writer cannot be woken, and may still be collecting a batch of denials.
+        let has_peers = !log.peers.lock().is_empty();
+        let batch_millis = if has_peers { BATCH_INTERVAL.as_secs() * 1_000 } else { 0 };
         Ok(Self {
-            complete_until: times.into_iter().fold(started, u64::min),
+            complete_until: times.into_iter().fold(started, u64::min).saturating_sub(batch_millis),
             unsynced,
             is_behind: pull::is_behind(log),
             rows: (0, log.with_archive(Archive::last_row).await?),

@@ -30,6 +30,11 @@ use crate::{
 
 /// Events of read requests are durable after this interval plus one write.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
+/// A commit writes about 60 KB however few events it has. Those that anyone can cause get one
+/// commit of their own per interval, and otherwise wait for the next commit.
+pub(crate) const BATCH_INTERVAL: Duration = Duration::from_secs(30);
+/// The number of such commits that can be saved up, so that an occasional denial does not wait.
+const BATCH_BURST: u32 = 10;
 /// Failed authentications and dropped events are reported this often.
 const REPORT_INTERVAL: Duration = Duration::from_mins(1);
 /// The most that the retention clock advances per [`REPORT_INTERVAL`].
@@ -52,6 +57,8 @@ struct State {
     unwritten: (UnsealedEvents, usize),
     /// The monotonic time of the last report.
     last_report: Duration,
+    /// The monotonic time at which the whole [`BATCH_BURST`] is available again.
+    burst_refilled_at: Duration,
     /// The retention clock: the time by which events expire.
     retention_clock: u64,
     has_expired: bool,
@@ -62,6 +69,20 @@ struct State {
 }
 
 impl State {
+    /// Flushes the backlog, unless its events can wait and their commits are used up.
+    fn flush_if_due(&mut self, log: &AuditLog) -> Result<(), ArchiveError> {
+        let is_retry = self.unwritten.1 > 0;
+        if !is_retry && log.backlog.lock().is_deferrable() {
+            let now = log.cluster.platform.monotonic();
+            let refilled_at = self.burst_refilled_at.max(now) + BATCH_INTERVAL;
+            if refilled_at > now + BATCH_INTERVAL * BATCH_BURST {
+                return Ok(());
+            }
+            self.burst_refilled_at = refilled_at;
+        }
+        self.flush(log)
+    }
+
     fn flush(&mut self, log: &AuditLog) -> Result<(), ArchiveError> {
         let is_retry = self.unwritten.1 > 0;
         self.write_unwritten(log)?;
@@ -189,7 +210,8 @@ impl State {
         result
     }
 
-    fn pass(&mut self, log: &AuditLog) {
+    /// `is_woken` is true if another task is waiting for the backlog to be written.
+    fn pass(&mut self, log: &AuditLog, is_woken: bool) {
         let disk = log.folder.as_ref().and_then(|dir| fs4::statvfs(dir).ok());
         let free = disk.map(|disk| {
             let (free, reserve) = (disk.available_space(), log.cluster.config.audit.reserve_bytes);
@@ -204,7 +226,7 @@ impl State {
             is_full || free.is_some_and(|free| free < log.cluster.config.audit.reserve_bytes);
         let is_first_voter = pull::is_first_reachable_voter(log);
         log.alarm_detector.lock().reports_status_reads = is_first_voter;
-        let result = self.flush(log);
+        let result = if is_woken { self.flush(log) } else { self.flush_if_due(log) };
         let was_failing = log.is_failing.swap(result.is_err(), Ordering::AcqRel);
         log.cluster.metrics.audit_failing.set((is_full || result.is_err()).into());
         if !was_failing && let Err(error) = result {
@@ -232,10 +254,10 @@ pub fn run(log: Arc<AuditLog>, writer: Writer) -> BoxFuture<'static, ()> {
         }
         loop {
             let next_flush = log.cluster.platform.until_next(FLUSH_INTERVAL);
-            let _woken = tokio::time::timeout(next_flush, log.wake_writer.notified()).await;
+            let woken = tokio::time::timeout(next_flush, log.wake_writer.notified()).await;
             let (shared, writer) = (Arc::clone(&log), writer.clone());
             let pass = log.with_archive(move |_| {
-                writer.0.lock().pass(&shared);
+                writer.0.lock().pass(&shared, woken.is_ok());
                 Ok(())
             });
             if let Err(error) = pass.await {

@@ -213,3 +213,24 @@ fn new_accounts_do_not_multiply_the_budget() {
     assert!(admitted < 1_400, "{admitted}");
     assert_eq!(send(&mut backlog, &event(1, "ada", 0), 200), 200);
 }
+
+#[test]
+fn only_a_small_batch_of_denials_is_deferrable() {
+    let (mut backlog, denial) = (Backlog::new(8 << 30), denied(event(1, "eve", 0)));
+    let payer = Payer::new(1, &denial.identity, 0);
+    let others: [&dyn Fn(&mut Backlog); 4] = [
+        &|backlog| backlog.push(&denial, denial.encode_to_vec(), payer, false),
+        &|backlog| backlog.push(&denial, denial.encode_to_vec(), payer.unprivileged(), true),
+        &|backlog| backlog.push_service_event(&denial),
+        &|backlog| backlog.enqueue(vec![0; BATCH_BYTES], Pool::Anonymous, 1),
+    ];
+    for push in others {
+        backlog.push_denial(&denial);
+        assert!(backlog.is_deferrable());
+        push(&mut backlog);
+        assert!(!backlog.is_deferrable());
+        let (events, gap, bytes) = backlog.take();
+        assert_eq!((events.len(), gap), (2, 0));
+        backlog.mark_written(bytes);
+    }
+}
