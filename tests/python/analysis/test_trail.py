@@ -207,6 +207,16 @@ def test_unusable_log_is_an_error(analyze, tmp_path, content):
     assert analyze("compare", app(ALL), app(ALL), "--trail", "log").returncode == ERROR
 
 
+def test_the_size_of_an_event_is_limited_but_not_that_of_a_log(analyze, tmp_path):
+    def replay_padded(megabytes: int, count: int):
+        records = [GET | {"userAgent": "a" * (megabytes << 20)}] * count
+        (tmp_path / "log").write_bytes(gzip.compress(json.dumps({"Records": records}).encode()))
+        return analyze("compare", app(ALL), app(ALL), "--trail", "log")
+
+    assert replay_padded(1, 6).returncode == PASSED
+    assert "an event is larger than 4 MiB" in replay_padded(5, 1).stderr
+
+
 def test_text_is_escaped_and_states_its_limits(analyze):
     call = event("s3:GetObject", KEY | {"key": "\x1b[2J"})
     text = analyze("compare", app(ALL), app(), "--trail", call).stdout

@@ -437,6 +437,17 @@ def test_an_invalid_export_is_not_quoted(minio):
     assert "unexpected content in users.json" in minio.run(export=export, code=1)[-1]
 
 
+@pytest.mark.parametrize(
+    ("item", "count", "message"),
+    [("0,", 600_000, "at most 500000 JSON values"), (" ", 33 << 20, "unpacks to over 32 MiB")],
+)
+def test_an_export_that_unpacks_to_too_much_is_rejected(minio, tmp_path, item, count, message):
+    export = tmp_path / "export.zip"
+    with zipfile.ZipFile(export, "w", zipfile.ZIP_DEFLATED) as archive:
+        archive.writestr("iam-assets/policies.json", '{"a": [' + item * count + "0]}")
+    assert message in minio.run(export=export, code=1)[-1]
+
+
 def test_an_account_with_other_buckets_is_rejected(minio, gateway, tenant):
     bucket = gateway.create_bucket(tenant.root)
     assert f"the account has the bucket `{bucket}`" in minio.run(tenant=tenant, code=1)[-1]

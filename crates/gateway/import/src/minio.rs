@@ -20,7 +20,9 @@ pub use self::policy::{BucketPolicy, bucket_policy};
 use crate::plan::{Builder, ExportError, Settings, User, end_date, parse};
 
 /// Maximum size of a file in the export, after decompression.
-const FILE_BYTES_MAX: u64 = 256 << 20;
+const FILE_BYTES_MAX: usize = 32 << 20;
+/// Maximum number of JSON values in an export. One of a few bytes can take hundreds in memory.
+const VALUES_MAX: usize = 500_000;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -64,28 +66,48 @@ struct Export {
 
 impl Export {
     fn read(bytes: &[u8]) -> Result<Self, ExportError> {
-        let zip = &mut ZipArchive::new(Cursor::new(bytes))
+        let zip = ZipArchive::new(Cursor::new(bytes))
             .map_err(|_| ExportError("expected the ZIP file that `mc` writes".to_owned()))?;
+        let mut archive = Archive { zip, values: 0 };
         Ok(Self {
-            policies: file(zip, "policies.json")?,
-            users: file(zip, "users.json")?,
-            groups: file(zip, "groups.json")?,
-            service_accounts: file(zip, "svcaccts.json")?,
-            user_mappings: file(zip, "user_mappings.json")?,
-            group_mappings: file(zip, "group_mappings.json")?,
+            policies: archive.file("policies.json")?,
+            users: archive.file("users.json")?,
+            groups: archive.file("groups.json")?,
+            service_accounts: archive.file("svcaccts.json")?,
+            user_mappings: archive.file("user_mappings.json")?,
+            group_mappings: archive.file("group_mappings.json")?,
         })
     }
 }
 
-fn file<T: DeserializeOwned>(
-    zip: &mut ZipArchive<Cursor<&[u8]>>,
-    name: &str,
-) -> Result<T, ExportError> {
-    let unreadable = || ExportError(format!("{name} is missing or damaged"));
-    let entry = zip.by_name(&format!("iam-assets/{name}")).map_err(|_| unreadable())?;
-    let mut bytes = Vec::new();
-    entry.take(FILE_BYTES_MAX).read_to_end(&mut bytes).map_err(|_| unreadable())?;
-    parse(name, &bytes)
+/// The ZIP file of an export.
+struct Archive<'a> {
+    zip: ZipArchive<Cursor<&'a [u8]>>,
+    /// An upper bound on the number of JSON values that have been read.
+    values: usize,
+}
+
+impl Archive<'_> {
+    fn file<T: DeserializeOwned>(&mut self, name: &str) -> Result<T, ExportError> {
+        let unreadable = || ExportError(format!("{name} is missing or damaged"));
+        let entry = self.zip.by_name(&format!("iam-assets/{name}")).map_err(|_| unreadable())?;
+        let mut bytes = Vec::new();
+        entry.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(|_| unreadable())?;
+        if bytes.len() > FILE_BYTES_MAX {
+            let limit = FILE_BYTES_MAX >> 20;
+            return Err(ExportError(format!(
+                "{name} is too large: it unpacks to over {limit} MiB"
+            )));
+        }
+        // Every value but the outermost one follows one of these.
+        self.values += bytes.iter().filter(|byte| matches!(byte, b',' | b'[' | b'{')).count();
+        if self.values > VALUES_MAX {
+            return Err(ExportError(format!(
+                "{name} is too large: an export can have at most {VALUES_MAX} JSON values"
+            )));
+        }
+        parse(name, &bytes)
+    }
 }
 
 /// Translates the ZIP file that `mc admin cluster iam export` writes.

@@ -28,6 +28,7 @@
 
 mod check;
 mod document;
+mod expansion;
 mod junit;
 mod parse;
 mod principal;

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use serde_yaml_ng::Value as Yaml;
 
-use super::schema::{KindSpec, OrderedMap};
+use super::{
+    expansion::check_aliases,
+    schema::{KindSpec, OrderedMap},
+};
 use crate::service_control::{FULL_ACCESS, FULL_ACCESS_NAME};
 use tidegate_base::Arn;
 use tidegate_policy::{
@@ -97,6 +100,7 @@ pub fn policy_text(file: &str) -> Result<String, String> {
     if file.trim_start().starts_with(['{', '[', '"']) {
         return Ok(file.to_owned());
     }
+    check_aliases(file).map_err(|e| e.to_string())?;
     let mut value: Yaml = serde_yaml_ng::from_str(file).map_err(|e| e.to_string())?;
     value.apply_merge().map_err(|e| e.to_string())?;
     match value {

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use super::{
     Loader,
     check::run_case,
+    expansion::{EXPANDED_BYTES_MAX, check_aliases},
     report::{CaseResult, Report},
     resolve::{ResolveError, ResolvedCase},
     schema::{CaseSpec, FileSpec},
@@ -69,10 +70,22 @@ impl CaseFile {
         // `"\ud83d\ude00"`.
         let json =
             || serde_json::from_str(text).ok().filter(|_| text.trim_start().starts_with('{'));
-        let mut spec: FileSpec = match json() {
-            Some(spec) => spec,
-            None => serde_yaml_ng::from_str(text).map_err(|e| from_yaml_error(file, text, &e))?,
+        let mut spec: FileSpec = if let Some(spec) = json() {
+            spec
+        } else {
+            check_aliases(text).map_err(|e| error(None, None, &e.to_string()))?;
+            serde_yaml_ng::from_str(text).map_err(|e| from_yaml_error(file, text, &e))?
         };
+        // Each case gets a copy of the defaults, which is about as large as their debug output.
+        if format!("{:?}", spec.defaults).len().saturating_mul(spec.cases.len())
+            > EXPANDED_BYTES_MAX
+        {
+            return Err(error(
+                None,
+                None,
+                "`defaults` is too large for this many cases; split the file",
+            ));
+        }
         if spec.defaults.name.is_some() {
             return Err(error(None, None, "`defaults` must not have a `name`"));
         }

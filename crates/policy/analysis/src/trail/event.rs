@@ -1,6 +1,10 @@
 //! Streams the events in a log, and reads their fields (AWS, "`CloudTrail` record contents").
 
-use std::{fmt, io::BufRead};
+use std::{
+    cell::Cell,
+    fmt,
+    io::{self, BufRead, Read},
+};
 
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value, json};
@@ -17,6 +21,9 @@ const PREFIXES: [(&str, &str); 8] = [
     ("servicecatalog-appregistry", "servicecatalog"),
     ("tagging", "tag"),
 ];
+
+/// Maximum size of an event, four times `CloudTrail`'s. A small gzip file can contain gigabytes.
+const EVENT_BYTES_MAX: usize = 4 << 20;
 
 /// One event. Any field may be missing or have an unexpected type.
 #[derive(Clone, Copy)]
@@ -89,14 +96,41 @@ impl<'a> Event<'a> {
 
 /// Passes each record in a sequence of JSON values to `add`. Digests are skipped.
 pub(super) fn read(input: impl BufRead, add: &mut dyn FnMut(&Value)) -> serde_json::Result<()> {
+    let event_bytes = &Cell::new(0);
+    // The parser reads one byte at a time, which is fast only from a `BufReader`.
+    let input = io::BufReader::new(Limited { input, event_bytes });
     let mut json = serde_json::Deserializer::from_reader(input);
+    let mut add = |event: &Value| {
+        event_bytes.set(0);
+        add(event);
+    };
     loop {
-        Records(add).deserialize(&mut json)?;
+        Records(&mut add).deserialize(&mut json)?;
+        event_bytes.set(0);
         match json.end() {
             // Another value follows.
             Err(error) if error.is_syntax() => {}
             result => return result,
         }
+    }
+}
+
+/// A reader that fails once an event is too large.
+struct Limited<'a, R> {
+    input: R,
+    /// The number of bytes read since the last event.
+    event_bytes: &'a Cell<usize>,
+}
+
+impl<R: Read> Read for Limited<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.event_bytes.get() > EVENT_BYTES_MAX {
+            let message = format!("an event is larger than {} MiB", EVENT_BYTES_MAX >> 20);
+            return Err(io::Error::other(message));
+        }
+        let count = self.input.read(buffer)?;
+        self.event_bytes.set(self.event_bytes.get() + count);
+        Ok(count)
     }
 }
 
