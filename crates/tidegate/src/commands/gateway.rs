@@ -369,7 +369,7 @@ pub(super) async fn serve(
                     output::eprint(&format!("{sentence}\n"));
                 }
                 if args.print_ready {
-                    // Whoever waits for this line expects the startup messages to be complete.
+                    // A script that waits for this line can then read the startup messages.
                     tidegate_net::telemetry::stderr::flush();
                     output::print(&format!("ready {url}\n"))?;
                 }
