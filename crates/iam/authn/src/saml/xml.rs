@@ -1,6 +1,8 @@
 //! Parses untrusted XML with size limits, rejecting DTDs and processing instructions, and matches
 //! elements by namespace.
 
+use std::collections::BTreeSet;
+
 use roxmltree::{Document, Node, NodeType, ParsingOptions};
 
 use super::SamlError;
@@ -21,19 +23,31 @@ pub(super) const DSIG: &str = "http://www.w3.org/2000/09/xmldsig#";
 /// Maximum number of attributes per element, estimated by counting `=` up to the next tag.
 const ATTRIBUTES_MAX: usize = 256;
 
+/// Maximum number of distinct namespace prefixes in a document that repeats its declarations.
+const REPEATED_PREFIXES_MAX: usize = 16;
+
+/// Returns an upper bound on the number of distinct prefixes that are declared.
+fn count_prefixes(text: &str) -> usize {
+    let names = text.split('=').filter_map(|part| part.split_ascii_whitespace().next_back());
+    names.filter(|name| name.contains("xmlns")).collect::<BTreeSet<_>>().len()
+}
+
 /// Rejects input that would take quadratic time: the parser compares an element's attributes
 /// pairwise, and likewise namespaces. Attributes cannot contain `<`, so there is at most one
 /// element between two of them.
 fn check_cost(text: &str, namespaces_max: usize) -> Result<(), SamlError> {
-    let namespaces = text.matches("xmlns").count();
+    // Okta declares the same two prefixes on every value. Few prefixes keep the comparisons cheap.
+    let is_costly = text.matches("xmlns").count() > namespaces_max
+        && count_prefixes(text) > REPEATED_PREFIXES_MAX;
     let attributes = text.split('<').map(|part| part.bytes().filter(|b| *b == b'=').count()).max();
-    if namespaces > namespaces_max || attributes > Some(ATTRIBUTES_MAX) {
+    if is_costly || attributes > Some(ATTRIBUTES_MAX) {
         return Err(SamlError::Malformed("too many namespaces or attributes"));
     }
     Ok(())
 }
 
-/// Parses a document with at most `namespaces_max` namespace declarations.
+/// Parses a document with at most `namespaces_max` namespace declarations, or with any number of
+/// them for a few prefixes.
 ///
 /// # Errors
 ///
