@@ -1,9 +1,11 @@
-"""A trust policy's Deny sees every value that an identity provider sent, or the request fails."""
+"""A Deny sees every value that an identity provider sent, or the request fails."""
 
 import base64
 import json
 import uuid
 
+import boto3
+import jwt
 import pytest
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
@@ -51,8 +53,9 @@ def outcome(call, key: str, **parameters) -> str:
 def issuer(iam):
     issuer = OidcIssuer()
     issuer.add("one", "ES256")
-    created = iam.create_open_id_connect_provider(Url=issuer.url, ClientIDList=["tide"])
+    created = iam.create_open_id_connect_provider(Url=issuer.url, ClientIDList=["tide", BANNED])
     provider = created["OpenIDConnectProviderArn"]
+    issuer.arn = provider
     action = "sts:AssumeRoleWithWebIdentity"
     issuer.role = create_role(iam, "web", provider, action, f"{issuer.name}:groups")
     statement = {"Effect": "Allow", "Action": "shop:Get", "Resource": "*"}
@@ -108,6 +111,111 @@ def test_decision_with_a_web_identity_token(cluster, issuer, claims, expected):
     assert ("a policy tests" in decision.message) == (expected == UNKNOWN)
 
 
+def assume(anonymous, role: str, token: str, **more) -> dict:
+    parameters = {"RoleArn": role, "RoleSessionName": "run", "WebIdentityToken": token}
+    return anonymous.assume_role_with_web_identity(**parameters, **more)["Credentials"]
+
+
+def web_role(iam, issuer, *denies: dict) -> str:
+    """Creates a role that trusts the issuer, unless one of the conditions `denies` holds."""
+    allow = {
+        "Effect": "Allow",
+        "Principal": {"Federated": issuer.arn},
+        "Action": "sts:AssumeRoleWithWebIdentity",
+    }
+    statements = [allow, *(allow | {"Effect": "Deny", "Condition": each} for each in denies)]
+    trust = json.dumps({"Version": "2012-10-17", "Statement": statements})
+    return iam.create_role(RoleName=uuid.uuid4().hex, AssumeRolePolicyDocument=trust)["Role"]["Arn"]
+
+
+TRUST_DENIES = {
+    "plain operator": ("StringEquals", "groups", BANNED, {"groups": ["a", BANNED]}, DENIED),
+    "plain operator, other groups": ("StringEquals", "groups", "c", {"groups": guids(2)}, ALLOWED),
+    "plain negation": ("StringNotEquals", "groups", "staff", {"groups": guids(2)}, DENIED),
+    "second client ID": ("StringEquals", "aud", BANNED, {"aud": ["tide", BANNED]}, DENIED),
+    "foreign audience": ("StringNotEquals", "aud", "tide", {"aud": ["x", "tide"]}, ALLOWED),
+    "all audiences": ("ForAnyValue:StringEquals", "oaud", "x", {"aud": ["x", "tide"]}, DENIED),
+    "large integer": ("StringEquals", "id", str(2**70), {"id": 2**70}, UNKNOWN),
+    "amr in capitals": ("ForAnyValue:StringEquals", "amr", "sms", {"AMR": ["sms"]}, UNKNOWN),
+}
+
+
+@pytest.mark.parametrize("case", TRUST_DENIES.values(), ids=TRUST_DENIES)
+def test_deny_in_the_trust_policy(iam, anonymous, issuer, case):
+    operator, claim, value, claims, expected = case
+    key = f"{issuer.name}:{claim}"
+    role = web_role(iam, issuer, {operator: {key: value}})
+    token = issuer.token(**claims)
+    assert outcome(assume, key, anonymous=anonymous, role=role, token=token) == expected
+
+
+def test_duplicate_member(anonymous, issuer):
+    claims = jwt.decode(issuer.token(groups=[BANNED]), options={"verify_signature": False})
+    payload = json.dumps(claims).removesuffix("}") + ', "groups": []}'
+    algorithm, key = issuer.keys["one"]
+    token = jwt.PyJWS().encode(payload.encode(), key, algorithm, headers={"kid": "one"})
+    with pytest.raises(ClientError, match="has the member groups twice"):
+        assume(anonymous, issuer.role, token)
+
+
+def deny_banned(key: str) -> str:
+    """Returns a policy that allows everything, unless `key` contains `BANNED`."""
+    allow = {"Effect": "Allow", "Action": "*", "Resource": "*"}
+    deny = allow | {"Effect": "Deny", "Condition": {"ForAnyValue:StringEquals": {key: BANNED}}}
+    return json.dumps({"Version": "2012-10-17", "Statement": [allow, deny]})
+
+
+def can_write(cluster, iam, credentials: dict) -> bool:
+    client = boto3.client(
+        "iam",
+        endpoint_url=iam.meta.endpoint_url,
+        region_name="us-east-1",
+        verify=cluster.profile["ca"],
+        aws_access_key_id=credentials["AccessKeyId"],
+        aws_secret_access_key=credentials["SecretAccessKey"],
+        aws_session_token=credentials["SessionToken"],
+    )
+    found = outcome(client.create_group, "", GroupName=uuid.uuid4().hex)
+    assert found in (ALLOWED, DENIED)
+    return found == ALLOWED
+
+
+MANY_NAMES = {f"claim{n}": "x" for n in range(300)}
+SESSIONS = {
+    "the group": ("groups", {"groups": [BANNED]}, False),
+    "omitted groups": ("groups", {"hasgroups": True}, False),
+    "the group and many names": ("groups", MANY_NAMES | {"groups": [BANNED]}, False),
+    "objects in amr": ("amr", {"amr": [{"method": BANNED}]}, False),
+    "long amr": ("amr", {"amr": [*guids(199), BANNED]}, False),
+    "no groups": ("groups", {}, True),
+    "empty groups": ("groups", {"groups": []}, True),
+    "200 untested groups": ("roles", {"groups": guids(200)}, True),
+    "stored claim and many names": ("amr", MANY_NAMES | {"amr": ["pwd"]}, True),
+}
+
+
+@pytest.mark.parametrize("case", SESSIONS.values(), ids=SESSIONS)
+def test_deny_in_the_policies_of_a_session(cluster, iam, anonymous, issuer, case):
+    claim, claims, is_allowed = case
+    role, token = web_role(iam, issuer), issuer.token(**claims)
+    policy = deny_banned(f"{issuer.name}:{claim}")
+    own = {"RoleName": role.rpartition("/")[2], "PolicyName": "p"}
+
+    iam.put_role_policy(**own, PolicyDocument=deny_banned("other:key"))
+    assert can_write(cluster, iam, assume(anonymous, role, token, Policy=policy)) == is_allowed
+
+    iam.put_role_policy(**own, PolicyDocument=policy)
+    assert can_write(cluster, iam, assume(anonymous, role, token)) == is_allowed
+    with Client(
+        cluster.endpoint("n1")["address"],
+        credentials=Credentials(*cluster.keys),
+        ca_bundle=cluster.profile["ca"],
+        timeout=60,
+    ) as client:
+        decision = client.check("shop:Get", "*", principal=role, web_identity_token=token)
+    assert decision.allowed == is_allowed, decision.message
+
+
 @pytest.fixture(scope="module")
 def provider(iam):
     provider = SamlProvider()
@@ -124,10 +232,22 @@ def entitlements(*values: str) -> str:
     return ATTRIBUTE.format(name=ENTITLEMENT, value=separator.join(values))
 
 
+def with_namespaces(attribute: str) -> str:
+    """Declares two namespaces on each value, as Okta does."""
+    value = (
+        '<saml:AttributeValue xmlns:xs="http://www.w3.org/2001/XMLSchema" '
+        'xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="xs:string">'
+    )
+    return attribute.replace("<saml:AttributeValue>", value)
+
+
 NESTED = f"<group>{BANNED}</group>"
 RESPONSES = {
     "200 values": (entitlements(*guids(199), BANNED), DENIED),
     "200 other values": (entitlements(*guids(200)), ALLOWED),
+    "200 values from Okta": (with_namespaces(entitlements(*guids(199), BANNED)), DENIED),
+    "200 other values from Okta": (with_namespaces(entitlements(*guids(200))), ALLOWED),
+    "many prefixes": ("".join(f'<a xmlns:p{n}="urn:x"/>' for n in range(200)), "too many names"),
     "nested element": (entitlements(NESTED), UNKNOWN),
     "name ID": (entitlements(f"<saml:NameID>{BANNED}</saml:NameID>"), DENIED),
     "another name ID": (entitlements("<saml:NameID>abc</saml:NameID>"), ALLOWED),
@@ -155,3 +275,17 @@ def test_saml(anonymous, provider, attributes, expected):
         assert found == expected
     else:
         assert expected in found
+
+
+@pytest.mark.parametrize("attributes", ["", entitlements(BANNED)], ids=["absent", "present"])
+def test_deny_in_the_policies_of_a_saml_session(cluster, iam, anonymous, provider, attributes):
+    name = uuid.uuid4().hex
+    role = create_role(iam, name, provider.arn, "sts:AssumeRoleWithSAML", "saml:cn")
+    policy = deny_banned("saml:eduPersonEntitlement")
+    iam.put_role_policy(RoleName=name, PolicyName="p", PolicyDocument=policy)
+    required = {"Role": f"{role},{provider.arn}", "RoleSessionName": "ada"}
+    response = base64.b64encode(provider.response(required, more_attributes=attributes)).decode()
+    assumed = anonymous.assume_role_with_saml(
+        RoleArn=role, PrincipalArn=provider.arn, SAMLAssertion=response
+    )
+    assert can_write(cluster, iam, assumed["Credentials"]) == (not attributes)

@@ -8,12 +8,14 @@ const TAGS_MAX: usize = 50;
 const TAG_CHARS_MAX: (usize, usize) = (128, 256);
 /// Maximum total length, in bytes, of the values of a condition key that a session token stores.
 pub(crate) const SESSION_KEY_BYTES_MAX: usize = 2_048;
+/// The tag and length that precede each value in a session token.
+const VALUE_OVERHEAD_BYTES: usize = 2;
 
 /// Condition keys asserted by an identity provider. Policies compare keys case-insensitively, so
 /// keys are unique ignoring case, and additional claims cannot override verified ones.
 ///
 /// A `Deny` does not apply to an absent key, so a claim whose values cannot be tested is kept as
-/// unknown. Only trust policies see unknown and additional claims.
+/// unknown. Only trust policies see the values of additional claims.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claims {
     verified: Vec<(String, Vec<String>)>,
@@ -53,6 +55,18 @@ impl Claims {
         }
     }
 
+    /// Makes sessions retain an additional claim, if its values are known and fit into a token.
+    pub(crate) fn retain_in_session(&mut self, key: &str) {
+        let lowercase = key.to_ascii_lowercase();
+        let claim = self.additional.get(&lowercase);
+        let Some(values) = claim.and_then(|claim| claim.values.as_ref()) else { return };
+        let size: usize = values.iter().map(|value| value.len() + VALUE_OVERHEAD_BYTES).sum();
+        if size <= SESSION_KEY_BYTES_MAX {
+            self.verified.push((key.to_owned(), values.clone()));
+            self.additional.remove(&lowercase);
+        }
+    }
+
     /// Returns the keys whose values are known, with those values.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &[String])> {
         let additional = self.additional.values();
@@ -64,6 +78,13 @@ impl Claims {
     pub fn unknown_keys(&self) -> impl Iterator<Item = &str> {
         let unknown = self.additional.values().filter(|claim| claim.values.is_none());
         unknown.map(|claim| claim.key.as_str())
+    }
+
+    /// Returns the keys that have values, known or not, which a session does not retain.
+    pub fn unretained_keys(&self) -> impl Iterator<Item = &str> {
+        let has_values =
+            |claim: &&AdditionalClaim| claim.values.as_ref().is_none_or(|all| !all.is_empty());
+        self.additional.values().filter(has_values).map(|claim| claim.key.as_str())
     }
 
     /// Returns the verified keys, which a session retains.

@@ -6,7 +6,10 @@
 //! signature.
 
 mod claims;
+mod duplicates;
 mod keys;
+
+use std::collections::BTreeSet;
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -15,6 +18,7 @@ use tidegate_base::UnixMillis;
 use crate::{FederatedIdentity, JwkError, JwkSet, Jws, JwsError};
 
 use claims::{claim_values, condition_keys};
+use duplicates::Duplicate;
 pub use keys::{JwksAction, JwksCacheEntry, JwksCachePolicy};
 
 /// Allowed clock skew between an issuer and the cluster, in seconds (AWS,
@@ -178,9 +182,9 @@ impl IdentityToken {
         .ok_or(OidcError::MissingClaim(claim))
     }
 
-    /// Returns the effective audience, which must be a registered client id: `azp` if present,
-    /// otherwise the first match in `aud`.
-    fn audience(&self, client_ids: &[String]) -> Result<String, OidcError> {
+    /// Returns the effective audiences, which are registered client ids: `azp` if present,
+    /// otherwise the distinct matches in `aud`, in their order.
+    fn audiences(&self, client_ids: &[String]) -> Result<Vec<String>, OidcError> {
         let audiences = match self.claims.get("aud") {
             Some(Value::String(one)) => vec![one.as_str()],
             Some(Value::Array(many)) => many.iter().filter_map(Value::as_str).collect(),
@@ -194,8 +198,9 @@ impl IdentityToken {
             Some(authorized_party) => vec![authorized_party],
             None => audiences,
         };
-        candidates.retain(|a| client_ids.iter().any(|id| id == a));
-        candidates.first().map(|a| (*a).to_owned()).ok_or(OidcError::Audience)
+        let mut unmatched: BTreeSet<&str> = client_ids.iter().map(String::as_str).collect();
+        candidates.retain(|candidate| unmatched.remove(candidate));
+        Ok(candidates.into_iter().map(str::to_owned).collect())
     }
 
     /// Validates the claims against the provider's configuration and the time. `name` is the
@@ -215,7 +220,8 @@ impl IdentityToken {
         if subject.chars().count() > SUBJECT_CHARS_MAX {
             return Err(OidcError::MissingClaim("sub"));
         }
-        let audience = self.audience(client_ids)?;
+        let audiences = self.audiences(client_ids)?;
+        let audience = audiences.first().ok_or(OidcError::Audience)?.clone();
         let now = now.0 / 1000;
         let expires = self.seconds("exp")?;
         if now >= expires.saturating_add(CLOCK_SKEW_SECONDS) {
@@ -242,7 +248,7 @@ impl IdentityToken {
         if let Some(message) = identity.validation_error() {
             return Err(OidcError::Claim(message));
         }
-        Ok(CheckedToken { token: self, provider: name.to_owned(), identity })
+        Ok(CheckedToken { token: self, provider: name.to_owned(), identity, audiences })
     }
 
     /// Reads session tags in both formats that AWS supports: nested and flattened.
@@ -287,6 +293,8 @@ pub struct CheckedToken {
     provider: String,
     /// The identity without its condition keys, which are built only for a genuine token.
     identity: FederatedIdentity,
+    /// The provider's client ids that the token is for.
+    audiences: Vec<String>,
 }
 
 impl CheckedToken {
@@ -299,10 +307,14 @@ impl CheckedToken {
     ///
     /// # Errors
     ///
-    /// `UnknownKey` or `Signature`; `Claim` if a session could not store a claim that it retains.
+    /// `UnknownKey` or `Signature`; `Claim` if a member is duplicated or the tags were left out.
     pub fn verify(self, keys: &JwkSet) -> Result<FederatedIdentity, OidcError> {
         keys.verify(&self.token.jws)?;
-        let claims = condition_keys(&self.token.claims, &self.provider, &self.identity)?;
+        if let Duplicate(Some(name)) = self.token.jws.claims()? {
+            return Err(OidcError::Claim(format!("The token has the member {name:.128} twice")));
+        }
+        let claims =
+            condition_keys(&self.token.claims, &self.provider, &self.identity, self.audiences)?;
         Ok(FederatedIdentity { claims, ..self.identity })
     }
 }

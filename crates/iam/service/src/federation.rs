@@ -3,8 +3,10 @@
 
 use std::sync::Arc;
 
+use prost::Message as _;
 use tidegate_authn::{
-    ClusterKey, FederatedIdentity, SessionAttributes, SessionFederation, SessionTag, payload_hash,
+    ClusterKey, FederatedIdentity, FederationKey, SessionAttributes, SessionFederation, SessionTag,
+    payload_hash,
 };
 use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{
@@ -16,8 +18,8 @@ use tidegate_model::{
     resource::{OidcProvider, ResourceBody},
 };
 use tidegate_policy::{
-    Action, Assumption, Budget, Context, Guardrails, PolicySet, Principal, Request, UnknownKeys,
-    WorkLimit,
+    Action, Assumption, Budget, Context, Guardrails, PolicySet, Principal, ProviderClaims, Request,
+    UnknownKeys, WorkLimit,
 };
 
 use crate::{
@@ -36,6 +38,8 @@ use crate::{
 
 /// Default session duration, as in AWS.
 const DEFAULT_DURATION_SECONDS: u32 = 3_600;
+/// Maximum size of the names of the claims that a session records as unknown. GitHub's take 400.
+const UNKNOWN_NAMES_BYTES_MAX: usize = 512;
 
 /// Returns the session name of a subject whose provider asserts none. It ends in a hash of the
 /// provider's ARN and the exact subject, so distinct subjects get distinct values of `aws:userid`.
@@ -109,9 +113,30 @@ pub struct AssumeFederated<'a> {
     pub context: Context,
 }
 
+/// Returns what a session stores of an identity: its verified claims, and the names of the others.
+/// If those are too long, every claim that the session does not store is unknown.
+pub(crate) fn session_federation(
+    provider: &str,
+    identity: &FederatedIdentity,
+) -> SessionFederation {
+    let prefix = ProviderClaims::prefix(provider);
+    let name = |key: &str| key.strip_prefix(&prefix).unwrap_or(ProviderClaims::ALL).to_owned();
+    let values = identity.claims.unretained_keys().map(name).collect();
+    let mut unknown = FederationKey { key: String::new(), values };
+    if unknown.encoded_len() > UNKNOWN_NAMES_BYTES_MAX {
+        unknown.values = vec![ProviderClaims::ALL.to_owned()];
+    }
+    let mut federation = SessionFederation::new(provider, identity);
+    if !unknown.values.is_empty() {
+        let key = ProviderClaims::UNKNOWN_KEY.to_owned();
+        federation.keys.push(FederationKey { key, ..unknown });
+    }
+    federation
+}
+
 /// Converts a session token's provider details to the form recorded in the Raft log.
 pub(crate) fn to_log_record(sealed: SessionFederation) -> Federation {
-    let key = |k: tidegate_authn::FederationKey| ContextEntry { key: k.key, values: k.values };
+    let key = |k: FederationKey| ContextEntry { key: k.key, values: k.values };
     Federation { provider: sealed.provider, keys: sealed.keys.into_iter().map(key).collect() }
 }
 
@@ -175,6 +200,7 @@ pub(crate) fn check_trust(
     let role_arn = state.arn(tidegate_model::EntityKind::Role, &role.path, &role.name);
     let principal = Principal::federated(assertion.provider);
     let mut context = trust_context(context, assertion.identity);
+    context.set_provider_claims(Some(ProviderClaims::new(assertion.provider, &[])));
     let facts = role_facts(role, &mut context);
     let membership = view.membership(state.id());
     let guardrails = role_guardrails(membership.as_deref(), role);
@@ -303,7 +329,7 @@ pub fn assume_federated(
         policies: (!request.policies.is_empty()).then(|| request.policies.clone()),
         lineage,
         attributes: attributes(assertion.identity),
-        federation: Some(SessionFederation::new(assertion.provider, assertion.identity)),
+        federation: Some(session_federation(assertion.provider, assertion.identity)),
         ..SessionSpec::for_role(view, state, &role.value, name, now, duration_ms)
     };
     let IssuedSession { session, token } = issue(view, spec, entropy, key)?;

@@ -198,15 +198,25 @@ impl Condition {
     /// Set operators ignore empty strings. Without a set operator, a multivalued key never matches,
     /// even if it has only one value.
     ///
-    /// The result is also unknown if it depends on the choice among tags that differ only in case.
+    /// The result is also unknown if it depends on the choice among tags that differ only in case,
+    /// or on a [claim](crate::ProviderClaims) that cannot be tested whole.
     #[inline]
     pub fn evaluate(&self, request: &Request<'_>) -> Truth {
+        if self.has_unknown_claim(request) {
+            return Truth::Unknown;
+        }
         let truth = self.evaluate_for(request, None);
         let is_ambiguous = request.context.has_tag_variants()
             && (self.templates().iter().any(|template| template.is_ambiguous(request))
                 || (self.key.tag_variants(request))
                     .any(|variant| self.evaluate_for(request, Some(variant)) != truth));
         if is_ambiguous { Truth::Unknown } else { truth }
+    }
+
+    /// Returns `true` if the key or a variable is a claim that the session did not store.
+    #[inline]
+    pub(crate) fn has_unknown_claim(&self, request: &Request<'_>) -> bool {
+        request.has_claims() && self.referenced_keys().any(|key| request.is_unknown_claim(key))
     }
 
     /// Evaluates the condition, with `variant` in place of the key's value if it is set.
@@ -262,6 +272,10 @@ impl Condition {
             }
             // AWS's behavior for a key with no values has not been measured.
             (Qualifier::None, Some(Values::Many([]))) if operator.negated => Truth::Unknown,
+            // A claim with one value is a scalar, so a second value would otherwise lift a deny.
+            (Qualifier::None, Some(values @ Values::Many(_))) if request.is_claim(&self.key) => {
+                Truth::any(values.iter().map(matches)).min(Truth::Unknown)
+            }
             (Qualifier::None, Some(Values::Many(_))) => Truth::False,
             (qualifier, values) => {
                 let present = |v: &&str| !v.is_empty() || bug(Bug::EmptyValueCountsInSets);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use crate::catalog;
+use crate::{ProviderClaims, catalog};
 
 /// The value or values of a condition key. Numbers, booleans and dates use policy syntax.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,6 +102,8 @@ pub struct Context {
     fallback: Option<Arc<Self>>,
     /// The keys that are neither present nor known to be absent.
     unknown_keys: Option<(Arc<UnknownKeys>, Assumption)>,
+    /// Set if some of the keys are an identity provider's claims.
+    provider_claims: Option<Arc<ProviderClaims>>,
 }
 
 /// Returns `true` if a key is in the `aws` or a service namespace.
@@ -162,6 +164,15 @@ impl Context {
 
     pub(crate) fn unknown_keys(&self) -> Option<&(Arc<UnknownKeys>, Assumption)> {
         self.unknown_keys.as_ref()
+    }
+
+    /// Declares which keys are an identity provider's claims.
+    pub fn set_provider_claims(&mut self, claims: Option<ProviderClaims>) {
+        self.provider_claims = claims.map(Arc::new);
+    }
+
+    pub(crate) fn provider_claims(&self) -> Option<&ProviderClaims> {
+        self.provider_claims.as_deref()
     }
 
     /// Returns `true` if [`Self::add`] keeps several values for the condition key `key`.

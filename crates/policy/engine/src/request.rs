@@ -5,7 +5,8 @@ use std::sync::Arc;
 use tidegate_base::ArnRef;
 
 use crate::{
-    AccountId, Action, Budget, Context, Organization, Principal, catalog::ServiceDefinitions,
+    AccountId, Action, Budget, Context, Organization, Principal, ProviderClaims,
+    catalog::ServiceDefinitions, key::Key,
 };
 
 /// An authorization request: every input to a decision except the policies.
@@ -108,6 +109,37 @@ impl<'a> Request<'a> {
     /// Returns the caller's position in its organization.
     pub(crate) fn principal_organization(&self) -> Option<&'a Organization> {
         self.principal.organization.as_deref().or(self.organization)
+    }
+
+    /// Returns the claims of the principal's session, or those that a trust policy is tested with.
+    #[inline]
+    fn provider_claims(&self) -> Option<&ProviderClaims> {
+        let of_session = self.principal.session.as_ref().and_then(|s| s.provider_claims());
+        of_session.or_else(|| self.context.provider_claims())
+    }
+
+    /// Returns `true` if the request has an identity provider's claims.
+    #[inline]
+    pub(crate) fn has_claims(&self) -> bool {
+        self.provider_claims().is_some()
+    }
+
+    /// Returns `true` if `key` is in the namespace of the request's identity provider.
+    pub(crate) fn is_claim(&self, key: &Key) -> bool {
+        let Key::Context(key) = key else { return false };
+        self.provider_claims().is_some_and(|claims| claims.name(key).is_some())
+    }
+
+    /// Returns `true` if `key` is a claim that the provider asserted and the session did not store.
+    pub(crate) fn is_unknown_claim(&self, key: &Key) -> bool {
+        let Key::Context(key) = key else { return false };
+        let Some(session) = &self.principal.session else { return false };
+        let Some(claims) = session.provider_claims() else { return false };
+        let Some(name) = claims.name(key) else { return false };
+        self.budget.spend(claims.unknown().len());
+        let matches =
+            |listed: &String| listed == ProviderClaims::ALL || listed.eq_ignore_ascii_case(name);
+        session.get_lower(key).is_none() && claims.unknown().iter().any(matches)
     }
 
     /// Returns `true` if the resource and the caller are in different accounts.

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use crate::{Context, UnixMillis, Value};
+use crate::{Context, ProviderClaims, UnixMillis, Value};
 
 /// The condition keys of a session. Long-term credentials have none, so for them
 /// `aws:MultiFactorAuthPresent` is absent rather than false.
@@ -95,6 +95,18 @@ impl SessionContext {
     pub fn with_claim(mut self, key: &str, values: impl Into<Value>) -> Self {
         self.keys.insert(key, values);
         self
+    }
+
+    /// Declares which keys are an identity provider's claims, and which of those are unknown.
+    #[must_use]
+    pub fn with_provider_claims(mut self, claims: Option<ProviderClaims>) -> Self {
+        self.keys.set_provider_claims(claims);
+        self
+    }
+
+    /// Returns the description of the identity provider's claims, if the session has one.
+    pub fn provider_claims(&self) -> Option<&ProviderClaims> {
+        self.keys.provider_claims()
     }
 
     /// Marks the session as a member account's root session from `AssumeRoot`.

@@ -164,9 +164,13 @@ impl Template {
         }
     }
 
-    /// Returns `true` if a variable refers to several tags that have different values.
+    /// Returns `true` if a variable refers to several tags that have different values, or to a
+    /// claim that the session did not store.
     pub(crate) fn is_ambiguous(&self, request: &Request<'_>) -> bool {
         let Self::Parts(parts) = self else { return false };
+        if request.has_claims() && self.variable_keys().any(|key| request.is_unknown_claim(key)) {
+            return true;
+        }
         request.context.has_tag_variants()
             && parts.iter().any(|part| match part {
                 TemplatePart::Variable { key: Some(key), .. } => {

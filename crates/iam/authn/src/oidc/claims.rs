@@ -3,12 +3,12 @@
 use serde_json::{Map, Value};
 
 use super::{OidcError, SOURCE_IDENTITY_CLAIM, TAGS_CLAIM};
-use crate::{Claims, FederatedIdentity, federated::SESSION_KEY_BYTES_MAX};
+use crate::{Claims, FederatedIdentity};
 
-/// The keys that a session retains. No other claim can set them, even if the token lacks them.
-const SESSION_KEYS: [&str; 4] = ["aud", "sub", "amr", "oaud"];
-/// The tag and length that precede each value in a session token.
-const VALUE_OVERHEAD_BYTES: usize = 2;
+/// The keys that a session retains besides `aud` and `sub`, if their values fit.
+const OPTIONAL_SESSION_KEYS: [&str; 2] = ["amr", "oaud"];
+/// From this magnitude on, a floating-point number can differ from the integer that was sent.
+const EXACT_FLOAT_MAX: f64 = 9_007_199_254_740_992.0;
 /// Names the claims whose values must be fetched from elsewhere (`OpenID` Connect Core, section
 /// 5.6.2). Microsoft Entra ID sends it instead of more than 200 groups.
 const DISTRIBUTED_CLAIMS: &str = "_claim_names";
@@ -16,58 +16,48 @@ const DISTRIBUTED_CLAIMS: &str = "_claim_names";
 const GROUPS_OMITTED_CLAIM: &str = "hasgroups";
 
 /// Returns a key `PROVIDER:CLAIM` for every claim, except for tags and the source identity, which
-/// have keys of their own. The token's maximum size bounds the result.
+/// have keys of their own. `audiences` are the client IDs that the token is for. The token's
+/// maximum size bounds the result.
 ///
 /// # Errors
 ///
-/// Fails if a session cannot store all values of a key that it retains.
+/// Fails if the issuer left out the tags or the source identity.
 pub(super) fn condition_keys(
     token: &Map<String, Value>,
     provider: &str,
     identity: &FederatedIdentity,
+    audiences: Vec<String>,
 ) -> Result<Claims, OidcError> {
     let key = |claim: &str| format!("{provider}:{claim}");
-    let is_session_key = |claim: &str| SESSION_KEYS.iter().any(|k| k.eq_ignore_ascii_case(claim));
 
-    let mut verified = vec![
-        (key("aud"), vec![identity.audience.clone()]),
-        (key("sub"), vec![identity.subject.clone()]),
-    ];
-    let mut optional = vec![("amr", token.get("amr"))];
-    if token.contains_key("azp") {
-        optional.push(("oaud", token.get("aud")));
-    }
-    let mut unknown = Vec::new();
-    for (name, value) in optional {
-        let Some(value) = value.filter(|value| !value.is_null()) else { continue };
-        if let Some(values) = claim_values(value) {
-            check_session_size(name, &values)?;
-            verified.push((key(name), values));
-        } else {
-            // Some issuers send `amr` as a list of objects.
-            unknown.push(key(name));
-        }
-    }
-
-    let mut claims = Claims::verified(verified);
-    for key in unknown {
-        claims.add(key, None);
+    let mut claims = Claims::verified([(key("sub"), vec![identity.subject.clone()])]);
+    claims.add(key("aud"), Some(audiences));
+    claims.retain_in_session(&key("aud"));
+    let original = token.get("aud").filter(|audience| !audience.is_null());
+    if let Some(original) = original
+        && (token.contains_key("azp") || original.as_array().is_some_and(|all| all.len() > 1))
+    {
+        claims.add(key("oaud"), claim_values(original));
     }
     for (claim, value) in token {
         // A null claim has no value (`OpenID` Connect Core, section 5.3.2).
-        if !has_own_key(claim) && !is_session_key(claim) && !value.is_null() {
-            claims.add(key(claim), claim_values(value));
+        if has_own_key(claim) || claim == "aud" || value.is_null() {
+            continue;
         }
+        // A claim such as `AMR` has the condition key of `amr`, but must not stand in for it.
+        let is_lookalike = claim != "amr"
+            && OPTIONAL_SESSION_KEYS.iter().any(|name| name.eq_ignore_ascii_case(claim));
+        claims.add(key(claim), if is_lookalike { None } else { claim_values(value) });
     }
     for claim in omitted_claims(token) {
-        // A session retains these, and cannot mark them as unknown.
-        if claim == "amr" || has_own_key(claim) {
+        if has_own_key(claim) {
             let message = format!("The claim {claim:.128} must be in the token itself");
             return Err(OidcError::Claim(message));
         }
-        if !is_session_key(claim) {
-            claims.add(key(claim), None);
-        }
+        claims.add(key(claim), None);
+    }
+    for name in OPTIONAL_SESSION_KEYS {
+        claims.retain_in_session(&key(name));
     }
     Ok(claims)
 }
@@ -91,20 +81,8 @@ fn omitted_claims(token: &Map<String, Value>) -> Vec<&str> {
     names
 }
 
-/// Checks that a session can store the values of a claim.
-fn check_session_size(claim: &str, values: &[String]) -> Result<(), OidcError> {
-    let size: usize = values.iter().map(|value| value.len() + VALUE_OVERHEAD_BYTES).sum();
-    if size > SESSION_KEY_BYTES_MAX {
-        return Err(OidcError::Claim(format!(
-            "The claim {claim} is longer than the {SESSION_KEY_BYTES_MAX} bytes that a session can \
-             store"
-        )));
-    }
-    Ok(())
-}
-
-/// Returns a claim's values as strings, or `None` if it is null or contains an object or a nested
-/// list. A null member of a list is no value.
+/// Returns a claim's values as strings, or `None` if it is null or contains an object, a nested
+/// list or a number that was rounded. A null member of a list is no value.
 pub(super) fn claim_values(claim: &Value) -> Option<Vec<String>> {
     if claim.is_null() {
         return None;
@@ -118,7 +96,11 @@ fn scalar(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
         Value::Bool(flag) => Some(flag.to_string()),
-        Value::Number(number) => Some(number.to_string()),
+        Value::Number(number) => {
+            let is_large = number.as_f64().is_some_and(|float| float.abs() >= EXACT_FLOAT_MAX);
+            let is_rounded = number.is_f64() && is_large;
+            (!is_rounded).then(|| number.to_string())
+        }
         Value::Null | Value::Array(_) | Value::Object(_) => None,
     }
 }

@@ -62,8 +62,8 @@ fn extracts_identity_from_valid_token() {
     assert_eq!(
         keys,
         [
-            entry("idp.example.com/realm:aud", "tide"),
             entry("idp.example.com/realm:sub", "ada"),
+            entry("idp.example.com/realm:aud", "tide"),
             entry("idp.example.com/realm:amr", "pwd,mfa"),
             entry("idp.example.com/realm:exp", "1800000600"),
             entry("idp.example.com/realm:iat", "1799999990"),
@@ -78,7 +78,7 @@ fn extracts_identity_from_valid_token() {
 #[test]
 fn claim_in_different_case_cannot_override() {
     let issuer = Issuer::new();
-    let forged = json!({ "SUB": "root", "Aud": "other", "AMR": "mfa", "oAud": "other" });
+    let forged = json!({ "SUB": "root", "Aud": "other" });
     let identity = issuer.validate(&claims_with(&forged)).unwrap();
     assert_eq!(identity.claims, issuer.validate(&valid_claims()).unwrap().claims);
 }
@@ -137,15 +137,43 @@ fn a_claim_is_whole_or_unknown_or_refuses_the_token() {
         (namespaced, json!({ namespaced: ["a"] }), known("a")),
         ("amr", json!({ "amr": ["pwd", null] }), known("pwd")),
         ("amr", json!({ "amr": [{ "method": "otp" }] }), Key::Unknown),
-        ("amr", json!({ "amr": vec![""; 2_000] }), Key::Refused),
-        ("amr", json!({ "amr": groups }), Key::Refused),
-        ("amr", json!({ "_claim_names": { "amr": "src1" } }), Key::Refused),
+        ("amr", json!({ "amr": groups }), known(&groups.join(","))),
+        ("amr", json!({ "_claim_names": { "amr": "src1" } }), Key::Unknown),
+        ("amr", json!({ "AMR": "mfa" }), Key::Unknown),
+        ("amr", json!({ "amr": "pwd", "AMR": "sms" }), Key::Unknown),
+        ("id", json!({ "id": u64::MAX }), known("18446744073709551615")),
+        ("id", json!({ "id": 1.5 }), known("1.5")),
+        ("id", json!({ "id": 1e20 }), Key::Unknown),
+        ("aud", json!({ "aud": ["a", "tide", "other", "tide"] }), known("tide,other")),
+        ("oaud", json!({ "aud": ["a", "tide"] }), known("a,tide")),
+        ("oaud", json!({ "oaud": "other" }), Key::Unknown),
         ("amr", json!({ "_claim_names": { TAGS_CLAIM: "src1" } }), Key::Refused),
         ("oaud", json!({ "azp": "tide", "aud": ["a", null] }), known("a")),
-        ("oaud", json!({ "azp": "tide", "aud": groups }), Key::Refused),
+        ("oaud", json!({ "azp": "tide", "aud": groups }), known(&groups.join(","))),
     ];
     for (claim, more, expected) in cases {
         assert_eq!(key_for(claim, &more), expected, "{:.200}", more.to_string());
+    }
+}
+
+#[test]
+fn a_session_retains_only_values_that_fit() {
+    for (amr, is_retained) in [(json!(["pwd"]), true), (json!(vec![""; 2_000]), false)] {
+        let claims = Issuer::new().validate(&claims_with(&json!({ "amr": amr }))).unwrap().claims;
+        assert_eq!(claims.session_keys().any(|(key, _)| key.ends_with(":amr")), is_retained);
+        assert_eq!(claims.unretained_keys().any(|key| key.ends_with(":amr")), !is_retained);
+    }
+}
+
+#[test]
+fn finds_duplicate_members() {
+    for (text, expected) in [
+        (r#"{"a": 1, "b": {"a": [null, true, -1, 0.5, "a"]}}"#, None),
+        (r#"{"a": 1, "\u0061": 2}"#, Some("a")),
+        (r#"{"a": [{"b": 1, "b": 1}, {}], "c": 1}"#, Some("b")),
+    ] {
+        let Duplicate(found) = serde_json::from_str(text).unwrap();
+        assert_eq!(found.as_deref(), expected, "{text}");
     }
 }
 

@@ -135,7 +135,7 @@ pub(super) fn check_caller(
     if caller.account != envelope.account {
         return Ok(());
     }
-    let resolved = account.resolve(caller, time)?;
+    let resolved = account.resolve(caller, time)?.for_apply();
     check_not_quarantined_or_revoked(account, caller, &resolved, time)?;
     account
         .check_caller_user(caller, &resolved.principal.entity_id, time)

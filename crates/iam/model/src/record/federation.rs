@@ -1,7 +1,7 @@
 //! Identity federation: the claims of a session's identity provider, and an account's settings for
 //! issuing its own tokens.
 
-use tidegate_policy::{SessionContext, Value};
+use tidegate_policy::{ProviderClaims, SessionContext, Value};
 
 use super::caller::ContextEntry;
 
@@ -42,9 +42,13 @@ messages! {
 
 impl Federation {
     /// Adds the provider and its claims to a session's context.
-    pub(crate) fn add_claims(&self, mut session: SessionContext) -> SessionContext {
+    pub fn add_claims(&self, mut session: SessionContext) -> SessionContext {
         if !self.provider.is_empty() {
-            session = session.with_federated_provider(&self.provider);
+            let entry = self.keys.iter().find(|entry| entry.key == ProviderClaims::UNKNOWN_KEY);
+            let unknown = entry.map_or(&[][..], |entry| &entry.values);
+            session = session
+                .with_federated_provider(&self.provider)
+                .with_provider_claims(Some(ProviderClaims::new(&self.provider, unknown)));
         }
         self.keys
             .iter()

@@ -5,16 +5,14 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use tidegate_authn::{FederatedIdentity, IdentityToken, JwkSet, OidcError};
 use tidegate_base::{AccountId, UnixMillis};
-use tidegate_model::{
-    AccountState, CallerRef, ResolvedCaller, ResourceKind, command::caller_kind,
-    federation::to_condition_value,
-};
+use tidegate_model::{AccountState, CallerRef, ResolvedCaller, ResourceKind, command::caller_kind};
 use tidegate_policy::{Budget, PrincipalKind, SessionContext};
 
 use super::{Veto, asserted::role_session, invalid};
 use crate::{
     Caller, ProviderAssertion, Reason, ServiceError, View, derived_session_name,
-    federation::check_trust, find_oidc_provider,
+    federation::{check_trust, session_federation, to_log_record},
+    find_oidc_provider,
 };
 
 /// The cost of verifying a signature with one of the slower algorithms, in steps of a [`Budget`].
@@ -158,10 +156,8 @@ fn to_session(
     identity: &FederatedIdentity,
     issued: UnixMillis,
 ) -> ResolvedCaller {
-    let mut context = SessionContext::new(issued).with_federated_provider(provider);
-    for (key, values) in identity.claims.session_keys() {
-        context = context.with_claim(key, to_condition_value(values));
-    }
+    let federation = to_log_record(session_federation(provider, identity));
+    let mut context = federation.add_claims(SessionContext::new(issued));
     if let Some(source) = &identity.source_identity {
         context = context.with_source_identity(source);
     }

@@ -126,9 +126,9 @@ fn session_records_provider() {
     assert_eq!(seconds(&assumed), 3_600);
     let federation = assumed.session.federation.clone().unwrap();
     assert_eq!(federation.provider, PROVIDER);
-    // The session retains only the identifying claims.
+    // The session retains only the identifying claims, and the names of the others.
     let retained: Vec<&str> = federation.keys.iter().map(|k| &*k.key).collect();
-    assert_eq!(retained, ["idp.example.com:aud", "idp.example.com:sub"]);
+    assert_eq!(retained, ["idp.example.com:aud", "idp.example.com:sub", "tidegate:UnknownClaims"]);
     let key = crate::sts::tests::key();
     assert_eq!(Session::open(&key, &assumed.token, NOW.0).unwrap(), assumed.session);
 }

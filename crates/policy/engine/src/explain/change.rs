@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use crate::{
     ActionBlock, CompiledPolicy, ConditionEntry, Context, Operator, PolicyDocument, PolicyKind,
     PolicySet, PolicySource, PolicyType, Principal, PrincipalKind, Request, ResourceBlock,
-    ResourceFacts, SessionContext, Statement, Version, iam_arn,
+    ResourceFacts, Statement, Version, iam_arn,
 };
 
 use super::{ElementComparison, FailedElement, SourceRange, location::ReparsedPolicy};
@@ -209,11 +209,8 @@ impl WhatIf {
         match change.key_source {
             KeySource::Request => self.context.insert(&change.key, value),
             KeySource::Session => {
-                let mut keys = Context::default();
-                let known = self.principal.session.iter().flat_map(|session| session.iter());
-                known.for_each(|(key, value)| keys.insert(key, value.clone()));
-                keys.insert(&change.key, value);
-                self.principal.session = SessionContext::from_context(&keys).map(Arc::new);
+                let session = self.principal.session.as_deref().cloned().unwrap_or_default();
+                self.principal.session = Some(Arc::new(session.with_claim(&change.key, value)));
             }
             KeySource::PrincipalTag => {
                 let others = self.principal.tags.iter();

@@ -19,8 +19,8 @@ use crate::{
     truth::Truth,
 };
 
-pub(super) const AMBIGUOUS_KEY: &str =
-    "it refers to a condition key that the request has in several spellings";
+pub(super) const AMBIGUOUS_KEY: &str = "it refers to a condition key that the request has in \
+                                        several spellings, or to a claim without a single value";
 const EMPTY_KEY: &str = "it refers to a resource tag with an empty key";
 const TYPED_OPERATOR: &str =
     "it compares a resource tag as an address or a binary value; use a string operator";
@@ -39,6 +39,9 @@ pub(super) fn passes(
 ) -> Result<Term, Exhausted> {
     let request = builder.request;
     builder.spend(16 + condition.referenced_keys().count())?;
+    if condition.has_unknown_claim(request) {
+        return Ok(Term::Constant(Truth::Unknown >= required));
+    }
     if let Some(term) = builder.undeclared(condition.referenced_keys())? {
         return Ok(term);
     }
@@ -207,6 +210,9 @@ impl Reduction<'_, '_> {
         self.builder.spend(all.map_or(0, |values| values.iter().count()))?;
         let values: Vec<&str> = match (operator.qualifier, all) {
             (Qualifier::None, Some(Values::One(value))) => vec![value],
+            (Qualifier::None, Some(Values::Many(_))) if request.is_claim(&condition.key) => {
+                return self.builder.opaque(AMBIGUOUS_KEY);
+            }
             (Qualifier::None, _) | (_, None) => Vec::new(),
             (_, Some(values)) => values.iter().filter(|value| !value.is_empty()).collect(),
         };

@@ -92,6 +92,18 @@ impl ResolvedCaller {
         Self { principal, policies, status: self.status.clone(), index, ..*self }
     }
 
+    /// Returns this caller without the rules for [claims](tidegate_policy::ProviderClaims), which
+    /// only the serving node checks. Version 0.1 lacks them, and voters must reach the same result.
+    pub(crate) fn for_apply(self: Arc<Self>) -> Arc<Self> {
+        match self.principal.session.as_deref() {
+            Some(session) if session.provider_claims().is_some() => {
+                let session = session.clone().with_provider_claims(None);
+                Arc::new(self.with_principal(self.principal.clone().with_session(session)))
+            }
+            _ => self,
+        }
+    }
+
     /// Returns this caller with a session policy that allows everything in place of its own, or
     /// `None` if it has none. That caller has all permissions of this one.
     pub fn with_unrestricted_session(&self) -> Option<Self> {

@@ -1,12 +1,13 @@
 //! Tests for outbound federation and federated sessions.
 
 use tidegate_base::AccountId;
+use tidegate_policy::ProviderClaims;
 
 use super::*;
 use crate::{
-    CallerRef, Command, RejectionKind,
+    CallerRef, Command, EntityKind, RejectionKind,
     command::{
-        CreateRole,
+        CreateGroup, CreateRole, PutInline,
         tests::{ACCOUNT, TRUST, World},
     },
     record::{
@@ -119,4 +120,38 @@ fn federated_session_has_session_tags_and_provider_claims() {
     assert_eq!(found.principal.tag("Team"), Some("red"));
     let session = found.principal.session.as_ref().unwrap();
     assert_eq!((session.get("saml:sub"), session.get("aws:FederatedProvider")), (None, None));
+}
+
+/// Voters of version 0.1 treat an unknown claim as absent, and all voters must agree.
+#[test]
+fn applying_a_command_ignores_unknown_claims() {
+    let mut world = World::new();
+    let role = CreateRole {
+        name: "r".into(),
+        id: "AROAr".into(),
+        trust_policy: TRUST.into(),
+        ..CreateRole::default()
+    };
+    world.root(Command::CreateRole(role)).unwrap();
+    let policy = r#"{"Version": "2012-10-17", "Statement": [
+        {"Effect": "Allow", "Action": "*", "Resource": "*"},
+        {"Effect": "Deny", "Action": "*", "Resource": "*",
+         "Condition": {"StringEquals": {"saml:cn": "banned"}}}]}"#;
+    let put = PutInline::new(EntityKind::Role, "r".into(), "p".into(), policy.into());
+    world.root(Command::PutInline(put)).unwrap();
+    let unknown =
+        ContextEntry { key: ProviderClaims::UNKNOWN_KEY.into(), values: vec!["cn".into()] };
+    let provider = "arn:aws:iam::000000000001:saml-provider/corp".into();
+    let caller = CallerRef {
+        kind: caller_kind::SESSION,
+        account: ACCOUNT,
+        id: "AROAr".into(),
+        session: "s".into(),
+        issued: 2_000,
+        expires: 10_000,
+        federation: Some(Federation { provider, keys: vec![unknown] }),
+        ..CallerRef::default()
+    };
+    let group = CreateGroup { name: "g".into(), path: "/".into(), id: "AGPAg".into() };
+    world.apply_as(caller, "", Command::CreateGroup(group)).unwrap();
 }

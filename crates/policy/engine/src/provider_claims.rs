@@ -1,0 +1,47 @@
+//! The condition keys that come from an identity provider.
+//!
+//! Unlike at AWS, policies can test any claim. Two rules keep a claim from evading a `Deny`: a
+//! condition on a claim that a session did not store is unknown, and so is a condition without a
+//! set operator that holds for one of a claim's several values.
+
+/// The namespace of an identity provider's condition keys, and the claims whose values are unknown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProviderClaims {
+    /// The start of every key, in lowercase.
+    prefix: String,
+    unknown: Vec<String>,
+}
+
+impl ProviderClaims {
+    /// The name that stands for every claim that a session does not store.
+    pub const ALL: &'static str = "*";
+
+    /// The session key that names the unknown claims. To version 0.1 it is an ordinary key, so
+    /// those nodes accept it and pass it on.
+    pub const UNKNOWN_KEY: &'static str = "tidegate:UnknownClaims";
+
+    /// Describes the claims of the provider with the ARN `provider`. `unknown` has the names of
+    /// those that it asserted and the session did not store, without the [prefix](Self::prefix).
+    pub fn new(provider: &str, unknown: &[String]) -> Self {
+        Self { prefix: Self::prefix(provider).to_ascii_lowercase(), unknown: unknown.to_vec() }
+    }
+
+    /// Returns the start of the condition keys of the provider with the ARN `provider`.
+    pub fn prefix(provider: &str) -> String {
+        let name = provider.split_once(":oidc-provider/").map_or("saml", |(_, name)| name);
+        format!("{name}:")
+    }
+
+    /// Returns the name of the claim that the lowercase condition key refers to, if any.
+    pub(crate) fn name<'k>(&self, key: &'k str) -> Option<&'k str> {
+        key.strip_prefix(self.prefix.as_str())
+    }
+
+    /// Returns the names of the unknown claims.
+    pub(crate) fn unknown(&self) -> &[String] {
+        &self.unknown
+    }
+}
+
+#[cfg(test)]
+mod tests;
