@@ -223,6 +223,8 @@ pub struct Roles<'a> {
     pub account: &'a str,
     /// ARNs of the roles that the user can assume.
     pub roles: &'a [&'a str],
+    /// Explains why the list may be incomplete.
+    pub notice: Option<&'a str>,
     /// True for an IdP-initiated sign-in.
     pub is_unsolicited: bool,
     /// The path that the form posts to.

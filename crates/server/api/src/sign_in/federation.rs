@@ -79,6 +79,17 @@ fn rejected(reason: impl core::fmt::Display) -> ServiceError {
     denied(format!("The identity provider's response was rejected: {reason}."))
 }
 
+/// Returns the message for a user with `unchecked` more candidate roles than a sign-in evaluates.
+fn unchecked_roles_notice(unchecked: usize) -> Option<String> {
+    (unchecked > 0).then(|| {
+        format!(
+            "Only the first {CANDIDATE_ROLES_MAX} of {} roles for this identity provider were \
+             checked. If yours is missing, contact your administrator.",
+            CANDIDATE_ROLES_MAX + unchecked
+        )
+    })
+}
+
 impl SelectedProvider {
     fn find(req: &StepContext<'_>, state: &Arc<AccountState>, name: &str) -> Option<Self> {
         let (resource, provider) =
@@ -248,27 +259,32 @@ impl SelectedProvider {
         // Another site can post a response, but only the console's own page can post a choice.
         let choice = Some(req.field("role"))
             .filter(|role| !role.is_empty() && req.is_post() && req.parts.uri.path() == action);
-        let candidates = assertion
-            .roles
-            .iter()
-            .filter(|role| choice.is_none_or(|choice| choice == *role))
-            .take(CANDIDATE_ROLES_MAX);
+        let mut candidates =
+            assertion.roles.iter().filter(|role| choice.is_none_or(|choice| choice == *role));
         let (roles, mut assumed): (Vec<_>, Vec<_>) = candidates
+            .by_ref()
+            .take(CANDIDATE_ROLES_MAX)
             .filter_map(|role| Some((role.as_str(), self.assume(req, &assertion, role)?)))
             .unzip();
+        let notice = unchecked_roles_notice(candidates.count());
         let Some(AssumedRole { session: credentials, .. }) = assumed.pop() else {
-            let rejection = self.reject(req, asserted, denied(NO_ROLE));
+            let message = match &notice {
+                Some(notice) => format!("No role that was checked trusts your identity. {notice}"),
+                None => NO_ROLE.to_owned(),
+            };
+            let rejection = self.reject(req, asserted, denied(message));
             let summary = claims::summarize(asserted, assertion.key_prefix, assertion.diagnosis);
             req.cx.audit().note("federatedClaims", summary);
             return rejection;
         };
-        if choice.is_none() && (roles.len() > 1 || assertion.is_unsolicited) {
+        if choice.is_none() && (roles.len() > 1 || assertion.is_unsolicited || notice.is_some()) {
             audit::record_verified(req, self.state.id().as_u64(), self.identity(asserted));
             return page(&Roles {
                 name: assertion.session_name,
                 provider: &self.name,
                 account: self.state.id().as_str(),
                 roles: &roles,
+                notice: notice.as_deref(),
                 is_unsolicited: assertion.is_unsolicited,
                 action,
                 fields,
