@@ -9,6 +9,7 @@ import urllib.parse
 
 import pytest
 
+from support import raw_http
 from support.callers import Connection, Response, policy_document, resolve
 from support.cluster import ACCOUNT, dev_cluster
 from support.permission_matrix.matrix import Matrix, golden_rows, permission_matrix
@@ -289,6 +290,18 @@ def test_read_replica_preserves_browser_context_for_conditions_and_audit(cluster
     assert office.send("/groups", form, user_agent="Lynx").status == 303
     for event in ("ListGroups", "CreateGroup"):
         cluster.wait_for_record(event, "127.0.0.9", "Lynx", tess.name)
+
+
+def test_every_user_agent_line_is_tested(cluster, matrix, testers):
+    tess, form = testers["n5"], {"Action": "CreateGroup", "GroupName": "agents"}
+    banned = {"StringLike": {"aws:UserAgent": "*banned*"}}
+    deny = {"Effect": "Deny", "Action": "iam:CreateGroup", "Condition": banned}
+    matrix.grant(tess, {"Action": "iam:*"}, deny)
+    for second, is_created in ((b"banned", False), (b"fine", True)):
+        lines = b"\r\nuser-agent: first\r\nuser-agent: %s\r\n" % second
+        request = tess.browser.encode("/groups", form).replace(b"\r\n", lines, 1)
+        with raw_http.connect(cluster, tess.browser.url) as connection:
+            assert (raw_http.exchange(connection, request) == 303) == is_created
 
 
 def test_form_is_offered_if_its_permission_depends_on_its_fields(matrix, testers, ada_key):

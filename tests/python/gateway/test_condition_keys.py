@@ -170,6 +170,20 @@ def test_copying_tags_needs_the_tagging_permissions(gateway, shared_tenant, owne
     assert copy("plain", EVERYTHING, untagged, Tagging="class=x") == "AccessDenied"
 
 
+@on_stores("moto")
+def test_a_legal_hold_on_a_copy_is_tested_with_its_tags(gateway, shared_tenant, owner):
+    bucket = unique("bucket")
+    owner.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=True)
+    statement = deny("StringEquals", "s3:RequestObjectTag/class", "a", "s3:PutObjectLegalHold")
+    copy = gateway.client("s3", shared_tenant.user(EVERYTHING, statement)).copy_object
+    target = {"Bucket": bucket, "Key": "copy", "ObjectLockLegalHoldStatus": "ON"}
+    for value, is_denied in [("a", True), ("b", False)]:
+        owner.put_object(Bucket=bucket, Key=value, Body=b"x", Tagging=f"class={value}")
+        # moto rejects an allowed copy with a legal hold, because it has no checksum.
+        code = error_code(copy, **target, CopySource=f"{bucket}/{value}")
+        assert (code == "AccessDenied") == is_denied, code
+
+
 def test_keys_of_the_signature_and_connection(gateways, gateway, shared_tenant, bucket):
     secure = gateways("moto", tls=True)
     expected = {

@@ -176,9 +176,9 @@ async fn authorize_copied_tags(
     permissions: &[Permission],
 ) -> Result<(), Error> {
     let failed = || Error::new(ErrorKind::AccessDenied, "The source's tags cannot be determined");
-    let (write, read) = permissions.first().zip(permissions.last()).ok_or_else(failed)?;
+    let read = permissions.last().ok_or_else(failed)?;
     let tags = tags::of_object(&cx.gateway, read).await?.ok_or_else(failed)?;
-    let needed = forward.pin_tags(&tags, write, read);
+    let needed = forward.pin_tags(&tags, permissions, read);
     require_also(cx, signature, &needed).await
 }
 

@@ -64,7 +64,7 @@ impl Signer<'_> {
         for (name, value) in headers {
             request = request.header(name, value);
         }
-        if let Some(agent) = self.browser.headers.get(header::USER_AGENT) {
+        for agent in self.browser.headers.get_all(header::USER_AGENT) {
             request = request.header(header::USER_AGENT, agent);
         }
         Ok(request.body(())?.into_parts().0)

@@ -12,6 +12,7 @@ use super::{
 use crate::Permission;
 
 const TAGGING: &str = "x-amz-tagging";
+const PUT_TAGGING: &str = "s3:PutObjectTagging";
 const DIRECTIVE: &str = "x-amz-tagging-directive";
 
 /// Returns the path and query that read the tags of a bucket, or of a key and version in it.
@@ -40,34 +41,41 @@ impl Forward {
     }
 
     /// Makes the copy have exactly `tags`, even if those of the source change in the meantime.
-    /// Returns the permissions that this needs, given those to `write` the copy and `read` the
-    /// source.
+    /// Returns the permissions that this needs, given those of the request and the one to `read`
+    /// the source.
     pub fn pin_tags(
         &mut self,
         tags: &BTreeMap<String, Vec<String>>,
-        write: &Permission,
+        permissions: &[Permission],
         read: &Permission,
     ) -> Vec<Permission> {
         let headers = &mut self.head.headers;
         headers.insert(DIRECTIVE.to_owned(), "REPLACE".to_owned());
         // The upstream would ignore this header, so it must not have satisfied a condition.
         let had_header = headers.remove(TAGGING).is_some();
-        let mut write = write.clone();
-        write.context.retain(|key, _| !key.starts_with("s3:RequestObjectTag"));
+        // Every permission to write sees the tags, such as the one to set a retention period.
+        let is_write =
+            |p: &&Permission| !p.action.starts_with("s3:GetObject") && p.action != PUT_TAGGING;
+        let mut needed: Vec<Permission> = permissions.iter().filter(is_write).cloned().collect();
+        for write in &mut needed {
+            write.context.retain(|key, _| !key.starts_with("s3:RequestObjectTag"));
+        }
         if tags.is_empty() {
-            return Vec::from_iter(had_header.then_some(write));
+            return if had_header { needed } else { Vec::new() };
         }
         let fields: Fields = tags.iter().map(|(key, all)| (key.clone(), all.concat())).collect();
         headers.insert(TAGGING.to_owned(), encode_query(&fields));
-        for (key, values) in tags {
-            write.context.insert(format!("s3:RequestObjectTag/{key}"), values.clone());
+        for write in &mut needed {
+            for (key, values) in tags {
+                write.context.insert(format!("s3:RequestObjectTag/{key}"), values.clone());
+            }
+            write.context.insert("s3:RequestObjectTagKeys".into(), tags.keys().cloned().collect());
         }
-        write.context.insert("s3:RequestObjectTagKeys".into(), fields.into_keys().collect());
         let version = self.head.source.as_ref().and_then(|source| source.version.as_deref());
-        vec![
-            permission("GetObjectTagging", read.resource.clone(), version, read.context.clone()),
-            Permission { action: "s3:PutObjectTagging".into(), ..write.clone() },
-            write,
-        ]
+        let get =
+            permission("GetObjectTagging", read.resource.clone(), version, read.context.clone());
+        let put =
+            needed.first().map(|write| Permission { action: PUT_TAGGING.into(), ..write.clone() });
+        [get].into_iter().chain(put).chain(needed).collect()
     }
 }

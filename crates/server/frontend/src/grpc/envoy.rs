@@ -2,7 +2,7 @@
 
 mod messages;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use futures::future::BoxFuture;
 use http::StatusCode;
@@ -68,14 +68,25 @@ impl Codec for CheckCodec {
 /// Decodes Envoy's `CheckRequest`. Public so that it can be fuzzed.
 ///
 /// # Errors
-/// The message is not valid protobuf.
+/// The message is not valid protobuf, or its peer address is not an IP address.
 pub fn decode_check_request(message: &[u8]) -> Result<ClientRequest, ApiError> {
     let request = CheckRequest::decode(message)
         .map_err(|error| ApiError::invalid(format!("invalid message: {error}")))?;
-    Ok(to_client_request(request))
+    to_client_request(request)
 }
 
-fn to_client_request(request: CheckRequest) -> ClientRequest {
+/// Parses the address of Envoy's peer. Ignoring an invalid one would lift a `Deny` on it.
+fn parse_peer_address(text: &str) -> Result<Option<IpAddr>, ApiError> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    // A link-local IPv6 address ends with its zone, as in `fe80::1%2`.
+    let address = text.split_once('%').map_or(text, |(address, _)| address);
+    let invalid = |_| ApiError::invalid(format!("the peer `{text:.64}` is not an IP address"));
+    address.parse().map(Some).map_err(invalid)
+}
+
+fn to_client_request(request: CheckRequest) -> Result<ClientRequest, ApiError> {
     let attributes = request.attributes.unwrap_or_default();
     let http = attributes.request.and_then(|request| request.http).unwrap_or_default();
     let socket = attributes.source.and_then(|peer| peer.address?.socket_address);
@@ -91,13 +102,13 @@ fn to_client_request(request: CheckRequest) -> ClientRequest {
             .and_modify(|joined| joined.extend([",", &*value]))
             .or_insert_with(|| value.to_string());
     }
-    ClientRequest {
+    Ok(ClientRequest {
         settings: attributes.context_extensions,
         target: String::from_utf8_lossy(&http.path).into_owned(),
         headers,
-        address: socket.and_then(|socket| socket.address.parse().ok()),
+        address: parse_peer_address(&socket.unwrap_or_default().address)?,
         is_secure: has_tls && http.scheme == b"https",
-    }
+    })
 }
 
 fn set_header((name, value): (&str, &str)) -> HeaderValueOption {
@@ -152,5 +163,22 @@ fn reject(status: StatusCode, message: &str) -> CheckResponse {
             body: format!("{message}\n"),
         }),
         ok_response: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_address_is_never_ignored() {
+        for (text, expected) in [
+            ("10.0.0.1", Some("10.0.0.1".parse().ok())),
+            ("fe80::1%2", Some("fe80::1".parse().ok())),
+            ("", Some(None)),
+            ("10.0.0.1:80", None),
+        ] {
+            assert_eq!(parse_peer_address(text).ok(), expected, "{text}");
+        }
     }
 }

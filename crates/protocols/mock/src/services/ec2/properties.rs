@@ -111,6 +111,10 @@ impl Property {
         let Some((key, source)) = self.key else { return Some(tags(&found)) };
         let (source, kind) = source.split_once('>').unwrap_or((source, ""));
         let (names, default) = source.split_once('=').map_or((source, None), |(a, b)| (a, Some(b)));
+        // A key has one value here, so testing the first product code would hide the others.
+        if key == "productcode" && fields(&found, names).len() > 1 {
+            return None;
+        }
         let get = |name: &str| fields(&found, name).first().map(|field| field.1);
         let value = match names.split(',').find_map(get).or(default)? {
             "" => return Some(Values::new()),
@@ -139,4 +143,27 @@ fn tags(found: &Found) -> Values {
         Some((key.clone(), vec![value.cloned().unwrap_or_default()]))
     };
     found.iter().filter_map(tag).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn several_product_codes_are_unknown() {
+        let arn = "arn:aws:ec2:us-east-1:123456789012:instance/i-1";
+        let permission = Permission::new("ec2:StopInstances", arn);
+        let property = Property::new(&permission, "ec2:productcode").unwrap();
+        let read = |count: usize| {
+            let codes = "<item><productCode>a</productCode></item>".repeat(count);
+            let body = format!(
+                "<DescribeInstancesResponse><reservationSet><item><instancesSet><item>\
+                 <productCodes>{codes}</productCodes></item></instancesSet></item>\
+                 </reservationSet></DescribeInstancesResponse>"
+            );
+            property.read("123456789012", StatusCode::OK, body.as_bytes())
+        };
+        assert_eq!(read(1), Some([("ec2:productcode".to_owned(), vec!["a".to_owned()])].into()));
+        assert_eq!(read(2), None);
+    }
 }
