@@ -7,7 +7,7 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use tidegate_base::Tenancy;
 use tidegate_net::{
     connection::Acceptor,
-    http_server::{Incoming, Server, Versions},
+    http_server::{RequestBody, Server, Versions},
     platform::{AcceptFuture, BoxedIo, Listener},
 };
 use tokio::net::{TcpListener, TcpStream};
@@ -93,7 +93,7 @@ impl HttpResponse {
 }
 
 /// Buffers a request. Returns an error response if the body is too large or times out.
-async fn read_request(request: Request<Incoming>) -> Result<HttpRequest, HttpResponse> {
+async fn read_request(request: Request<RequestBody>) -> Result<HttpRequest, HttpResponse> {
     let (parts, body) = request.into_parts();
     let collected = Limited::new(body, BODY_BYTES_MAX).collect();
     let body = match tokio::time::timeout(BODY_TIMEOUT, collected).await {
@@ -151,7 +151,7 @@ where
                 Err(response) => response,
             };
             if let Some(slot) = peer.slot.as_ref().filter(|_| response.status < 400) {
-                slot.assign_to_tenant(NO_TENANT);
+                slot.assign(NO_TENANT, "");
             }
             Ok(response.into_hyper())
         }

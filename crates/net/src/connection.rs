@@ -1,4 +1,4 @@
-//! Accepts connections: slot limits, the PROXY protocol, the TLS handshake and peer identity.
+//! Accepts connections: budgets, the PROXY protocol, the TLS handshake and peer identity.
 
 use std::{
     fmt, io,
@@ -9,6 +9,10 @@ use std::{
     time::Duration,
 };
 
+use futures::{
+    FutureExt as _,
+    future::{Fuse, FusedFuture as _},
+};
 use http::Request;
 use prometheus_client::metrics::counter::Counter;
 use tidegate_base::Timeout;
@@ -18,11 +22,13 @@ use tokio_rustls::TlsAcceptor;
 use tonic::transport::server::Connected;
 
 use crate::{
-    connection_limiter::{ConnectionLimiter, Slot},
+    budget::{Budget, Charge, Holder},
     forwarded::{HttpProxies, UnknownClient},
-    platform::{BoxedIo, Listener, Platform},
+    meter::{CONNECTION_BYTES, Meter, MeteredIo},
+    platform::{BoxFuture, BoxedIo, Listener, Platform},
     proxy_protocol::{self, TrustedProxies},
     rejection_log::RejectionLog,
+    slot::Slot,
     tls::NodeTls,
 };
 
@@ -40,7 +46,7 @@ pub struct PeerIdentity {
     pub node: Option<NodeId>,
     /// The source address.
     pub address: IpAddr,
-    /// The connection's slot in the listener's limiter, or `None` for a forwarded request.
+    /// The request's slot in the memory budget. `None` on a peer's connection.
     pub slot: Option<Arc<Slot>>,
     /// A client's TLS version and cipher suite, separated by a space; empty without TLS. Behind an
     /// HTTP proxy, it has no cipher suite, and is just `TLS` if the version is unknown too.
@@ -64,7 +70,7 @@ impl PeerIdentity {
         let Some(client) = proxies.client(self.address, headers)? else { return Ok(self.clone()) };
         proxies.check_host(request.uri(), headers)?;
         if let Some(slot) = &self.slot {
-            slot.share_with(client.address);
+            slot.proxy_for(client.address);
         }
         let tls = match client.tls_version {
             _ if !client.is_secure => "".into(),
@@ -113,10 +119,12 @@ async fn accept_client_tls(
     Ok(Box::new(stream))
 }
 
-/// An accepted connection that tonic can serve. Its reads fail once its slot is evicted.
+/// A peer's connection, which tonic can serve. Its reads fail once it is evicted.
 pub struct AcceptedConnection {
-    pub(crate) io: BoxedIo,
-    pub(crate) identity: PeerIdentity,
+    io: BoxedIo,
+    identity: PeerIdentity,
+    /// Completes on eviction, and keeps the connection charged until then.
+    evicted: Fuse<BoxFuture<()>>,
 }
 
 impl fmt::Debug for AcceptedConnection {
@@ -139,7 +147,7 @@ impl AsyncRead for AcceptedConnection {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.identity.slot.as_ref().is_some_and(|slot| slot.poll_evicted(cx).is_ready()) {
+        if self.evicted.is_terminated() || self.evicted.poll_unpin(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         Pin::new(&mut self.io).poll_read(cx, buffer)
@@ -180,14 +188,20 @@ pub enum Handshake {
 /// The connections that a listener has accepted, after their handshakes.
 pub type Connections = futures::stream::BoxStream<'static, io::Result<AcceptedConnection>>;
 
-/// A listening socket with its connection limit and handshake.
-///
-/// The limit keeps clients from exhausting the process's file descriptors. When it is reached, an
-/// unauthenticated connection is evicted; see [`ConnectionLimiter`].
+/// The budgets that a listener's connections are charged to. Listeners can share either one.
+#[derive(Clone, Debug)]
+pub struct Budgets {
+    /// One unit for each connection, so that clients cannot exhaust the file descriptors.
+    pub connections: Arc<Budget>,
+    /// One unit for each byte that connections and their requests have in memory.
+    pub memory: Arc<Budget>,
+}
+
+/// A listening socket with its budgets and handshake.
 #[expect(missing_debug_implementations, reason = "a `Listener` does not implement it")]
 pub struct Acceptor {
     listener: Box<dyn Listener>,
-    limiter: Arc<ConnectionLimiter>,
+    budgets: Budgets,
     shared: Arc<Shared>,
     /// Counts the connections that arrive while the limit is reached.
     pub overflows: Counter,
@@ -204,29 +218,36 @@ impl Acceptor {
     /// Creates an acceptor. `proxies` is `None` for a port that never uses the PROXY protocol.
     pub fn new(
         listener: Box<dyn Listener>,
-        limiter: Arc<ConnectionLimiter>,
+        budgets: Budgets,
         handshake: Handshake,
         proxies: Option<TrustedProxies>,
     ) -> Self {
         let rejections = RejectionLog::new(listener.local_address());
         let shared = Arc::new(Shared { handshake, proxies, rejections });
-        Self { listener, limiter, shared, overflows: Counter::default() }
+        Self { listener, budgets, shared, overflows: Counter::default() }
     }
 
-    /// Creates an acceptor without TLS or the PROXY protocol.
+    /// Creates an acceptor without TLS or the PROXY protocol, for a local or administrative port.
+    /// Only the number of connections bounds its memory.
     pub fn plain(listener: Box<dyn Listener>, connections_max: usize) -> Self {
-        Self::new(listener, ConnectionLimiter::new(connections_max), Handshake::PlainClients, None)
+        let budgets = Budgets {
+            connections: Budget::new("connections", connections_max),
+            memory: Budget::new("memory", usize::MAX),
+        };
+        Self::new(listener, budgets, Handshake::PlainClients, None)
     }
 
-    /// Waits for a connection that gets a slot. Run its handshake in a separate task, so that a
-    /// slow client does not block others.
+    /// Waits for a connection that fits the budgets. Run its handshake in a separate task, so that
+    /// a slow client does not block others.
     pub(crate) async fn accept(&mut self) -> (BoxedIo, Admission) {
         loop {
             match self.listener.accept().await {
                 Ok((io, source)) => {
-                    self.overflows.inc_by(self.limiter.is_full().into());
-                    if let Some(slot) = self.limiter.try_acquire(source).map(Arc::new) {
-                        return (io, Admission { source, slot, shared: Arc::clone(&self.shared) });
+                    self.overflows.inc_by(self.budgets.connections.is_full().into());
+                    let admission = self.admit(source);
+                    if !admission.holder.is_evicted() {
+                        let meter = Arc::clone(&admission.meter);
+                        return (Box::new(MeteredIo { io, meter }), admission);
                     }
                     self.shared.rejections.limit_reached(source);
                 }
@@ -238,7 +259,20 @@ impl Acceptor {
         }
     }
 
-    /// Returns the stream of accepted connections, for a gRPC server.
+    fn admit(&self, source: IpAddr) -> Admission {
+        let Budgets { connections, memory } = &self.budgets;
+        let holder = Holder::new(source);
+        Admission {
+            source,
+            _connection: connections.charge(&holder, 1),
+            meter: Meter::new(memory.charge(&holder, CONNECTION_BYTES)),
+            memory: Arc::clone(memory),
+            holder,
+            shared: Arc::clone(&self.shared),
+        }
+    }
+
+    /// Returns the stream of accepted connections, for the peer server.
     pub fn into_stream(mut self) -> Connections {
         let (tx, mut rx) = tokio::sync::mpsc::channel(ACCEPT_QUEUE_MAX);
         tokio::spawn(async move {
@@ -251,9 +285,10 @@ impl Acceptor {
                 };
                 let tx = tx.clone();
                 tokio::spawn(async move {
-                    if let Some(connection) = admission.establish(io).await {
-                        drop(tx.send(Ok(connection)).await);
-                    }
+                    let Some((io, identity)) = admission.establish(io).await else { return };
+                    let evicted: BoxFuture<()> = Box::pin(admission.hold_until_evicted());
+                    let connection = AcceptedConnection { io, identity, evicted: evicted.fuse() };
+                    drop(tx.send(Ok(connection)).await);
                 });
             }
         });
@@ -265,47 +300,51 @@ impl Acceptor {
 pub(crate) struct Admission {
     /// The remote address of the socket, which may be a proxy's.
     source: IpAddr,
-    pub(crate) slot: Arc<Slot>,
+    pub(crate) holder: Arc<Holder>,
+    pub(crate) meter: Arc<Meter>,
+    pub(crate) memory: Arc<Budget>,
+    _connection: Charge,
     shared: Arc<Shared>,
 }
 
 impl Admission {
     /// Reads the PROXY protocol header and performs the handshake. Logs the reason if that fails.
-    pub(crate) async fn establish(&self, io: BoxedIo) -> Option<AcceptedConnection> {
+    pub(crate) async fn establish(&self, io: BoxedIo) -> Option<(BoxedIo, PeerIdentity)> {
         let result = tokio::select! {
             biased;
-            () = self.slot.evicted() => Err(io::ErrorKind::ConnectionAborted.into()),
+            () = self.holder.evicted() => Err(io::ErrorKind::ConnectionAborted.into()),
             result = self.handshake(io) => result,
             () = tokio::time::sleep(HANDSHAKE_TIMEOUT.get()) => Err(io::ErrorKind::TimedOut.into()),
         };
         result.inspect_err(|error| self.shared.rejections.handshake_failed(self.source, error)).ok()
     }
 
-    async fn handshake(&self, mut io: BoxedIo) -> io::Result<AcceptedConnection> {
-        let (mut address, slot) = (self.source, Arc::clone(&self.slot));
+    async fn hold_until_evicted(self) {
+        self.holder.evicted().await;
+    }
+
+    async fn handshake(&self, mut io: BoxedIo) -> io::Result<(BoxedIo, PeerIdentity)> {
+        let mut address = self.source;
         if self.shared.proxies.as_ref().is_some_and(|proxies| proxies.contains(address)) {
             address = proxy_protocol::read_client_address(&mut io).await?.unwrap_or(address);
-            slot.set_source(address);
+            self.holder.assign_to_source(address);
         }
         let mut details = String::new();
         let (io, node) = match &self.shared.handshake {
             Handshake::Peers(tls) => {
                 let (io, node) = tls.accept_peer(io).await?;
-                slot.assign_to_peer(node);
                 (io, Some(node))
             }
             Handshake::Clients(tls) => (accept_client_tls(tls, io, &mut details).await?, None),
             Handshake::PlainPeers(platform) => (io, platform.node_at(address)),
             Handshake::PlainClients => (io, None),
         };
-        let identity = PeerIdentity {
-            node,
-            address,
-            slot: Some(slot),
-            tls: details.into(),
-            is_proxied: false,
-        };
-        Ok(AcceptedConnection { io, identity })
+        if let Some(node) = node {
+            self.holder.assign_to_peer(node);
+            // Clients must not be able to take the memory that replication needs.
+            self.meter.release();
+        }
+        Ok((io, PeerIdentity { node, address, slot: None, tls: details.into(), is_proxied: false }))
     }
 
     /// Logs a malformed request if it may be the PROXY protocol header of an untrusted proxy. With

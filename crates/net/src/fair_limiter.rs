@@ -3,7 +3,7 @@
 //! None of them accepts a bare account ID, because a tenant can create more accounts. See
 //! `docs/adr/0043-charge-limits-to-the-tenant.md`.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use parking_lot::Mutex;
 use tidegate_base::{Tenancy, TenantPart};
@@ -24,9 +24,9 @@ pub enum Client {
     /// Another node.
     Peer(NodeId),
     /// The network of an unauthenticated client.
-    Network(u128),
+    Network(IpAddr),
     /// The tenant that an unverified request claims, and the network that it came from.
-    Claim(Option<TenantPart>, Option<u128>),
+    Claim(Option<TenantPart>, Option<IpAddr>),
     /// The hash of a user or role. Its tenant needs a limit too.
     Principal(u64),
 }

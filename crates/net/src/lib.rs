@@ -8,19 +8,19 @@
 //! | runtime | [`platform`], [`blocking`], [`held_ports`] |
 //! | inbound | [`connection`], [`http_server`], [`tls`], [`proxy_protocol`], [`forwarded`] |
 //! | outbound | [`egress`], [`http_client`], [`fault_injection`] |
-//! | limits | [`connection_limiter`], [`fair_limiter`] |
+//! | limits | [`budget`], [`slot`], [`fair_limiter`] |
 //! | observability | [`telemetry`], [`log_throttle`] |
 //!
 //! # Invariants
 //!
-//! - Every listener bounds its connections and the duration of a handshake.
+//! - Every listener bounds its connections, their memory and the duration of a handshake.
 //! - A peer's identity comes from its certificate, never from its messages.
 //! - A peer connection is closed when the CA of its certificate is no longer trusted.
 //! - A node's outbound requests connect only to addresses that were checked after name resolution.
 
 pub mod blocking;
+pub mod budget;
 pub mod connection;
-pub mod connection_limiter;
 pub mod egress;
 pub mod fair_limiter;
 pub mod fault_injection;
@@ -30,8 +30,10 @@ pub mod http_client;
 pub mod http_server;
 mod linger;
 pub mod log_throttle;
+mod meter;
 pub mod platform;
 pub mod proxy_protocol;
 mod rejection_log;
+pub mod slot;
 pub mod telemetry;
 pub mod tls;

@@ -2,7 +2,7 @@
 
 mod upload;
 
-use std::{collections::BTreeMap, time::Instant};
+use std::{collections::BTreeMap, sync::atomic::Ordering, time::Instant};
 
 use tidegate_authn::{
     RequestSignature, Secret,
@@ -26,7 +26,8 @@ use tidegate_proto::{
 pub(crate) use self::upload::reauthorize;
 use crate::{
     config::PARTITION,
-    state::{Gateway, RequestContext, now, tenancy_of},
+    limits::overloaded,
+    state::{Gateway, RequestContext, entity_of, now, tenancy_of},
     tags,
 };
 
@@ -193,6 +194,9 @@ pub(crate) async fn decide_all(
     }
     if !required.is_empty() {
         note_outcome(cx, is_denied, is_missing, is_overridden);
+        if !is_denied {
+            begin_change(cx)?;
+        }
     }
     Ok(Decisions { signer, is_development: development, verdicts })
 }
@@ -231,6 +235,16 @@ pub(crate) fn to_record(
         needed,
         statements: statements.collect(),
     }
+}
+
+/// Makes a request that can change something run to its end, even if it is evicted. Fails if too
+/// much memory is held by such requests, as happens when the upstream hangs.
+fn begin_change(cx: &RequestContext) -> Result<(), Error> {
+    let is_first = !cx.is_read_only && !cx.must_finish.swap(true, Ordering::Relaxed);
+    if is_first && cx.gateway.limits.listeners.memory.is_overdrawn() {
+        return Err(overloaded());
+    }
+    Ok(())
 }
 
 fn note_outcome(cx: &mut RequestContext, is_denied: bool, is_missing: bool, is_overridden: bool) {
@@ -359,9 +373,7 @@ async fn call(
         // Until it is verified, an imported ID cannot be told from a misplaced secret.
         cx.record.access_key_id = signature.map(|found| found.credential.access_key_id.clone());
         let tenancy = *cx.tenancy.insert(tenancy_of(signer).ok_or_else(invalid_response)?);
-        if let Some(slot) = &cx.peer.slot {
-            slot.assign_to_tenant(tenancy);
-        }
+        cx.slot.assign(tenancy, entity_of(signer));
         // The signer's `Deny` statements would name another partition, and so would never match.
         if ArnRef::parse(&signer.arn).is_none_or(|arn| arn.partition != PARTITION) {
             let message = format!("The gateway serves only accounts in the {PARTITION} partition");

@@ -1,21 +1,21 @@
 //! Request and response bodies, with limits on size and time.
 
-use std::{io, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::Incoming;
 use tidegate_gateway_protocol::{Error, ErrorKind};
+use tidegate_net::{http_server::RequestBody, slot::Slot};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::quota::{Reservation, overloaded};
+use crate::limits::overloaded;
 
-/// Total size of the request bodies and S3 response bodies in memory, not counting the first
-/// [`UNBUDGETED_BYTES`] of each.
-pub(crate) const BUFFERED_BYTES_MAX: u32 = 256 << 20;
-/// Small bodies are exempt from the budget, so that large ones cannot starve ordinary requests.
-pub(crate) const UNBUDGETED_BYTES: usize = 64 << 10;
+/// Size of the read and write buffers of a connection to the upstream or a node.
+pub(crate) const UPSTREAM_BUFFER_BYTES: usize = 64 << 10;
+/// How often a buffered body is in memory while it is decoded, decided and forwarded.
+const BODY_COPIES: usize = 4;
 /// Maximum size of an upstream's body that is read before the response to the client starts.
 const SMALL_RESPONSE_BYTES: u64 = 32 << 10;
 /// Maximum time in which a body or a connection makes no progress.
@@ -40,33 +40,17 @@ pub(crate) fn buffered(mut response: http::Response<Bytes>) -> Response {
     response.map(full)
 }
 
-/// A buffer that counts against the budget until it is freed.
-struct Charged {
-    bytes: Bytes,
-    _reservation: Reservation,
+/// Returns the memory that the upstream's connection takes for a response that is streamed: a full
+/// buffer, and a piece that waits for the client.
+pub(crate) fn upstream_buffer_bytes(response: &Response) -> usize {
+    if response.body().size_hint().exact().is_some() { 0 } else { 2 * UPSTREAM_BUFFER_BYTES }
 }
 
-impl AsRef<[u8]> for Charged {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
-/// Charges a buffered response to the budget until it has been sent. Otherwise, clients that do not
-/// read their responses could exhaust the memory.
-pub(crate) async fn charge(
-    response: Response,
-    mut reservation: Reservation,
-) -> Result<Response, Error> {
-    // A streamed body has no exact size.
-    if response.body().size_hint().exact().is_none_or(|size| size <= UNBUDGETED_BYTES as u64) {
-        return Ok(response);
-    }
-    let (head, body) = response.into_parts();
-    let bytes = body.collect().await.map_err(|_| overloaded())?.to_bytes();
-    reservation.grow_to(bytes.len().saturating_sub(UNBUDGETED_BYTES))?;
-    let charged = Charged { bytes, _reservation: reservation };
-    Ok(Response::from_parts(head, full(Bytes::from_owner(charged))))
+/// Charges the pieces of a response that the gateway is going to read into memory.
+pub(crate) fn tracked(response: Response, slot: &Arc<Slot>) -> Response {
+    let slot = Arc::clone(slot);
+    let track = move |frame: Frame<Bytes>| frame.map_data(|data| slot.track(data));
+    response.map(|body| body.map_frame(track).boxed_unsync())
 }
 
 /// Returns the body of an upstream's response. A small body is read first, so that it reaches the
@@ -110,20 +94,19 @@ pub(crate) fn timed_out(_: tokio::time::error::Elapsed) -> Error {
 
 /// The body of a client's request. The first read answers `Expect: 100-continue`.
 pub(crate) struct ClientBody {
-    incoming: Incoming,
+    incoming: RequestBody,
     is_finished: bool,
     /// The number of bytes that have been read.
     pub(crate) received: u64,
-    /// The share of the budget, which is held until the request ends.
-    reserved: Reservation,
+    slot: Arc<Slot>,
     /// Set once the body is being buffered.
     deadline: Option<Instant>,
 }
 
 impl ClientBody {
-    pub(crate) fn new(incoming: Incoming, reserved: Reservation) -> Self {
+    pub(crate) fn new(incoming: RequestBody, slot: Arc<Slot>) -> Self {
         let is_finished = incoming.is_end_stream();
-        Self { incoming, is_finished, received: 0, reserved, deadline: None }
+        Self { incoming, is_finished, received: 0, slot, deadline: None }
     }
 
     /// Returns whether the whole body has been received.
@@ -131,24 +114,34 @@ impl ClientBody {
         self.is_finished
     }
 
-    /// Returns the next bytes, or `None` at the end.
+    /// Returns whether the body is known to have at most `bytes` bytes.
+    pub(crate) fn is_at_most(&self, bytes: u64) -> bool {
+        self.incoming.size_hint().upper().is_some_and(|size| size <= bytes)
+    }
+
+    /// Returns the next bytes, or `None` at the end. They are charged until they are dropped.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         while !self.is_finished {
             let deadline = self.deadline.unwrap_or_else(|| Instant::now() + PROGRESS_TIMEOUT);
-            let frame = timeout_at(deadline, self.incoming.frame()).await.map_err(timed_out)?;
+            let frame = tokio::select! {
+                biased;
+                () = self.slot.holder().evicted() => return Err(overloaded()),
+                frame = timeout_at(deadline, self.incoming.frame()) => frame.map_err(timed_out)?,
+            };
             let frame = frame.transpose().map_err(|_| {
                 Error::new(ErrorKind::IncompleteBody, "The request body terminated unexpectedly")
             })?;
             self.is_finished = frame.is_none() || self.incoming.is_end_stream();
             if let Some(Ok(data)) = frame.map(Frame::into_data) {
                 self.received += data.len() as u64;
-                return Ok(Some(data));
+                return Ok(Some(self.slot.track(data)));
             }
         }
         Ok(None)
     }
 
-    /// Reads the whole body into memory. Fails if it exceeds `limit` bytes or the global budget.
+    /// Reads the whole body into memory, where it is charged until the request ends. Fails if it
+    /// exceeds `limit` bytes.
     pub(crate) async fn read_all(&mut self, limit: usize) -> Result<Bytes, Error> {
         let too_large = || {
             let message = format!("The request body exceeds the limit of {limit} bytes");
@@ -165,7 +158,7 @@ impl ClientBody {
                 return Err(too_large());
             }
             // Only bytes that have arrived are charged, so announcing a length costs nothing.
-            self.reserved.grow_to(length.saturating_sub(UNBUDGETED_BYTES))?;
+            self.slot.hold(BODY_COPIES * data.len());
             buffer.extend_from_slice(&data);
         }
         Ok(buffer.freeze())

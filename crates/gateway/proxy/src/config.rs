@@ -102,6 +102,8 @@ pub struct Config {
     pub allow_signature_v2: bool,
     /// The maximum age of the state that a decision is based on.
     pub max_staleness: Option<Duration>,
+    /// The number of client connections, which also determines the memory budget.
+    pub connections_max: usize,
     /// The destination of the access log.
     pub access_log: AccessLogTarget,
     /// The address of `/healthz`, `/readyz` and `/metrics`.
@@ -135,6 +137,7 @@ impl Config {
             audit_only: false,
             allow_signature_v2: false,
             max_staleness: None,
+            connections_max: crate::CLIENT_CONNECTIONS_MAX,
             access_log: AccessLogTarget::Stdout,
             admin_listen: None,
         }
@@ -165,6 +168,9 @@ impl Config {
             && account.parse::<AccountId>().is_err()
         {
             return invalid(format!("invalid account ID `{account}`: it must have 12 digits"));
+        }
+        if self.connections_max == 0 {
+            return invalid("the maximum number of connections must be greater than zero".into());
         }
         if self.max_staleness.is_some_and(|bound| bound.is_zero()) {
             return invalid("the maximum staleness must be greater than zero".into());

@@ -13,7 +13,7 @@ use crate::{
     authorize::invalid_response,
     body::{self, Response},
     config::s3_arn,
-    quota::overloaded,
+    limits::overloaded,
     state::{Gateway, RequestContext},
 };
 

@@ -33,6 +33,7 @@ mod cors;
 mod cors_lookups;
 mod form;
 mod import;
+mod limits;
 mod listener;
 mod locks;
 mod missing_keys;
@@ -41,7 +42,6 @@ mod moto;
 mod namespace;
 mod nodes;
 mod probe;
-mod quota;
 mod relay;
 mod relay_client;
 mod request;
@@ -62,6 +62,7 @@ pub use config::{
     UpstreamConfig, required_policy,
 };
 pub use import::{ImportError, Importer};
+pub use limits::CLIENT_CONNECTIONS_MAX;
 pub use mock::{DevAccounts, StackCopier};
 pub use probe::{Probe, ProbeFailure, ProbeReport};
 pub use server::Server;

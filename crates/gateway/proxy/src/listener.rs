@@ -5,10 +5,9 @@ pub(crate) mod tls;
 
 use std::{io, sync::Arc, time::Duration};
 
-use futures::{TryFutureExt as _, future::BoxFuture};
+use futures::future::BoxFuture;
 use tidegate_net::{
-    connection::{Acceptor, Handshake, PeerIdentity},
-    connection_limiter::ConnectionLimiter,
+    connection::{Acceptor, Handshake},
     http_server::{Server, Versions},
     platform::Listener,
 };
@@ -18,10 +17,6 @@ use tokio_rustls::TlsAcceptor;
 use crate::{request, state::Gateway};
 use stall::GuardedListener;
 
-/// Connections of all listeners. At the limit, a new one evicts one that has not authenticated.
-pub(crate) const CLIENT_CONNECTIONS_MAX: usize = 4_096;
-/// Size of a connection's read and write buffers, which also limits a request's head.
-const BUFFER_BYTES: usize = 256 << 10;
 /// The number of headers that the HTTP parser accepts.
 const HEADER_COUNT: usize = 256;
 /// Time until the next request's head is complete, which is also the idle timeout. It exceeds the
@@ -33,24 +28,22 @@ pub(crate) fn serve(
     gateway: Arc<Gateway>,
     socket: Box<dyn Listener>,
     tls: Option<TlsAcceptor>,
-    limiter: Arc<ConnectionLimiter>,
     draining: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
     let handshake = tls.map_or(Handshake::PlainClients, Handshake::Clients);
     let proxies = Some(gateway.config.trusted_proxies.clone());
     let connections = gateway.metrics.connections.clone();
+    let budgets = gateway.limits.listeners.clone();
     let mut server = Server::new(Versions::Http1, move |request, peer| {
-        let response = request::handle(Arc::clone(&gateway), PeerIdentity::clone(&peer), request);
-        // Spawning moves the future several times, and it is large.
-        tokio::spawn(Box::pin(response)).map_err(io::Error::from)
+        let task = peer.slot.clone().map(|slot| {
+            let response = request::handle(Arc::clone(&gateway), peer, slot, request);
+            // Spawning moves the future several times, and it is large.
+            tokio::spawn(Box::pin(response))
+        });
+        async move { Ok(task.ok_or_else(|| io::Error::other("the request has no slot"))?.await?) }
     });
-    server
-        .protocols
-        .http1()
-        .header_read_timeout(HEAD_TIMEOUT)
-        .max_buf_size(BUFFER_BYTES)
-        .max_headers(HEADER_COUNT);
+    server.protocols.http1().header_read_timeout(HEAD_TIMEOUT).max_headers(HEADER_COUNT);
     server.connections = connections;
     server.stop = Some(draining);
-    server.serve(Acceptor::new(Box::new(GuardedListener(socket)), limiter, handshake, proxies))
+    server.serve(Acceptor::new(Box::new(GuardedListener(socket)), budgets, handshake, proxies))
 }

@@ -18,7 +18,6 @@ use tidegate_gateway_protocol::{Error, ErrorKind, access_log::Outcome, own_servi
 
 use crate::{
     body::{self, ClientBody, Response},
-    quota::overloaded,
     relay_client::{malformed, unknown_outcome},
     state::{RequestContext, now},
 };
@@ -68,10 +67,9 @@ pub(crate) async fn handle(
     let request = to_request(cx, head, body)?;
 
     cx.record.outcome = Outcome::Failed;
-    let slot = relay.requests.try_acquire(cx.peer.address).ok_or_else(overloaded)?;
+    let _relay = gateway.limits.relays.charge(cx.slot.holder(), 1);
     let response = tokio::select! {
         response = relay.send(&gateway.nodes, &request) => response?,
-        () = slot.evicted() => return Err(unknown_outcome()),
         () = tokio::time::sleep(RESPONSE_TIMEOUT.get()) => return Err(unknown_outcome()),
     };
     cx.record.outcome = Outcome::Forwarded;

@@ -1,7 +1,5 @@
 //! Sends relayed requests to the nodes' AWS endpoints, with failover.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use http::{
     Request, StatusCode, Uri,
@@ -13,7 +11,6 @@ use tidegate_authn::RELAY_HEADER;
 use tidegate_base::Timeout;
 use tidegate_gateway_protocol::{Error, ErrorKind};
 use tidegate_net::{
-    connection_limiter::ConnectionLimiter,
     log_throttle::LogThrottle,
     tls::{Reloadable, Reloader},
 };
@@ -24,8 +21,6 @@ use crate::{
     upstream::{HttpClient, http_client},
 };
 
-/// Relayed requests in progress. Beyond it, the oldest one from the busiest address is canceled.
-const RELAYED_REQUESTS_MAX: usize = 256;
 /// The part of a node's rejection that is logged.
 const REJECTION_BYTES: usize = 4 << 10;
 /// Time to connect to a node, including the TLS handshake.
@@ -37,8 +32,6 @@ const FAILOVER_CHECK_INTERVAL: Timeout = Timeout::from_secs(5);
 /// The connections to the nodes' AWS endpoints.
 pub(crate) struct RelayClient {
     client: Reloadable<HttpClient>,
-    /// The relayed requests in progress.
-    pub(crate) requests: Arc<ConnectionLimiter>,
     failure_log: LogThrottle,
 }
 
@@ -47,7 +40,6 @@ impl RelayClient {
     pub(crate) fn new(config: &ClusterConfig, reloader: &Reloader) -> Result<Self, StartError> {
         Ok(Self {
             client: http_client(config.ca.as_deref(), CONNECT_TIMEOUT.get(), reloader)?,
-            requests: ConnectionLimiter::new(RELAYED_REQUESTS_MAX),
             failure_log: LogThrottle::default(),
         })
     }

@@ -1,13 +1,19 @@
 //! The steps that all requests share: routing, errors, CORS, the request ID and the access log.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    future::pending,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Instant,
+};
 
 use http::{
     HeaderName, HeaderValue, Method, Request,
     header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, REFERER, USER_AGENT, VARY},
     request::Parts,
 };
-use hyper::body::Incoming;
 use tidegate_gateway_protocol::{
     Error, ErrorKind,
     access_log::{Outcome, Record},
@@ -15,13 +21,14 @@ use tidegate_gateway_protocol::{
     signature::{self, Authentication, Parsed},
 };
 use tidegate_mock_protocol::services::{BODY_BYTES_MAX, ErrorFormat};
-use tidegate_net::connection::PeerIdentity;
+use tidegate_net::{connection::PeerIdentity, http_server::RequestBody, slot::Slot};
 use tracing::{Instrument, field::Empty};
 
 use crate::{
     authorize,
     body::{self, ClientBody, Response},
     console_host, cors, form,
+    limits::overloaded,
     namespace::only_s3,
     relay, s3,
     s3_replies::version_2_region,
@@ -29,9 +36,6 @@ use crate::{
     usage::Usage,
 };
 
-/// Requests in progress, including those whose client has disconnected. It is twice the
-/// connection limit, so that a load balancer's address can have a request on every connection.
-pub(crate) const REQUESTS_MAX: u32 = 8_192;
 /// The number of characters of an error message that are logged.
 const LOGGED_MESSAGE_CHARS: usize = 512;
 const S3: &str = "s3";
@@ -41,20 +45,22 @@ const MOTO_RESET: &str = "/moto-api/reset";
 pub(crate) async fn handle(
     gateway: Arc<Gateway>,
     peer: PeerIdentity,
-    request: Request<Incoming>,
+    slot: Arc<Slot>,
+    request: Request<RequestBody>,
 ) -> Response {
     let start = Instant::now();
     let (peer, identified) = match peer.client(&gateway.config.http_proxies, &request) {
         Ok(client) => (client, Ok(())),
         Err(error) => (peer, Err(Error::new(ErrorKind::InvalidRequest, error.to_string()))),
     };
-    let mut slot = gateway.requests.reservation(peer.address);
+    let _in_progress = gateway.requests.subscribe();
     let (mut head, incoming) = request.into_parts();
     console_host::remove_cookies(&gateway.config, &mut head.headers);
-    let mut body = ClientBody::new(incoming, gateway.body_budget.reservation(peer.address));
+    let mut body = ClientBody::new(incoming, Arc::clone(&slot));
     let claim = Claim::read(&head);
     let service = claim.as_ref().map(|claim| claim.service.as_str());
-    let mut cx = new_context(gateway, peer, &head, claim.as_ref());
+    let mut cx = new_context(gateway, peer, Arc::clone(&slot), &head, claim.as_ref());
+    let must_finish = Arc::clone(&cx.must_finish);
     let span = tracing::info_span!(
         "gateway.request",
         request_id = cx.record.request_id,
@@ -66,29 +72,27 @@ pub(crate) async fn handle(
     let serve = async {
         identified?;
         console_host::check_origin(&cx.gateway.config, &head.headers)?;
-        slot.grow_to(1)?;
         if cx.record.service == S3 && !relay::handles(&head, service) {
             cors_headers = cors::response_headers(&cx.gateway, &head).await?;
         }
         route(&mut cx, &head, service, &mut body).await
     };
-    let result = serve.instrument(span.clone()).await;
-    let RequestContext { gateway, peer, tenancy, mut record, .. } = cx;
+    let result = tokio::select! {
+        biased;
+        () = canceled(&slot, &must_finish) => Err(overloaded()),
+        result = serve.instrument(span.clone()) => result,
+    };
+    let RequestContext { gateway, tenancy, mut record, .. } = cx;
     let result = match result {
         Ok(response) if record.service == S3 && response.status().as_u16() >= 400 => {
             gateway.upstream.identify_error(response, &record.request_id).await
         }
         result => result,
     };
-    let result = match result {
-        Ok(response) if record.service == S3 => {
-            body::charge(response, gateway.body_budget.reservation(peer.address)).await
-        }
-        result => result,
-    };
     let mut response = result.unwrap_or_else(|error| fail(&mut record, &head, &error));
 
     let id_header = if record.service == S3 { "x-amz-request-id" } else { "x-amzn-requestid" };
+    slot.hold(body::upstream_buffer_bytes(&response));
     let headers = response.headers_mut();
     if let Ok(id) = HeaderValue::from_str(&record.request_id) {
         headers.entry(id_header).or_insert(id);
@@ -113,9 +117,18 @@ pub(crate) async fn handle(
     if head.method == Method::HEAD { response } else { usage.measure(response) }
 }
 
+/// Completes when the request is evicted, unless it may have begun a change by then.
+async fn canceled(slot: &Slot, must_finish: &AtomicBool) {
+    slot.holder().evicted().await;
+    if must_finish.load(Ordering::Relaxed) {
+        pending::<()>().await;
+    }
+}
+
 fn new_context(
     gateway: Arc<Gateway>,
     peer: PeerIdentity,
+    slot: Arc<Slot>,
     head: &Parts,
     claim: Option<&Claim>,
 ) -> RequestContext {
@@ -141,6 +154,9 @@ fn new_context(
     RequestContext {
         gateway,
         peer,
+        slot,
+        must_finish: Arc::default(),
+        is_read_only: service == S3 && head.method.is_safe(),
         tenancy: None,
         user_agent,
         referer,

@@ -32,6 +32,13 @@ use crate::{
 };
 pub(crate) use payload::Payload;
 
+/// The signature of a larger document is verified before the document is read.
+const UNVERIFIED_DOCUMENT_BYTES: u64 = 4 << 10;
+/// The memory that each tag of an XML document takes once it is parsed.
+const TAG_BYTES: usize = 128;
+/// How often a document's content is in the permissions and records that are derived from it.
+const DERIVED_COPIES: usize = 6;
+
 /// Serves a request. `parts` is the normalized form of the head `raw`, and `signature` is `None` if
 /// the client is anonymous. For a browser upload, `parts` is the equivalent `PutObject` request,
 /// and `file` has its content.
@@ -50,6 +57,7 @@ pub(crate) async fn handle(
     }
     let head = read_head(cx, parts, signature)?;
     cx.upload_permissions = (head.body_kind() == BodyKind::Stream).then(Vec::new);
+    verify_before_buffering(cx, &head, signature, body).await?;
     let mut payload = Payload::new(&gateway, parts, signature, body, file)?;
     let expected_owners = expected_owners(&head);
     let mut request = read_request(cx, raw, head, &mut payload).await?;
@@ -109,11 +117,9 @@ pub(crate) async fn handle(
     }
     let response = execute(cx, parts, &mut forward, &decisions, payload, signature).await?;
     let existence = existence.filter(|_| response.status() == StatusCode::NOT_FOUND);
-    let result = filter(&gateway, &forward, response).await;
-    match existence {
-        Some(permission) => report_missing_key(cx, &decisions, &permission, result),
-        None => result,
-    }
+    let result = filter(cx, &forward, response).await;
+    let Some(permission) = existence else { return result };
+    report_missing_key(cx, &decisions, &permission, result)
 }
 
 /// Parses the head, and records its operation unless the request is a form, which has its own name.
@@ -137,6 +143,23 @@ fn read_head(
     Ok(head)
 }
 
+/// Verifies the signature of a request with a large document before that is read. The document then
+/// counts against its signer, and not against the unverified clients.
+async fn verify_before_buffering(
+    cx: &mut RequestContext,
+    head: &Head,
+    signature: Option<&Signature>,
+    body: &mut ClientBody,
+) -> Result<(), Error> {
+    if let Some(signature) = signature
+        && matches!(head.body_kind(), BodyKind::Document { .. })
+        && !body.is_at_most(UNVERIFIED_DOCUMENT_BYTES)
+    {
+        Box::pin(authorize::authenticate(cx, signature)).await?;
+    }
+    Ok(())
+}
+
 /// Reads the request's document, if it has one, and keeps what a node needs to record a change.
 async fn read_request(
     cx: &mut RequestContext,
@@ -152,6 +175,10 @@ async fn read_request(
         BodyKind::Empty => payload.collect(0).await?,
         BodyKind::Document { limit } => payload.collect(limit).await?,
     };
+    if !document.is_empty() {
+        let tags = document.split(|&byte| byte == b'<').count();
+        cx.slot.hold(TAG_BYTES * tags + DERIVED_COPIES * document.len());
+    }
     if head.operation().changes_registry() {
         cx.keep(raw, received);
     }
@@ -302,15 +329,17 @@ fn with_location(body: &[u8], location: &str) -> Option<Bytes> {
 }
 
 async fn filter(
-    gateway: &Gateway,
+    cx: &RequestContext,
     forward: &Forward,
     response: Response,
 ) -> Result<Response, Error> {
     if !forward.must_filter(response.status()) {
         return Ok(response);
     }
+    let gateway = &*cx.gateway;
     let upstream = &gateway.upstream;
-    let mut response = upstream.collect(response).await?;
+    let mut response = upstream.collect(body::tracked(response, &cx.slot)).await?;
+    cx.slot.hold(response.body().len());
     if let Some(mut listing) = forward.upload_listing(&response)? {
         for request in listing.requests()? {
             listing.confirm(&upstream.fetch(request).await?)?;

@@ -13,7 +13,6 @@ use tidegate_mock_protocol::{
     services::inventory::Finding,
 };
 use tidegate_net::{
-    connection_limiter::ConnectionLimiter,
     platform::{Listener, Platform, TokioPlatform},
     tls::Reloader,
 };
@@ -21,16 +20,14 @@ use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
     Config, StartError,
-    body::BUFFERED_BYTES_MAX,
     cors_lookups::CorsLookups,
-    listener::{self, CLIENT_CONNECTIONS_MAX, tls},
+    limits::Limits,
+    listener::{self, tls},
     locks::Locks,
     mock::{self, StackCopier},
     namespace::Namespace,
     nodes::Nodes,
-    quota::Quota,
     relay_client::RelayClient,
-    request::REQUESTS_MAX,
     state::Gateway,
     store::Store,
     telemetry::{AccessLog, Metrics, admin},
@@ -124,18 +121,16 @@ impl Server {
                 condition_keys: ConditionKeys::new(service_keys, upstream.profile),
                 upstream,
                 metrics: Arc::clone(&metrics),
-                body_budget: Quota::new(BUFFERED_BYTES_MAX),
-                spool_budget: Quota::new(crate::spool::SPOOLED_MIB_MAX),
-                requests: Quota::new(REQUESTS_MAX),
+                limits: Limits::new(config.connections_max, &metrics),
+                requests: watch::Sender::new(()),
                 config,
             });
 
             admin.spawn(watch_certificates(Arc::clone(&certificates), metrics));
-            let limiter = ConnectionLimiter::new(CLIENT_CONNECTIONS_MAX);
             let (draining, mut listeners) = (watch::Sender::new(false), JoinSet::new());
             for (socket, tls) in sockets {
-                let (gateway, limiter) = (Arc::clone(&gateway), Arc::clone(&limiter));
-                let serve = listener::serve(gateway, socket, tls, limiter, draining.subscribe());
+                let serve =
+                    listener::serve(Arc::clone(&gateway), socket, tls, draining.subscribe());
                 listeners.spawn(serve);
             }
             let (sender, startup) = watch::channel(Startup::Waiting);
@@ -244,7 +239,7 @@ impl Server {
         self.draining.send_replace(true);
         let drain = async {
             while self.listeners.join_next().await.is_some() {}
-            self.gateway.requests.drain().await;
+            self.gateway.requests.closed().await;
         };
         if tokio::time::timeout(timeout, drain).await.is_err() {
             tracing::warn!("requests were still in progress at the shutdown deadline");

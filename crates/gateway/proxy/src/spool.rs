@@ -9,19 +9,17 @@ use std::{io, time::Duration};
 use bytes::{Bytes, BytesMut};
 use http::{header::CONTENT_LENGTH, request::Parts};
 use tidegate_gateway_protocol::{Error, ErrorKind, s3::form::FileReader};
+use tidegate_net::budget::Charge;
 use tokio::{
     fs::File,
     io::{AsyncReadExt as _, AsyncSeekExt as _, AsyncWriteExt as _},
     time::timeout,
 };
 
-use crate::{
-    body::{ClientBody, UNBUDGETED_BYTES, timed_out},
-    quota::Reservation,
-};
+use crate::body::{ClientBody, timed_out};
 
-/// Total size of the temporary files. One address can use half, which fits the largest file.
-pub(crate) const SPOOLED_MIB_MAX: u32 = 12 << 10;
+/// The content that is collected before it is written to the file.
+const BUFFER_BYTES: usize = 64 << 10;
 /// Maximum time to receive a file.
 const SPOOL_TIMEOUT: Duration = Duration::from_hours(2);
 
@@ -30,7 +28,8 @@ pub(crate) struct Spool {
     /// The head of the equivalent `PutObject` request.
     head: Parts,
     reader: FileReader,
-    reserved: Reservation,
+    /// The size of the temporary file, in MiB.
+    charge: Charge,
     /// The content that is not in `file`.
     buffer: BytesMut,
     file: Option<File>,
@@ -44,8 +43,8 @@ fn failed(error: &io::Error) -> Error {
 }
 
 impl Spool {
-    pub(crate) fn new(head: Parts, reader: FileReader, reserved: Reservation) -> Self {
-        Self { head, reader, reserved, buffer: BytesMut::new(), file: None, size: 0 }
+    pub(crate) fn new(head: Parts, reader: FileReader, charge: Charge) -> Self {
+        Self { head, reader, charge, buffer: BytesMut::new(), file: None, size: 0 }
     }
 
     /// Reads the rest of the form, whose file may have at most `limit` bytes. Returns the head of
@@ -73,9 +72,9 @@ impl Spool {
             let content = self.reader.push(&data)?;
             self.size += content.len() as u64;
             self.buffer.extend_from_slice(&content);
-            if self.buffer.len() > UNBUDGETED_BYTES {
-                let mebibytes = usize::try_from(self.size.div_ceil(1 << 20));
-                self.reserved.grow_to(mebibytes.unwrap_or(usize::MAX))?;
+            if self.buffer.len() > BUFFER_BYTES {
+                let mebibytes = u32::try_from(self.size.div_ceil(1 << 20)).unwrap_or(u32::MAX);
+                self.charge.set(mebibytes as usize);
                 self.write().await.map_err(|error| failed(&error))?;
             }
             input = body.next().await?;
@@ -89,7 +88,7 @@ impl Spool {
             Some(file) => file,
             none => none.insert(tokio::task::spawn_blocking(tempfile::tempfile).await??.into()),
         };
-        file.set_max_buf_size(2 * UNBUDGETED_BYTES);
+        file.set_max_buf_size(2 * BUFFER_BYTES);
         file.write_all(&std::mem::take(&mut self.buffer)).await?;
         file.flush().await
     }
@@ -102,7 +101,7 @@ impl Spool {
     /// Returns the next bytes of a file that has been received.
     pub(crate) async fn next(&mut self) -> Result<Bytes, Error> {
         if let Some(file) = &mut self.file {
-            self.buffer.reserve(2 * UNBUDGETED_BYTES);
+            self.buffer.reserve(2 * BUFFER_BYTES);
             if file.read_buf(&mut self.buffer).await.map_err(|error| failed(&error))? == 0 {
                 return Err(failed(&io::ErrorKind::UnexpectedEof.into()));
             }

@@ -1,6 +1,6 @@
 //! The state that all requests share, and the state of one request.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicBool};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -14,22 +14,23 @@ use tidegate_gateway_protocol::{
     s3::{Forward, Profile, multipart::VerifiedParts},
     signature::{PendingSignature, Signature},
 };
-use tidegate_net::connection::PeerIdentity;
+use tidegate_net::{connection::PeerIdentity, slot::Slot};
 use tidegate_proto::{
     gateway::v1::{Header, Permission, SignedRequest, Signer},
     resource::v1::Resource,
 };
+use tokio::sync::watch;
 
 pub(crate) use crate::clock::now;
 use crate::{
     Config,
     body::{ClientBody, Response},
     cors_lookups::CorsLookups,
+    limits::{Limits, overloaded},
     locks::Locks,
     missing_keys::MissingKeys,
     namespace::Namespace,
     nodes::Nodes,
-    quota::{Quota, overloaded},
     relay_client::RelayClient,
     store::{Store, binding_of},
     telemetry::{AccessLog, Metrics},
@@ -98,12 +99,9 @@ pub(crate) struct Gateway {
     pub(crate) condition_keys: ConditionKeys,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) access_log: AccessLog,
-    /// One unit for each byte of a large body that may be buffered.
-    pub(crate) body_budget: Arc<Quota>,
-    /// One unit for each MiB of a browser upload that may be in a temporary file.
-    pub(crate) spool_budget: Arc<Quota>,
-    /// One unit for each request that may be in progress.
-    pub(crate) requests: Arc<Quota>,
+    pub(crate) limits: Limits,
+    /// Has a receiver for each request in progress, even if its client has disconnected.
+    pub(crate) requests: watch::Sender<()>,
 }
 
 impl Gateway {
@@ -158,6 +156,16 @@ pub(crate) fn tenancy_of(signer: &Signer) -> Option<Tenancy> {
     Some(Tenancy { account, sponsor, is_operator: signer.operator_account })
 }
 
+/// Returns the ID of the client's user or role. A node of version 0.1 does not send it, but
+/// `aws:userid` starts with it, except for a federated user.
+pub(crate) fn entity_of(signer: &Signer) -> &str {
+    if signer.entity_id.is_empty() {
+        signer.user_id.split(':').next().unwrap_or_default()
+    } else {
+        &signer.entity_id
+    }
+}
+
 /// Returns the name of a lock that lets a sponsor, and all its members together, do one piece of
 /// `work` at a time. Anonymous clients share a lock.
 pub(crate) fn tenant_lock(work: &str, tenancy: Option<Tenancy>) -> String {
@@ -174,6 +182,12 @@ pub(crate) fn is_access_key_id(text: &str) -> bool {
 pub(crate) struct RequestContext {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) peer: PeerIdentity,
+    /// The request's slot in the memory budget.
+    pub(crate) slot: Arc<Slot>,
+    /// True once the request may have begun a change. An eviction no longer cancels it then.
+    pub(crate) must_finish: Arc<AtomicBool>,
+    /// True for an S3 request whose method cannot change anything.
+    pub(crate) is_read_only: bool,
     /// The client's tenant, once a node has verified the signature.
     pub(crate) tenancy: Option<Tenancy>,
     pub(crate) user_agent: String,

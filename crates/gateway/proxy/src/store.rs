@@ -17,7 +17,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::{config::bucket_name, namespace::in_account, quota::overloaded, upstream::Upstream};
+use crate::{config::bucket_name, limits::overloaded, namespace::in_account, upstream::Upstream};
 
 /// Time that a request waits for the listings of other requests.
 const TURN_WAIT: Duration = Duration::from_secs(60);

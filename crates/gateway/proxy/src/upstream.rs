@@ -96,6 +96,7 @@ fn trusting(roots: RootCertStore, connect_timeout: Duration) -> Result<HttpClien
     Ok(Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(POOL_IDLE_TIMEOUT)
+        .http1_max_buf_size(body::UPSTREAM_BUFFER_BYTES)
         .build(TimedConnector(connector, connect_timeout)))
 }
 

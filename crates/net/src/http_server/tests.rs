@@ -52,7 +52,7 @@ pub(crate) async fn exchange(mut io: DuplexStream, request: &str) -> String {
 fn slow_server() -> Server {
     Server::new(Versions::Http1And2, |request, peer| async move {
         if request.uri() == "/login" {
-            peer.slot.as_ref().unwrap().protect();
+            peer.slot.as_ref().unwrap().trust();
         }
         sleep(2 * SECOND).await;
         Ok(Response::new(Full::new(Bytes::from("done"))))
@@ -96,7 +96,7 @@ async fn only_unauthenticated_connections_expire_or_are_evicted() {
     assert_eq!(started.elapsed(), 10 * SECOND);
 
     sleep(60 * SECOND).await;
-    assert_eq!(exchange(connect(), "").await, "", "every slot is protected");
+    assert_eq!(exchange(connect(), "").await, "", "every connection is trusted");
     assert_eq!(overflows.get(), 2);
     assert!(!first.is_finished() && !second.is_finished());
 }

@@ -165,6 +165,10 @@ metric_set! {
         pub group_time_ahead: Family<GroupLabel, Seconds> => "group_time_ahead_seconds",
         /// Rejected requests, by reason.
         pub rejected_requests: Family<ReasonLabel, Counter> => "rejected_requests",
+        /// Memory that is charged to the connections and requests of clients.
+        pub client_memory_bytes: Gauge => "client_memory_bytes",
+        /// Connections and requests that were ended because that memory or a port was full.
+        pub client_evictions: Counter => "client_evictions",
         /// Expiration time of each certificate.
         pub certificate_expiration: Family<CertificateLabel, Gauge>
             => "certificate_expiration_timestamp_seconds",

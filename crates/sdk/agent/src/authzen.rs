@@ -12,7 +12,7 @@ use tidegate_authzen::{
 };
 use tidegate_decision_protocol::{duration, parse_duration};
 use tidegate_follower::Follower;
-use tidegate_net::http_server::Incoming;
+use tidegate_net::http_server::RequestBody;
 use tidegate_policy::Effect;
 use tidegate_proto::{
     common::v1::{Consistency, ConsistencyMetadata, consistency::Mode},
@@ -61,7 +61,7 @@ pub(crate) fn discover(parts: &Parts) -> Option<Response> {
 pub(crate) async fn evaluate(
     follower: &Follower,
     parts: &Parts,
-    body: Incoming,
+    body: RequestBody,
 ) -> Result<Response, ServiceError> {
     let route = Route::parse(parts.uri.path())?;
     let is_discovery = route.endpoint == Endpoint::Discovery;
@@ -112,7 +112,7 @@ pub(crate) async fn evaluate(
     Ok(response)
 }
 
-async fn read_body(body: Incoming) -> Result<Bytes, ServiceError> {
+async fn read_body(body: RequestBody) -> Result<Bytes, ServiceError> {
     let read = Limited::new(body, MESSAGE_BYTES_MAX).collect();
     match tokio::time::timeout(BODY_TIMEOUT, read).await {
         Ok(Ok(body)) => Ok(body.to_bytes()),

@@ -6,7 +6,7 @@ use http::{Request, header::CONTENT_TYPE, request::Parts};
 use tidegate_follower::Follower;
 use tidegate_net::{
     connection::PeerIdentity,
-    http_server::Incoming,
+    http_server::RequestBody,
     telemetry::server::{Endpoints, Health},
 };
 use tidegate_proto::decision::v1::decision_service_server::DecisionServiceServer;
@@ -75,7 +75,11 @@ impl Router {
 
     /// Responds to a request on the main listener. An authenticated request protects its connection
     /// from eviction and expiry.
-    pub(crate) async fn handle(&self, request: Request<Incoming>, peer: &PeerIdentity) -> Response {
+    pub(crate) async fn handle(
+        &self,
+        request: Request<RequestBody>,
+        peer: &PeerIdentity,
+    ) -> Response {
         let (parts, body) = request.into_parts();
         let content_type = parts.headers.get(CONTENT_TYPE);
         let is_grpc = content_type.is_some_and(|v| v.as_bytes().starts_with(b"application/grpc"));
@@ -94,7 +98,7 @@ impl Router {
     async fn route(
         &self,
         parts: Parts,
-        body: Incoming,
+        body: RequestBody,
         is_grpc: bool,
         peer: &PeerIdentity,
     ) -> Result<Response, ServiceError> {
@@ -107,7 +111,7 @@ impl Router {
         let path = parts.uri.path();
         let verdict = self.token.as_ref().map_or(Ok(()), |token| token.verify(&parts));
         if let (Ok(()), Some(slot)) = (&verdict, &peer.slot) {
-            slot.protect();
+            slot.trust();
         }
         if path == HEALTH_CHECK || path == HEALTH_WATCH {
             let Ok(response) = self.health.clone().call(Request::from_parts(parts, body)).await;

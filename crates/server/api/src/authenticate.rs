@@ -237,7 +237,7 @@ pub(crate) async fn read_grpc_body(
             let bytes_max = api.cluster.config.limits.message_bytes_max + GRPC_PREFIX_BYTES;
             let timeout =
                 if signature.is_some() { BODY_TIMEOUT.get() } else { UNSIGNED_BODY_TIMEOUT.get() };
-            api.limits.read_body(body, head.source.address, bytes_max, timeout).await?
+            crate::limits::read_body(body, &head.source, bytes_max, timeout).await?
         }
     };
     let message = body.get(GRPC_PREFIX_BYTES..).unwrap_or_default();

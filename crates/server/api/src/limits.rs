@@ -9,17 +9,14 @@ pub(crate) mod sign_in_queue;
 mod steps;
 pub(crate) mod streams;
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use tidegate_aws_protocol::Code;
 use tidegate_base::Timeout;
 use tidegate_cluster::ClusterHandle;
-use tidegate_net::{
-    connection_limiter::ConnectionLimiter,
-    fair_limiter::{ClientLimiter, FairLimiter, FairQueue},
-};
+use tidegate_net::fair_limiter::{ClientLimiter, FairLimiter, FairQueue};
 use tokio::sync::Semaphore;
 
 pub use self::{
@@ -29,7 +26,7 @@ pub use self::{
 };
 pub(crate) use self::{queues::cancelled, searches::CachedSearch};
 use self::{requests::RequestLimiter, searches::SearchCache, sign_in_queue::SignInQueue};
-use crate::error::ApiError;
+use crate::{error::ApiError, request::Source};
 
 /// One tenant may use at most this fraction (1/n) of `limits.requests_max`.
 const TENANT_FRACTION: usize = 4;
@@ -43,12 +40,12 @@ const RESULTS_MAX: usize = 16;
 pub const BODY_TIMEOUT: Timeout = Timeout::from_secs(30);
 /// How long the body of an unsigned request may take to arrive.
 pub const UNSIGNED_BODY_TIMEOUT: Timeout = Timeout::from_secs(5);
+/// How often a request's body is in memory while it is decoded, recorded and forwarded.
+pub const BODY_COPIES: usize = 4;
 
 /// The limits of one node.
 #[derive(Debug)]
 pub struct Limits {
-    /// Request bodies that are still arriving, by source address.
-    bodies: Arc<ConnectionLimiter>,
     /// Requests in progress, by tenant.
     pub(crate) requests: RequestLimiter,
     /// The reserve of the listeners, which count requests before they are authenticated.
@@ -92,7 +89,6 @@ impl Limits {
         let requests_max = cluster.config.limits.requests_max;
         let tenant_max = (requests_max / TENANT_FRACTION).max(1);
         Self {
-            bodies: ConnectionLimiter::new(requests_max),
             requests: RequestLimiter::new(tenant_max),
             operator_requests: Arc::new(Semaphore::new(OPERATOR_REQUESTS_MAX)),
             unverified_clients: ClientLimiter::new(tenant_max),
@@ -113,45 +109,44 @@ impl Limits {
             sign_in_queue: SignInQueue::default(),
         }
     }
+}
 
-    /// Reads a request body of at most `bytes_max` bytes.
-    ///
-    /// # Errors
-    /// `RequestEntityTooLarge`; `MalformedInput` if the body is cut short or `timeout` expires;
-    /// `Throttling` if too many bodies are arriving and this one is evicted.
-    pub async fn read_body<B>(
-        &self,
-        body: B,
-        source: IpAddr,
-        bytes_max: usize,
-        timeout: Duration,
-    ) -> Result<Bytes, ApiError>
-    where
-        B: http_body::Body<Data = Bytes>,
-        B::Error: Into<Box<dyn core::error::Error + Send + Sync>>,
-    {
-        let malformed = |message: String| ApiError::new(Code::MalformedInput, message);
-        tokio::select! {
-            biased;
-            collected = Limited::new(body, bytes_max).collect() => match collected {
-                Ok(collected) => Ok(collected.to_bytes()),
-                Err(error) if error.is::<LengthLimitError>() => Err(ApiError::new(
-                    Code::RequestEntityTooLarge,
-                    format!("the request body exceeds the limit of {bytes_max} bytes"),
-                )),
-                Err(error) => Err(malformed(format!("the body is incomplete: {error}"))),
-            },
-            // A body that has already arrived needs neither a slot nor a timer.
-            error = async { Box::pin(self.interrupt_body(source, timeout)).await } => Err(error),
+/// Reads a request body of at most `bytes_max` bytes. It is charged to the request's slot as it
+/// arrives, and until the request ends.
+///
+/// # Errors
+/// `RequestEntityTooLarge`; `MalformedInput` if the body is cut short or `timeout` expires.
+pub async fn read_body<B>(
+    body: B,
+    source: &Source,
+    bytes_max: usize,
+    timeout: Duration,
+) -> Result<Bytes, ApiError>
+where
+    B: http_body::Body<Data = Bytes>,
+    B::Error: Into<Box<dyn core::error::Error + Send + Sync>>,
+{
+    let read = async {
+        let mut body = pin!(Limited::new(body, bytes_max));
+        // The data is copied, because even a tiny frame keeps a buffer of the connection alive.
+        let mut buffer = BytesMut::new();
+        while let Some(frame) = body.frame().await {
+            let data = frame?.into_data().unwrap_or_default();
+            if let Some(slot) = &source.slot {
+                slot.hold(BODY_COPIES * data.len());
+            }
+            buffer.extend_from_slice(&data);
         }
-    }
-
-    /// Holds a slot for a body that is still arriving, until it is evicted or `timeout` expires.
-    async fn interrupt_body(&self, source: IpAddr, timeout: Duration) -> ApiError {
-        let Some(slot) = self.bodies.try_acquire(source) else { return ApiError::throttled() };
-        match tokio::time::timeout(timeout, slot.evicted()).await {
-            Ok(()) => ApiError::throttled(),
-            Err(_) => ApiError::new(Code::MalformedInput, "the body did not arrive in time"),
-        }
+        Ok::<_, Box<dyn core::error::Error + Send + Sync>>(buffer.freeze())
+    };
+    let malformed = |message: String| ApiError::new(Code::MalformedInput, message);
+    match tokio::time::timeout(timeout, read).await {
+        Ok(Ok(body)) => Ok(body),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(ApiError::new(
+            Code::RequestEntityTooLarge,
+            format!("the request body exceeds the limit of {bytes_max} bytes"),
+        )),
+        Ok(Err(error)) => Err(malformed(format!("the body is incomplete: {error}"))),
+        Err(_) => Err(malformed("the body did not arrive in time".to_owned())),
     }
 }

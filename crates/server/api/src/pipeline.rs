@@ -181,9 +181,7 @@ async fn authenticate(api: &Api, cx: &Context, payload: &mut Payload) -> Result<
     };
     let identified = cx.audit().identify(&mut caller);
     identified.map_err(|error| ApiError::new(Code::Throttling, error.message))?;
-    if let Some(connection) = &head.source.connection {
-        connection.assign_to_tenant(api.tenancy(api.payer(&caller)));
-    }
+    api.charge_to(&head.source, &caller);
     if head.protocol == Protocol::Grpc {
         let mut read = pin!(authenticate::read_grpc_body(api, head, signature.as_ref(), payload));
         if poll_immediate(&mut read).await.transpose()?.is_none() {

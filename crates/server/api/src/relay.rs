@@ -43,8 +43,9 @@ pub async fn identify_client(
     parts.extensions.insert(Relayed);
     source.is_plaintext = header.tls.is_empty();
     (source.address, source.tls) = (header.address, header.tls.as_str().into());
-    // The connection belongs to the gateway, and must not count towards the client's account.
-    source.connection = None;
+    if let Some(slot) = &source.slot {
+        slot.relay_for(header.address);
+    }
     Ok(Some(header))
 }
 
@@ -61,9 +62,7 @@ async fn verify(api: &Api, parts: &Parts, source: &Source) -> Result<RelayHeader
         return Err(ServiceError::new(Reason::AccessDenied, message).into());
     }
     check(&gateway, ACTION, "*")?;
-    if let Some(connection) = &source.connection {
-        connection.assign_to_tenant(api.tenancy(gateway.account));
-    }
+    api.charge_to(source, &gateway);
     Ok(header)
 }
 

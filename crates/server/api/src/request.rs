@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderName, header::AUTHORIZATION, request::Parts, uri::Authority};
 use tidegate_base::percent_decode;
-use tidegate_net::{connection::PeerIdentity, connection_limiter::Slot};
+use tidegate_net::{connection::PeerIdentity, slot::Slot};
 use tidegate_proto::peer::v1::IngressInfo;
 use tidegate_service::Caller;
 
@@ -44,8 +44,8 @@ pub struct Source {
     pub tls: Arc<str>,
     /// True if a proxy or gateway reports that the client did not use TLS.
     pub is_plaintext: bool,
-    /// The connection's slot in the listener's limit.
-    pub connection: Option<Arc<Slot>>,
+    /// The request's slot in the memory budget.
+    pub slot: Option<Arc<Slot>>,
     /// The listener's permits for this request, which it keeps even if its client disconnects.
     pub permits: Option<Arc<dyn Any + Send + Sync>>,
     /// Set if another node forwarded the request.
@@ -68,7 +68,7 @@ impl Source {
             address: peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.address),
             tls: peer.map(|peer| Arc::clone(&peer.tls)).unwrap_or_default(),
             is_plaintext: peer.is_some_and(PeerIdentity::is_plaintext_behind_proxy),
-            connection: peer.and_then(|peer| peer.slot.clone()),
+            slot: peer.and_then(|peer| peer.slot.clone()),
             permits: None,
             forwarded: None,
         }

@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use crate::{
     challenge::Challenge, condition_keys::GlobalKeys, followers::Followers, jwks_cache::JwksCache,
-    limits::Limits, observer::Observer, usage::Usage,
+    limits::Limits, observer::Observer, request::Source, usage::Usage,
 };
 
 /// The limits and caches for client requests, and handles to the layers below.
@@ -93,6 +93,13 @@ impl Api {
     /// Returns the account that pays for the caller's connections, requests and audit records.
     pub(crate) fn payer(&self, caller: &Caller) -> AccountId {
         paying_account(&self.cluster.views.load(), caller.account, &caller.reference.lineage)
+    }
+
+    /// Charges the memory and the connection of a request to its verified caller.
+    pub(crate) fn charge_to(&self, source: &Source, caller: &Caller) {
+        if let Some(slot) = &source.slot {
+            slot.assign(self.tenancy(self.payer(caller)), &caller.resolved.principal.entity_id);
+        }
     }
 
     /// Admits a request to a full listener if it names an access key of the operator's account.

@@ -29,7 +29,7 @@ use tidegate_authn::{AuthnError, RELAY_HEADER};
 use tidegate_net::{
     connection::{Acceptor, PeerIdentity},
     forwarded::HttpProxies,
-    http_server::{Incoming, Server, Versions},
+    http_server::{RequestBody, Server, Versions},
     platform::random_id,
     telemetry::trace,
 };
@@ -47,6 +47,8 @@ use crate::http_server::{self, HttpResponse, response};
 const PREFLIGHT_HEADERS: &str = "authorization, content-type, x-amz-date, x-amz-security-token, \
     x-amz-content-sha256, x-amz-user-agent, amz-sdk-invocation-id, amz-sdk-request, \
     x-tidegate-consistency, x-tidegate-token";
+/// The longest request ID that is returned. Response headers are not charged to the memory budget.
+const REQUEST_ID_BYTES_MAX: usize = 1_024;
 
 /// Serves AWS clients until the node stops.
 pub fn serve(
@@ -68,20 +70,22 @@ pub fn serve(
                         reject(&api, &request.into_parts().0, &ApiError::invalid(error.to_string()))
                     }
                 };
-                if let Some(id) = request_id {
+                if let Some(id) = request_id
+                    && id.len() <= REQUEST_ID_BYTES_MAX
+                {
                     response.headers_mut().insert(authzen::REQUEST_ID_HEADER, id);
                 }
                 Ok(response)
             }
         });
-        http_server::serve(server, acceptor, stop).await;
+        http_server::serve(server, http_server::STREAMS_MAX, acceptor, stop).await;
     })
 }
 
 async fn receive(
     api: &Arc<Api>,
     permits: Arc<Semaphore>,
-    request: Request<Incoming>,
+    request: Request<RequestBody>,
     peer: &PeerIdentity,
 ) -> HttpResponse {
     let (mut parts, body) = request.into_parts();
@@ -105,7 +109,7 @@ async fn receive(
         // A gateway can be public while this port is not. Version 0.1 relays these paths.
         return reject(api, &parts, &ApiError::invalid("a gateway may relay only AWS requests"));
     }
-    let body = pipeline::read_aws_body(api, &parts, body, source.address).await;
+    let body = pipeline::read_aws_body(api, &parts, body, &source).await;
     let admit = |body: Bytes| {
         if relayed.is_some_and(|header| !header.matches_body(&body)) {
             return Err(ApiError::from(AuthnError::SignatureDoesNotMatch));

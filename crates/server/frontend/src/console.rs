@@ -15,6 +15,7 @@ use futures::future::BoxFuture;
 use http::{HeaderValue, Method, Request, StatusCode, header, request::Parts};
 use tidegate_api::{
     Api, ApiError,
+    limits::read_body,
     request::Source,
     sign_in::{ConsoleUser, authenticate_user},
 };
@@ -27,7 +28,7 @@ use tidegate_net::{
     connection::{Acceptor, Handshake, PeerIdentity},
     fair_limiter::{Client, ClientLimiter, FairLimiter},
     forwarded::HttpProxies,
-    http_server::{Incoming, Server as HttpServer, Versions},
+    http_server::{RequestBody, Server as HttpServer, Versions},
     tls::{NodeTls, TlsError},
 };
 use tokio::sync::watch;
@@ -103,9 +104,10 @@ pub fn serve(
             tenant_pages: FairLimiter::new(PAGES_PER_TENANT_MAX),
             principal_pages: ClientLimiter::new(PAGES_PER_PRINCIPAL_MAX),
         });
+        let pages = pages(Arc::clone(&server));
         tokio::select! {
             biased;
-            () = http_server::serve(pages(Arc::clone(&server)), acceptor, stop) => {}
+            () = http_server::serve(pages, http_server::STREAMS_MAX, acceptor, stop) => {}
             () = server.history.follow(&server.api.cluster) => {}
         }
     })
@@ -122,7 +124,7 @@ fn pages(server: Arc<Server>) -> HttpServer {
 }
 
 impl Server {
-    async fn handle(&self, request: Request<Incoming>, peer: &PeerIdentity) -> HttpResponse {
+    async fn handle(&self, request: Request<RequestBody>, peer: &PeerIdentity) -> HttpResponse {
         let api = &self.api;
         let peer = &match peer.client(&self.proxies, &request) {
             Ok(client) => client,
@@ -138,7 +140,8 @@ impl Server {
             response.headers_mut().insert(header::CACHE_CONTROL, lifetime);
             return response;
         }
-        let body = api.limits.read_body(body, peer.address, FORM_BYTES_MAX, FORM_TIMEOUT.get());
+        let source = Source::direct(Some(peer));
+        let body = read_body(body, &source, FORM_BYTES_MAX, FORM_TIMEOUT.get());
         let browser_request = match body.await {
             Ok(body) => BrowserRequest { parts, body, peer: peer.clone() },
             Err(error) => {
@@ -152,7 +155,6 @@ impl Server {
             return response;
         }
         let is_active = !browser_request.parts.headers.contains_key(PASSIVE_HEADER);
-        let source = Source::direct(Some(peer));
         let user = authenticate_user(api, &browser_request.parts, &source, is_active);
         match Box::pin(user).await {
             Ok((user, cookies)) => {
@@ -178,7 +180,7 @@ impl Server {
         };
         let tenancy = self.api.tenancy(user.caller.account);
         if let Some(slot) = &peer.slot {
-            slot.assign_to_tenant(tenancy);
+            slot.assign(tenancy, &user.caller.resolved.principal.entity_id);
         }
         let principal =
             Attribute::Principal.term(tenancy.account, &user.caller.reference.id).cast_unsigned();
@@ -254,7 +256,6 @@ fn check_origin(
 fn body_status(error: &ApiError) -> StatusCode {
     match error.aws().code {
         Code::RequestEntityTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
-        Code::Throttling => StatusCode::TOO_MANY_REQUESTS,
         _ => StatusCode::BAD_REQUEST,
     }
 }

@@ -1,4 +1,4 @@
-//! The HTTP/1.1 and HTTP/2 limits and the responses of the AWS and console front ends.
+//! The HTTP/1.1 and HTTP/2 limits and the responses of the front ends for clients.
 
 use std::time::Duration;
 
@@ -11,14 +11,12 @@ use tokio::sync::watch;
 
 /// Bytes of a request's headers. A session token with session policies takes several thousand.
 const HEADERS_BYTES_MAX: u32 = 64 << 10;
-/// Bytes that HTTP/1.1 buffers of one connection.
-const BUFFER_BYTES_MAX: usize = 128 << 10;
 /// How long a request's headers may take to arrive, which also limits idle connections.
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a client has to respond to a keep-alive ping.
 const KEEPALIVE_TIMEOUT: Timeout = Timeout::from_secs(20);
-/// Concurrent requests on one HTTP/2 connection.
-const STREAMS_MAX: u32 = 128;
+/// Concurrent requests on one HTTP/2 connection of the AWS API or the console.
+pub(crate) const STREAMS_MAX: u32 = 128;
 
 /// A response with a buffered body.
 pub(crate) type HttpResponse = Response<Full<Bytes>>;
@@ -38,19 +36,16 @@ pub(crate) fn response(
 /// Applies the limits to `server`, and serves connections until the node stops.
 pub(crate) fn serve(
     mut server: Server,
+    streams_max: u32,
     acceptor: Acceptor,
     stop: watch::Receiver<bool>,
 ) -> BoxFuture<()> {
-    server
-        .protocols
-        .http1()
-        .header_read_timeout(HEADER_READ_TIMEOUT)
-        .max_buf_size(BUFFER_BYTES_MAX);
+    server.protocols.http1().header_read_timeout(HEADER_READ_TIMEOUT);
     server
         .protocols
         .http2()
         .max_header_list_size(HEADERS_BYTES_MAX)
-        .max_concurrent_streams(STREAMS_MAX)
+        .max_concurrent_streams(streams_max)
         .keep_alive_interval(Some(Duration::from_secs(30)))
         .keep_alive_timeout(KEEPALIVE_TIMEOUT.get());
     server.stop = Some(stop);

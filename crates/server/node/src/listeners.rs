@@ -6,8 +6,8 @@ use tidegate_api::Api;
 use tidegate_cluster::{Cluster, config::ConfigError};
 use tidegate_frontend::{aws, console, grpc, peer};
 use tidegate_net::{
-    connection::{Acceptor, Handshake},
-    connection_limiter::ConnectionLimiter,
+    budget::{Budget, BudgetMetrics},
+    connection::{Acceptor, Budgets, Handshake},
     forwarded::HttpProxies,
     platform::{Listener, Platform},
     proxy_protocol::TrustedProxies,
@@ -26,6 +26,12 @@ use crate::{
 const BIND_RETRIES: u32 = 400;
 /// The delay between two bind attempts.
 const BIND_RETRY_DELAY: Duration = Duration::from_millis(5);
+/// The memory budget grows by this much with each unit of `limits.connections_max`.
+const BYTES_PER_CONNECTION: usize = 64 << 10;
+/// The memory budget fits at least this many times `limits.message_bytes_max`.
+const MESSAGES_MIN: usize = 64;
+/// The smallest memory budget.
+const MEMORY_BYTES_MIN: usize = 64 << 20;
 
 /// The stop signals of a node's listeners.
 #[derive(Debug, Default)]
@@ -45,7 +51,9 @@ impl Listeners {
     ) -> Result<Self, StartError> {
         let listeners = Self::default();
         let (addresses, platform) = (&cluster.config.listen, cluster.platform.as_ref());
-        let limiter = || ConnectionLimiter::new(cluster.config.limits.connections_max);
+        let memory = memory_budget(cluster);
+        let budgets =
+            || Budgets { connections: connection_budget(cluster), memory: Arc::clone(&memory) };
         let peer_greeting = tls
             .clone()
             .map_or_else(|| Handshake::PlainPeers(Arc::clone(&cluster.platform)), Handshake::Peers);
@@ -55,18 +63,17 @@ impl Listeners {
             tls.map_or(Handshake::PlainClients, |tls| Handshake::Clients(tls.clients));
 
         let socket = bind(platform, &addresses.peer).await?;
-        let connections = Acceptor::new(socket, limiter(), peer_greeting, None).into_stream();
+        let connections = Acceptor::new(socket, budgets(), peer_greeting, None).into_stream();
         let task = peer::serve(Arc::clone(api), connections, listeners.stop_peers.subscribe());
         supervisor.spawn("peer_listener", TaskKind::Service, task);
 
         let (proxies, http_proxies) =
             parse_proxies(&addresses.proxies, &addresses.trusted_proxies)?;
         let accept =
-            |socket, greeting| Acceptor::new(socket, limiter(), greeting, Some(proxies.clone()));
+            |socket, greeting| Acceptor::new(socket, budgets(), greeting, Some(proxies.clone()));
         let stop = || listeners.stop_clients.subscribe();
-        let connections =
-            accept(bind(platform, &addresses.grpc).await?, grpc_greeting).into_stream();
-        let task = grpc::serve(Arc::clone(api), connections, http_proxies.clone(), stop());
+        let acceptor = accept(bind(platform, &addresses.grpc).await?, grpc_greeting);
+        let task = grpc::serve(Arc::clone(api), acceptor, http_proxies.clone(), stop());
         supervisor.spawn("grpc_listener", TaskKind::ClientListener, task);
         if !addresses.console.is_empty() {
             let own = &cluster.config.console;
@@ -75,7 +82,7 @@ impl Listeners {
                 own.trusted_proxies.as_ref().unwrap_or(&addresses.trusted_proxies),
             )?;
             let socket = bind(platform, &addresses.console).await?;
-            let acceptor = Acceptor::new(socket, limiter(), console_greeting, Some(proxies));
+            let acceptor = Acceptor::new(socket, budgets(), console_greeting, Some(proxies));
             let task = console::serve(Arc::clone(api), acceptor, http_proxies, stop());
             supervisor.spawn("console_listener", TaskKind::ClientListener, task);
         }
@@ -106,6 +113,25 @@ impl Listeners {
     pub(crate) fn stop_peers(&self) {
         self.stop_peers.send_replace(true);
     }
+}
+
+/// Returns the budget for the connections of one port.
+fn connection_budget(cluster: &Cluster) -> Arc<Budget> {
+    let evictions = cluster.metrics.client_evictions.clone();
+    let metrics = BudgetMetrics { evictions, ..BudgetMetrics::default() };
+    Budget::with_metrics("connections", cluster.config.limits.connections_max, metrics)
+}
+
+/// Returns the budget that the connections and requests of all ports share.
+fn memory_budget(cluster: &Cluster) -> Arc<Budget> {
+    let limits = &cluster.config.limits;
+    let for_connections = limits.connections_max.saturating_mul(BYTES_PER_CONNECTION);
+    let for_messages = limits.message_bytes_max.saturating_mul(MESSAGES_MIN);
+    let metrics = BudgetMetrics {
+        used: cluster.metrics.client_memory_bytes.clone(),
+        evictions: cluster.metrics.client_evictions.clone(),
+    };
+    Budget::with_metrics("memory", for_connections.max(for_messages).max(MEMORY_BYTES_MIN), metrics)
 }
 
 fn parse_proxies(tcp: &[String], http: &str) -> Result<(TrustedProxies, HttpProxies), ConfigError> {

@@ -30,8 +30,10 @@ use tidegate_gateway::{
 use tidegate_net::{forwarded::HttpProxies, proxy_protocol::TrustedProxies};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Enough for every client connection, its upstream connection, and the rest of the process.
-const OPEN_FILES: u64 = 16_384;
+/// Open files for a client's connection, its upstream connection and its temporary file.
+const FILES_PER_CONNECTION: u64 = 3;
+/// Open files for the rest of the process.
+const OTHER_FILES: u64 = 4_096;
 
 /// Arguments of `tidegate gateway`.
 #[derive(Debug, clap::Args)]
@@ -133,6 +135,14 @@ pub(super) struct SharedArgs {
     /// Fail requests if no node has state this recent [default: the nodes' limit]
     #[arg(long, value_name = "DURATION", env = "TIDEGATE_GATEWAY_MAX_STALENESS")]
     max_staleness: Option<humantime::Duration>,
+    /// Client connections; each one adds 96 KiB to the memory that clients share
+    #[arg(
+        long,
+        value_name = "COUNT",
+        env = "TIDEGATE_GATEWAY_MAX_CONNECTIONS",
+        default_value_t = tidegate_gateway::CLIENT_CONNECTIONS_MAX
+    )]
+    max_connections: usize,
     /// File for the access log, or - for standard output; reopened on SIGHUP
     #[arg(long, value_name = "FILE", env = "TIDEGATE_GATEWAY_ACCESS_LOG", default_value = "-")]
     access_log: PathBuf,
@@ -311,6 +321,7 @@ pub(super) fn shared_config(args: &SharedArgs, cluster: ClusterConfig) -> Result
         ignored_headers: args.ignore_header.iter().map(Into::into).collect(),
         allow_signature_v2: args.allow_signature_v2,
         max_staleness: args.max_staleness.map(Into::into),
+        connections_max: args.max_connections,
         admin_listen: args.admin_listen,
         ..config
     })
@@ -343,8 +354,10 @@ pub(super) async fn serve(
     hangups: &mut Signal,
     mut stop: Pin<&mut impl Future<Output = Result<(), BoxError>>>,
 ) -> Result<(), BoxError> {
-    if rlimit::increase_nofile_limit(OPEN_FILES).is_ok_and(|limit| limit < OPEN_FILES) {
-        tracing::warn!("the limit on open files is below {OPEN_FILES}");
+    let for_clients = FILES_PER_CONNECTION.saturating_mul(config.connections_max as u64);
+    let open_files = for_clients.saturating_add(OTHER_FILES);
+    if rlimit::increase_nofile_limit(open_files).is_ok_and(|limit| limit < open_files) {
+        tracing::warn!("the limit on open files is below {open_files}");
     }
     let server = tokio::select! {
         biased;

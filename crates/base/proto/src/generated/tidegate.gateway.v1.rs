@@ -224,6 +224,10 @@ pub struct Signer {
     /// True for the operator's account, which can use the reserves of the gateway's limits.
     #[prost(bool, tag = "5")]
     pub operator_account: bool,
+    /// The unique ID of the user or role, also for its sessions. It is empty for the root user, and in
+    /// a response from version 0.1.
+    #[prost(string, tag = "6")]
+    pub entity_id: ::prost::alloc::string::String,
 }
 /// The location of a registered bucket. See `tidegate.resource.v1.Resource` for details.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -51,6 +51,8 @@ pub(crate) struct Metrics {
     pub(crate) upstream_failures: Counter,
     pub(crate) lost_records: Counter,
     pub(crate) connections: Gauge,
+    pub(crate) client_memory: Gauge,
+    pub(crate) evictions: Counter,
     pub(crate) ready: Gauge,
     pub(crate) audit_only: Gauge,
     certificate_expiration: Family<CertificateLabel, Gauge>,
@@ -87,6 +89,8 @@ impl Metrics {
             upstream_failures: add(r, "upstream_failures", "Failed requests to the upstream"),
             lost_records: add(r, "access_log_lost", "Access log records that were not written"),
             connections: add(r, "connections", "Open client connections"),
+            client_memory: add(r, "client_memory_bytes", "Memory that is charged to clients"),
+            evictions: add(r, "client_evictions", "Connections and requests ended to make room"),
             ready: add(r, "ready", "1 if the gateway is ready"),
             audit_only: add(r, "audit_only", "1 if policy denials are not enforced"),
             certificate_expiration: add(

@@ -13,7 +13,7 @@ use tidegate_base::Tenancy;
 use tidegate_cluster::Cluster;
 use tidegate_gateway_protocol::s3::Operation;
 use tidegate_model::{RegisteredResource, registered_resource::Registration};
-use tidegate_net::{connection_limiter::source_key, fair_limiter};
+use tidegate_net::{budget::source_key, fair_limiter};
 use tidegate_policy::{Budget, Context as Keys, Exhausted, UnknownKeys, WorkLimit};
 use tidegate_replica::GroupId;
 use tidegate_service::{

@@ -99,7 +99,7 @@ pub fn decode_request(request: ForwardedCall, region: String) -> Option<Forwarde
         address: request.source.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
         tls: "".into(),
         is_plaintext: parts.headers.remove(PLAINTEXT_HEADER).is_some(),
-        connection: None,
+        slot: None,
         permits: None,
         forwarded: Some(Forwarded { region, arrival: request.ingress }),
     };

@@ -5,7 +5,11 @@ use std::{net::IpAddr, sync::Arc};
 use tidegate_base::Timeout;
 use tokio::sync::Semaphore;
 
-use tidegate_net::{blocking, connection_limiter::ConnectionLimiter, platform::Platform};
+use tidegate_net::{
+    blocking,
+    budget::{Budget, Holder},
+    platform::Platform,
+};
 
 /// Maximum documents parsed concurrently.
 const WORKERS_MAX: usize = 2;
@@ -17,7 +21,7 @@ const QUEUE_TIMEOUT: Timeout = Timeout::from_secs(2);
 #[derive(Debug)]
 pub struct ParserPool {
     platform: Arc<dyn Platform>,
-    queue: Arc<ConnectionLimiter>,
+    queue: Arc<Budget>,
     workers: Arc<Semaphore>,
 }
 
@@ -25,7 +29,7 @@ impl ParserPool {
     pub(crate) fn new(platform: Arc<dyn Platform>) -> Self {
         Self {
             platform,
-            queue: ConnectionLimiter::new(QUEUED_MAX),
+            queue: Budget::new("queued documents", QUEUED_MAX),
             workers: Arc::new(Semaphore::new(WORKERS_MAX)),
         }
     }
@@ -39,14 +43,15 @@ impl ParserPool {
         source: IpAddr,
         parse: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        let slot = self.queue.try_acquire(source)?;
+        let holder = Holder::new(source);
+        let place = self.queue.charge(&holder, 1);
         let permit = tokio::select! {
             biased;
             permit = Arc::clone(&self.workers).acquire_owned() => permit.ok()?,
-            () = slot.evicted() => return None,
+            () = holder.evicted() => return None,
             () = tokio::time::sleep(QUEUE_TIMEOUT.get()) => return None,
         };
-        drop(slot);
+        drop(place);
         let job = blocking::run(&*self.platform, move || {
             let _permit = permit;
             parse()

@@ -51,13 +51,18 @@ pub(crate) enum Source {
     Forgiven(TenantPart),
 }
 
+/// Returns the network of an address. One IPv6 subscriber has a whole /56.
+fn network(address: IpAddr) -> IpAddr {
+    match address {
+        IpAddr::V6(address) => (address & Ipv6Addr::from_bits(!0 << 72)).into(),
+        IpAddr::V4(_) => address,
+    }
+}
+
 impl Source {
-    /// Returns the network of an address. One IPv6 subscriber has a whole /56.
+    /// Returns the network of an address.
     pub(crate) fn from_address(address: IpAddr) -> Self {
-        Self::Network(match address {
-            IpAddr::V6(address) => (address & Ipv6Addr::from_bits(!0 << 72)).into(),
-            IpAddr::V4(_) => address,
-        })
+        Self::Network(network(address))
     }
 }
 
@@ -126,10 +131,7 @@ impl Drop for QueuePermit {
 impl SignInQueue {
     /// Returns a permit for a code exchange. One network gets only half of a tenant's limit.
     pub(crate) fn code_exchange(&self, address: IpAddr) -> Option<Permit> {
-        self.code_exchanges.try_acquire(Client::Network(match address {
-            IpAddr::V4(address) => address.to_bits().into(),
-            IpAddr::V6(address) => address.to_bits() >> 72,
-        }))
+        self.code_exchanges.try_acquire(Client::Network(network(address)))
     }
 
     /// Waits for a permit. The attempt counts against its source until it is forgiven.

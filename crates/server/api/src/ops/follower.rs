@@ -105,15 +105,15 @@ pub(crate) async fn follow(
     let (output, messages) = mpsc::channel(1);
     let session = Session::new(Arc::clone(api), caller, cursor, registered, reports, input, output);
     let ((finish, finished), (reading, read)) = (oneshot::channel(), oneshot::channel::<()>());
-    let connection = cx.head().source.connection.clone();
+    let request = cx.head().source.slot.clone();
     tokio::spawn(async move {
         let _ = finish.send(session.run(first, apply_version_max).await);
         // Only closing the connection drops a response that is not polled. A caller could otherwise
         // keep its slots after it has lost access.
         if tokio::time::timeout(UNREAD_TIMEOUT, read).await.is_err()
-            && let Some(connection) = connection
+            && let Some(request) = request
         {
-            connection.evict();
+            request.close_connection();
         }
     });
     let last_messages = stream::once(async move {

@@ -277,6 +277,7 @@ fn to_signer(cx: &ClusterContext, signer: &Caller) -> pb::Signer {
         user_id: principal.user_id.to_string(),
         sponsor_account_id: sponsor.unwrap_or_default(),
         operator_account: tenancy.is_operator,
+        entity_id: principal.entity_id.to_string(),
     }
 }
 

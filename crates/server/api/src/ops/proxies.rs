@@ -25,9 +25,7 @@ async fn decide(
 ) -> Result<(AuthorizationResponse, ConsistencyMetadata), ApiError> {
     let (api, tenancy) = (cx.api()?, cx.tenancy(client.account));
     cx.hold(api.limits.signed_clients.try_acquire(tenancy).ok_or_else(ApiError::throttled)?);
-    if let Some(connection) = &cx.head().source.connection {
-        connection.assign_to_tenant(tenancy);
-    }
+    api.charge_to(&cx.head().source, client);
     let Decisions { mut results, metadata } =
         api.decide(client, vec![request], consistency, cx.remaining()).await?;
     let outcome = results.pop().ok_or_else(|| ApiError::internal("a decision has no result"))??;

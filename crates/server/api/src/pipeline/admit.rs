@@ -1,6 +1,6 @@
 //! The checks that precede authentication.
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -15,10 +15,10 @@ use crate::{
     consistency::{Consistency, parse_tokens, wait_for_positions},
     context::Context,
     error::ApiError,
-    limits::{BODY_TIMEOUT, UNSIGNED_BODY_TIMEOUT},
+    limits::{BODY_TIMEOUT, UNSIGNED_BODY_TIMEOUT, read_body},
     operation::{Flag, Kind, Service},
     request::{
-        AT_LEAST_HEADER, Protocol, RequestHead, TOKEN_HEADER, claimed_access_key, header,
+        AT_LEAST_HEADER, Protocol, RequestHead, Source, TOKEN_HEADER, claimed_access_key, header,
         split_endpoint_path,
     },
     state::Api,
@@ -145,14 +145,13 @@ fn consistency_mode(head: &RequestHead) -> Result<(Consistency, bool), ServiceEr
 /// Only a request with a known access key may take long to send it.
 ///
 /// # Errors
-/// `InvalidClientTokenId`, `ExpiredToken`, and the errors of
-/// [`read_body`](crate::limits::Limits::read_body). They are counted like other failures before
-/// authentication.
+/// `InvalidClientTokenId`, `ExpiredToken`, and the errors of [`read_body`]. They are counted like
+/// other failures before authentication.
 pub async fn read_aws_body<B>(
     api: &Api,
     parts: &Parts,
     body: B,
-    source: IpAddr,
+    source: &Source,
 ) -> Result<Bytes, ApiError>
 where
     B: http_body::Body<Data = Bytes>,
@@ -160,16 +159,16 @@ where
 {
     let bytes_max = api.cluster.config.limits.message_bytes_max;
     let result = match body_timeout(api, parts) {
-        Ok(timeout) => api.limits.read_body(body, source, bytes_max, timeout).await,
+        Ok(timeout) => read_body(body, source, bytes_max, timeout).await,
         Err(error) => {
-            let discarded = api.limits.read_body(body, source, DISCARD_BYTES, DISCARD_TIMEOUT);
+            let discarded = read_body(body, source, DISCARD_BYTES, DISCARD_TIMEOUT);
             let _ = discarded.await;
             Err(error.into())
         }
     };
     result.inspect_err(|error| {
         let access_key = claimed_access_key(parts);
-        api.audit_log.count_failure(&source.to_string(), &access_key, error.aws().code);
+        api.audit_log.count_failure(&source.address.to_string(), &access_key, error.aws().code);
     })
 }
 

@@ -53,7 +53,8 @@ impl Codec for GrpcCodec {
             }
             Handler::Native(rpc::Handler::Bidirectional(handler)) => {
                 let bytes_max = cx.config().limits.message_bytes_max;
-                Input::Bidirectional(handler, framing::messages(payload, bytes_max))
+                let slot = cx.head().source.slot.as_deref();
+                Input::Bidirectional(handler, framing::messages(payload, bytes_max, slot))
             }
             Handler::Transcoded(model, handler) => {
                 let request =

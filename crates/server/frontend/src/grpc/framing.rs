@@ -10,7 +10,13 @@ use futures::{StreamExt as _, stream};
 use http::{HeaderMap, HeaderValue, Response, header::CONTENT_TYPE};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, Full};
-use tidegate_api::{ApiError, limits::BODY_TIMEOUT, ops::wire::MessageStream, request::Payload};
+use tidegate_api::{
+    ApiError,
+    limits::{BODY_COPIES, BODY_TIMEOUT},
+    ops::wire::MessageStream,
+    request::Payload,
+};
+use tidegate_net::{budget::Charge, slot::Slot};
 use tidegate_service::{Reason, ServiceError};
 use tonic::{Code, Status, body::Body, metadata::GRPC_CONTENT_TYPE};
 
@@ -42,24 +48,33 @@ pub(super) fn single_message(mut body: Bytes) -> Result<Bytes, ApiError> {
     Ok(body)
 }
 
-/// Splits a request body into messages of at most `bytes_max` bytes each.
-pub(super) fn messages(payload: Payload, bytes_max: usize) -> MessageStream<Bytes> {
+/// Splits a request body into messages of at most `bytes_max` bytes each. The latest message and
+/// the part of the next one that has arrived are charged to `slot`.
+pub(super) fn messages(
+    payload: Payload,
+    bytes_max: usize,
+    slot: Option<&Slot>,
+) -> MessageStream<Bytes> {
     let body = match payload {
         Payload::Buffered(bytes) => Body::new(Full::new(bytes)),
         Payload::Streaming(body) => body,
     };
-    stream::try_unfold((body, BytesMut::new()), move |(mut body, mut buffer)| async move {
-        let message = next_message(&mut body, &mut buffer, bytes_max).await?;
-        Ok(message.map(|message| (message, (body, buffer))))
+    let reader = Reader { body, buffer: BytesMut::new(), charge: slot.map(|slot| slot.charge(0)) };
+    stream::try_unfold(reader, move |mut reader| async move {
+        let message = next_message(&mut reader, bytes_max).await?;
+        Ok(message.map(|message| (message, reader)))
     })
     .boxed()
 }
 
-async fn next_message(
-    body: &mut Body,
-    buffer: &mut BytesMut,
-    bytes_max: usize,
-) -> Result<Option<Bytes>, ApiError> {
+struct Reader {
+    body: Body,
+    buffer: BytesMut,
+    charge: Option<Charge>,
+}
+
+async fn next_message(reader: &mut Reader, bytes_max: usize) -> Result<Option<Bytes>, ApiError> {
+    let Reader { body, buffer, charge } = reader;
     // The timer starts when it is first polled, which is when a partial message has to wait.
     let mut timeout = pin!(async {
         tokio::time::sleep(BODY_TIMEOUT.get()).await;
@@ -73,7 +88,12 @@ async fn next_message(
             }
             if buffer.len() - PREFIX_BYTES >= length {
                 buffer.advance(PREFIX_BYTES);
-                return Ok(Some(buffer.split_to(length).freeze()));
+                let message = buffer.split_to(length).freeze();
+                if length > BATCH_BYTES {
+                    // The rest would keep the allocation of the large message alive.
+                    *buffer = BytesMut::from(&buffer[..]);
+                }
+                return Ok(Some(message));
             }
         }
         let next = tokio::select! {
@@ -82,7 +102,12 @@ async fn next_message(
             error = &mut timeout, if !buffer.is_empty() => return Err(error.into()),
         };
         match next {
-            Some(Ok(frame)) => buffer.extend_from_slice(&frame.into_data().unwrap_or_default()),
+            Some(Ok(frame)) => {
+                buffer.extend_from_slice(&frame.into_data().unwrap_or_default());
+                if let Some(charge) = charge {
+                    charge.set(BODY_COPIES * buffer.len());
+                }
+            }
             Some(Err(status)) if status.code() == Code::Cancelled => return Ok(None),
             Some(Err(status)) => {
                 return Err(ApiError::invalid(format!("the stream failed: {}", status.message())));
@@ -208,7 +233,7 @@ mod tests {
         let frames =
             body.chunks(chunk).map(|c| Ok::<_, Status>(Frame::data(Bytes::from_static(c))));
         let body = Body::new(StreamBody::new(stream::iter(frames)));
-        let messages = messages(Payload::Streaming(body), 3);
+        let messages = messages(Payload::Streaming(body), 3, None);
         block_on(messages.map(|message| message.map_err(|error| error.service().reason)).collect())
     }
 
