@@ -92,7 +92,8 @@ mod tests {
         for task in flood {
             completed += usize::from(task.await.unwrap());
         }
-        assert_eq!(completed, QUEUED_MAX - 1);
+        // The eviction frees one place for the honest request, and one more as slack.
+        assert_eq!(completed, QUEUED_MAX - 2);
     }
 
     #[tokio::test(start_paused = true)]
