@@ -136,9 +136,12 @@ impl Budget {
             holder.evict();
             self.metrics.evictions.inc();
             if self.log.is_due() {
-                let (resource, limit) = (self.resource, self.capacity);
-                let holder = holding.owner;
-                tracing::warn!(resource, limit, %holder, "limit reached; evicting the largest holder");
+                tracing::warn!(
+                    resource = self.resource,
+                    limit = self.capacity,
+                    holder = %holding.owner,
+                    "limit reached; evicting the largest holder"
+                );
             }
             excess = excess.saturating_sub(holding.units);
             if excess == 0 {

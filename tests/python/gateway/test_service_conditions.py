@@ -155,6 +155,28 @@ def test_both_names_of_a_key_spec_set_the_condition_key(gateway, shared_tenant, 
         gateway.client("kms", user).create_key(**{member: "HMAC_256"})
 
 
+@pytest.mark.parametrize(
+    "key, value, members",
+    [
+        ("kms:CustomerMasterKeySpec", "HMAC_256", {"KeySpec": "HMAC_256"}),
+        ("kms:CustomerMasterKeyUsage", "ENCRYPT_DECRYPT", {"KeyUsage": "ENCRYPT_DECRYPT"}),
+        ("kms:MultiRegionKeyType", "PRIMARY", {"MultiRegion": True}),
+    ],
+)
+def test_a_new_key_has_its_condition_keys(gateway, shared_tenant, key, value, members):
+    user = all_except(shared_tenant, Condition={"StringEquals": {key: value}})
+    with fails(DENIED):
+        gateway.client("kms", user).create_key(**members)
+
+
+def test_a_replica_is_a_multi_region_key(gateway, shared_tenant):
+    key = gateway.client("kms", shared_tenant.root).create_key(MultiRegion=True)["KeyMetadata"]
+    condition = {"Bool": {"kms:MultiRegion": "true"}}
+    user = all_except(shared_tenant, Action="kms:CreateKey", Condition=condition)
+    with fails(DENIED):
+        gateway.client("kms", user).replicate_key(KeyId=key["Arn"], ReplicaRegion="eu-west-1")
+
+
 def test_a_single_region_key_is_not_replicated(gateway, shared_tenant):
     client = gateway.client("kms", shared_tenant.root)
     key = client.create_key()["KeyMetadata"]["Arn"]

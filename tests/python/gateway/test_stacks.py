@@ -273,6 +273,16 @@ def test_a_change_set_belongs_to_its_stack(account):
     assert account.stacks.describe_change_set(ChangeSetName=ids["theirs"])["StackName"] == "theirs"
 
 
+def test_a_condition_on_a_change_set_also_applies_to_its_arn(account):
+    change = {"StackName": "app", "ChangeSetName": "prod", "ChangeSetType": "CREATE"}
+    arn = account.stacks.create_change_set(**change, TemplateBody=template({"Role": role()}))["Id"]
+    condition = {"StringNotEquals": {"cloudformation:ChangeSetName": "prod"}}
+    stacks = account.client("cloudformation", account.user({"Action": "*", "Condition": condition}))
+    for name in ("prod", arn):
+        with fails("AccessDenied"):
+            stacks.execute_change_set(StackName="app", ChangeSetName=name)
+
+
 def test_a_request_cannot_reach_another_account(dev, account):
     other, bucket, body = Account(dev), unique("private"), template({})
     other.deploy("app", {"Bucket": resource("S3::Bucket", BucketName=bucket)})

@@ -152,7 +152,9 @@ class Scene:
             keys = [{"Key": f"{index:0800}"} for index in range(1000)]
             s3 = serve.client("s3", self.user)
             response = s3.delete_objects(Bucket=self.bucket, Delete={"Objects": keys})
-            assert len(response["Deleted"]) == 1000
+            # Some stores report a key that does not exist as an error.
+            missing = [e for e in response.get("Errors", []) if e["Code"] == "NoSuchKey"]
+            assert len(response.get("Deleted", []) + missing) == len(keys)
             assert serve.request(self.user, "GET", target).body == OBJECT
             peak = self.peak_memory_mib()
         print(f"peak memory: {peak} MiB")

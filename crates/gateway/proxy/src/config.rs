@@ -19,6 +19,8 @@ use tidegate_gateway_protocol::{
 use tidegate_mock_protocol::services::Services;
 use tidegate_net::{forwarded::HttpProxies, proxy_protocol::TrustedProxies};
 
+/// The default of [`Config::connections_max`].
+pub const CLIENT_CONNECTIONS_MAX: usize = 4_096;
 /// The actions that every gateway's own user needs. `tidegate:AdoptResource` and
 /// `tidegate:BypassClientSignature` must not be among them.
 const REQUIRED_ACTIONS: [&str; 14] = [
@@ -137,7 +139,7 @@ impl Config {
             audit_only: false,
             allow_signature_v2: false,
             max_staleness: None,
-            connections_max: crate::CLIENT_CONNECTIONS_MAX,
+            connections_max: CLIENT_CONNECTIONS_MAX,
             access_log: AccessLogTarget::Stdout,
             admin_listen: None,
         }

@@ -58,11 +58,10 @@ mod usage;
 
 pub use buckets::{AdoptError, AdoptOutcome, Adopter, DeleteOutcome, PolicyOutcome, StoreAccess};
 pub use config::{
-    AccessLogTarget, ClusterConfig, Config, ListenerConfig, RecordSink, StartError, TlsIdentity,
-    UpstreamConfig, required_policy,
+    AccessLogTarget, CLIENT_CONNECTIONS_MAX, ClusterConfig, Config, ListenerConfig, RecordSink,
+    StartError, TlsIdentity, UpstreamConfig, required_policy,
 };
 pub use import::{ImportError, Importer};
-pub use limits::CLIENT_CONNECTIONS_MAX;
 pub use mock::{DevAccounts, StackCopier};
 pub use probe::{Probe, ProbeFailure, ProbeReport};
 pub use server::Server;

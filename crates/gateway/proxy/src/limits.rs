@@ -10,8 +10,6 @@ use tidegate_net::{
 
 use crate::telemetry::Metrics;
 
-/// The default of [`Config::connections_max`](crate::Config::connections_max).
-pub const CLIENT_CONNECTIONS_MAX: usize = 4_096;
 /// The memory budget grows by this much with each connection that is allowed.
 const BYTES_PER_CONNECTION: usize = 96 << 10;
 /// The smallest memory budget, which fits the largest request.

@@ -214,7 +214,7 @@ mod tests {
         assert!(exchange(connect(), "GET /livez HTTP/1.1\r\n\r\n").await.ends_with("alive\n"));
         assert_eq!(idle[0].read(&mut [0]).await.unwrap(), 0);
         assert_eq!(started.elapsed(), Duration::ZERO);
-        assert_eq!(exchange(idle.remove(1), "GET /livez").await, "");
+        assert_eq!(exchange(idle.pop().unwrap(), "GET /livez").await, "");
         assert_eq!(started.elapsed(), CONNECTION_TIMEOUT.get());
     }
 }

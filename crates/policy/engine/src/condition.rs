@@ -213,10 +213,15 @@ impl Condition {
         if is_ambiguous { Truth::Unknown } else { truth }
     }
 
-    /// Returns `true` if the key or a variable is a claim that the session did not store.
+    /// Returns `true` if the key is a claim that the session did not store, or if a variable is a
+    /// claim that cannot be substituted.
     #[inline]
     pub(crate) fn has_unknown_claim(&self, request: &Request<'_>) -> bool {
-        request.has_claims() && self.referenced_keys().any(|key| request.is_unknown_claim(key))
+        if !request.has_claims() {
+            return false;
+        }
+        let mut templates = self.templates().iter().chain(self.strict_templates());
+        request.is_unknown_claim(&self.key) || templates.any(|t| t.has_unknown_claim(request))
     }
 
     /// Evaluates the condition, with `variant` in place of the key's value if it is set.

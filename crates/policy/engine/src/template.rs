@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use crate::{
     Request,
     injected_bugs::{Bug, bug},
-    key::Key,
+    key::{Key, Values},
     rules::Rules,
     truth::Truth,
     wildcard::{self, Pattern, Token},
@@ -164,11 +164,20 @@ impl Template {
         }
     }
 
+    /// Returns `true` if a variable is a claim that the session did not store, or that is a list.
+    pub(crate) fn has_unknown_claim(&self, request: &Request<'_>) -> bool {
+        let is_list = |key: &Key| matches!(key.values(request), Some(Values::Many([_, ..])));
+        request.has_claims()
+            && self
+                .variable_keys()
+                .any(|key| request.is_unknown_claim(key) || (request.is_claim(key) && is_list(key)))
+    }
+
     /// Returns `true` if a variable refers to several tags that have different values, or to a
-    /// claim that the session did not store.
+    /// claim that cannot be substituted.
     pub(crate) fn is_ambiguous(&self, request: &Request<'_>) -> bool {
         let Self::Parts(parts) = self else { return false };
-        if request.has_claims() && self.variable_keys().any(|key| request.is_unknown_claim(key)) {
+        if self.has_unknown_claim(request) {
             return true;
         }
         request.context.has_tag_variants()

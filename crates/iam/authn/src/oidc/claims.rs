@@ -72,10 +72,13 @@ fn has_own_key(claim: &str) -> bool {
 /// Returns the names of the claims that the issuer reports to have left out of the token.
 fn omitted_claims(token: &Map<String, Value>) -> Vec<&str> {
     let mut names = Vec::new();
-    if let Some(Value::Object(distributed)) = token.get(DISTRIBUTED_CLAIMS) {
-        names.extend(distributed.keys().map(String::as_str));
+    match token.get(DISTRIBUTED_CLAIMS) {
+        Some(Value::Object(distributed)) => names.extend(distributed.keys().map(String::as_str)),
+        Some(Value::Array(listed)) => names.extend(listed.iter().filter_map(Value::as_str)),
+        _ => {}
     }
-    if token.get(GROUPS_OMITTED_CLAIM).and_then(scalar).as_deref() == Some("true") {
+    let marker = token.get(GROUPS_OMITTED_CLAIM).and_then(scalar);
+    if marker.is_some_and(|text| !text.eq_ignore_ascii_case("false")) {
         names.push("groups");
     }
     names

@@ -133,6 +133,8 @@ fn a_claim_is_whole_or_unknown_or_refuses_the_token() {
         ("groups", json!({ "_claim_names": { "groups": "src1" } }), Key::Unknown),
         ("groups", json!({ "groups": "a", "_claim_names": { "groups": "src1" } }), Key::Unknown),
         ("groups", json!({ "hasgroups": true }), Key::Unknown),
+        ("groups", json!({ "hasgroups": "True" }), Key::Unknown),
+        ("groups", json!({ "_claim_names": ["groups"] }), Key::Unknown),
         ("groups", json!({ "hasgroups": false }), Key::Absent),
         (namespaced, json!({ namespaced: ["a"] }), known("a")),
         ("amr", json!({ "amr": ["pwd", null] }), known("pwd")),

@@ -53,6 +53,7 @@ fn a_claim_satisfies_no_allow_and_lifts_no_deny_unless_it_is_tested_whole() {
         ("groups", "StringEquals", "idp.test:groups", "staff", unknown),
         ("groups", "Null", "idp.test:groups", "true", unknown),
         ("groups", "StringEquals", "idp.test:sub", "${idp.test:groups}", unknown),
+        ("groups", "StringEquals", "idp.test:sub", "${idp.test:amr}", unknown),
         ("groups", "ForAnyValue:StringEquals", "idp.test:roles", "banned", no),
         ("groups", "Null", "idp.test:roles", "true", yes),
         ("*", "ForAnyValue:StringEquals", "idp.test:roles", "banned", unknown),
@@ -69,7 +70,9 @@ fn a_claim_satisfies_no_allow_and_lifts_no_deny_unless_it_is_tested_whole() {
         assert_eq!(applies(&elements, omitted), expected, "{condition}");
     }
     for element in ["Resource", "NotResource"] {
-        let elements = format!(r#""{element}": "arn:aws:docs:::${{idp.test:team}}""#);
-        assert_eq!(applies(&elements, "team"), unknown, "{element}");
+        for claim in ["team", "amr"] {
+            let elements = format!(r#""{element}": "arn:aws:docs:::${{idp.test:{claim}}}""#);
+            assert_eq!(applies(&elements, "team"), unknown, "{elements}");
+        }
     }
 }

@@ -31,9 +31,20 @@ pub(crate) fn object_of(url: &str) -> Result<String, Error> {
     Ok(object)
 }
 
+/// Replaces the ARN of a change set with its name, so that a condition tests both forms alike.
+fn use_change_set_name(permission: &mut Permission) {
+    for value in permission.context.get_mut("cloudformation:ChangeSetName").into_iter().flatten() {
+        let name_and_id = value.split_once(":changeSet/").map(|(_, resource)| resource);
+        if let Some((name, _)) = name_and_id.and_then(|resource| resource.rsplit_once('/')) {
+            *value = name.to_owned();
+        }
+    }
+}
+
 impl Evaluator<'_> {
     /// Adds the permissions to read the request's documents, which AWS reads as the caller.
     pub(super) fn check_stack_request(&self, all: &mut Vec<Permission>) -> Result<(), Error> {
+        all.iter_mut().for_each(use_change_set_name);
         let request = self.request;
         let is_creation = match request.operation() {
             "CreateChangeSet" => request.text("ChangeSetType")?.is_some_and(|t| t != "UPDATE"),
