@@ -125,6 +125,17 @@ tests:
           - { labels: '{alertname="TidegateDiskFull"}', value: 1 }
           - { labels: '{alertname="TidegateDiskLow"}', value: 1 }
 
+  - name: a disk is slow, and then hangs
+    interval: 30s
+    input_series:
+      - { series: 'tidegate_disk_stall_seconds{instance="n1"}', values: 4x9 20+30x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="TidegateDiskStalled"}', value: 1 }
+
   - name: an alarm is raised after a long uptime
     interval: 30s
     input_series:

@@ -219,6 +219,13 @@ groups:
           summary: "A disk of {{ $labels.instance }} is almost full"
           runbook_url: docs/guides/monitoring.md#tidegatedisklow
 
+      - alert: TidegateDiskStalled
+        expr: tidegate_disk_stall_seconds > 30
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} does not respond"
+          runbook_url: docs/guides/monitoring.md#tidegatediskstalled
+
       # The value is the time left. `for` exceeds the range, so that a single jump does not count.
       - alert: TidegateAuditLogFillingUp
         expr: |

@@ -103,12 +103,14 @@ pub struct GlobalOptions {
     /// Maximum number of items to list
     #[arg(long, global = true, default_value_t = 100_000)]
     max_items: usize,
-    /// Log filter, in `RUST_LOG` syntax
+    /// Log filter, in `RUST_LOG` syntax. By default, warnings and status changes are logged
     #[arg(
         long,
         global = true,
         env = "TIDEGATE_LOG",
-        default_value = "warn,tidegate_commands::commands::node=info,openraft=off"
+        hide_default_value = true,
+        default_value = "warn,tidegate_commands::commands::node=info,\
+                         tidegate_controllers::status_log=info,openraft=off"
     )]
     pub log: String,
 }

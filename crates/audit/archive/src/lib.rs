@@ -27,6 +27,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod usage;
+mod verify;
 mod window;
 mod write;
 
@@ -40,7 +41,7 @@ use std::{
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
-use rusqlite::{Connection, OptionalExtension as _, Params, Row};
+use rusqlite::{Connection, ErrorCode, OptionalExtension as _, Params, Row};
 use tidegate_audit::{Attribute, Block, BlockId, BlockIndex, Event, InvalidBlock, LoggedEvent};
 
 pub use digests::KnownDigest;
@@ -65,6 +66,9 @@ pub enum ArchiveError {
     /// An index row failed its checksum. Queries handle this by reading the blocks.
     #[error("a row of the audit search index is damaged")]
     DamagedIndex,
+    /// [`Archive::verify`] found rows or pages that contradict each other.
+    #[error("the audit log is inconsistent ({0})")]
+    Inconsistent(String),
     /// The file was created by an incompatible build or by another program.
     #[error(
         "unsupported audit log schema (SQLite application id {application_id:#x}, version \
@@ -77,6 +81,17 @@ pub enum ArchiveError {
         /// The file's `PRAGMA user_version`.
         version: i32,
     },
+}
+
+impl ArchiveError {
+    /// Returns `true` if `SQLite` found its own pages damaged.
+    pub fn is_corrupt_file(&self) -> bool {
+        let Self::Database(error) = self else { return false };
+        matches!(
+            error.sqlite_error_code(),
+            Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase)
+        )
+    }
 }
 
 type Result<T> = core::result::Result<T, ArchiveError>;
@@ -119,12 +134,13 @@ fn run(db: &Connection, sql: &str, values: impl Params) -> Result<usize> {
 
 /// Reads a block and verifies it against its id. Returns `None` if it has expired.
 fn load_block(db: &Connection, row: u64) -> Result<Option<Block>> {
-    let found = rows::<(BlockId, Vec<u8>)>(
+    let found = rows::<(BlockId, Option<Vec<u8>>)>(
         db,
-        "SELECT name, bytes FROM blocks JOIN bodies USING (row) WHERE row = ?",
+        "SELECT name, bytes FROM blocks LEFT JOIN bodies USING (row) WHERE row = ?",
         [row],
     )?;
     let Some((name, bytes)) = found.into_iter().next() else { return Ok(None) };
+    let bytes = bytes.ok_or(ArchiveError::Damaged(row))?;
     let loaded = Block::decode(Bytes::from(bytes)).ok().filter(|loaded| loaded.id() == name);
     Ok(Some(loaded.ok_or(ArchiveError::Damaged(row))?))
 }

@@ -74,6 +74,16 @@ impl<const N: usize> Table<N> {
         Ok(self.select(db, condition, values)?.pop().map(|(_, value)| value))
     }
 
+    /// Reads every row, and fails like [`Self::select`].
+    pub(crate) fn verify_all(self, db: &Connection) -> Result<()> {
+        let mut statement = db.prepare(&format!("SELECT * FROM {}", self.0))?;
+        let mut rows = statement.query([])?;
+        while let Some(row) = rows.next()? {
+            self.verify(row).ok_or(ArchiveError::DamagedIndex)?;
+        }
+        Ok(())
+    }
+
     fn verify(self, row: &Row<'_>) -> Option<([i64; N], Vec<u8>)> {
         let mut key = [0; N];
         for (column, part) in key.iter_mut().enumerate() {

@@ -9,7 +9,10 @@ use tidegate_audit::{
 };
 use tidegate_cluster::Cluster;
 
-use crate::{log::AuditLog, sequence::sequence_fact};
+use crate::{
+    log::AuditLog,
+    sequence::{raise_high_water_mark, sequence_fact},
+};
 
 /// A dormant key's network is new unless one of this many recent requests came from it.
 const RECENT_REQUESTS: usize = 200;
@@ -113,6 +116,9 @@ pub(crate) fn write(
         block.sign(&log.key, &id);
     }
     log.archive.append(&blocks, &[sequence_fact(next, false)], log.now())?;
+    if log.folder.is_some() {
+        raise_high_water_mark(log.cluster.store(), next);
+    }
     log.cluster.metrics.audit_records.inc_by(next - *sequence);
     *sequence = next;
     Ok(())

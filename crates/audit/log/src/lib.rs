@@ -10,6 +10,7 @@
 //! | `backlog` | bounds the events in memory and enforces quotas |
 //! | `outbox` | persists critical events until they have been written to the log |
 //! | [`writer`], `blocks` | sign events into blocks; expire old ones |
+//! | `sequence`, `integrity` | detect a file that is old or damaged |
 //! | `capacity`, `pressure` | enforce the size limit |
 //! | `shares`, `share_alarms` | divide that limit among the accounts |
 //! | `unrecorded` | counts the requests beyond a budget |
@@ -33,6 +34,7 @@ pub mod backup;
 mod blocks;
 mod capacity;
 pub mod coverage;
+mod integrity;
 mod log;
 pub mod organization;
 mod outbox;

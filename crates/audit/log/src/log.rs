@@ -33,6 +33,7 @@ use tidegate_net::{
 };
 use tidegate_replica::{GroupId, Origin};
 use tidegate_service::{Reason, ServiceError};
+use tidegate_store::StoreError;
 use tokio::sync::Notify;
 
 use crate::{
@@ -52,22 +53,24 @@ const PULLS_MAX: usize = 2;
 const FOLLOWERS_MAX: usize = 8;
 /// Changes to the usage that are read from the archive at a time.
 const USAGE_PAGE: usize = 4_096;
+/// The way out of a corrupt archive.
+const REMEDY: &str = "If the file is corrupt, move it and its `-wal` and `-shm` files \
+    away while the node is stopped; the node then fetches the audit log from its peers";
 
 /// An error opening the audit log.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The archive cannot be created or read.
-    #[error(
-        "`{}`: {reason}. If the file is corrupt, move it and its `-wal` and `-shm` files away; \
-         the node then fetches the audit log from its peers",
-        path.display()
-    )]
+    #[error("`{}`: {reason}. {REMEDY}", path.display())]
     Archive {
         /// Path of the archive.
         path: PathBuf,
         /// The underlying error.
         reason: String,
     },
+    /// The node's store cannot be read.
+    #[error(transparent)]
+    Store(#[from] StoreError),
     /// The CA certificates in `audit.ca` cannot be loaded.
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -99,6 +102,10 @@ pub struct AuditLog {
     pub(crate) sequence: Mutex<u64>,
     /// Whether the previous run ended without writing all of its events.
     pub had_unclean_shutdown: bool,
+    /// Whether the archive lacked events at startup that it had stored durably.
+    pub(crate) was_behind: bool,
+    /// Whether a query has found the archive's pages damaged.
+    is_corrupt: AtomicBool,
     /// Whether writes to the archive are failing.
     pub(crate) is_failing: AtomicBool,
     /// The current value of `audit.bytes_max`.
@@ -164,7 +171,8 @@ impl AuditLog {
             Archive::in_memory()
         };
         let archive = archive.map_err(|e| open_error(e.to_string()))?;
-        let (sequence, had_unclean_shutdown) = sequence::resume(&archive, platform.real_wall().0)
+        let mark = if has_disk { sequence::high_water_mark(cluster.store())? } else { 0 };
+        let resumed = sequence::resume(&archive, mark, platform.real_wall().0)
             .map_err(|e| open_error(e.to_string()))?;
         let (ca, reloader) = (settings.ca.as_deref(), &cluster.health().certificates);
         let egress = |private| Fetcher::new(ca, private, Arc::clone(platform), reloader);
@@ -175,8 +183,10 @@ impl AuditLog {
             backlog: Mutex::new(Backlog::new(settings.daily_bytes_max)),
             tenants: Mutex::default(),
             wake_writer: Notify::new(),
-            sequence: Mutex::new(sequence),
-            had_unclean_shutdown,
+            sequence: Mutex::new(resumed.next),
+            had_unclean_shutdown: resumed.had_unclean_shutdown,
+            was_behind: resumed.is_behind,
+            is_corrupt: AtomicBool::new(false),
             is_failing: AtomicBool::new(false),
             limit_bytes: AtomicU64::new(settings.limit_bytes()),
             is_full: AtomicBool::new(false),
@@ -320,7 +330,25 @@ impl AuditLog {
                 .lock()
                 .insert("a corrupt block was set aside and is being fetched from other nodes");
         }
+        if let Err(error) = &result
+            && error.is_corrupt_file()
+            && !self.is_corrupt.swap(true, Ordering::AcqRel)
+        {
+            self.report_archive_error(error);
+        }
         result.map_err(internal)
+    }
+
+    /// Returns the path of the archive's file.
+    pub(crate) fn archive_path(&self) -> PathBuf {
+        self.folder.clone().unwrap_or_default().join(FILE)
+    }
+
+    /// Raises the alarm for an archive that cannot be read or written.
+    pub(crate) fn report_archive_error(&self, error: &ArchiveError) {
+        let (me, path) = (self.cluster.me, self.archive_path());
+        let message = format!("{me}: `{}`: {error}. {REMEDY}", path.display());
+        self.report(Rule::RecordsLost, self.operator(), message);
     }
 
     /// Stores facts in the archive, all in one transaction.

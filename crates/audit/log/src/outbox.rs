@@ -63,9 +63,15 @@ pub(crate) async fn persist(log: &AuditLog, event: &Event) -> Result<(), Service
     }
     engine.apply(&batch).map_err(internal)?;
     *log.last_persisted.lock() = Some(log.cluster.platform.monotonic());
-    let Err(error) = log.cluster.store().committer().try_sync().await else { return Ok(()) };
-    engine.apply(&undo).map_err(internal)?;
-    Err(internal(error))
+    let synced = tokio::select! {
+        biased;
+        synced = log.cluster.store().committer().try_sync() => synced.map_err(internal),
+        () = log.cluster.wait_until_yielded(None) => Err(internal("the disk has stalled")),
+    };
+    if synced.is_err() {
+        engine.apply(&undo).map_err(internal)?;
+    }
+    synced
 }
 
 /// The destination of the outbox.

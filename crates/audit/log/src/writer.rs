@@ -18,6 +18,7 @@ use crate::{
     blocks::{prepare, write, write_now},
     capacity::Window,
     coverage::UNCLEAN_SHUTDOWN,
+    integrity,
     log::AuditLog,
     outbox::Drainer,
     pull,
@@ -230,7 +231,7 @@ impl State {
         let was_failing = log.is_failing.swap(result.is_err(), Ordering::AcqRel);
         log.cluster.metrics.audit_failing.set((is_full || result.is_err()).into());
         if !was_failing && let Err(error) = result {
-            log.report(Rule::RecordsLost, log.operator(), format!("{}: {error}", log.cluster.me));
+            log.report_archive_error(&error);
         }
         self.outbox.run_once(log);
         self.share_alarms.check(log);
@@ -252,21 +253,28 @@ pub fn run(log: Arc<AuditLog>, writer: Writer) -> BoxFuture<'static, ()> {
             let message = format!("{} {UNCLEAN_SHUTDOWN}", log.cluster.me);
             log.report(Rule::RecordsLost, log.operator(), message);
         }
-        loop {
-            let next_flush = log.cluster.platform.until_next(FLUSH_INTERVAL);
-            let woken = tokio::time::timeout(next_flush, log.wake_writer.notified()).await;
-            let (shared, writer) = (Arc::clone(&log), writer.clone());
-            let pass = log.with_archive(move |_| {
-                writer.0.lock().pass(&shared, woken.is_ok());
-                Ok(())
-            });
-            if let Err(error) = pass.await {
-                // Only a panic gets here. Returning reports it to the supervisor.
-                tracing::error!(%error, "the audit log writer failed");
-                return;
-            }
+        if log.was_behind {
+            integrity::report_behind(&log);
         }
+        futures::future::join(integrity::verify(&log), run_passes(&log, &writer)).await;
     })
+}
+
+async fn run_passes(log: &Arc<AuditLog>, writer: &Writer) {
+    loop {
+        let next_flush = log.cluster.platform.until_next(FLUSH_INTERVAL);
+        let woken = tokio::time::timeout(next_flush, log.wake_writer.notified()).await;
+        let (shared, writer) = (Arc::clone(log), writer.clone());
+        let pass = log.with_archive(move |_| {
+            writer.0.lock().pass(&shared, woken.is_ok());
+            Ok(())
+        });
+        if let Err(error) = pass.await {
+            // Only a panic gets here. Returning reports it to the supervisor.
+            tracing::error!(%error, "the audit log writer failed");
+            return;
+        }
+    }
 }
 
 /// Records the start or the end of logging on this node in the operator's log (PCI DSS 10.2.1.6).

@@ -94,6 +94,12 @@ impl OutputDir {
         open_regular(dir, name, APPEND, self.access)
     }
 
+    /// Opens or creates a regular file for writing at any offset. Keeps its contents.
+    pub fn update(&self, path: impl AsRef<Path>) -> io::Result<File> {
+        let (dir, name) = self.parent(path.as_ref())?;
+        open_regular(dir, name, OFlags::WRONLY | OFlags::CREATE, self.access)
+    }
+
     /// Creates or replaces one of the program's own files, atomically and durably.
     ///
     /// The temporary file has the extension `part`. A retry removes the one that a crash left.

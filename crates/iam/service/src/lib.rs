@@ -85,6 +85,10 @@ pub use trusted::{
 };
 pub use view::{LOG_REPLAY, UNSUPPORTED_VERSION, View};
 
+/// The status that a node reports while it runs without its store, followed by the reason.
+pub const UNTRUSTED_STORE: &str = "does not trust its store";
 /// The status that a node reports while its store is too incomplete to serve decisions.
 pub const STORE_CATCHING_UP: &str =
     "has a new or restored store and is fetching the missing records";
+/// The status that a node reports while a write to its disk does not return.
+pub const DISK_STALLED: &str = "has a stalled disk";

@@ -160,6 +160,12 @@ impl View {
         Err(ServiceError::new(Reason::AccountFenced, message).with_detail("group", group))
     }
 
+    /// Returns true if any account of a Raft group is fenced. No copy of that group may leave this
+    /// node.
+    pub fn has_fences(&self, group: GroupId) -> bool {
+        self.fenced.iter().any(|(fenced, _)| *fenced == group)
+    }
+
     /// Returns an account's state, unless it is unknown, incomplete, fenced or too new for this
     /// node.
     pub fn account(&self, account: AccountId) -> Result<&Arc<AccountState>, ServiceError> {
@@ -181,8 +187,7 @@ impl View {
         }
         if self.fenced.contains(&(group, account.as_u64())) {
             let message = format!(
-                "this node's state for account {account} diverged from the voters' and is being \
-                 resynced: use another node"
+                "this node's state for account {account} differs from a voter's: use another node"
             );
             return Err(ServiceError::new(Reason::AccountFenced, message));
         }

@@ -28,6 +28,11 @@ const OUTBOX: GroupId = GroupId(u32::MAX);
 /// Rows per store read.
 pub const SCAN_ROWS: usize = 64;
 
+/// Returns the prefix of all keys of the outbox.
+pub(crate) fn key_prefix() -> Bytes {
+    NodeStore::group_key(OUTBOX, &[])
+}
+
 /// Adds `rows` to `batch` and returns their keys. Keys sort by `time`, in milliseconds since the
 /// Unix epoch; `name` distinguishes writes within the same millisecond.
 pub fn put(batch: &mut Batch, time: u64, name: &[u8], rows: OutboxRowBuilder) -> Vec<Bytes> {
@@ -49,7 +54,7 @@ pub fn written_at(key: &[u8]) -> u64 {
 
 /// Returns the oldest rows with keys greater than `after`.
 pub fn scan(store: &NodeStore, after: Option<&Bytes>) -> Result<Rows, StoreError> {
-    let start = after.cloned().unwrap_or_else(|| NodeStore::group_key(OUTBOX, &[]));
+    let start = after.cloned().unwrap_or_else(key_prefix);
     store.engine().scan(Tree::Local, Bound::Excluded(&start), Bound::Unbounded, SCAN_ROWS)
 }
 

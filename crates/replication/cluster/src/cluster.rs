@@ -1,5 +1,7 @@
 //! The [`Cluster`] type: the components of one node's replicated state.
 
+mod stall;
+
 use std::{
     collections::BTreeMap,
     ops::Deref,
@@ -26,6 +28,7 @@ use tidegate_replica::{Clock, GroupId, NodeId, Origin, RegionName};
 use tidegate_service::{Reason, STORE_CATCHING_UP, ServiceError, Token, UNSUPPORTED_VERSION, View};
 use tidegate_store::NodeStore;
 
+pub use self::stall::YieldedGroups;
 use crate::{
     clock::ClusterClock,
     config::NodeConfig,
@@ -39,6 +42,7 @@ use crate::{
     recovery::Recoveries,
     signing::Attestation,
     state_machine::{MachineContext, StateHashes},
+    trust::{Trust, Untrusted, run_blocking},
     views::Views,
 };
 
@@ -85,6 +89,8 @@ pub struct Cluster {
     pub(crate) leaders: RwLock<BTreeMap<GroupId, NodeId>>,
     pub(crate) status: tokio::sync::watch::Sender<NodeStatus>,
     pub(crate) store: NodeStore,
+    pub(crate) trust: Arc<Trust>,
+    pub(crate) has_discarded_entries: AtomicBool,
     pub(crate) store_incomplete: Arc<AtomicBool>,
     pub(crate) recoveries: Arc<Recoveries>,
     pub(crate) progress: Mutex<Progress>,
@@ -117,12 +123,10 @@ pub enum NodeStatus {
 /// The reason why a node has stopped serving requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopReason {
-    /// It was evicted, so its state is too old to merge.
-    Evicted,
+    /// It does not trust its store. See [`crate::trust`].
+    Untrusted,
     /// It was permanently removed.
     Removed,
-    /// Its store has entries that a recovery discarded.
-    DiscardedEntries,
     /// Its store is an old copy.
     RolledBack,
     /// Another node runs with the same ID.
@@ -135,9 +139,8 @@ impl StopReason {
     /// Returns the text that follows the node's name in an error.
     fn describe(self) -> &'static str {
         match self {
-            Self::Evicted => "was evicted while offline and must resync",
+            Self::Untrusted => "must replace its store and resync",
             Self::Removed => "was permanently removed from the cluster",
-            Self::DiscardedEntries => "has changes that a recovery discarded and must resync",
             Self::RolledBack => "was started from an old copy of its store and must resync",
             Self::DuplicateNode => "is stopping because another node is running with its ID",
             Self::WrongClusterKey => "is stopping because its peers use a different cluster key",
@@ -155,6 +158,8 @@ pub struct LocalHealth {
     pub tls: Option<NodeTls>,
     /// Set once a graceful shutdown has begun.
     pub is_stopping: AtomicBool,
+    /// The Raft groups that continue without this node while its disk has stalled.
+    pub yielded: YieldedGroups,
 }
 
 impl core::fmt::Debug for LocalHealth {
@@ -196,6 +201,9 @@ impl Cluster {
 
     /// Like [`Self::check_ready`], but accepts a node that only needs an upgrade.
     pub fn check_serving(&self) -> Result<(), ServiceError> {
+        if let Some(message) = self.trust.describe(&self.config.data) {
+            return Err(ServiceError::new(Reason::NotReady, message).with_detail("node", self.me));
+        }
         let reason = match *self.status.borrow() {
             // The node knows no access keys yet, so clients would conclude that theirs were
             // revoked.
@@ -204,6 +212,12 @@ impl Cluster {
             }
             NodeStatus::Serving if self.store_incomplete.load(Ordering::Acquire) => {
                 STORE_CATCHING_UP
+            }
+            NodeStatus::Serving if self.has_discarded_entries.load(Ordering::Acquire) => {
+                "has changes that a recovery discarded and must resync"
+            }
+            NodeStatus::Serving if self.trust.has_pending_denials() => {
+                "is restoring the quarantines and session revocations of its old store"
             }
             NodeStatus::Serving => return Ok(()),
             NodeStatus::Leaving => "is leaving the cluster",
@@ -236,6 +250,33 @@ impl Cluster {
         });
     }
 
+    /// Returns the evidence against this node's store, if the node runs on an empty one instead.
+    pub fn untrusted(&self) -> Option<&Untrusted> {
+        self.trust.untrusted()
+    }
+
+    /// Stops serving, durably marks the store as untrusted, and requires a restart.
+    pub async fn reject_store(&self, untrusted: Untrusted) {
+        self.set_status(NodeStatus::Excluded(StopReason::Untrusted));
+        tracing::error!("this node no longer trusts its store: {}", untrusted.detail);
+        // Evidence against a store in memory says nothing about the one on the disk.
+        if self.untrusted().is_none() {
+            let disk = Arc::clone(self.trust.disk());
+            let write = move || untrusted.write_mark(&*disk);
+            if let Err(error) = run_blocking(self.platform.as_ref(), write).await {
+                // The next run finds the same evidence.
+                tracing::error!(%error, "failed to mark the store as untrusted");
+            }
+        }
+        self.set_status(NodeStatus::RestartRequired(StopReason::Untrusted));
+    }
+
+    /// Records whether the store has entries that a recovery discarded. While it has, the node
+    /// rejects requests, even if it cannot reach a voter to confirm that it may resync.
+    pub fn set_has_discarded_entries(&self, has_entries: bool) {
+        self.has_discarded_entries.store(has_entries, Ordering::Release);
+    }
+
     /// Waits until the status is [`NodeStatus::RestartRequired`].
     pub async fn restart_required(&self) {
         let is_required = |status: &NodeStatus| matches!(status, NodeStatus::RestartRequired(_));
@@ -243,12 +284,12 @@ impl Cluster {
         let _ = self.status.subscribe().wait_for(is_required).await;
     }
 
-    /// Returns true if the store was wiped, and the directory's generation is not confirmed yet.
+    /// Returns true until a replacement store has confirmed the directory's generation.
     pub fn needs_resync_generation(&self) -> bool {
         self.peer_authz.resync.lock().as_ref().is_some_and(|resync| resync.generation.is_none())
     }
 
-    /// Sets the generation of the directory that a wiped store may copy from.
+    /// Sets the generation of the directory that a replacement store may copy from.
     pub fn set_resync_generation(&self, generation: Option<u32>) {
         if let Some(resync) = self.peer_authz.resync.lock().as_mut() {
             resync.generation = generation;
@@ -262,7 +303,7 @@ impl Cluster {
 
     /// Returns whether this node is the leader of a Raft group.
     pub fn leads(&self, group: GroupId) -> bool {
-        self.group(group).is_some_and(|handle| handle.is_leading())
+        self.group(group).is_some_and(|handle| handle.is_leading()) && !self.has_yielded(group)
     }
 
     /// Returns an account's Raft group and state, if this node leads that group.
@@ -437,6 +478,11 @@ impl Cluster {
     /// Returns the node's durable store.
     pub fn store(&self) -> &NodeStore {
         &self.store
+    }
+
+    /// Returns the node's disk, and the verdict on its store.
+    pub fn trust(&self) -> &Arc<Trust> {
+        &self.trust
     }
 
     /// Returns the progress of the recovery of groups that lost their voters.

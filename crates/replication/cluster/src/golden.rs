@@ -10,6 +10,7 @@ use crate::{
     forks::GroupHistories,
     recovery::RecoveryRecord,
     state_machine::local_rows::Pack,
+    trust::voters_file::{KnownVoter, KnownVoters},
 };
 
 #[test]
@@ -20,6 +21,8 @@ fn golden_rows_and_proofs_round_trip() {
         Format::message::<RecordProof>(),
         Format::message::<GroupHistories>(),
         Format::message::<Pack>(),
+        Format::message::<KnownVoters>(),
+        Format::message::<KnownVoter>(),
     ];
     let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     assert_eq!(unlisted_messages(&dir.join("src"), &forms), [""; 0]);
@@ -69,6 +72,7 @@ fn golden_peer_messages_round_trip() {
         Format::message::<peer::AccountDigestsRequest>(),
         Format::message::<peer::AccountDigestsResponse>(),
         Format::message::<peer::AccountDigest>(),
+        Format::message::<peer::StateHash>(),
         Format::message::<peer::IngressInfo>(),
         Format::message::<peer::BlockRef>(),
         Format::message::<peer::PullAuditLogRequest>(),

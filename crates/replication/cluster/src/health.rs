@@ -49,6 +49,10 @@ pub fn readiness(cluster: &Cluster) -> Vec<String> {
 
 /// Returns the Raft groups in which the directory's voters advance and this node does not.
 pub fn stuck_groups(cluster: &Cluster) -> Vec<GroupId> {
+    // Like a partitioned node, a stalled one decides until it is too stale.
+    if cluster.disk_stall().is_some() {
+        return Vec::new();
+    }
     cluster.progress.lock().stuck(cluster.platform.monotonic())
 }
 
@@ -117,7 +121,7 @@ fn check_staleness(cluster: &Cluster, view: &View) -> Option<String> {
 }
 
 /// Formats IDs for a message, abbreviating a long list.
-fn list<T: ToString>(items: &[T]) -> String {
+pub fn list<T: ToString>(items: &[T]) -> String {
     const SHOWN_MAX: usize = 8;
     let shown: Vec<String> = items.iter().take(SHOWN_MAX).map(T::to_string).collect();
     match items.len().saturating_sub(SHOWN_MAX) {

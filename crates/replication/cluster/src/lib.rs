@@ -9,7 +9,7 @@
 //! |---|---|
 //! | state | [`views`], [`state_machine`], [`local_log`], [`audit_outbox`], [`recovery`] |
 //! | replication | [`router`], [`gossip`], [`peers`] |
-//! | trust | [`peer_authz`], [`attestation`], [`forks`], [`sealing`], [`join_token`] |
+//! | trust | [`trust`], [`peer_authz`], [`attestation`], [`forks`], [`sealing`], [`join_token`] |
 //! | time | [`clock`], [`clock_status`] |
 //! | monitoring | [`health`] |
 //! | settings | [`config`]; in development mode, [`propagation_delay`] |
@@ -42,6 +42,7 @@ mod resync;
 mod signing;
 pub mod state_machine;
 mod storage;
+pub mod trust;
 pub mod views;
 
 // `Cluster`, and the operations on it.
@@ -62,6 +63,6 @@ pub mod sealing;
 mod staleness;
 mod startup;
 
-pub use cluster::{Cluster, ClusterHandle, LocalHealth, NodeStatus, StopReason};
+pub use cluster::{Cluster, ClusterHandle, LocalHealth, NodeStatus, StopReason, YieldedGroups};
 pub use startup::GossipTask;
 pub use storage::{OpenError, Storage, read_keys};

@@ -54,6 +54,7 @@ pub struct LocalLog {
     ledger: parking_lot::Mutex<Ledger>,
     /// Signs appended records.
     attestation: OnceLock<Arc<Attestation>>,
+    is_read_only: bool,
 }
 
 /// Generates an incarnation above `latest`. The clock orders the incarnations of unrelated stores,
@@ -140,7 +141,13 @@ impl LocalLog {
             ledger.count(record);
             false
         })?;
-        Ok(Self { me, store, views, gossip, platform, writer, ledger: ledger.into(), attestation })
+        let (ledger, is_read_only) = (ledger.into(), false);
+        Ok(Self { me, store, views, gossip, platform, writer, ledger, attestation, is_read_only })
+    }
+
+    /// Rejects all appends. Records of a temporary store would supersede those of the real one.
+    pub(crate) fn set_read_only(&mut self) {
+        self.is_read_only = true;
     }
 
     /// Signs all later appends with `attestation`.
@@ -182,6 +189,9 @@ impl LocalLog {
     }
 
     async fn append_inner(&self, writes: Vec<(NodeLocalKey, Bytes)>) -> Result<Dot, ServiceError> {
+        if self.is_read_only {
+            return Err(ServiceError::new(Reason::NotReady, "this node has no store"));
+        }
         if self.store.engine().is_nearly_full() {
             return Err(ServiceError::new(Reason::DiskFull, "the disk is nearly full"));
         }

@@ -15,11 +15,11 @@ pub(crate) struct PeerAuthz {
     pub(crate) last_seen: Mutex<BTreeMap<NodeId, Duration>>,
     /// Monotonic time up to which each peer's rate limit budget is spent.
     pub(crate) rate_limit_used: Mutex<BTreeMap<NodeId, Duration>>,
-    /// Set while a wiped store resyncs.
+    /// Set while a replacement store resyncs.
     pub(crate) resync: Mutex<Option<ResyncState>>,
 }
 
-/// Resync state of a wiped store. It must not copy from a peer still on a pre-recovery generation.
+/// Resync state of a replacement store. It must not copy from a peer that has missed a recovery.
 #[derive(Debug, Default)]
 pub(crate) struct ResyncState {
     /// The directory's generation, once a quorum has confirmed it.

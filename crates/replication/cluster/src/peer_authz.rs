@@ -212,6 +212,7 @@ impl PeerRule for TransferLeaderRequest {
 
 impl PeerRule for AccountDigestsRequest {
     fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
+        require(cluster.untrusted().is_none(), "this node does not trust its store")?;
         rate_limit(cluster, peer)
     }
 }

@@ -39,7 +39,7 @@ pub(crate) fn load(
     view: &mut View,
 ) -> Result<(), StoreError> {
     let mut batch = Batch::default();
-    for (group, end) in unsynced_tails(store).map_err(|e| StoreError::Corrupt(e.to_string()))? {
+    for (group, end) in unsynced_tails(store).map_err(StoreError::from_io)? {
         // The log that an earlier row describes may have been deleted since.
         let earlier = store.engine().get(Tree::Meta, &key(group))?;
         let earlier = earlier.map(|row| decode(group, &row)).transpose()?;

@@ -275,7 +275,7 @@ impl Cluster {
         timeout: Duration,
     ) -> Result<(u64, Bytes), ProposeFailure> {
         let is_current =
-            |log: &Group| !self.has_ended(log) && log.identity().generation >= generation;
+            |log: &Group| self.can_lead(log) && log.identity().generation >= generation;
         let handle = self.group(group).filter(is_current);
         let Some(handle) = handle else { return Err(ProposeFailure::NotLeader(None)) };
         forks::check(self, group).map_err(ProposeFailure::Rejected)?;
@@ -284,10 +284,18 @@ impl Cluster {
         precheck::check_version(self, &handle, &decoded).map_err(ProposeFailure::Rejected)?;
         precheck::check_claim(self, &handle, &decoded).map_err(ProposeFailure::Rejected)?;
         precheck::check(self, &decoded).map_err(ProposeFailure::Rejected)?;
-        let proposed = if matches!(decoded.command, Some(Command::ResetTime(c)) if c.moves_time) {
-            Box::pin(handle.propose_time_reset(envelope, timeout)).await
-        } else {
-            handle.propose(envelope, timeout).await
+        let resets_time = matches!(decoded.command, Some(Command::ResetTime(c)) if c.moves_time);
+        let propose = async {
+            if resets_time {
+                Box::pin(handle.propose_time_reset(envelope, timeout)).await
+            } else {
+                handle.propose(envelope, timeout).await
+            }
+        };
+        let proposed = tokio::select! {
+            biased;
+            proposed = propose => proposed,
+            () = self.wait_until_yielded(Some(group)) => Err(ProposeError::Unknown),
         };
         let reject = |reason, message: String| {
             Err(ProposeFailure::Rejected(ServiceError::new(reason, message)))
@@ -315,9 +323,11 @@ impl Cluster {
         }
     }
 
-    /// Returns true if this node knows of a later generation than that of its own `log`.
-    fn has_ended(&self, log: &Group) -> bool {
-        log.identity().generation < self.generation(&self.views.load(), log.id())
+    /// Returns false if this node knows of a later generation than that of its own `log`, or has
+    /// left the group to the other voters.
+    fn can_lead(&self, log: &Group) -> bool {
+        log.identity().generation >= self.generation(&self.views.load(), log.id())
+            && !self.has_yielded(log.id())
     }
 
     /// Returns the positions of those `groups` that this node leads, confirmed by a quorum after
@@ -326,7 +336,7 @@ impl Cluster {
         // Iterate over the local groups, because a peer could list one group many times.
         let mut handles: Vec<Group> = self.groups.read().values().cloned().collect();
         handles.retain(|g| {
-            groups.contains(&g.id()) && !self.has_ended(g) && forks::check(self, g.id()).is_ok()
+            groups.contains(&g.id()) && self.can_lead(g) && forks::check(self, g.id()).is_ok()
         });
         let reads = handles.iter().map(|handle| async move {
             match handle.read_index().await {

@@ -247,6 +247,11 @@ impl Attestation {
         }
     }
 
+    /// Returns a group's recent state hashes by position. Only a voter has any.
+    pub fn state_hashes(&self, group: GroupId) -> BTreeMap<u64, Hash> {
+        self.states.lock().get(&group).cloned().unwrap_or_default()
+    }
+
     /// Discards a group's state hashes.
     pub fn clear_state_hashes(&self, group: GroupId) {
         self.states.lock().remove(&group);

@@ -20,7 +20,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::{
     clock::ClusterClock,
-    cluster::{Cluster, ClusterHandle, LocalHealth, NodeStatus},
+    cluster::{Cluster, ClusterHandle, LocalHealth, NodeStatus, StopReason, YieldedGroups},
     config::NodeConfig,
     gossip::{Gossip, Queues},
     gossip_driver::{ConfirmFn, GossipDriver, PendingMerges, TombstoneGc, read_freshness},
@@ -33,6 +33,7 @@ use crate::{
     replay,
     signing::{self, Attestation, AttestationContext},
     storage::{OpenError, Storage},
+    trust,
     views::Views,
 };
 
@@ -43,7 +44,7 @@ impl Cluster {
         platform: Arc<dyn Platform>,
         tls: Option<NodeTls>,
     ) -> Result<(Arc<Self>, GossipTask), OpenError> {
-        let Storage { config, store, mut view, region, digests, cluster_key, recovery_key } =
+        let Storage { config, trust, store, mut view, region, digests, cluster_key, recovery_key } =
             storage;
         let recoveries = Arc::new(Recoveries::open(&store)?);
         replay::load(&store, &recoveries, &mut view)?;
@@ -53,11 +54,9 @@ impl Cluster {
         let clock = Arc::new(ClusterClock::new(platform, me));
         clock.follow(view.directory.cluster());
         let platform: Arc<dyn Platform> = Arc::<ClusterClock>::clone(&clock);
-        let mut seed = [0; 8];
-        platform.entropy(&mut seed);
+        let seed = new_seed(platform.as_ref());
         let (link, metrics) = (Arc::new(LinkModel::new(config.node)), Arc::new(Metrics::new()));
         let views = Arc::new(Views::new(view, Arc::clone(&platform)));
-        let certificates = tls.as_ref().map(|tls| Arc::clone(&tls.reloader)).unwrap_or_default();
         let dialer = new_dialer(&config, &platform, tls.clone(), &views, &cluster_key);
         let peers = Arc::new(new_peers(&config, &region, dialer, &link));
         let (gossip, queues) = Gossip::new();
@@ -69,19 +68,19 @@ impl Cluster {
             Arc::clone(&platform),
             config.limits.local_log_bytes_max,
         );
-        let local_log = Arc::new(local_log.await?);
+        let (mut local_log, mut status) = (local_log.await?, NodeStatus::Serving);
+        if trust.untrusted().is_some() {
+            local_log.set_read_only();
+            status = NodeStatus::Excluded(StopReason::Untrusted);
+        }
+        let local_log = Arc::new(local_log);
         let node_key = Arc::new(signing::signing_key(&store, platform.as_ref()).await?);
         let cluster_key = cluster_key.with_issuer(config.node, Arc::clone(&node_key));
         let attestation = new_attestation(&config, is_new, node_key, &views, &platform, &gossip);
         local_log.set_signer(Arc::clone(&attestation));
         attestation.set_context(AttestationContext { recoveries: Arc::clone(&recoveries) });
         let cluster = Self {
-            health: LocalHealth {
-                started: platform.monotonic(),
-                is_stopping: AtomicBool::new(false),
-                certificates,
-                tls,
-            },
+            health: new_health(platform.monotonic(), tls),
             handle: ClusterHandle { config, me, region, platform, views, metrics },
             clock,
             link,
@@ -97,7 +96,9 @@ impl Cluster {
             last_token: arc_swap::ArcSwap::default(),
             fresh_before_start: read_freshness(&store)?,
             leaders: RwLock::default(),
-            status: watch::Sender::new(NodeStatus::Serving),
+            status: watch::Sender::new(status),
+            trust,
+            has_discarded_entries: AtomicBool::new(false),
             store_incomplete: Arc::new(AtomicBool::new(true)),
             recoveries,
             progress: parking_lot::Mutex::default(),
@@ -106,11 +107,26 @@ impl Cluster {
             recovery_key,
             reconcile_now: Notify::new(),
         };
-        if is_new && cluster.store.was_wiped()? {
+        if is_new && trust::is_replacement(&cluster.store)? {
             *cluster.peer_authz.resync.lock() = Some(ResyncState::default());
         }
-        let seed = u64::from_le_bytes(seed);
         Ok((Arc::new(cluster), GossipTask { queues, positions, pending, seed }))
+    }
+}
+
+fn new_seed(platform: &dyn Platform) -> u64 {
+    let mut seed = [0; 8];
+    platform.entropy(&mut seed);
+    u64::from_le_bytes(seed)
+}
+
+fn new_health(started: Duration, tls: Option<NodeTls>) -> LocalHealth {
+    LocalHealth {
+        started,
+        is_stopping: AtomicBool::new(false),
+        yielded: YieldedGroups::default(),
+        certificates: tls.as_ref().map(|tls| Arc::clone(&tls.reloader)).unwrap_or_default(),
+        tls,
     }
 }
 

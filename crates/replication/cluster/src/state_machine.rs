@@ -419,6 +419,10 @@ impl StateMachine for GroupMachine {
         self.initial_position
     }
 
+    fn may_send_snapshot(&self) -> bool {
+        self.attestation.may_supply(&self.views.load(), self.group)
+    }
+
     fn freeze(&self) -> io::Result<Arc<dyn FrozenState>> {
         let origins = self.past.iter().map(|(origin, _)| *origin).chain([self.origin]);
         let page = |origin| Ok((origin, self.store.page(origin, 0, usize::MAX)?.records));

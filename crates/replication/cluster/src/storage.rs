@@ -1,4 +1,4 @@
-//! Reads a node's keys, opens its store, verifies the store's owner and loads its records.
+//! Reads a node's keys, opens and verifies its store, and loads its records.
 
 mod load;
 
@@ -14,11 +14,16 @@ use tidegate_net::platform::Platform;
 use tidegate_replica::{NodeId, RegionName, RegionNameError};
 use tidegate_service::View;
 use tidegate_store::{
-    Committer, Engine, NodeStore, SledEngine, StoreError, Tree, back_up_before_wipe,
+    Committer, DataDirectory, Disk, Engine, MemoryEngine, NodeStore, StoreError, Tree,
     check_data_directory, init_data_directory,
 };
 
-use crate::{cluster_keys, config::NodeConfig, state_machine::StateHashes};
+use crate::{
+    cluster_keys,
+    config::NodeConfig,
+    state_machine::StateHashes,
+    trust::{self, Cause, Trust, Untrusted, voters_file::KnownVoters},
+};
 
 pub(crate) use load::load;
 
@@ -68,9 +73,11 @@ pub enum OpenError {
 /// A node's persistent state, loaded but not yet in use. The caller can validate it before passing
 /// it to [`Cluster::open`](crate::Cluster::open).
 pub struct Storage {
-    /// The configuration, without its `bootstrap` section if the store was reset.
+    /// The configuration, without its `bootstrap` section if the store has replaced another one.
     pub config: NodeConfig,
-    /// The open store.
+    /// The disk, and the verdict on its store.
+    pub trust: Arc<Trust>,
+    /// The open store, or an empty one in memory if the disk's is not trusted.
     pub store: NodeStore,
     /// The state that the stored records describe.
     pub view: View,
@@ -87,41 +94,128 @@ impl core::fmt::Debug for Storage {
 }
 
 impl Storage {
-    /// Reads the keys and the store that `config` names. A diskless node passes an `engine`, which
+    /// Reads the keys and the store that `config` names. A diskless node passes a `disk`, which
     /// replaces the data directory.
+    ///
+    /// A store that fails a check is not an error. It is left in place, and [`Self::trust`] has the
+    /// reason.
     pub async fn open(
         mut config: NodeConfig,
         platform: &dyn Platform,
-        engine: Option<Arc<dyn Engine>>,
+        disk: Option<Arc<dyn Disk>>,
     ) -> Result<Self, OpenError> {
         let region = RegionName::new(&config.region)?;
         let cluster_key = read_keys(&config)?;
         let recovery_key = config.recovery_key.as_deref().map(read_recovery_key).transpose()?;
-        let started_at = platform.monotonic();
-        let store = match engine {
-            Some(engine) => NodeStore::open(Arc::clone(&engine), Committer::inline(engine))?,
-            None => open_store(&config, platform)?,
-        };
-        let opened_at = platform.monotonic();
-        claim(&config, &cluster_key, &store).await?;
-        if store.was_wiped()? {
+        let loader =
+            Loader { config: &config, platform, key: &cluster_key, is_diskless: disk.is_some() };
+        let disk = disk.map_or_else(|| lock_data_directory(&config), Ok)?;
+        let (Loaded { store, mut view, digests }, trust) = loader.load_or_replace(disk).await?;
+        if trust::is_replacement(&store)? {
             // The node already belongs to a cluster and must never bootstrap another.
             config.bootstrap = None;
+            if view.directory.cluster().is_none()
+                && let Some(files) = trust.disk().files()
+            {
+                KnownVoters::read(files)?.unwrap_or_default().add_to(&mut config.peers);
+            }
         }
-        let (mut view, digests) = load(&store, platform.has_threads())?;
+        trust.set_healing(trust::is_taking_over(&store)?);
+        trust.set_has_pending_denials(trust::has_salvaged_records(&store)?);
         view.supports_test_version = config.raft.apply_version_max == TEST_VERSION;
-        tracing::info!(
-            open = ?opened_at.saturating_sub(started_at),
-            load = ?platform.monotonic().saturating_sub(opened_at),
-            "loaded the store"
-        );
         if !store.clock()?.is_empty() {
             let previous = cluster_keys::recorded(&store)?;
             cluster_keys::check_change(&previous, &cluster_key, &view).map_err(|reason| {
                 OpenError::ClusterKey { path: config.cluster_key.clone(), reason }
             })?;
         }
-        Ok(Self { config, store, view, region, digests, cluster_key, recovery_key })
+        let trust = Arc::new(trust);
+        Ok(Self { config, trust, store, view, region, digests, cluster_key, recovery_key })
+    }
+}
+
+/// An open store, and the state that its records describe.
+struct Loaded {
+    store: NodeStore,
+    view: View,
+    digests: StateHashes,
+}
+
+/// Opens a node's store.
+struct Loader<'a> {
+    config: &'a NodeConfig,
+    platform: &'a dyn Platform,
+    key: &'a ClusterKey,
+    /// If true, commits run on the calling thread.
+    is_diskless: bool,
+}
+
+impl Loader<'_> {
+    /// Loads the disk's store if it is trusted, and otherwise an empty one.
+    async fn load_or_replace(&self, disk: Arc<dyn Disk>) -> Result<(Loaded, Trust), OpenError> {
+        let trust = |untrusted| Trust::new(NodeId(self.config.node), Arc::clone(&disk), untrusted);
+        let untrusted = match self.load_if_trusted(&disk).await? {
+            Ok(loaded) => return Ok((loaded, trust(None))),
+            Err(untrusted) => untrusted,
+        };
+        let (cause, data) = (untrusted.cause, self.config.data.display());
+        tracing::error!(%data, "this node does not trust its store: {}", untrusted.detail);
+        let rejected = trust(Some(untrusted));
+        if cause.is_disk_fault() {
+            let engine = Arc::new(MemoryEngine::default());
+            engine.apply(&trust::replacement_rows())?;
+            return Ok((self.load(self.open_store(engine)?).await?, rejected));
+        }
+        // The cluster has already confirmed that it does not need this store.
+        rejected.set_aside(self.platform.real_wall())?;
+        let store = self.open_store(Arc::clone(&disk).open()?)?;
+        Ok((self.load(store).await?, trust(None)))
+    }
+
+    /// Verifies and loads the disk's store. If it is not trusted, it is closed again.
+    async fn load_if_trusted(
+        &self,
+        disk: &Arc<dyn Disk>,
+    ) -> Result<Result<Loaded, Untrusted>, OpenError> {
+        let verify_and_load = async {
+            if let Some(untrusted) = Untrusted::read_mark(&**disk)? {
+                return Ok(Err(untrusted));
+            }
+            let started_at = self.platform.monotonic();
+            let store = self.open_store(Arc::clone(disk).open()?)?;
+            let elapsed = self.platform.monotonic().saturating_sub(started_at);
+            tracing::info!(?elapsed, "opened and verified the store");
+            match Untrusted::read_legacy_mark(&store)? {
+                Some(untrusted) => Ok(Err(untrusted)),
+                None => self.load(store).await.map(Ok),
+            }
+        };
+        match verify_and_load.await {
+            Err(OpenError::Store(StoreError::Corrupt(detail))) => {
+                Ok(Err(Untrusted::new(Cause::Damaged, detail)))
+            }
+            result => result,
+        }
+    }
+
+    fn open_store(&self, engine: Arc<dyn Engine>) -> Result<NodeStore, StoreError> {
+        let committer = if self.is_diskless {
+            Committer::inline(Arc::clone(&engine))
+        } else {
+            Committer::threaded(Arc::clone(&engine))?
+        };
+        NodeStore::open(engine, committer)
+    }
+
+    async fn load(&self, store: NodeStore) -> Result<Loaded, OpenError> {
+        let started_at = self.platform.monotonic();
+        // Fails on a full disk. The commits of a start would wait for space, with no port open.
+        store.committer().try_sync().await?;
+        claim(self.config, self.key, &store).await?;
+        let (view, digests) = load(&store, self.platform.has_threads())?;
+        let elapsed = self.platform.monotonic().saturating_sub(started_at);
+        tracing::info!(?elapsed, "loaded the store");
+        Ok(Loaded { store, view, digests })
     }
 }
 
@@ -146,26 +240,13 @@ fn read_recovery_key(path: &Path) -> Result<[u8; PUBLIC_KEY_BYTES], OpenError> {
     recovery_public_key(&text).map_err(|e| unusable(e.to_string()))
 }
 
-/// Opens the store. One that is marked for wiping is copied to `set-aside/TIME`, then emptied.
-fn open_store(config: &NodeConfig, platform: &dyn Platform) -> Result<NodeStore, StoreError> {
+fn lock_data_directory(config: &NodeConfig) -> Result<Arc<dyn Disk>, StoreError> {
     if let Some(audit) = config.audit.directory_of(config.node) {
         // Neither directory is written unless both have the current format.
         check_data_directory(&config.data)?;
         init_data_directory(&audit)?;
     }
-    let options = config.store.options();
-    let engine: Arc<dyn Engine> = Arc::new(SledEngine::open(&config.data, options)?);
-    back_up_before_wipe(engine.as_ref(), platform.wall().0, |time| {
-        let name = tidegate_base::UnixMillis(time).to_string().replace(':', "-");
-        let directory = config.data.join("set-aside").join(name);
-        tracing::warn!(
-            directory = %directory.display(),
-            "saved a copy of the old store; delete it when it is no longer needed"
-        );
-        SledEngine::open(&directory, options)
-    })?;
-    let committer = Committer::threaded(Arc::clone(&engine))?;
-    NodeStore::open(engine, committer)
+    Ok(Arc::new(DataDirectory::lock(&config.data, config.store.options())?))
 }
 
 /// Rejects another node's store, whose votes would count twice. An empty store is claimed for this

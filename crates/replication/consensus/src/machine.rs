@@ -84,6 +84,10 @@ pub trait StateMachine: Send + Sync + 'static {
     fn initial_position(&self) -> u64 {
         0
     }
+    /// Returns false while the state must not be copied to another voter. The leader retries later.
+    fn may_send_snapshot(&self) -> bool {
+        true
+    }
     /// Returns an immutable copy of the current state without blocking writers.
     ///
     /// # Errors

@@ -179,6 +179,10 @@ impl Connection {
     async fn send_part(&self, part: &SnapshotProto) -> Result<Vote, RPCError<Types>> {
         let mut attempts = 1;
         loop {
+            // An error from the state machine itself would stop Raft. This one makes it back off.
+            if !self.machine.may_send_snapshot() {
+                return Err(TransportError::Unreachable("the state is withheld".to_owned()).into());
+            }
             match self.rpc::<VoteReplyProto>(wire::SNAPSHOT, part, PART_TIMEOUT).await {
                 Ok(reply) => return Ok(wire::read_vote(reply.vote)?),
                 Err(error) if attempts == PART_MAX_ATTEMPTS => return Err(error),

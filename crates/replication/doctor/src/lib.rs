@@ -240,9 +240,9 @@ fn check_fenced_accounts(sample: &Sample, findings: &mut Findings) {
             )
         } else {
             (
-                "it cannot resync because it is a voter",
-                "replace it as a voter with `tidegate cluster change-voters`, then evict it to \
-                 force a resync",
+                "no majority of the voters has proved which state is right",
+                "replace no disk: start or upgrade the other voters, and the node that is outvoted \
+                 heals by itself. See docs/guides/recovery.md#resolve-differing-states",
             )
         };
         let message = format!(

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, Group};
-use tidegate_service::{LOG_REPLAY, STORE_CATCHING_UP, UNSUPPORTED_VERSION};
+use tidegate_service::{
+    DISK_STALLED, LOG_REPLAY, STORE_CATCHING_UP, UNSUPPORTED_VERSION, UNTRUSTED_STORE,
+};
 
 use super::{
     Finding, Findings, Level, Sample, level,
@@ -21,6 +23,10 @@ const NO_COMPLETE_STORE: &str = "start the nodes that have a complete store. If 
     run `tidegate cluster recover --recovery-key` or restore a backup; see docs/guides/recovery.md";
 const REPLAYING: &str = "the node is running; start a majority of the voters. If they are \
     lost, run `tidegate cluster recover --recovery-key`; see docs/guides/recovery.md";
+const HEALING: &str = "it rejoins by itself if the other voters have a quorum; otherwise see \
+    docs/guides/operations.md#disk-failures";
+const STALLED: &str = "check the node's disk, and do not stop the other voters; it resumes once \
+    the disk responds; see docs/guides/operations.md#stalled-disks";
 const UPGRADE: &str = "start a newer build on its data; see docs/guides/upgrade.md";
 const WRONG_CLOCK: &str = "synchronize the clocks of the node and of this machine";
 const WRONG_CLUSTER: &str =
@@ -115,11 +121,13 @@ pub(super) fn check_reachability(
     }
     for (name, error) in unreachable {
         let advice = match error {
+            _ if error.contains(UNTRUSTED_STORE) => HEALING,
             _ if samples.is_empty() && error.contains("has not joined") => EMPTY_STORE,
             _ if samples.is_empty() && error.contains(STORE_CATCHING_UP) => NO_COMPLETE_STORE,
             _ if error.contains("has not joined") => JOINING,
             _ if error.contains("is stuck") => "see the `stuck` check",
             _ if error.contains(STORE_CATCHING_UP) => CATCHING_UP,
+            _ if error.contains(DISK_STALLED) => STALLED,
             _ if error.contains(LOG_REPLAY) => REPLAYING,
             _ if error.contains(UNSUPPORTED_VERSION) => UPGRADE,
             _ if error.contains("invalid peer certificate") => WRONG_CLUSTER,

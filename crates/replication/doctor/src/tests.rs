@@ -259,7 +259,7 @@ fn reports_diverged_account() {
         differs_from: "n1".to_owned(),
         fetching,
     };
-    for (fetching, advice) in [(true, "check again"), (false, "change-voters")] {
+    for (fetching, advice) in [(true, "check again"), (false, "replace no disk")] {
         let mut two = sample(2);
         two.info.node.fenced = vec![fenced(fetching)];
         let findings = diagnose(None, &[sample(1), two], &[], &[], NOW);
@@ -525,6 +525,18 @@ fn lost_logs_do_not_count_towards_a_quorum() {
 fn reports_stuck_node_and_unfinished_recovery() {
     assert_eq!(problems_after(|s| s.info.node.stuck = vec![1]), [(Level::Fail, "stuck")]);
     assert_eq!(problems_after(|s| s.info.node.recovering = vec![1]), [(Level::Fail, "recovery")]);
+}
+
+#[test]
+fn does_not_suggest_a_restart_for_a_full_or_stalled_disk() {
+    let mut full = sample(1);
+    full.info.node.stuck = vec![1];
+    full.info.node.disk_available = Some(0);
+    let stalled = [("n2".to_owned(), format!("n2 {}", tidegate_service::DISK_STALLED))];
+    let findings = diagnose(Some(&cluster()), &[full], &[], &stalled, NOW);
+    let advice = |check: &str| findings.iter().find(|f| f.check == check).unwrap().advice;
+    assert!(advice("stuck").starts_with("free up disk space"), "{findings:?}");
+    assert!(advice("reachable").contains("#stalled-disks"), "{findings:?}");
 }
 
 #[test]

@@ -1,13 +1,16 @@
 //! Determines which voters a Raft group depends on, and reports unfinished membership changes.
 
 use tidegate_proto::cluster::v1::Group;
-use tidegate_service::STORE_CATCHING_UP;
+use tidegate_service::{STORE_CATCHING_UP, UNTRUSTED_STORE};
 
 use super::{Findings, Level, Sample, duration, replication::STALENESS_WARN};
 
 /// The advice about a node that does not advance.
 pub(super) const STUCK: &str = "restart the node; if it stays stuck, replace its disk: see \
     docs/guides/operations.md#repair-a-stuck-node";
+
+/// The advice if a full disk explains that.
+const STUCK_ON_FULL_DISK: &str = "free up disk space, and the node resumes without a restart";
 
 /// Returns the voters that serve a Raft group until its pending change, if any, is complete.
 pub fn serving_voters(group: &Group) -> &[u64] {
@@ -80,6 +83,7 @@ impl Responses<'_> {
         }
         match self.unreachable.iter().find(|(node, _)| *node == name) {
             Some((_, error)) if error.contains(STORE_CATCHING_UP) => VoterState::Lost,
+            Some((_, error)) if error.contains(UNTRUSTED_STORE) => VoterState::Lost,
             Some(_) => VoterState::Down,
             None => VoterState::Unchecked,
         }
@@ -130,6 +134,8 @@ pub(super) fn check_participation(sample: &Sample, findings: &mut Findings) {
     let node = &sample.info.node;
     let mut learning = node.learning.clone();
     learning.retain(|group| !node.lost_logs.contains(group));
+    let is_disk_full = node.disk_available.is_some_and(|bytes| bytes < node.disk_reserve);
+    let stuck_advice = if is_disk_full { STUCK_ON_FULL_DISK } else { STUCK };
     for (groups, check, problem, advice) in [
         (
             &learning,
@@ -144,7 +150,7 @@ pub(super) fn check_participation(sample: &Sample, findings: &mut Findings) {
             "has lost its log, and does not vote in",
             "keep the other voters running; it rejoins once the `quorum` checks pass",
         ),
-        (&node.stuck, "stuck", "does not advance, although the voters do, in", STUCK),
+        (&node.stuck, "stuck", "does not advance, although the voters do, in", stuck_advice),
         (
             &node.recovering,
             "recovery",

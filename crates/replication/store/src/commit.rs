@@ -7,11 +7,15 @@
 //! next fsync succeed, so the store must be reopened to learn what is on disk.
 //! [`Committer::failed`] signals this.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{Batch, Engine, StoreError};
@@ -20,7 +24,11 @@ use crate::{Batch, Engine, StoreError};
 type SyncCallback = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
 
 /// Retry interval while the disk is full.
-const DISK_FULL_RETRY: core::time::Duration = core::time::Duration::from_millis(250);
+const DISK_FULL_RETRY: Duration = Duration::from_millis(250);
+/// A write that takes this long makes the disk count as slow.
+const SLOW_WRITE: Duration = Duration::from_secs(1);
+/// How long after such a write the disk still counts as slow.
+const SLOW_PERIOD: Duration = Duration::from_secs(10);
 /// Queue capacity. Further callers wait for a slot.
 const WAITING_MAX: usize = 65_536;
 
@@ -50,6 +58,31 @@ pub struct Committer {
     mode: Mode,
     failure: FailureSlot,
     commits: Arc<AtomicU64>,
+    activity: Arc<Activity>,
+}
+
+/// What the committer's thread is doing.
+#[derive(Debug, Default)]
+struct Activity {
+    /// When the current write started.
+    writing_since: Mutex<Option<Instant>>,
+    /// When the last slow write ended.
+    slow_at: Mutex<Option<Instant>>,
+    /// Set once callers no longer wait for disk space.
+    is_stopping: AtomicBool,
+}
+
+impl Activity {
+    fn measure<T>(&self, write: impl FnOnce() -> T) -> T {
+        let start = Instant::now();
+        *self.writing_since.lock() = Some(start);
+        let result = write();
+        if start.elapsed() >= SLOW_WRITE {
+            *self.slow_at.lock() = Some(Instant::now());
+        }
+        *self.writing_since.lock() = None;
+        result
+    }
 }
 
 /// The error that made the store unusable, if any.
@@ -72,16 +105,40 @@ impl Committer {
         let (tx, rx) = mpsc::channel(WAITING_MAX);
         let (syncing, failure) = (Arc::clone(&engine), FailureSlot::default());
         let thread_failure = Arc::clone(&failure);
+        let activity = Arc::<Activity>::default();
+        let thread_activity = Arc::clone(&activity);
         std::thread::Builder::new()
             .name("tidegate-commit".to_owned())
-            .spawn(move || run(&*syncing, &thread_failure, rx))
+            .spawn(move || run(&*syncing, &thread_failure, &thread_activity, rx))
             .map_err(|e| StoreError::Io(e.to_string()))?;
-        Ok(Self { engine, mode: Mode::Thread(tx), failure, commits: Arc::default() })
+        Ok(Self { engine, mode: Mode::Thread(tx), failure, commits: Arc::default(), activity })
     }
 
     /// Creates a committer that syncs on the calling thread.
     pub fn inline(engine: Arc<dyn Engine>) -> Self {
-        Self { engine, mode: Mode::Inline, failure: Arc::default(), commits: Arc::default() }
+        Self {
+            engine,
+            mode: Mode::Inline,
+            failure: Arc::default(),
+            commits: Arc::default(),
+            activity: Arc::default(),
+        }
+    }
+
+    /// Returns how long the current write has been waiting for the disk, or zero if there is none.
+    pub fn write_duration(&self) -> Duration {
+        self.activity.writing_since.lock().map(|since| since.elapsed()).unwrap_or_default()
+    }
+
+    /// Returns true if the current write, or one in the last ten seconds, has taken a second.
+    pub fn is_slow(&self) -> bool {
+        self.write_duration() >= SLOW_WRITE
+            || self.activity.slow_at.lock().is_some_and(|at| at.elapsed() < SLOW_PERIOD)
+    }
+
+    /// Makes every wait for disk space fail with [`StoreError::Full`], so that a node can stop.
+    pub fn stop_waiting_for_space(&self) {
+        self.activity.is_stopping.store(true, Ordering::Release);
     }
 
     /// Returns the number of commits requested since the store was opened.
@@ -191,9 +248,11 @@ fn sync(
 fn run(
     engine: &dyn Engine,
     failure: &watch::Sender<Option<StoreError>>,
+    activity: &Activity,
     mut queue: mpsc::Receiver<Option<Waiter>>,
 ) {
     let mut waiting: Vec<Waiter> = Vec::new();
+    let mut was_full = false;
     loop {
         if waiting.is_empty() {
             let Some(first) = queue.blocking_recv() else { return };
@@ -205,15 +264,21 @@ fn run(
             waiting.extend(next);
         }
         if waiting.is_empty() {
-            if let Err(error @ StoreError::Io(_)) = engine.write_out() {
+            let result = activity.measure(|| engine.write_out());
+            if let Err(error @ (StoreError::Io(_) | StoreError::Corrupt(_))) = result {
                 fail(failure, &error);
             }
             continue;
         }
-        let result = sync(engine, failure);
-        let full = matches!(result, Err(StoreError::Full { .. }));
+        let result = activity.measure(|| sync(engine, failure));
+        let is_full = matches!(result, Err(StoreError::Full { .. }));
+        if is_full && !was_full {
+            tracing::error!("disk is full; commits are waiting for free space");
+        }
+        was_full = is_full;
+        let may_wait = is_full && !activity.is_stopping.load(Ordering::Acquire);
         let (blocked, finished): (Vec<_>, Vec<_>) =
-            waiting.drain(..).partition(|waiter| full && waiter.waits_for_space);
+            waiting.drain(..).partition(|waiter| may_wait && waiter.waits_for_space);
         waiting = blocked;
         for waiter in finished {
             (waiter.done)(result.clone());
@@ -228,7 +293,6 @@ fn run(
             }
             return;
         }
-        tracing::error!("disk is full; commits are waiting for free space");
         std::thread::sleep(DISK_FULL_RETRY);
     }
 }

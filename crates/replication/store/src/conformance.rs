@@ -197,7 +197,7 @@ fn sled_persists_and_rejects_other_format() {
     batch.put(Tree::Store, Bytes::from_static(b"format"), 7u32.to_be_bytes().to_vec());
     engine.apply(&batch).unwrap();
     let rejected = NodeStore::open(engine.clone(), Committer::inline(engine)).unwrap_err();
-    assert_eq!(rejected, StoreError::Format { found: 7, expected: crate::format::FORMAT });
+    assert_eq!(rejected, StoreError::Format { found: 7, expected: crate::node_store::FORMAT });
 }
 
 #[test]

@@ -8,44 +8,74 @@ use std::{fs, io, path::Path};
 
 use tidegate_files::{Access, InputDir, OutputDir};
 
-use crate::StoreError;
+use crate::{
+    StoreError,
+    files::{Directory, Files, io_error},
+    manifest::MANIFEST_FILE,
+};
 
-/// The format of stored data. Only unreleased builds wrote 1 and 2, and they wrote no [`FILE`].
-pub(crate) const FORMAT: u32 = 3;
-/// Contains [`FORMAT`] in decimal.
-const FILE: &str = "FORMAT";
+/// The format of version 0.1, which is also that of an empty directory and of an audit log's. Only
+/// unreleased builds wrote 1 and 2, and they wrote no [`FILE`].
+pub(crate) const FIRST_FORMAT: u32 = 3;
+/// The format of a store that has a manifest. Version 0.1 would delete its journals.
+const FORMAT: u32 = 4;
+/// Contains the format in decimal.
+pub(crate) const FILE: &str = "FORMAT";
+
+/// Returns true if a store's format file says that it has a manifest.
+pub(crate) fn is_raised(files: &dyn Files) -> Result<bool, StoreError> {
+    Ok(files.read(FILE)?.is_some_and(|contents| parse(&contents) == Some(FORMAT)))
+}
+
+/// Durably records that a store has a manifest.
+pub(crate) fn raise(files: &dyn Files) -> Result<(), StoreError> {
+    files.replace(FILE, format!("{FORMAT}\n").as_bytes())
+}
+
+/// Durably records that a directory has no store.
+pub(crate) fn reset(files: &dyn Files) -> Result<(), StoreError> {
+    files.replace(FILE, format!("{FIRST_FORMAT}\n").as_bytes())
+}
+
+fn parse(contents: &[u8]) -> Option<u32> {
+    String::from_utf8_lossy(contents).trim().parse().ok()
+}
 
 /// Returns true for a file of sled, the journal or the audit log.
 fn is_data(name: &str) -> bool {
     matches!(name, "db" | "conf" | "trail.sqlite") || name.starts_with("journal-")
 }
 
-fn io_error(path: &Path, error: &io::Error) -> StoreError {
-    StoreError::Io(format!("`{}`: {error}", path.display()))
-}
-
-/// Returns true if the directory has the current format, and false if it is missing or has no data.
+/// Returns true if the directory has a supported format, and false if it is missing or has no data.
 fn is_initialized(directory: &Path) -> Result<bool, StoreError> {
     // List first: a concurrent first start creates the format file before its data.
-    let has_data = match InputDir::open(directory).and_then(|input| input.entries(directory)) {
-        Ok(entries) => entries.iter().any(|entry| is_data(&entry.name)),
+    let entries = match InputDir::open(directory).and_then(|input| input.entries(directory)) {
+        Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         Err(error) => return Err(io_error(directory, &error)),
     };
+    let has_data = entries.iter().any(|entry| is_data(&entry.name));
+    // No unreleased build wrote a manifest.
+    let has_manifest = entries.iter().any(|entry| entry.name == MANIFEST_FILE);
     let (file, path) = (directory.join(FILE), directory.display().to_string());
     let found = match fs::read(&file) {
-        Ok(bytes) => String::from_utf8_lossy(&bytes).trim().parse::<u32>(),
+        Ok(contents) => parse(&contents),
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             return Err(io_error(&file, &error));
         }
+        Err(_) if has_manifest => None,
         Err(_) if has_data => return Err(StoreError::ObsoleteFormat { path }),
         Err(_) => return Ok(false),
     };
     match found {
-        Ok(FORMAT) => Ok(true),
-        Ok(found) if found > FORMAT => Err(StoreError::NewerFormat { path, found }),
-        Ok(_) => Err(StoreError::ObsoleteFormat { path }),
-        Err(_) => Err(StoreError::Corrupt(format!("`{}` has no format number", file.display()))),
+        Some(FIRST_FORMAT | FORMAT) => Ok(true),
+        Some(found) if found > FORMAT => Err(StoreError::NewerFormat { path, found }),
+        Some(_) if !has_manifest => Err(StoreError::ObsoleteFormat { path }),
+        _ => Err(StoreError::Corrupt(format!(
+            "`{}` is missing or invalid; if this build wrote the directory, write \
+             `{FORMAT}` to that file, and otherwise replace this node's disk",
+            file.display()
+        ))),
     }
 }
 
@@ -66,8 +96,14 @@ pub fn init_data_directory(directory: &Path) -> Result<(), StoreError> {
         return Ok(());
     }
     OutputDir::open(directory, Access::Private)
-        .and_then(|output| output.replace(FILE, format!("{FORMAT}\n").as_bytes()))
+        .and_then(|output| output.replace(FILE, format!("{FIRST_FORMAT}\n").as_bytes()))
         .map_err(|error| io_error(directory, &error))
+}
+
+/// Checks the format of a data directory, creates it if necessary, and locks it.
+pub(crate) fn open_directory(path: &Path) -> Result<Directory, StoreError> {
+    init_data_directory(path)?;
+    Directory::lock(path)
 }
 
 #[cfg(test)]
@@ -125,7 +161,7 @@ mod tests {
 
     #[test]
     fn a_first_start_can_be_interrupted_at_every_step() {
-        let format = format!("{FORMAT}\n");
+        let format = format!("{FIRST_FORMAT}\n");
         let steps: [&[(&str, &str)]; 5] = [
             &[],
             &[("FORMAT.part", "")],

@@ -6,7 +6,13 @@ use bytes::Bytes;
 use tidegate_golden::{Format, check, unlisted_messages};
 use tidegate_replica::{Dot, GroupId, NodeId, Origin, Record, Stamp};
 
-use crate::{Tree, keys, rows};
+use crate::{
+    Tree,
+    disk::Plan,
+    keys,
+    manifest::{Manifest, Position},
+    rows,
+};
 
 #[test]
 fn golden_rows_round_trip() {
@@ -40,6 +46,9 @@ fn golden_rows_round_trip() {
     };
     let forms = [
         Format::message::<rows::RowV1>(),
+        Format::message::<Manifest>(),
+        Format::message::<Position>(),
+        Format::message::<Plan>(),
         Format::bytes("Record", records, rewrite),
         Format::bytes("Index", index, rewrite_index),
         Format::bytes("Key", trees, rewrite_key),

@@ -4,25 +4,38 @@
 //! written here first, one frame per sync, and flushed to sled in the background, after which the
 //! journal is rotated. Startup replays any remaining journals.
 //!
-//! A file is [`MAGIC`] followed by frames. A frame is a length (`u32`), a CRC-32 of the body
-//! (`u32`) and the body, all little-endian. A body is a sequence of rows: a kind byte (1 for put, 0
-//! for delete), the key length (`u32`), the key and, for a put, the value length (`u32`) and the
-//! value. In the last file, frames after the last sync may be torn, and reading stops at the first
-//! such frame. A torn frame in any other file is corruption.
+//! A file is [`MAGIC`] followed by frames. A frame is a length (`u32`), a checksum (`u32`) and the
+//! body, all little-endian. The checksum is a CRC-32 of the journal's number, the frame's offset
+//! and the body, so a frame is valid only in its own place. The body of the first frame is the
+//! length of the previous journal (`u64`). Any other body is a sequence of rows: a kind byte (1 for
+//! put, 0 for delete), the key length (`u32`), the key and, for a put, the value length (`u32`) and
+//! the value.
+//!
+//! [`SYNCED_FILE`] has the [`Position`] of the last sync. Only frames beyond it may be torn. See
+//! `docs/adr/0053-trust-a-store-or-set-it-aside.md`.
 
-use std::{
-    fs::{self, File},
-    io::{self, Write},
-    path::{Path, PathBuf},
-};
+pub(crate) mod legacy;
+mod recovery;
+
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 
-use crate::{Batch, Op, StoreError, overlay::Layer};
+pub(crate) use self::recovery::{recover, salvage};
+use crate::{
+    Batch, Op, StoreError, encode_row,
+    files::{DataFile, Files},
+    manifest::Position,
+};
 
-const MAGIC: &[u8; 8] = b"TGJRNL01";
+const MAGIC: &[u8; 8] = b"TGJRNL02";
 /// Length and checksum.
 const FRAME_HEADER_BYTES: usize = 8;
+/// The sync record. It is overwritten in place, and fits in one sector so that it cannot be torn.
+pub(crate) const SYNCED_FILE: &str = "SYNCED";
+
+/// The changes in a frame, by full key and in order. `None` marks a deletion.
+pub(crate) type Changes = Vec<(Bytes, Option<Bytes>)>;
 
 /// Appends a batch to a frame body.
 pub(crate) fn write_rows(batch: &Batch, body: &mut Vec<u8>) {
@@ -53,120 +66,117 @@ fn read_length_prefixed(body: &mut Bytes) -> Option<Bytes> {
     (length <= body.len()).then(|| body.split_to(length))
 }
 
-/// Applies the rows of a frame body to `rows`. Returns `None` if the body is malformed.
-fn read_rows(mut body: Bytes, rows: &mut Layer) -> Option<()> {
+/// Decodes a frame body. Returns `None` if it is malformed.
+pub(crate) fn read_rows(mut body: Bytes) -> Option<Changes> {
+    let mut changes = Vec::new();
     while let Ok(kind) = body.try_get_u8() {
-        let key = read_length_prefixed(&mut body)?;
+        let key = read_length_prefixed(&mut body).filter(|key| !key.is_empty())?;
         let value = match kind {
             0 => None,
             1 => Some(read_length_prefixed(&mut body)?),
             _ => return None,
         };
-        rows.insert(key, value);
+        changes.push((key, value));
     }
-    Some(())
+    Some(changes)
 }
 
-/// Reads a file's frames. Returns `true` if all of them are intact.
-fn read_file(mut rest: Bytes, rows: &mut Layer) -> bool {
-    if rest.len() < MAGIC.len() || rest.split_to(MAGIC.len()) != MAGIC.as_slice() {
-        return false;
-    }
-    while !rest.is_empty() {
-        let (Ok(length), Ok(checksum)) = (rest.try_get_u32_le(), rest.try_get_u32_le()) else {
-            return false;
-        };
-        let Ok(length) = usize::try_from(length) else { return false };
-        if length > rest.len() {
-            return false;
-        }
-        let body = rest.split_to(length);
-        if crc32fast::hash(&body) != checksum || read_rows(body, rows).is_none() {
-            return false;
-        }
-    }
-    true
+/// Returns the stored checksum and the unverified body of the frame at `offset`.
+fn split_frame(contents: &Bytes, offset: usize) -> Option<(u32, Bytes)> {
+    let mut header = contents.get(offset..)?.get(..FRAME_HEADER_BYTES)?;
+    let length = usize::try_from(header.get_u32_le()).ok()?;
+    let start = offset + FRAME_HEADER_BYTES;
+    let end = start.checked_add(length).filter(|end| *end <= contents.len())?;
+    Some((header.get_u32_le(), contents.slice(start..end)))
 }
 
-fn to_store_error(error: &io::Error) -> StoreError {
-    if error.kind() == io::ErrorKind::StorageFull {
-        StoreError::Full { available: 0, reserve: 0 }
-    } else {
-        StoreError::Io(error.to_string())
+impl Position {
+    /// Returns the position at which a journal's first frame starts.
+    const fn start_of(journal: u64) -> Self {
+        Self { journal, offset: MAGIC.len() as u64, checksum: 0 }
+    }
+
+    /// Returns the end of a frame that starts here.
+    fn after(self, body: &[u8]) -> Self {
+        let mut hasher = crc32fast::Hasher::new();
+        hasher.update(&self.journal.to_le_bytes());
+        hasher.update(&self.offset.to_le_bytes());
+        hasher.update(body);
+        let offset = self.offset + (FRAME_HEADER_BYTES + body.len()) as u64;
+        Self { journal: self.journal, offset, checksum: hasher.finalize() }
     }
 }
 
-fn number(path: &Path) -> Option<u64> {
-    path.file_name()?.to_str()?.strip_prefix("journal-")?.parse().ok()
+/// Returns the name of a journal's file.
+pub(crate) fn file_name(number: u64) -> String {
+    format!("journal-{number}")
 }
 
-/// Returns the journal files in a directory, oldest first.
-fn files(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
-    let paths = tidegate_files::InputDir::open(dir)?.entries(dir)?.into_iter().map(|e| e.path);
-    let mut files: Vec<_> = paths.filter_map(|p| Some((number(&p)?, p))).collect();
-    files.sort();
-    Ok(files)
+/// Returns the numbers of the journals that exist, oldest first.
+pub(crate) fn numbers(files: &dyn Files) -> Result<Vec<u64>, StoreError> {
+    let number = |name: &String| name.strip_prefix("journal-")?.parse().ok();
+    let mut numbers: Vec<u64> = files.list()?.iter().filter_map(number).collect();
+    numbers.sort_unstable();
+    Ok(numbers)
 }
 
-/// Returns the rows in a directory's journals, and their paths, oldest first.
-pub(crate) fn recover(dir: &Path) -> Result<(Layer, Vec<PathBuf>), StoreError> {
-    let (mut rows, mut paths) = (Layer::new(), Vec::new());
-    let files = files(dir).map_err(|e| to_store_error(&e))?;
-    let last = files.len().saturating_sub(1);
-    for (n, (_, path)) in files.into_iter().enumerate() {
-        let bytes = fs::read(&path).map_err(|e| to_store_error(&e))?;
-        // A killed process can leave unsynced frames, whose rows must not outlast them.
-        File::open(&path).and_then(|file| file.sync_data()).map_err(|e| to_store_error(&e))?;
-        let is_intact = read_file(bytes.into(), &mut rows);
-        if !is_intact && n < last {
-            return Err(StoreError::Corrupt(format!("{} is corrupt", path.display())));
-        }
-        paths.push(path);
-    }
-    Ok((rows, paths))
-}
-
-/// Makes a directory's entries durable.
-fn sync_folder(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
-}
-
-/// Removes flushed journals, oldest first, so that a crash never leaves an older one without the
-/// newer ones.
-pub(crate) fn remove(dir: &Path, paths: &[PathBuf]) -> Result<(), StoreError> {
-    for path in paths {
-        fs::remove_file(path).map_err(|e| to_store_error(&e))?;
-        sync_folder(dir).map_err(|e| to_store_error(&e))?;
-    }
-    Ok(())
+/// Removes the journals before `first`, oldest first.
+pub(crate) fn remove_before(files: &dyn Files, first: u64) -> Result<(), StoreError> {
+    let mut flushed = numbers(files)?.into_iter().filter(|number| *number < first);
+    flushed.try_for_each(|number| files.remove(&file_name(number)))
 }
 
 /// The active journal file.
 #[derive(Debug)]
 pub(crate) struct Journal {
-    folder: PathBuf,
-    number: u64,
-    file: File,
-    /// Length of the file up to the last complete frame.
-    length: u64,
-    /// Length of the file at the last sync.
-    synced_length: u64,
+    files: Arc<dyn Files>,
+    file: Box<dyn DataFile>,
+    sync_record: Box<dyn DataFile>,
+    /// The end of the last complete frame.
+    end: Position,
+    /// The end of the last synced frame.
+    synced: Position,
+}
+
+/// Durably creates the journal that follows `previous`, and returns it with its end.
+fn create_file(
+    files: &dyn Files,
+    previous: Position,
+) -> Result<(Box<dyn DataFile>, Position), StoreError> {
+    let file = files.open(&file_name(previous.journal + 1))?;
+    file.write_at(0, MAGIC)?;
+    let start = Position::start_of(previous.journal + 1);
+    let end = write_frame(&*file, start, &previous.offset.to_le_bytes())?;
+    // A crash may have interrupted an earlier attempt.
+    file.set_len(end.offset)?;
+    file.sync()?;
+    Ok((file, end))
+}
+
+/// Writes a frame at `start`, and returns its end.
+fn write_frame(file: &dyn DataFile, start: Position, body: &[u8]) -> Result<Position, StoreError> {
+    let length = u32::try_from(body.len()).map_err(|_| StoreError::TooLarge(body.len()))?;
+    let end = start.after(body);
+    let mut frame = Vec::with_capacity(FRAME_HEADER_BYTES + body.len());
+    frame.put_u32_le(length);
+    frame.put_u32_le(end.checksum);
+    frame.put_slice(body);
+    file.write_at(start.offset, &frame)?;
+    Ok(end)
 }
 
 impl Journal {
-    /// Creates the journal with this sequence number.
-    pub(crate) fn create(dir: &Path, number: u64) -> Result<Self, StoreError> {
-        let path = dir.join(format!("journal-{number}"));
-        let create_file = || {
-            let mut file = tidegate_files::create(&path, tidegate_files::Access::Private)?;
-            file.write_all(MAGIC)?;
-            file.sync_all()?;
-            sync_folder(dir)?;
-            Ok(file)
-        };
-        let file = create_file().map_err(|e: io::Error| to_store_error(&e))?;
-        let length = MAGIC.len() as u64;
-        Ok(Self { folder: dir.into(), number, file, length, synced_length: length })
+    /// Creates the journal that follows the one that ends at `previous`, which must be durable.
+    pub(crate) fn create(files: Arc<dyn Files>, previous: Position) -> Result<Self, StoreError> {
+        let (file, end) = create_file(&*files, previous)?;
+        files.replace(SYNCED_FILE, &encode_row(&end))?;
+        let sync_record = files.open(SYNCED_FILE)?;
+        Ok(Self { files, file, sync_record, end, synced: end })
+    }
+
+    /// Returns the position of the last sync.
+    pub(crate) fn synced(&self) -> Position {
+        self.synced
     }
 
     /// Appends a frame unless `body` is empty, and syncs all frames if `sync` is set.
@@ -177,43 +187,41 @@ impl Journal {
     /// is unknown.
     pub(crate) fn append(&mut self, body: &[u8], sync: bool) -> Result<(), StoreError> {
         if !body.is_empty() {
-            self.write_frame(body)?;
+            match write_frame(&*self.file, self.end, body) {
+                Ok(end) => self.end = end,
+                Err(error) => {
+                    // A closed journal must not end with a partial frame.
+                    let truncated = self.file.set_len(self.end.offset);
+                    truncated.map_err(StoreError::into_permanent)?;
+                    return Err(error);
+                }
+            }
         }
-        if sync && self.synced_length < self.length {
-            self.file.sync_data().map_err(|e| StoreError::Io(e.to_string()))?;
-            self.synced_length = self.length;
+        if sync && self.synced < self.end {
+            self.file.sync()?;
+            self.record_sync()?;
         }
         Ok(())
     }
 
-    fn write_frame(&mut self, body: &[u8]) -> Result<(), StoreError> {
-        let length = u32::try_from(body.len()).map_err(|_| StoreError::TooLarge(body.len()))?;
-        let mut frame = Vec::with_capacity(FRAME_HEADER_BYTES + body.len());
-        frame.put_u32_le(length);
-        frame.put_u32_le(crc32fast::hash(body));
-        frame.put_slice(body);
-        if let Err(error) = self.file.write_all(&frame) {
-            // Truncate any partial frame, so that no later frame follows it.
-            self.file.set_len(self.length).map_err(|e| StoreError::Io(e.to_string()))?;
-            io::Seek::seek(&mut self.file, io::SeekFrom::Start(self.length))
-                .map_err(|e| StoreError::Io(e.to_string()))?;
-            return Err(to_store_error(&error));
+    /// Records that all frames are synced. The record never gets ahead of the journal, whichever
+    /// version of it survives a power loss.
+    fn record_sync(&mut self) -> Result<(), StoreError> {
+        self.synced = self.end;
+        match self.sync_record.write_at(0, &encode_row(&self.synced)) {
+            Ok(()) => self.sync_record.sync_later(),
+            // A copy-on-write file system needs space even to overwrite.
+            Err(StoreError::Full { .. }) => {}
+            Err(error) => return Err(error),
         }
-        self.length += frame.len() as u64;
         Ok(())
     }
 
-    /// Switches to the next journal and returns the path of the previous one.
-    pub(crate) fn rotate(&mut self) -> Result<PathBuf, StoreError> {
-        let old = self.folder.join(format!("journal-{}", self.number));
-        *self = Self::create(&self.folder, self.number + 1)?;
-        Ok(old)
+    /// Switches to the next journal. All frames must be synced.
+    pub(crate) fn rotate(&mut self) -> Result<(), StoreError> {
+        (self.file, self.end) = create_file(&*self.files, self.end)?;
+        self.record_sync()
     }
-}
-
-/// Returns the sequence number that follows those in `paths`.
-pub(crate) fn next_number(paths: &[PathBuf]) -> u64 {
-    paths.iter().filter_map(|p| number(p)).max().map_or(1, |n| n + 1)
 }
 
 #[cfg(test)]

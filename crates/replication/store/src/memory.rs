@@ -45,9 +45,16 @@ impl MemoryEngine {
         now.clone_from(durable);
     }
 
-    /// Simulates a failed fsync: unsynced writes stay visible but will never become durable.
-    pub fn forget_unsynced(&self) {
-        self.0.lock().unsynced.clear();
+    /// Returns how many unsynced batches a power loss has dropped if it leaves these rows, or
+    /// `None` if no power loss can leave them.
+    pub fn lost_batches(&self, recovered: &BTreeMap<Bytes, Bytes>) -> Option<usize> {
+        let state = self.0.lock();
+        let mut rows = state.durable.clone();
+        let mut lost = state.unsynced.iter();
+        while rows != *recovered {
+            write(&mut rows, lost.next()?);
+        }
+        Some(lost.len())
     }
 
     /// Returns a copy of all durable rows.
@@ -59,11 +66,6 @@ impl MemoryEngine {
     pub fn restore(&self, snapshot: BTreeMap<Bytes, Bytes>) {
         let mut state = self.0.lock();
         *state = State { current: snapshot.clone(), unsynced: Vec::new(), durable: snapshot };
-    }
-
-    /// Returns the number of batches applied since the last sync.
-    pub fn unsynced(&self) -> usize {
-        self.0.lock().unsynced.len()
     }
 
     /// Returns the durable row at position `number` modulo the row count, or `None` if there are no

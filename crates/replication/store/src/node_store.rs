@@ -12,8 +12,10 @@ use tidegate_replica::{
     lattice::{Lattice, LwwRecord},
 };
 
-use crate::{Batch, Committer, Engine, Rows, StoreError, Tree, format::FORMAT, keys, rows};
+use crate::{Batch, Committer, Engine, Rows, StoreError, Tree, keys, rows};
 
+/// The format of the rows. It has not changed since version 0.1.
+pub(crate) const FORMAT: u32 = crate::format::FIRST_FORMAT;
 /// Rows per scan step.
 const SCAN_STEP: usize = 1_024;
 /// Per-record overhead in a message, in bytes.
@@ -78,9 +80,7 @@ impl NodeStore {
                 found => return Err(StoreError::Format { found, expected: FORMAT }),
             },
         }
-        let store = Self { engine, committer };
-        store.wipe_if_marked()?;
-        Ok(store)
+        Ok(Self { engine, committer })
     }
 
     /// Returns the underlying engine.

@@ -34,6 +34,16 @@ pub(crate) struct Flush {
 }
 
 impl Flush {
+    /// Returns all rows of the journal that this flush closes.
+    pub(crate) fn changes(&self) -> impl Iterator<Item = (&Bytes, &Option<Bytes>)> {
+        self.rows.iter().chain(self.logs.last().into_iter().flat_map(|log| log.iter()))
+    }
+
+    /// Returns a Raft log row as of the previous journal, if it has not reached the database.
+    pub(crate) fn retained_row(&self, key: &[u8]) -> Option<&Option<Bytes>> {
+        self.logs.iter().rev().skip(1).find_map(|log| log.get(key))
+    }
+
     /// Returns the rows to write. Raft log rows that a later journal replaces are skipped.
     pub(crate) fn rows(&self) -> impl Iterator<Item = (&Bytes, &Option<Bytes>)> {
         let due = self.logs.iter().enumerate().take(self.journals).flat_map(|(position, log)| {

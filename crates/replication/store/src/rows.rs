@@ -68,8 +68,8 @@ pub fn decode_row<M: Message + Default>(row: &Bytes) -> Result<M, String> {
     }
 }
 
-/// Decodes a row and verifies its checksum.
-pub(crate) fn read(key: Bytes, row: &Bytes) -> Result<Record, StoreError> {
+/// Decodes the row of the record with this key, and verifies its checksum.
+pub fn read(key: Bytes, row: &Bytes) -> Result<Record, StoreError> {
     let corrupt = |reason: &str| StoreError::Corrupt(format!("record {key:02x?}: {reason}"));
     let row: RowV1 = decode_row(row).map_err(|reason| corrupt(&reason))?;
     let origin = Origin::from_bytes(&row.origin).ok_or_else(|| corrupt("unknown origin"))?;

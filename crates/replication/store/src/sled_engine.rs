@@ -1,21 +1,16 @@
-//! The sled engine, with a real fsync.
+//! The engine of a real node: a write buffer and a journal in front of sled.
 //!
 //! Batches are buffered in an [`Overlay`], made durable by a [`Journal`], and flushed to sled in
-//! bulk, because syncing sled costs several device waits. Startup flushes whatever is in the
-//! journal.
-//!
-//! On Linux, sled's `flush` starts write-back but does not wait for the device. Each flush
-//! therefore also calls `sync_data` on a second descriptor of the database file before deleting the
-//! journal. `flush_async` is never used because it hangs under load.
+//! bulk, because syncing sled costs several device waits. Startup verifies all files against the
+//! [`Manifest`], and flushes whatever is in the journals.
 
-use core::{ops::Bound, time::Duration};
+mod startup;
+
+use core::ops::Bound;
 use std::{
-    fs::File,
-    io,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, OnceLock},
     thread::JoinHandle,
-    time::Instant,
 };
 
 use bytes::Bytes;
@@ -23,9 +18,13 @@ use parking_lot::Mutex;
 
 use crate::{
     Batch, Engine, StoreError, Tree,
+    database::{Database, Sled},
     engine::Rows,
+    files::{Directory, Files},
+    format,
     journal::{self, Journal},
     keys::{self, full_key},
+    manifest::{Manifest, Position, checksum_after},
     overlay::{Flush, Overlay, merge_with_overlay},
 };
 
@@ -37,19 +36,9 @@ const BUFFERED_MAX: usize = 16 << 20;
 const RETAINED_JOURNALS: usize = 2;
 /// Journals are retained only while the disk has this many free bytes beyond its reserve.
 const RETENTION_HEADROOM: u64 = 256 << 20;
-/// Segment size of the database file. This is part of the format and cannot change for an existing
-/// store.
-///
-/// sled writes anything larger than a quarter segment to a separate file without an fsync. A leaf
-/// has up to 17 rows before it splits, so a quarter must comfortably exceed 17 times
-/// [`ROW_MAX`](crate::ROW_MAX).
-const SEGMENT_BYTES: usize = 8 << 20;
-/// Interval between free space checks. It is short enough that the reserve cannot fill up in
-/// between.
-const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// Attempts to lock a directory that is in use, and the pause between them (two seconds in total).
-const LOCK_ATTEMPTS: u32 = 41;
-const LOCK_PAUSE: Duration = Duration::from_millis(50);
+/// A flush waits until this many bytes are free, or the reserve if that is less. sled must be
+/// reopened after it has hit a full disk.
+const FLUSH_SPACE_MIN: u64 = 4 * BUFFERED_MAX as u64;
 
 /// The durability of a sync.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -89,10 +78,12 @@ struct WriteBuffer {
 /// State shared between the engine and the flush thread.
 #[derive(Debug)]
 struct Shared {
-    db: sled::Db,
-    file: File,
-    folder: PathBuf,
-    sync: SyncMode,
+    database: Box<dyn Database>,
+    /// Dropped after the database, because it holds the directory's lock.
+    files: Arc<dyn Files>,
+    options: SledOptions,
+    /// The manifest as it is on disk.
+    manifest: Mutex<Manifest>,
     buffer: Mutex<WriteBuffer>,
     failure: OnceLock<StoreError>,
 }
@@ -101,67 +92,43 @@ struct Shared {
 #[derive(Debug)]
 struct JournalState {
     journal: Journal,
-    /// Older journals retained for their Raft log rows, oldest first.
-    retained: Vec<PathBuf>,
+    /// The number of older journals that are retained for their Raft log rows.
+    retained: usize,
     flush_thread: Option<JoinHandle<()>>,
 }
 
-/// An [`Engine`] backed by a sled database in a directory.
+/// An [`Engine`] backed by a journal and a sled database in a directory.
 #[derive(Debug)]
 pub struct SledEngine {
-    shared: Arc<Shared>,
-    options: SledOptions,
-    /// [`BUFFERED_MAX`], unless a test overrides it.
-    pub(crate) buffered_max: usize,
     /// Locked for the duration of a sync, which serializes syncs.
     journal_state: Mutex<JournalState>,
-    /// Free disk space and the time it was measured.
-    space: Mutex<Option<(Instant, u64)>>,
-}
-
-fn from_sled_error(error: &sled::Error) -> StoreError {
-    match error {
-        sled::Error::Corruption { .. } => StoreError::Corrupt(error.to_string()),
-        sled::Error::Io(e) if e.kind() == io::ErrorKind::StorageFull => {
-            StoreError::Full { available: 0, reserve: 0 }
-        }
-        other => StoreError::Io(other.to_string()),
-    }
-}
-
-fn from_io_error(error: &io::Error) -> StoreError {
-    StoreError::Io(error.to_string())
-}
-
-/// Opens the database, retrying because sled's threads can briefly keep the lock of a store that
-/// was just dropped.
-fn open_locked(dir: &Path, cache_bytes: u64) -> Result<sled::Db, StoreError> {
-    let config = sled::Config::default()
-        .path(dir)
-        .cache_capacity(cache_bytes)
-        .segment_size(SEGMENT_BYTES)
-        .flush_every_ms(None);
-    let mut attempts = 1;
-    loop {
-        match config.open() {
-            Ok(db) => return Ok(db),
-            Err(sled::Error::Io(e)) if e.to_string().contains("could not acquire lock") => {
-                if attempts >= LOCK_ATTEMPTS {
-                    return Err(StoreError::InUse(dir.display().to_string()));
-                }
-                attempts += 1;
-                std::thread::sleep(LOCK_PAUSE);
-            }
-            Err(e) => return Err(from_sled_error(&e)),
-        }
-    }
+    shared: Arc<Shared>,
+    /// [`BUFFERED_MAX`], unless a test or the simulator overrides it.
+    pub(crate) buffered_max: usize,
+    /// False in the simulator, where a flush runs on the calling thread.
+    has_threads: bool,
 }
 
 impl Shared {
+    fn new(
+        files: Arc<dyn Files>,
+        database: Box<dyn Database>,
+        manifest: Manifest,
+        options: SledOptions,
+    ) -> Self {
+        Self {
+            database,
+            files,
+            options,
+            manifest: Mutex::new(manifest),
+            buffer: Mutex::default(),
+            failure: OnceLock::new(),
+        }
+    }
+
     /// Marks the store as failed because the state on disk is unknown.
     fn fail<T>(&self, error: StoreError) -> Result<T, StoreError> {
-        let _first = self.failure.set(error.clone()).is_ok();
-        Err(error)
+        Err(self.failure.get_or_init(|| error.into_permanent()).clone())
     }
 
     /// Returns an error if the store has failed.
@@ -169,33 +136,53 @@ impl Shared {
         self.failure.get().map_or(Ok(()), |error| Err(error.clone()))
     }
 
-    /// Writes rows to the database and syncs it. A sled batch would block all readers, and is
-    /// unnecessary because the journal keeps the rows until this returns.
+    fn available(&self) -> u64 {
+        self.files.available_bytes().unwrap_or(u64::MAX)
+    }
+
+    /// Writes rows of closed journals to the database, and syncs it. `checksum` is that of all
+    /// rows before the active journal, and `synced` is a position in that journal.
+    ///
+    /// A sled batch would block all readers, and is unnecessary because the journals keep the rows.
     fn flush_rows<'r>(
         &self,
         rows: impl Iterator<Item = (&'r Bytes, &'r Option<Bytes>)>,
+        checksum: u64,
+        synced: Position,
     ) -> Result<(), StoreError> {
+        let mut manifest = self.manifest.lock();
+        *manifest =
+            Manifest { checksum_journal: synced.journal - 1, checksum, synced, ..*manifest };
+        manifest.write(&*self.files)?;
         for (key, value) in rows {
-            let before = match value {
-                Some(value) => self.db.insert(&**key, &**value),
-                None => self.db.remove(&**key),
-            };
-            drop(before.map_err(|e| from_sled_error(&e))?);
+            self.database.write(key, value.as_ref())?;
         }
-        self.db.flush().map_err(|e| from_sled_error(&e))?;
-        match self.sync {
-            SyncMode::Fsync => self.file.sync_data().map_err(|e| from_io_error(&e)),
-            SyncMode::FlushOnly => Ok(()),
+        self.database.sync()
+    }
+
+    /// Removes journals whose rows are all in the database.
+    fn remove_journals_before(&self, first: u64) -> Result<(), StoreError> {
+        let mut manifest = self.manifest.lock();
+        if manifest.first_journal != first {
+            manifest.first_journal = first;
+            manifest.write(&*self.files)?;
         }
+        journal::remove_before(&*self.files, first)
+    }
+
+    fn try_flush(&self, flush: &Flush, synced: Position) -> Result<(), StoreError> {
+        let Manifest { checksum, first_journal, .. } = *self.manifest.lock();
+        let checksum = checksum_after(checksum, flush.changes(), |key| {
+            flush.retained_row(key).map_or_else(|| self.database.get(key), |row| Ok(row.clone()))
+        })?;
+        self.flush_rows(flush.rows(), checksum, synced)?;
+        self.buffer.lock().overlay.finish_flush(flush);
+        self.remove_journals_before(first_journal + flush.journals as u64)
     }
 
     /// Completes a flush and deletes its journals.
-    fn run_flush(&self, flush: &Flush, journals: &[PathBuf]) {
-        let done = self.flush_rows(flush.rows()).and_then(|()| {
-            self.buffer.lock().overlay.finish_flush(flush);
-            journal::remove(&self.folder, journals)
-        });
-        if let Err(error) = done {
+    fn run_flush(&self, flush: &Flush, synced: Position) {
+        if let Err(error) = self.try_flush(flush, synced) {
             tracing::error!(
                 %error,
                 "failed to flush the journal; the store rejects writes until it is reopened"
@@ -205,80 +192,66 @@ impl Shared {
     }
 }
 
-/// Restricts a directory to its owner, because it contains password hashes and sealed secrets.
-fn restrict_permissions(dir: &Path) {
-    use std::os::unix::fs::PermissionsExt as _;
-    let is_exposed = |dir: &Path| {
-        std::fs::metadata(dir).is_ok_and(|found| found.permissions().mode() & 0o077 != 0)
-    };
-    if !is_exposed(dir) {
-        return;
-    }
-    let result = std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o700));
-    if result.is_err() || is_exposed(dir) {
-        let dir = dir.display();
-        tracing::warn!(
-            directory = %dir,
-            "the store directory is readable by other users; restrict it with chmod 700"
-        );
-    }
-}
-
 impl SledEngine {
-    /// Opens the store in `dir`, creating it if necessary.
+    /// Verifies and opens the store in `dir`, creating it if necessary.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Corrupt`] names a file that is damaged or missing. [`StoreError::Full`] means
+    /// that the store can be opened once there is space.
     pub fn open(dir: &Path, options: SledOptions) -> Result<Self, StoreError> {
-        if options.sync == SyncMode::FlushOnly && !cfg!(debug_assertions) {
+        Self::open_directory(&Arc::new(format::open_directory(dir)?), options)
+    }
+
+    pub(crate) fn open_directory(
+        directory: &Arc<Directory>,
+        options: SledOptions,
+    ) -> Result<Self, StoreError> {
+        let has_fsync = options.sync == SyncMode::Fsync;
+        if !has_fsync && !cfg!(debug_assertions) {
             return Err(StoreError::Unsafe("a store without fsync is for tests only"));
         }
-        crate::init_data_directory(dir)?;
-        restrict_permissions(dir);
-        let db = open_locked(dir, options.cache_bytes)?;
-        db.flush().map_err(|e| from_sled_error(&e))?;
-        let file = File::open(dir.join("db")).map_err(|e| from_io_error(&e))?;
-        // sled does not sync its own configuration file.
-        File::open(dir.join("conf")).and_then(|f| f.sync_all()).map_err(|e| from_io_error(&e))?;
-        // The directory entries must be durable too.
-        File::open(dir).and_then(|f| f.sync_all()).map_err(|e| from_io_error(&e))?;
-        let shared = Shared {
-            db,
-            file,
-            folder: dir.to_path_buf(),
-            sync: options.sync,
-            buffer: Mutex::default(),
-            failure: OnceLock::new(),
+        let open_sled = || -> Result<Box<dyn Database>, StoreError> {
+            Ok(Box::new(Sled::open(directory, options.cache_bytes, has_fsync)?))
         };
-        let (rows, paths) = journal::recover(dir)?;
-        if !rows.is_empty() {
-            shared.flush_rows(rows.iter())?;
-        }
-        // Remove the old journals first, so that a crash cannot leave a torn one before a newer
-        // one.
-        journal::remove(dir, &paths)?;
-        let journal = Journal::create(dir, journal::next_number(&paths))?;
-        Ok(Self {
+        let files = Arc::<Directory>::clone(directory);
+        Ok(Self::new(startup::open(files, &open_sled, options)?))
+    }
+
+    /// Like [`Self::open`], for the simulator. The engine starts no thread, and flushes whenever it
+    /// has buffered `buffered_max` bytes.
+    pub fn open_simulated(
+        files: Arc<dyn Files>,
+        database: &(impl Database + Clone),
+        buffered_max: usize,
+    ) -> Result<Self, StoreError> {
+        let open = || -> Result<Box<dyn Database>, StoreError> { Ok(Box::new(database.clone())) };
+        let mut engine = Self::new(startup::open(files, &open, SledOptions::default())?);
+        engine.buffered_max = buffered_max;
+        engine.has_threads = false;
+        Ok(engine)
+    }
+
+    fn new((shared, journal): (Shared, Journal)) -> Self {
+        Self {
+            journal_state: Mutex::new(JournalState { journal, retained: 0, flush_thread: None }),
             shared: Arc::new(shared),
-            options,
             buffered_max: BUFFERED_MAX,
-            journal_state: Mutex::new(JournalState {
-                journal,
-                retained: Vec::new(),
-                flush_thread: None,
-            }),
-            space: Mutex::default(),
-        })
+            has_threads: true,
+        }
     }
 
     /// Appends pending rows to the journal, and starts a flush if the buffer is large.
     fn write_back(&self) -> Result<(), StoreError> {
         let journal_state = &mut *self.journal_state.lock();
+        let (available, reserve) = (self.shared.available(), self.shared.options.reserve_bytes);
         // Flush the retained rows while the disk still has room for them.
-        let is_low_on_space =
-            self.available() < self.options.reserve_bytes.saturating_add(RETENTION_HEADROOM);
+        let is_low_on_space = available < reserve.saturating_add(RETENTION_HEADROOM);
         let retained = if is_low_on_space { 0 } else { RETAINED_JOURNALS };
-        let sync = self.options.sync == SyncMode::Fsync;
-        let due = self.log(journal_state, sync)? > self.buffered_max
-            || journal_state.retained.len() > retained;
-        if !due {
+        let sync = self.shared.options.sync == SyncMode::Fsync;
+        let is_due =
+            self.log(journal_state, sync)? > self.buffered_max || journal_state.retained > retained;
+        if !is_due || available < reserve.min(FLUSH_SPACE_MIN) {
             return Ok(());
         }
         // Only one flush runs at a time, so wait for the previous one.
@@ -294,18 +267,21 @@ impl SledEngine {
         };
         // Rows must reach the journal before the database, because startup replays the journal over
         // it.
-        let old = journal_state
-            .journal
-            .append(&body, sync)
-            .and_then(|()| journal_state.journal.rotate())
-            .or_else(|e| self.shared.fail(e))?;
-        journal_state.retained.push(old);
-        let done: Vec<_> = journal_state.retained.drain(..flush.journals).collect();
+        let journal = &mut journal_state.journal;
+        let rotated = journal.append(&body, sync).and_then(|()| journal.rotate());
+        rotated.or_else(|error| self.shared.fail(error))?;
+        let synced = journal.synced();
+        journal_state.retained = journal_state.retained + 1 - flush.journals;
+        if !self.has_threads {
+            self.shared.run_flush(&flush, synced);
+            return self.shared.check_not_failed();
+        }
         let shared = Arc::clone(&self.shared);
         let thread = std::thread::Builder::new()
-            .name("tidegate-hand-over".to_owned())
-            .spawn(move || shared.run_flush(&flush, &done));
-        journal_state.flush_thread = Some(thread.or_else(|e| self.shared.fail(from_io_error(&e)))?);
+            .name("tidegate-flush".to_owned())
+            .spawn(move || shared.run_flush(&flush, synced));
+        let thread = thread.or_else(|error| self.shared.fail(StoreError::Io(error.to_string())))?;
+        journal_state.flush_thread = Some(thread);
         Ok(())
     }
 
@@ -341,27 +317,9 @@ impl SledEngine {
         if let Some(thread) = self.journal_state.lock().flush_thread.take() {
             thread.join().unwrap();
         }
-        self.shared.db.scan_prefix([tree as u8]).count()
+        let range = keys::range(tree, Bound::Unbounded, Bound::Unbounded).unwrap();
+        self.shared.database.range(range).count()
     }
-
-    fn available(&self) -> u64 {
-        let mut space = self.space.lock();
-        match *space {
-            Some((checked_at, available)) if checked_at.elapsed() < SPACE_CHECK_INTERVAL => {
-                available
-            }
-            _ => {
-                let available = fs4::available_space(&self.shared.folder).unwrap_or(u64::MAX);
-                *space = Some((Instant::now(), available));
-                available
-            }
-        }
-    }
-}
-
-/// Converts a sled row, keeping its full key.
-fn row((key, value): (sled::IVec, sled::IVec)) -> (Bytes, Bytes) {
-    (Bytes::from_owner(key), Bytes::from_owner(value))
 }
 
 impl Engine for SledEngine {
@@ -371,8 +329,7 @@ impl Engine for SledEngine {
         if let Some(value) = overlay {
             return Ok(value);
         }
-        let found = self.shared.db.get(key).map_err(|e| from_sled_error(&e))?;
-        Ok(found.map(|v| Bytes::copy_from_slice(&v)))
+        self.shared.database.get(&key)
     }
 
     fn scan(
@@ -385,25 +342,16 @@ impl Engine for SledEngine {
         // sled panics on a range that ends before it begins.
         let Some(range) = keys::range(tree, from, to) else { return Ok(Vec::new()) };
         let overlay = self.shared.buffer.lock().overlay.range(tree, &range, limit);
-        let base = self.shared.db.range(range).map(|r| r.map(row).map_err(|e| from_sled_error(&e)));
-        let rows = merge_with_overlay(overlay, base, limit)?;
+        let rows = merge_with_overlay(overlay, self.shared.database.range(range), limit)?;
         Ok(rows.into_iter().map(|(key, value)| (key.slice(1..), value)).collect())
     }
 
     fn last(&self, tree: Tree, prefix: &[u8]) -> Result<Option<(Bytes, Bytes)>, StoreError> {
         let prefix = full_key(tree, prefix);
         let end = keys::end_of_prefix(&prefix).map_or(Bound::Unbounded, Bound::Excluded);
-        let mut overlay = self.shared.buffer.lock().overlay.range(
-            tree,
-            &(Bound::Included(prefix.clone()), end),
-            usize::MAX,
-        );
-        let mut base = self
-            .shared
-            .db
-            .scan_prefix(&prefix)
-            .rev()
-            .map(|r| r.map(row).map_err(|e| from_sled_error(&e)));
+        let range = (Bound::Included(prefix), end);
+        let mut overlay = self.shared.buffer.lock().overlay.range(tree, &range, usize::MAX);
+        let mut base = self.shared.database.range(range).rev();
         let mut below = base.next().transpose()?;
         loop {
             let found = match (overlay.last(), &below) {
@@ -436,7 +384,7 @@ impl Engine for SledEngine {
     }
 
     fn sync(&self) -> Result<(), StoreError> {
-        let (available, reserve) = (self.available(), self.options.reserve_bytes / 4);
+        let (available, reserve) = (self.shared.available(), self.shared.options.reserve_bytes / 4);
         if available < reserve {
             return Err(StoreError::Full { available, reserve });
         }
@@ -451,15 +399,15 @@ impl Engine for SledEngine {
     }
 
     fn is_nearly_full(&self) -> bool {
-        self.available() < self.options.reserve_bytes
+        self.shared.available() < self.shared.options.reserve_bytes
     }
 
     fn available_bytes(&self) -> Option<u64> {
-        Some(self.available())
+        self.shared.files.available_bytes()
     }
 
     fn total_bytes(&self) -> Option<u64> {
-        fs4::total_space(&self.shared.folder).ok()
+        self.shared.files.total_bytes()
     }
 }
 
@@ -480,3 +428,6 @@ impl Drop for SledEngine {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

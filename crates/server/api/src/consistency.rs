@@ -226,13 +226,18 @@ impl ReadView {
 /// Waits until this node's view covers `positions`.
 ///
 /// # Errors
-/// `NotYetPropagated` after `timeout`.
+/// `NotYetPropagated` after `timeout`, or as soon as this node stops serving writes because its
+/// disk has stalled.
 pub(crate) async fn wait_for_positions(
-    cluster: &ClusterHandle,
+    cluster: &Cluster,
     positions: &Clock,
     timeout: Duration,
 ) -> Result<(), ServiceError> {
-    let view = cluster.views.wait_for(positions, timeout).await;
+    let view = tokio::select! {
+        biased;
+        view = cluster.views.wait_for(positions, timeout) => view,
+        () = cluster.wait_until_yielded(None) => None,
+    };
     view.map(drop).ok_or_else(|| not_propagated(cluster, positions))
 }
 

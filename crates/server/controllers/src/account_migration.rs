@@ -291,6 +291,11 @@ impl Migrator<'_> {
         let report = loop {
             let view = self.cluster.views.load();
             let source = view.groups.get(&old.0).ok_or_else(missing)?;
+            // Otherwise all voters of the new group would agree on rows that may be damaged.
+            if view.has_fences(*old) {
+                let message = format!("this node's state of {old} differs from a voter's");
+                return Err(ServiceError::new(Reason::NotReady, message));
+            }
             // Otherwise older nodes would accept the account's records as those of their version.
             if view.apply_version(*new) < source.version() {
                 let message = format!("{new} has an older apply version: upgrade its voters");

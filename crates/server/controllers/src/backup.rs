@@ -205,6 +205,10 @@ pub fn write(
             if index < view_index {
                 Err(to_error(format!("{} is still catching up", cluster.me)))?;
             }
+            if cluster.views.load().has_fences(group.id()) {
+                let node = cluster.me;
+                Err(to_error(format!("{node} differs from a voter; run `tidegate doctor`")))?;
+            }
             let chunks = blocking::run(cluster.platform.as_ref(), move || image.chunks()).await;
             let mut chunks = chunks.map_err(|e| to_error(e.to_string()))?;
             if chunks.is_empty() {

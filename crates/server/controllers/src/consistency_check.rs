@@ -1,13 +1,19 @@
-//! Detects accounts whose local state differs from the voters', fences them, and repairs them.
+//! Compares a Raft group's local state with that of a majority of its voters.
 //!
 //! Every acknowledgment includes a digest of the whole Raft group, and a mismatch raises a
-//! `tidegate_replica::Alarm`. The node then requests per-account digests from a voter, and serves
-//! no decisions for accounts that differ. A read replica resyncs the group. A voter cannot, because
-//! its state must follow from its log, so it stays fenced until it is replaced.
+//! `tidegate_replica::Alarm`. The node then asks all voters for their state (module `tally`):
+//!
+//! - If a majority agrees with it, it does nothing.
+//! - A voter that is outvoted rejects its store, because its state must follow from its log.
+//! - Any other node fences the accounts that differ. It serves no decisions for them, and supplies
+//!   no copy of the group. A read replica also resyncs, but only if a majority differs from it.
 //!
 //! A read replica also checks its state against a hash signed by a voter ([`SelfCheck`]). In a
-//! group that is never idle, no account can be singled out or fenced, but a replica that started
-//! with a corrupt store still resyncs it.
+//! group that is never idle, no account can be singled out, but a replica that started with a
+//! corrupt store still resyncs it. See
+//! `docs/adr/0024-detect-replica-corruption-with-state-hashes.md`.
+
+mod tally;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,22 +22,26 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use tidegate_base::{AccountId, Timeout};
 use tidegate_cluster::{
     Cluster, ClusterHandle, forks,
     gossip::{GossipInput, SelfCheck, SelfCheckVerdict},
-    peers::PeerCallError,
     state_machine::generations,
+    trust::{Cause, Untrusted},
 };
 use tidegate_model::Key;
-use tidegate_proto::peer::v1::{AccountDigest, AccountDigestsRequest, AccountDigestsResponse};
+use tidegate_proto::peer::v1::{
+    AccountDigest, AccountDigestsRequest, AccountDigestsResponse, StateHash,
+};
 use tidegate_replica::{Clock, GroupId, NodeId, Origin, SetHash};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
+use self::tally::{Report, Tally, Verdict};
 use crate::{
     error::ControllerError,
-    membership::rejoin::{decode_positions, encode_positions},
+    membership::rejoin::encode_positions,
     rollback_detection::{self, StoreCounters},
     runner::{Controller, Requeue},
 };
@@ -45,23 +55,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Passes after which an investigation that fenced nothing ends: the mismatch was transient, or
 /// the group is never idle.
 const PASSES_MAX: u32 = 40;
+/// After [`PASSES_MAX`], a fenced group is compared only once in this many passes, because every
+/// voter reads the whole group each time.
+const BACKOFF_PASSES: u32 = 20;
 /// Passes after which a resync is restarted.
 const RESYNC_PASSES: u32 = 20;
 /// A corrupt replica resyncs after this many passes in which the group was too busy to compare.
 const BUSY_PASSES_MAX: u32 = 6;
 /// Attempts to compute digests without a concurrent write.
 const DIGEST_ATTEMPTS: u32 = 5;
-
-/// The reason why two states could not be compared.
-#[derive(Debug, thiserror::Error)]
-enum CompareError {
-    #[error("request to the voter failed")]
-    Call(#[from] PeerCallError),
-    #[error("store operation failed")]
-    Store(#[from] StoreError),
-    #[error("the nodes are at different positions")]
-    PositionMismatch,
-}
+/// Stands for records without an account. It is also fenced while a group is too busy to tell which
+/// accounts differ.
+const NO_ACCOUNT: u64 = 0;
 
 /// An account that is fenced on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,7 +75,7 @@ pub struct FencedAccount {
     pub account: u64,
     /// The account's Raft group.
     pub group: GroupId,
-    /// The voter whose state differs.
+    /// A voter whose state differs.
     pub peer: NodeId,
     /// Whether a resync is in progress.
     pub is_resyncing: bool,
@@ -88,6 +93,10 @@ impl Fences {
     pub fn snapshot(&self) -> (Vec<FencedAccount>, u64) {
         let all = self.by_group.lock().values().flatten().cloned().collect();
         (all, *self.repaired.lock())
+    }
+
+    fn accounts(&self, group: GroupId) -> BTreeSet<u64> {
+        self.by_group.lock().get(&group).into_iter().flatten().map(|f| f.account).collect()
     }
 }
 
@@ -126,7 +135,7 @@ async fn write_fences(
 type DigestsByAccount = BTreeMap<u64, [u8; 32]>;
 
 /// Returns the digest of each stored account of a group and the positions they belong to, or `None`
-/// if writes keep interfering. Records without an account count as account 0.
+/// if writes keep interfering.
 fn digests(
     cluster: &Cluster,
     group: GroupId,
@@ -145,7 +154,7 @@ fn digests(
             for record in cluster.store().page(*origin, 0, usize::MAX)?.records {
                 // Skip tombstones, so that a deleted account has no digest.
                 if record.value.is_some() {
-                    let account = Key::account(&record.key).unwrap_or_default();
+                    let account = Key::account(&record.key).unwrap_or(NO_ACCOUNT);
                     accounts.entry(account).or_default().add(&record);
                 }
             }
@@ -159,53 +168,82 @@ fn digests(
     Ok(None)
 }
 
-/// Handles a peer's request for account digests.
+/// Handles a request for this node's state of a Raft group.
 pub fn handle(
     cluster: &Cluster,
     request: AccountDigestsRequest,
 ) -> Result<AccountDigestsResponse, StoreError> {
-    let Some((positions, digests)) = digests(cluster, GroupId(request.group))? else {
-        return Ok(AccountDigestsResponse::default());
-    };
+    let group = GroupId(request.group);
+    let (positions, digests) = digests(cluster, group)?.unwrap_or_default();
     let digest = |(account, digest): (u64, [u8; 32])| AccountDigest {
         account,
         digest: Bytes::copy_from_slice(&digest),
     };
-    Ok(AccountDigestsResponse {
+    let mut response = AccountDigestsResponse {
         positions: encode_positions(&positions),
         accounts: digests.into_iter().map(digest).collect(),
-    })
+        ..AccountDigestsResponse::default()
+    };
+    if cluster.group(group).is_some_and(|running| running.is_full_voter()) {
+        let hashes = cluster.attestation().state_hashes(group).into_iter();
+        response.recent_hashes = hashes
+            .map(|(position, hash)| StateHash { position, hash: Bytes::copy_from_slice(&hash) })
+            .collect();
+        let mut histories = forks::sign_local_histories(cluster).into_iter();
+        response.history = histories.find(|history| history.group == group.0);
+    }
+    Ok(response)
 }
 
-/// Returns the accounts whose state differs from a voter's at the same positions.
-async fn compare(
-    cluster: &Cluster,
+/// Returns a group's voters as of its last completed membership change.
+fn settled_voters(cluster: &ClusterHandle, group: GroupId) -> Vec<NodeId> {
+    let view = cluster.views.load();
+    let voters = view.directory.placement(group).into_iter().flat_map(|p| &p.settled_voters);
+    voters.copied().map(NodeId).collect()
+}
+
+/// Asks the other voters for their reports, and records the histories in them.
+async fn ask_voters(cluster: &Cluster, group: GroupId, ours: &Report, fenced_at: u64) -> Tally {
+    let voters = settled_voters(cluster, group);
+    let ask = async |voter: NodeId| -> Option<(NodeId, Report)> {
+        if voter == cluster.me {
+            return cluster.group(group).map(|_| (voter, ours.clone()));
+        }
+        if !cluster.views.load().directory.is_trusted_voter(voter.0, group) {
+            return None;
+        }
+        let request = AccountDigestsRequest { group: group.0 };
+        let call = cluster.peers().call(voter, REQUEST_TIMEOUT.get(), |mut c| async move {
+            c.account_digests(request).await
+        });
+        let response = call.await.inspect_err(|error| {
+            tracing::debug!(%group, %voter, %error, "failed to compare state with voter");
+        });
+        let response = response.ok()?;
+        forks::record_histories(cluster, response.history.as_slice());
+        Some((voter, response.into()))
+    };
+    let reports = join_all(voters.iter().copied().map(ask)).await;
+    Tally { voters: voters.len(), reports: reports.into_iter().flatten().collect(), fenced_at }
+}
+
+/// Returns the accounts in which `ours` differs from any report at the same positions.
+fn differing_accounts<'a>(
+    cluster: &ClusterHandle,
     group: GroupId,
-    peer: NodeId,
-) -> Result<BTreeSet<u64>, CompareError> {
-    let request = AccountDigestsRequest { group: group.0 };
-    let theirs = cluster
-        .peers()
-        .call(peer, REQUEST_TIMEOUT.get(), |mut c| async move { c.account_digests(request).await });
-    let theirs = theirs.await?;
-    let their_positions = decode_positions(&theirs.positions);
-    let (our_positions, ours) = digests(cluster, group)?.ok_or(CompareError::PositionMismatch)?;
-    if our_positions != their_positions || their_positions.is_empty() {
-        return Err(CompareError::PositionMismatch);
-    }
-    let theirs: BTreeMap<u64, Bytes> =
-        theirs.accounts.into_iter().map(|a| (a.account, a.digest)).collect();
+    ours: &Report,
+    reports: impl Iterator<Item = &'a Report>,
+) -> BTreeSet<u64> {
     // A voter is not authoritative for the accounts of other groups.
     let view = cluster.views.load();
-    let belongs_to_group = |number: &&u64| {
-        **number == 0
-            || AccountId::from_u64(**number)
+    let belongs_to_group = |number: &u64| {
+        *number == NO_ACCOUNT
+            || ours.has_account(*number)
+            || AccountId::from_u64(*number)
                 .is_ok_and(|account| view.groups_of(account).contains(&group))
     };
-    let all = ours.keys().chain(theirs.keys().filter(belongs_to_group)).copied();
-    let differs =
-        |account: &u64| ours.get(account).map(|d| &d[..]) != theirs.get(account).map(|d| &d[..]);
-    Ok(all.filter(differs).collect())
+    let differing = reports.filter_map(|theirs| ours.differing_accounts(theirs));
+    differing.flatten().filter(belongs_to_group).collect()
 }
 
 /// Investigates the Raft groups whose state differs from a voter's.
@@ -232,29 +270,24 @@ impl Controller for ConsistencyCheck {
     }
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
-        for (group, peer) in cluster.gossip().suspicions.take() {
-            self.investigations.entry(group).or_insert(Investigation::new(peer)).peer = peer;
+        for group in cluster.gossip().suspicions.take() {
+            self.investigations.entry(group).or_insert_with(|| Investigation::new(group));
         }
         let mut finished = Vec::new();
         for (group, investigation) in &mut self.investigations {
             investigation.passes += 1;
-            match check_group(cluster, &self.fences, &self.counters, *group, investigation).await {
-                Ok(true) => finished.push(*group),
-                Ok(false) => {}
-                Err(error) => {
-                    tracing::info!(
-                        %group,
-                        peer = %investigation.peer,
-                        %error,
-                        "failed to compare state with voter"
-                    );
-                }
+            let is_fenced = || self.fences.by_group.lock().contains_key(group);
+            let is_old = investigation.passes > PASSES_MAX;
+            if is_old && is_fenced() && !investigation.passes.is_multiple_of(BACKOFF_PASSES) {
+                continue;
             }
-            let is_fenced = self.fences.by_group.lock().contains_key(group);
-            if investigation.passes >= PASSES_MAX
-                && !is_fenced
-                && investigation.resync_started.is_none()
-            {
+            let result = investigation.check(cluster, &self.fences, &self.counters).await;
+            let is_settled = result.unwrap_or_else(|error| {
+                tracing::warn!(%group, %error, "failed to compare state with the voters");
+                false
+            });
+            let has_expired = is_old && investigation.resync_started.is_none();
+            if (is_settled || has_expired) && !is_fenced() {
                 finished.push(*group);
             }
         }
@@ -265,129 +298,161 @@ impl Controller for ConsistencyCheck {
 
 /// A group under investigation.
 struct Investigation {
-    peer: NodeId,
+    group: GroupId,
     passes: u32,
     /// The pass in which a resync started.
     resync_started: Option<u32>,
     /// This node's position at the last pass that could not compare.
     position: u64,
-    /// Passes since the last comparison in which the replica was corrupt and its position advanced.
+    /// Passes since the last resync in which the replica was corrupt and its position advanced.
     busy_passes: u32,
+    /// This node's position at the first pass that found the group fenced, or 0.
+    fenced_at: u64,
 }
 
 impl Investigation {
-    const fn new(peer: NodeId) -> Self {
-        Self { peer, passes: 0, resync_started: None, position: 0, busy_passes: 0 }
+    const fn new(group: GroupId) -> Self {
+        Self { group, passes: 0, resync_started: None, position: 0, busy_passes: 0, fenced_at: 0 }
+    }
+
+    /// Compares once and acts on the verdict. Returns true if there is nothing more to find out.
+    async fn check(
+        &mut self,
+        cluster: &Cluster,
+        fences: &Fences,
+        counters: &StoreCounters,
+    ) -> Result<bool, StoreError> {
+        let group = self.group;
+        // The voters may be the ones that lost writes, in which case this copy must be kept. Those
+        // of version 0.1 report their histories only here.
+        rollback_detection::exchange_histories(cluster, counters).await;
+        let ours = Report::from(handle(cluster, AccountDigestsRequest { group: group.0 })?);
+        if self.fenced_at == 0 && !fences.accounts(group).is_empty() {
+            self.fenced_at = ours.position();
+        }
+        // A resync or a recovery can move this node's position back.
+        let tally = ask_voters(cluster, group, &ours, self.fenced_at.min(ours.position())).await;
+        if forks::check(cluster, group).is_err() {
+            return Ok(true);
+        }
+        if cluster.recoveries().in_progress(&cluster.views.load(), group).is_some() {
+            return Ok(false);
+        }
+        let (voters, should_resync) = match tally.verdict(&ours) {
+            Verdict::Inconclusive if !self.check_signed_hash(cluster, &tally).await? => {
+                return Ok(false);
+            }
+            Verdict::Agrees | Verdict::Inconclusive => {
+                self.lift_fences(cluster, fences).await?;
+                return Ok(true);
+            }
+            Verdict::Outvoted(voters) => {
+                let voters: Vec<String> = voters.iter().map(NodeId::to_string).collect();
+                let detail = format!("its state of {group} differs from {}", voters.join(" and "));
+                cluster.reject_store(Untrusted::new(Cause::Outvoted, detail)).await;
+                return Ok(true);
+            }
+            Verdict::Minority(voters) => (voters, cluster.group(group).is_none()),
+            Verdict::NoMajority(voters) => (voters, false),
+        };
+        let reports = voters.iter().filter_map(|voter| tally.reports.get(voter));
+        let accounts = differing_accounts(cluster, group, &ours, reports);
+        let peer = voters.first().copied().unwrap_or(cluster.me);
+        self.fence(cluster, fences, accounts, peer, should_resync).await?;
+        if should_resync {
+            self.start_resync(cluster).await;
+        }
+        Ok(false)
+    }
+
+    /// Lets the signed hash decide for a read replica that could not compare. Returns true if it is
+    /// intact. A corrupt one resyncs after [`BUSY_PASSES_MAX`].
+    async fn check_signed_hash(
+        &mut self,
+        cluster: &Cluster,
+        tally: &Tally,
+    ) -> Result<bool, StoreError> {
+        let check = cluster.gossip().suspicions.self_check(self.group);
+        let Some(SelfCheck { verdict, .. }) = check.filter(|check| tally.supports(check.signer))
+        else {
+            return Ok(false);
+        };
+        // A node without a directory trusts its configured peers, so only a comparison may drop it.
+        if verdict == SelfCheckVerdict::Corrupt && self.group != GroupId::DIRECTORY {
+            // A partitioned node does not advance, and keeps its data.
+            let position = cluster.store().position(cluster.origin(self.group))?;
+            self.busy_passes +=
+                u32::from(core::mem::replace(&mut self.position, position) != position);
+            if self.busy_passes >= BUSY_PASSES_MAX {
+                self.start_resync(cluster).await;
+            }
+        }
+        Ok(verdict == SelfCheckVerdict::Intact)
     }
 
     /// Starts a resync on a read replica, unless one is running.
-    async fn start_resync(&mut self, cluster: &Cluster, group: GroupId) {
-        let is_resyncing =
-            self.resync_started.is_some_and(|started| self.passes < started + RESYNC_PASSES);
-        if cluster.group(group).is_none() && !is_resyncing {
-            (self.resync_started, self.busy_passes) = (Some(self.passes), 0);
-            cluster.gossip().send(GossipInput::Resync(group)).await;
+    async fn start_resync(&mut self, cluster: &Cluster) {
+        if self.resync_started.is_none_or(|started| self.passes >= started + RESYNC_PASSES) {
+            self.resync_started = Some(self.passes);
+            self.busy_passes = 0;
+            cluster.gossip().send(GossipInput::Resync(self.group)).await;
         }
     }
-}
 
-/// Returns the accounts that differ. If the comparison fails, the signed hash decides: an intact
-/// replica has none, and a corrupt one resyncs after [`BUSY_PASSES_MAX`].
-async fn differing(
-    cluster: &Cluster,
-    group: GroupId,
-    investigation: &mut Investigation,
-) -> Result<BTreeSet<u64>, CompareError> {
-    let error = match compare(cluster, group, investigation.peer).await {
-        Ok(differing) => {
-            investigation.busy_passes = 0;
-            return Ok(differing);
+    /// Fences the accounts that differ from `peer`. If none is known, the group's fences remain.
+    async fn fence(
+        &self,
+        cluster: &Cluster,
+        fences: &Fences,
+        mut accounts: BTreeSet<u64>,
+        peer: NodeId,
+        is_resyncing: bool,
+    ) -> Result<(), StoreError> {
+        let group = self.group;
+        let before = fences.accounts(group);
+        if accounts.is_empty() {
+            accounts = if before.is_empty() { [NO_ACCOUNT].into() } else { before.clone() };
         }
-        Err(error) => error,
-    };
-    match cluster.gossip().suspicions.self_check(group) {
-        Some(SelfCheck { signer, verdict: SelfCheckVerdict::Intact })
-            if signer == investigation.peer
-                && cluster.views.load().directory.is_trusted_voter(signer.0, group) =>
-        {
-            return Ok(BTreeSet::new());
-        }
-        // A node without a directory trusts its configured peers, so only a comparison may drop it.
-        Some(SelfCheck { verdict: SelfCheckVerdict::Corrupt, .. })
-            if group != GroupId::DIRECTORY =>
-        {
-            // A partitioned node does not advance, and keeps its data.
-            let position = cluster.store().position(cluster.origin(group))?;
-            investigation.busy_passes +=
-                u32::from(core::mem::replace(&mut investigation.position, position) != position);
-            if investigation.busy_passes >= BUSY_PASSES_MAX {
-                investigation.start_resync(cluster, group).await;
-            }
-        }
-        _ => {}
-    }
-    Err(error)
-}
-
-/// Compares once and updates the fences. Returns true if nothing differs.
-async fn check_group(
-    cluster: &Cluster,
-    fences: &Fences,
-    counters: &StoreCounters,
-    group: GroupId,
-    investigation: &mut Investigation,
-) -> Result<bool, CompareError> {
-    // The voters may be the ones that lost writes, in which case this copy must be kept.
-    rollback_detection::exchange_histories(cluster, counters).await;
-    if forks::check(cluster, group).is_err() {
-        return Ok(true);
-    }
-    let is_voter = cluster.group(group).is_some();
-    // Among voters the leader is the reference. The read finds out which node that is.
-    let _position = cluster.read_index(group, REQUEST_TIMEOUT.get()).await.ok();
-    match cluster.last_leader(group) {
-        Some(leader) if leader == cluster.me => return Ok(true),
-        Some(leader) => investigation.peer = leader,
-        None => {}
-    }
-    let differing = differing(cluster, group, investigation).await?;
-    let before: BTreeSet<u64> = {
-        let fences = fences.by_group.lock();
-        fences.get(&group).into_iter().flatten().map(|f| f.account).collect()
-    };
-    if before != differing {
-        write_fences(cluster.store(), group, &differing).await?;
-        let repaired = before.difference(&differing).count() as u64;
-        *fences.repaired.lock() += repaired;
-        fence(cluster, fences, group, investigation.peer, &differing, !is_voter);
-        for account in differing.difference(&before) {
+        // The fence must hold even if the disk is full.
+        publish_fences(cluster, fences, group, peer, &accounts, is_resyncing);
+        for account in accounts.difference(&before) {
             cluster.metrics.alarms.inc();
             tracing::error!(
                 %group,
                 account = format!("{account:012}"),
-                peer = %investigation.peer,
-                is_voter,
+                %peer,
+                is_resyncing,
                 "account state differs from a voter's; not serving decisions for this account"
             );
         }
-        if repaired > 0 {
-            tracing::warn!(%group, repaired, "repaired diverged accounts");
+        if accounts != before {
+            write_fences(cluster.store(), group, &accounts).await?;
         }
+        Ok(())
     }
-    if !differing.is_empty() {
-        investigation.start_resync(cluster, group).await;
-        return Ok(false);
+
+    /// Lifts the group's fences, because its state is that of a majority.
+    async fn lift_fences(&self, cluster: &Cluster, fences: &Fences) -> Result<(), StoreError> {
+        let group = self.group;
+        let fenced = fences.accounts(group).len() as u64;
+        if fenced > 0 {
+            write_fences(cluster.store(), group, &BTreeSet::new()).await?;
+            publish_fences(cluster, fences, group, cluster.me, &BTreeSet::new(), false);
+        }
+        if self.resync_started.is_some() {
+            // In a busy group, the number of accounts that differed is unknown.
+            let repaired = fenced.max(1);
+            *fences.repaired.lock() += repaired;
+            tracing::warn!(%group, repaired, "repaired diverged accounts");
+        } else if fenced > 0 {
+            tracing::warn!(%group, "state matches a majority of the voters; lifted all fences");
+        }
+        Ok(())
     }
-    if before.is_empty() && investigation.resync_started.is_some() {
-        // The number of accounts that differed is unknown, but at least one did.
-        *fences.repaired.lock() += 1;
-        tracing::warn!(%group, "resynced Raft group; state matches the voters");
-    }
-    Ok(true)
 }
 
 /// Replaces the fenced accounts of a group.
-fn fence(
+fn publish_fences(
     cluster: &ClusterHandle,
     fences: &Fences,
     group: GroupId,
@@ -410,15 +475,10 @@ fn fence(
 
 /// Restores the fences from before the restart.
 pub fn restore_fences(cluster: &Cluster, fences: &Fences) -> Result<(), StoreError> {
-    let fenced = read_fences(cluster.store())?;
-    for (group, accounts) in &fenced {
-        let view = cluster.views.load();
-        let voters = view.directory.placement(*group).map(|p| p.settled_voters.clone());
-        let peer = voters.and_then(|v| v.into_iter().find(|n| *n != cluster.me.0));
-        if let Some(peer) = peer {
-            cluster.gossip().suspicions.add(*group, NodeId(peer));
-        }
-        fence(cluster, fences, *group, NodeId(peer.unwrap_or_default()), accounts, true);
+    for (group, accounts) in read_fences(cluster.store())? {
+        let peer = settled_voters(cluster, group).into_iter().find(|voter| *voter != cluster.me);
+        publish_fences(cluster, fences, group, peer.unwrap_or(cluster.me), &accounts, false);
+        cluster.gossip().suspicions.add(group);
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 pub mod admission;
 mod bootstrap_permit;
 pub mod decommission;
+pub(crate) mod heal;
 pub mod node_revocation;
 pub mod rejoin;
 pub(crate) mod roster_exchange;

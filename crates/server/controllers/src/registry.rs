@@ -14,12 +14,18 @@ use crate::{
     clock_monitor::{AlarmSink, ClockMonitor},
     consistency_check::{ConsistencyCheck, Fences},
     control_minimum::ControlMinimumCopy,
+    disk_stall::DiskStall,
     inactivity::Inactivity,
     key_registration::KeyRegistration,
     key_rotation::KeyRotation,
     membership::{
-        admission::Admission, decommission::Decommission, node_revocation::NodeRevocation,
-        rejoin::Rejoin, roster_exchange::RosterExchange, voters::Voters,
+        admission::Admission,
+        decommission::Decommission,
+        heal::{Heal, RememberVoters, TakeOver},
+        node_revocation::NodeRevocation,
+        rejoin::Rejoin,
+        roster_exchange::RosterExchange,
+        voters::Voters,
     },
     quarantine_import::QuarantineImport,
     recovery::{RecoveryLock, halt_release::HaltRelease},
@@ -84,6 +90,17 @@ impl Controllers {
         clock_alarms: AlarmSink,
         audit_log: &Arc<AuditLog>,
     ) -> Vec<ControllerTask> {
+        if cluster.untrusted().is_some() {
+            // The node only reads the directory. It registers, claims and announces nothing.
+            return vec![
+                task(cluster, topology),
+                task(cluster, Certificates::default()),
+                task(cluster, RosterExchange::default()),
+                task(cluster, Rejoin),
+                task(cluster, Heal::default()),
+                task(cluster, StatusMetrics::default()),
+            ];
+        }
         let counters = || Arc::clone(&self.store_counters);
         vec![
             task(cluster, topology),
@@ -99,8 +116,11 @@ impl Controllers {
             task(cluster, NodeRevocation),
             task(cluster, KeyRotation::default()),
             task(cluster, Decommission::default()),
+            task(cluster, DiskStall::default()),
             task(cluster, AccountMigration::default()),
             task(cluster, Rejoin),
+            task(cluster, TakeOver::new(Arc::clone(audit_log))),
+            task(cluster, RememberVoters::default()),
             task(cluster, HaltRelease(Arc::clone(&self.recovery_lock))),
             task(cluster, KeyRegistration),
             task(cluster, ControlMinimumCopy::default()),

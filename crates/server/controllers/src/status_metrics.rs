@@ -46,6 +46,8 @@ fn export_node(cluster: &Cluster) {
     status.standby_last_heard.set(time_since_any_standby(cluster).as_secs_f64());
     let last_backup = cluster.views.load().directory.cluster().map_or(0, |c| c.last_backup);
     cluster.metrics.last_backup.set(i64::try_from(last_backup / 1_000).unwrap_or(i64::MAX));
+    status.store_untrusted.set(cluster.untrusted().is_some().into());
+    status.disk_stall.set(cluster.disk_stall().unwrap_or_default().as_secs_f64());
     let engine = cluster.store().engine();
     if let (Some(size), Some(available)) = (engine.total_bytes(), engine.available_bytes()) {
         status.set_disk("store", size, available, cluster.config.store.reserve_bytes);
@@ -83,7 +85,8 @@ impl StatusMetrics {
             let seconds = staleness.map_or(f64::INFINITY, |age| age.as_secs_f64());
             metrics.staleness.get_or_create(&label).set(seconds);
             let group = cluster.group(*id);
-            let is_leader = group.as_ref().is_some_and(|g| g.is_leading() && !g.has_lost_quorum());
+            let is_leader =
+                cluster.leads(*id) && group.as_ref().is_some_and(|g| !g.has_lost_quorum());
             metrics.status.leader.get_or_create(&label).set(is_leader.into());
             if let Some(group) = group {
                 let term = i64::try_from(group.status().term).unwrap_or(i64::MAX);

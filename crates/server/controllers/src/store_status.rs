@@ -35,7 +35,7 @@ pub(crate) struct StatusRow {
     /// The store's counter has not passed the one that the peers remember for this node.
     #[prost(bool, tag = "1")]
     pub(crate) is_new: bool,
-    /// The store replaced one that had more data, and serves no decisions until it has caught up.
+    /// The store is new or old, and serves no decisions until it has caught up.
     #[prost(bool, tag = "2")]
     pub(crate) is_behind: bool,
 }
@@ -88,7 +88,7 @@ impl StoreStatus {
     pub(crate) async fn mark_rolled_back(&self) -> Result<(), StoreError> {
         let mut batch = Batch::default();
         let logs = LogIdentity::read_all(&self.store);
-        for (group, log) in logs.map_err(|e| StoreError::Corrupt(e.to_string()))? {
+        for (group, log) in logs.map_err(StoreError::from_io)? {
             log.abandoned().write(group, &mut batch);
         }
         for (group, _) in self.store.group_rows(CLAIM_KEY)? {

@@ -290,6 +290,7 @@ impl TopologyController {
         // After the handover: the driver has stored everything it accepted before the end was
         // known.
         if has_discarded_entries(cluster, cluster.store())? {
+            cluster.set_has_discarded_entries(true);
             cluster.peers().report_eviction();
         }
         let topology = AppliedTopology {

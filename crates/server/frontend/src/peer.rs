@@ -330,7 +330,9 @@ impl PeerHandler {
         _: Call<ReadVoterStatusRequest>,
     ) -> Reply<ReadVoterStatusResponse> {
         let available = health::available_groups(&self.cluster).iter().map(|g| g.0).collect();
-        Ok(ReadVoterStatusResponse { available })
+        let writable = Some(self.cluster.is_writable());
+        let healing = self.cluster.trust().is_healing();
+        Ok(ReadVoterStatusResponse { available, writable, healing })
     }
 
     async fn read_followers(

@@ -19,6 +19,13 @@ pub enum NodeFailure {
     Task(TaskFailure),
 }
 
+impl NodeFailure {
+    /// Returns true if the store is damaged. The node's next run replaces it if it can.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Store(StoreError::Corrupt(_)))
+    }
+}
+
 /// The reason why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -34,6 +41,9 @@ pub enum StartError {
     /// The store failed.
     #[error("failed to open the store")]
     Store(#[from] StoreError),
+    /// The store turned out to be damaged, and is now marked. The next start does not load it.
+    #[error("the store is damaged: {0}; start the node again to replace it")]
+    Untrusted(String),
     /// The audit log could not be opened.
     #[error(transparent)]
     AuditLog(#[from] tidegate_audit_log::OpenError),

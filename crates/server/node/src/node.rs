@@ -9,12 +9,19 @@ use futures::{FutureExt as _, future::BoxFuture};
 use tidegate_api::{Api, observer::Observer, usage};
 use tidegate_audit_log::{AuditLog, writer};
 use tidegate_base::{AccountId, UnixMillis};
-use tidegate_cluster::{Cluster, propagation_delay::PropagationDelay};
-use tidegate_controllers::{Controllers, membership::decommission, rollback_detection};
+use tidegate_cluster::{
+    Cluster,
+    propagation_delay::PropagationDelay,
+    trust::{Cause, Untrusted},
+};
+use tidegate_controllers::{
+    Controllers, StatusLog, membership::decommission, rollback_detection, runner,
+};
 use tidegate_model::Command;
 use tidegate_net::fault_injection::LinkModel;
 use tidegate_replica::{Clock, GroupId, NodeId};
 use tidegate_service::{AssumeRoleAsService, AssumedRole, ServiceError, Token, View};
+use tidegate_store::StoreError;
 
 use crate::{
     development::{self, PrincipalCredentials, ServiceSession},
@@ -85,15 +92,23 @@ impl Node {
         self.cluster.restart_required().await;
     }
 
+    /// Logs each change of a peer's reachability, a leader or a quorum. Never returns. Commands
+    /// that embed a whole cluster do not call this.
+    pub async fn log_status_changes(&self) {
+        runner::run(StatusLog::default(), &*self.cluster).await;
+    }
+
     /// Waits until the store or a supervised task fails. The caller must then stop the node, which
-    /// would otherwise keep serving an increasingly stale view.
+    /// would otherwise keep serving an increasingly stale view. If the store is damaged, the node
+    /// has rejected it, and should be started again to heal.
     ///
     /// The future keeps the store open, so drop it before restarting the node in the same process.
     pub fn failed(&self) -> impl Future<Output = NodeFailure> + Send + use<> {
         let (committer, health) =
             (self.cluster.store().committer().clone(), self.supervisor.health());
+        let cluster = Arc::downgrade(&self.cluster);
         async move {
-            tokio::select! {
+            let failure = tokio::select! {
                 biased;
                 failure = health.failed() => match (failure, committer.failed().now_or_never()) {
                     // The gossip driver returns after reporting a store failure: report the cause.
@@ -101,7 +116,13 @@ impl Node {
                     (failure, _) => NodeFailure::Task(failure),
                 },
                 error = committer.failed() => NodeFailure::Store(error),
+            };
+            if let NodeFailure::Store(StoreError::Corrupt(detail)) = &failure
+                && let Some(cluster) = cluster.upgrade()
+            {
+                cluster.reject_store(Untrusted::new(Cause::Damaged, detail)).await;
             }
+            failure
         }
     }
 
@@ -124,6 +145,11 @@ impl Node {
     /// Returns the reasons why `/readyz` fails, or nothing if the node is ready.
     pub fn readiness(&self) -> Vec<String> {
         tidegate_cluster::health::readiness(&self.cluster)
+    }
+
+    /// Returns the reason why the node runs without its store, if it does.
+    pub fn untrusted_store(&self) -> Option<String> {
+        self.cluster.untrusted().map(|untrusted| untrusted.detail.clone())
     }
 
     /// Returns when an access key reaches the maximum key age, if the key will be rejected for its
@@ -267,6 +293,7 @@ impl Node {
     /// Stops the listeners, Raft groups and tasks. Acknowledged writes are already durable.
     pub fn shutdown(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
+            self.cluster.store().committer().stop_waiting_for_space();
             self.api.shutdown();
             self.supervisor.begin_shutdown();
             self.listeners.stop_clients();
@@ -276,9 +303,11 @@ impl Node {
                 group.shutdown().await;
             }
             self.supervisor.abort_all().await;
-            writer::shutdown(&self.audit_log, self.audit_writer).await;
-            let counters = &self.controllers.store_counters;
-            rollback_detection::announce_shutdown(&self.cluster, counters).await;
+            if self.cluster.untrusted().is_none() {
+                writer::shutdown(&self.audit_log, self.audit_writer).await;
+                let counters = &self.controllers.store_counters;
+                rollback_detection::announce_shutdown(&self.cluster, counters).await;
+            }
             self.cluster.close();
         })
     }

@@ -8,6 +8,7 @@ use tidegate_audit_log::{AuditLog, pull, sinks, writer};
 use tidegate_cluster::{
     Cluster, OpenError, Storage,
     config::{LinkConfig, NodeConfig},
+    trust::{Cause, Untrusted},
 };
 use tidegate_controllers::{
     Controllers, consistency_check,
@@ -19,10 +20,10 @@ use tidegate_controllers::{
     upgrade,
 };
 use tidegate_frontend::{console, grpc};
-use tidegate_net::{platform::Platform, tls::NodeTls};
+use tidegate_net::{connection::Handshake, platform::Platform, tls::NodeTls};
 use tidegate_policy::catalog;
 use tidegate_replica::NodeId;
-use tidegate_store::Engine;
+use tidegate_store::{Disk, StoreError};
 
 use crate::{
     error::StartError,
@@ -41,75 +42,96 @@ impl Node {
     }
 
     /// Starts a node that does not use its data directory, for the simulator and development mode.
-    /// Its store is `engine`, its audit log is in memory, and commits run on the calling thread.
+    /// Its store is on `disk`, its audit log is in memory, and commits run on the calling thread.
     pub fn start_diskless(
         config: NodeConfig,
         platform: Arc<dyn Platform>,
-        engine: Arc<dyn Engine>,
+        disk: Arc<dyn Disk>,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
-        Self::start_with(config, platform, Some(engine))
+        Self::start_with(config, platform, Some(disk))
     }
 
     fn start_with(
         config: NodeConfig,
         platform: Arc<dyn Platform>,
-        engine: Option<Arc<dyn Engine>>,
+        disk: Option<Arc<dyn Disk>>,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             config.check()?;
             let load = || NodeTls::load(&config.tls, &config.cluster, NodeId(config.node));
             let tls = platform.tls().then(load).transpose()?;
             let console_handshake = console::handshake(&config.console, tls.clone())?;
-            let has_disk = engine.is_none();
-            let storage = Storage::open(config, platform.as_ref(), engine).await?;
-            check_stored_state(&storage)?;
-
-            let (cluster, gossip) = Cluster::open(storage, platform, tls.clone()).await?;
-            let controllers = Arc::new(Controllers::open(&cluster).await?);
-            let node_key = Arc::clone(cluster.attestation().key());
-            let audit_log = Arc::new(AuditLog::open(Arc::clone(&cluster), node_key, has_disk)?);
-            tidegate_api::pipeline::initialize_metrics(&cluster.metrics);
-            let api =
-                Api::new(Arc::clone(&cluster), Arc::clone(&controllers), Arc::clone(&audit_log))?;
-            let api = Arc::new(api);
-
-            cluster.peers().set(&topology::peer_addresses(&cluster, &cluster.views.load()));
-            check_with_peers(&cluster, &controllers).await?;
-            cluster.record_keys().await.map_err(StartError::Store)?;
-            let mut supervisor = Supervisor::default();
-            supervisor.spawn("gossip", TaskKind::Service, gossip.prepare(&cluster).await);
-            let peers = Arc::clone(cluster.peers());
-            supervisor.spawn(
-                "peer_streams",
-                TaskKind::Service,
-                async move { peers.panicked().await },
-            );
-            let links =
-                cluster.config.links.iter().map(LinkConfig::to_rule).collect::<Result<_, _>>()?;
-            // Initializing these during the first request would block all others.
-            let _services = catalog::services();
-            grpc::prepare();
-            let lock = Arc::clone(&controllers.recovery_lock);
-            let topology = TopologyController::start(Arc::clone(&cluster), lock, links).await?;
-            let listeners =
-                Listeners::start(&cluster, &api, tls, console_handshake, &mut supervisor).await?;
-
-            consistency_check::restore_fences(&cluster, &controllers.fences)?;
-            let log = Arc::clone(&audit_log);
-            let clock_alarms = Box::new(move |message| log.report_wrong_clock(message));
-            for task in controllers.tasks(&cluster, topology, clock_alarms, &audit_log) {
-                supervisor.spawn(task.name, TaskKind::Controller, task.future);
+            let is_diskless = disk.is_some();
+            let storage = Storage::open(config, platform.as_ref(), disk).await?;
+            let trust = Arc::clone(&storage.trust);
+            let has_disk = !is_diskless && trust.untrusted().is_none();
+            let assemble = Self::assemble(storage, platform, tls, console_handshake, has_disk);
+            match Box::pin(assemble).await {
+                // Some rows are first decoded by the component that owns them.
+                Err(StartError::Store(StoreError::Corrupt(detail)))
+                    if trust.untrusted().is_none() =>
+                {
+                    Untrusted::new(Cause::Damaged, &detail).write_mark(&**trust.disk())?;
+                    Err(StartError::Untrusted(detail))
+                }
+                result => result,
             }
+        })
+    }
+
+    /// Builds and starts the components. Without `has_disk`, the audit log is in memory.
+    async fn assemble(
+        storage: Storage,
+        platform: Arc<dyn Platform>,
+        tls: Option<NodeTls>,
+        console_handshake: Handshake,
+        has_disk: bool,
+    ) -> Result<Self, StartError> {
+        check_stored_state(&storage)?;
+
+        let (cluster, gossip) = Cluster::open(storage, platform, tls.clone()).await?;
+        let controllers = Arc::new(Controllers::open(&cluster).await?);
+        let node_key = Arc::clone(cluster.attestation().key());
+        let audit_log = Arc::new(AuditLog::open(Arc::clone(&cluster), node_key, has_disk)?);
+        tidegate_api::pipeline::initialize_metrics(&cluster.metrics);
+        let api = Api::new(Arc::clone(&cluster), Arc::clone(&controllers), Arc::clone(&audit_log))?;
+        let api = Arc::new(api);
+
+        cluster.peers().set(&topology::peer_addresses(&cluster, &cluster.views.load()));
+        check_with_peers(&cluster, &controllers).await?;
+        cluster.record_keys().await.map_err(StartError::Store)?;
+        let mut supervisor = Supervisor::default();
+        supervisor.spawn("gossip", TaskKind::Service, gossip.prepare(&cluster).await);
+        let peers = Arc::clone(cluster.peers());
+        supervisor.spawn("peer_streams", TaskKind::Service, async move { peers.panicked().await });
+        let links =
+            cluster.config.links.iter().map(LinkConfig::to_rule).collect::<Result<_, _>>()?;
+        // Initializing these during the first request would block all others.
+        let _services = catalog::services();
+        grpc::prepare();
+        // Fences must be in place before any Raft group or listener starts.
+        consistency_check::restore_fences(&cluster, &controllers.fences)?;
+        let lock = Arc::clone(&controllers.recovery_lock);
+        let topology = TopologyController::start(Arc::clone(&cluster), lock, links).await?;
+        let listeners =
+            Listeners::start(&cluster, &api, tls, console_handshake, &mut supervisor).await?;
+
+        let log = Arc::clone(&audit_log);
+        let clock_alarms = Box::new(move |message| log.report_wrong_clock(message));
+        for task in controllers.tasks(&cluster, topology, clock_alarms, &audit_log) {
+            supervisor.spawn(task.name, TaskKind::Controller, task.future);
+        }
+        let audit_writer = writer::Writer::default();
+        if cluster.untrusted().is_none() {
             let has_crashed = audit_log.had_unclean_shutdown;
             let task = usage::run(Arc::clone(&cluster), Arc::clone(&api.usage), has_crashed);
             supervisor.spawn("usage_writer", TaskKind::Service, task);
-            let audit_writer = writer::Writer::default();
             let task = writer::run(Arc::clone(&audit_log), audit_writer.clone());
             supervisor.spawn("audit_writer", TaskKind::Service, task);
             supervisor.spawn("audit_pull", TaskKind::Service, pull::run(Arc::clone(&audit_log)));
             supervisor.spawn("audit_sinks", TaskKind::Service, sinks::run(Arc::clone(&audit_log)));
-            Ok(Self { cluster, controllers, audit_log, audit_writer, api, listeners, supervisor })
-        })
+        }
+        Ok(Self { cluster, controllers, audit_log, audit_writer, api, listeners, supervisor })
     }
 }
 

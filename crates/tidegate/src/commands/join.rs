@@ -39,7 +39,9 @@ fn advertised_address(
 /// starts. It only tries to discover peers, in case it was stopped before it had stored any.
 pub(super) async fn join(config: &mut NodeConfig, token: &str) -> Result<(), BoxError> {
     let token = JoinToken::from_text(token)?;
-    if !config.data.join("db").exists() {
+    // Any of these shows that the node has run, even if its store is damaged or being replaced.
+    let traces = ["db", "MANIFEST", "VOTERS", "set-aside"];
+    if !traces.iter().any(|name| config.data.join(name).exists()) {
         return register(config, token).await;
     }
     tracing::info!(

@@ -2,17 +2,22 @@
 
 use std::{path::PathBuf, process::ExitCode, sync::Arc};
 
+use futures::FutureExt as _;
 use rustix::fs::Mode;
+use tidegate_base::Timeout;
 use tidegate_cli::{
     BoxError,
     commands::{GlobalOptions, output::print, settings, shutdown_signal},
 };
 use tidegate_cluster::config::NodeConfig;
 use tidegate_net::platform::TokioPlatform;
-use tidegate_node::{Node, NodeFailure};
+use tidegate_node::{Node, NodeFailure, StartError};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::{init_telemetry, join::join};
+
+/// How long a shutdown may take. The systemd unit allows 20 seconds.
+const SHUTDOWN_TIMEOUT: Timeout = Timeout::from_secs(15);
 
 /// Arguments of `tidegate node`.
 #[derive(Debug, clap::Args)]
@@ -110,7 +115,12 @@ pub(super) async fn supervise(
         config.node
     );
     let listen = config.listen.clone();
-    let node = Node::start(config, Arc::new(TokioPlatform::new())).await?;
+    let node = match Node::start(config, Arc::new(TokioPlatform::new())).await {
+        Err(StartError::Untrusted(_)) => return Err(replace_process().into()),
+        result => result?,
+    };
+    // `work` misses a signal that arrives while the node shuts down for a restart.
+    let mut stop_signals = [signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?];
     tracing::info!(
         node = %node.id(),
         grpc = listen.grpc,
@@ -126,14 +136,17 @@ pub(super) async fn supervise(
         reason = node.failed() => failed = Some(reason),
         () = reload_on_hangup(&node, source, hangups) => {}
         () = node.restart_required() => must_restart = true,
+        () = node.log_status_changes() => {}
     }
+    exit_after_shutdown_timeout();
     if failed.is_none() && !must_restart {
         node.retire().await;
     } else {
         node.shutdown().await;
     }
     tracing::info!("node shut down");
-    if must_restart {
+    let must_stop = stop_signals.iter_mut().any(|signals| signals.recv().now_or_never().is_some());
+    if !must_stop && (must_restart || failed.as_ref().is_some_and(NodeFailure::is_damage)) {
         return Err(replace_process().into());
     }
     match failed {
@@ -141,6 +154,22 @@ pub(super) async fn supervise(
         // The service manager restarts the node, which then reloads its durable state.
         Some(reason @ NodeFailure::Store(_)) => Err(format!("node stopped: {reason}").into()),
         Some(NodeFailure::Task(failure)) => Err(format!("node stopped: {failure}").into()),
+    }
+}
+
+/// Ends the process if it is still running after [`SHUTDOWN_TIMEOUT`]. That is as safe as a crash.
+///
+/// This needs its own thread: a stalled disk also blocks destructors and the runtime's shutdown.
+#[expect(clippy::exit, reason = "the main thread may never return")]
+fn exit_after_shutdown_timeout() {
+    let watchdog = std::thread::Builder::new().name("tidegate-exit".to_owned()).spawn(|| {
+        std::thread::sleep(SHUTDOWN_TIMEOUT.get());
+        tracing::error!("shutdown timed out; check whether the disk has stalled");
+        tidegate_net::telemetry::stderr::flush();
+        std::process::exit(1);
+    });
+    if let Err(error) = watchdog {
+        tracing::warn!(%error, "failed to set a timeout for the shutdown");
     }
 }
 

@@ -538,7 +538,7 @@ pub struct SealedSecrets {
 /// An account that a node does not serve because its replica has diverged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FencedAccount {
-    /// Account ID. `000000000000` denotes part of the directory.
+    /// Account ID. `000000000000` denotes part of the directory, or accounts that are not known yet.
     #[prost(string, tag = "1")]
     pub account_id: ::prost::alloc::string::String,
     /// The account's Raft group.
@@ -547,8 +547,7 @@ pub struct FencedAccount {
     /// The voter whose state differs from this node's.
     #[prost(string, tag = "3")]
     pub differs_from: ::prost::alloc::string::String,
-    /// True if the account is being resynced. A voter cannot resync, because its state comes from its
-    /// log; replace it with another voter.
+    /// True if the account is being resynced. False if no majority of the voters agrees on a state.
     #[prost(bool, tag = "4")]
     pub fetching: bool,
 }

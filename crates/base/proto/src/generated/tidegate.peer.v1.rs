@@ -418,7 +418,7 @@ pub struct RejoinRequest {
     /// position.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub frames: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// The caller has wiped its state and requests readmission.
+    /// The caller has an empty store and requests readmission.
     #[prost(bool, tag = "3")]
     pub readmit: bool,
 }
@@ -572,16 +572,33 @@ pub struct AccountDigestsRequest {
     #[prost(uint32, tag = "1")]
     pub group: u32,
 }
-/// Response message for `AccountDigests`: a consistent snapshot. Empty if the Raft group was never
-/// idle long enough to take one.
+/// Response message for `AccountDigests`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AccountDigestsResponse {
-    /// The positions at which the snapshot was taken.
+    /// The positions at which `accounts` was computed. Empty if the Raft group was never idle long
+    /// enough.
     #[prost(message, repeated, tag = "1")]
     pub positions: ::prost::alloc::vec::Vec<OriginPosition>,
     /// One digest per account.
     #[prost(message, repeated, tag = "2")]
     pub accounts: ::prost::alloc::vec::Vec<AccountDigest>,
+    /// The latest state hashes in the generation of `history`, oldest first. They can be compared
+    /// while writes continue.
+    #[prost(message, repeated, tag = "3")]
+    pub recent_hashes: ::prost::alloc::vec::Vec<StateHash>,
+    /// The log that the node has applied. Only set by a full voter, and never by version 0.1.
+    #[prost(message, optional, tag = "4")]
+    pub history: ::core::option::Option<SignedHistory>,
+}
+/// The hash of a Raft group's state at one position.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StateHash {
+    /// The position in the Raft group's log.
+    #[prost(uint64, tag = "1")]
+    pub position: u64,
+    /// The hash of all live records, 32 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub hash: ::prost::bytes::Bytes,
 }
 /// The digest of an account's state.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -676,6 +693,14 @@ pub struct ReadVoterStatusResponse {
     /// Raft groups in which this node is a caught-up voter that can acknowledge writes.
     #[prost(uint32, repeated, tag = "1")]
     pub available: ::prost::alloc::vec::Vec<u32>,
+    /// True if this node's disk is fast and has space, and the node is not stopping. Version 0.1 does
+    /// not set it.
+    #[prost(bool, optional, tag = "2")]
+    pub writable: ::core::option::Option<bool>,
+    /// True from when this node is about to replace a damaged store until it votes again. Other voters
+    /// wait with their own replacement.
+    #[prost(bool, tag = "3")]
+    pub healing: bool,
 }
 /// Request message for `ReadClock`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

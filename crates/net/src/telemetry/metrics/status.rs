@@ -38,10 +38,15 @@ metric_set! {
         /// Time since any standby's last message.
         // The value is 0 on a standby, or if there is none.
         pub standby_last_heard: Seconds => "standby_last_heard_seconds",
+        /// 1 while this node does not trust its store.
+        pub store_untrusted: Gauge => "store_untrusted",
         /// 1 while this node leads the Raft group with a quorum.
         pub leader: Family<GroupLabel, Gauge> => "raft_leader",
         /// Current term of each Raft group in which this node votes.
         pub term: Family<GroupLabel, Gauge> => "raft_term",
+        /// Time that the store has been waiting for a stalled disk.
+        // The value is 0 until a write has taken three seconds.
+        pub disk_stall: Seconds => "disk_stall_seconds",
         /// Size of each file system.
         disk_size: Family<VolumeLabel, Gauge> => "disk_size_bytes",
         /// Free space on each file system.

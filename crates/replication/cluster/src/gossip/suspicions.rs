@@ -2,7 +2,10 @@
 //!
 //! The gossip driver records mismatches here, and the consistency check controller investigates.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use parking_lot::Mutex;
 use tidegate_replica::{GroupId, NodeId};
@@ -31,15 +34,15 @@ pub enum SelfCheckVerdict {
 /// A shared record of the groups in which this node's state differed from a voter's.
 #[derive(Clone, Debug, Default)]
 pub struct Suspicions {
-    pending: Arc<Mutex<BTreeMap<GroupId, NodeId>>>,
+    pending: Arc<Mutex<BTreeSet<GroupId>>>,
     self_check: Arc<Mutex<BTreeMap<GroupId, SelfCheck>>>,
     added: Arc<Notify>,
 }
 
 impl Suspicions {
-    /// Records that the state of `group` differs from that of `voter`.
-    pub fn add(&self, group: GroupId, voter: NodeId) {
-        self.pending.lock().insert(group, voter);
+    /// Records that the state of `group` differs from that of a voter.
+    pub fn add(&self, group: GroupId) {
+        self.pending.lock().insert(group);
         self.added.notify_one();
     }
 
@@ -49,7 +52,7 @@ impl Suspicions {
     }
 
     /// Removes and returns the recorded mismatches.
-    pub fn take(&self) -> BTreeMap<GroupId, NodeId> {
+    pub fn take(&self) -> BTreeSet<GroupId> {
         core::mem::take(&mut *self.pending.lock())
     }
 

@@ -25,15 +25,14 @@ pub(super) fn remove_group(view: &mut View, group: GroupId) {
 }
 
 impl GossipDriver {
-    /// Records a digest mismatch if `peer` is a voter. If this node votes too, the consistency
-    /// check treats the leader as the reference.
+    /// Records a digest mismatch if `peer` is a voter.
     pub(super) fn suspect(&self, peer: NodeId, group: GroupId) {
         let votes = |node: NodeId| {
             let mut members = self.replica.members();
             members.any(|m| m.node == node && m.voter_of.contains(&group))
         };
         if votes(peer) {
-            self.gossip.suspicions.add(group, peer);
+            self.gossip.suspicions.add(group);
         }
     }
 
@@ -51,7 +50,7 @@ impl GossipDriver {
     /// fetches it again. The view keeps the old state until the new one is complete.
     fn resync_group(&mut self, group: GroupId) {
         // Discarded entries of the directory may have started generations of other groups. They are
-        // kept, because they make this node wipe its whole store.
+        // kept, because they make this node replace its whole store.
         let (past, _) = generations(group, self.views.load().generation_ends(group));
         let has_discarded_entries =
             past.iter().any(|(origin, end)| self.replica.merged_clock().get(*origin) > *end);

@@ -13,7 +13,7 @@ use crate::gossip::{SelfCheck, SelfCheckVerdict};
 use crate::signing::AttestedStore;
 
 const SELF_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a persistent mismatch is investigated again. Each time, the leader reads the whole
+/// How often a persistent mismatch is investigated again. Each time, every voter reads the whole
 /// group.
 const RECOMPARE_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -35,7 +35,7 @@ impl GossipDriver {
             minute(core::mem::replace(&mut self.last_self_check, now)) != minute(now);
         for group in self.views.load().directory.placements().map(|p| GroupId(p.group)) {
             if self.self_check(group) && should_recompare {
-                self.request_comparison(group);
+                self.gossip.suspicions.add(group);
             }
         }
     }
@@ -69,23 +69,9 @@ impl GossipDriver {
                 signer = %result.signer,
                 "local state of the Raft group does not match the hash signed by a voter"
             );
-            self.request_comparison(group);
+            suspicions.add(group);
         }
         true
-    }
-
-    /// Requests a per-account comparison with a voter. The controller prefers the leader if it
-    /// finds one.
-    fn request_comparison(&self, group: GroupId) {
-        let view = self.views.load();
-        let mut voters = view
-            .directory
-            .placement(group)
-            .into_iter()
-            .flat_map(|p| p.settled_voters.iter().chain(&p.voters));
-        if let Some(voter) = voters.find(|node| view.directory.is_trusted_voter(**node, group)) {
-            self.gossip.suspicions.add(group, NodeId(*voter));
-        }
     }
 
     /// Returns the signer and whether the state matches its hash. Returns `None` if this node votes

@@ -28,7 +28,9 @@ type Availability = BTreeMap<NodeId, BTreeSet<GroupId>>;
 
 /// Returns the Raft groups whose writes can count on this node now.
 pub fn available_groups(cluster: &Cluster) -> Vec<GroupId> {
-    if cluster.health.is_stopping.load(Ordering::Acquire) || cluster.store.engine().is_nearly_full()
+    if cluster.health.is_stopping.load(Ordering::Acquire)
+        || cluster.store.engine().is_nearly_full()
+        || cluster.disk_stall().is_some()
     {
         return Vec::new();
     }

@@ -179,8 +179,8 @@ fn check(
     cluster.attestation.check(from, message)
 }
 
-/// Returns false if this node's store was wiped and the message could refill it from an ended
-/// generation.
+/// Returns false if this node has a replacement store, and the message could refill it from an
+/// ended generation.
 fn may_resync_from(cluster: &Cluster, from: NodeId, message: &Message) -> bool {
     let mut resync = cluster.peer_authz.resync.lock();
     let Some(resync) = resync.as_mut() else { return true };

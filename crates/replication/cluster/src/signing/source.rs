@@ -55,6 +55,12 @@ impl Attestation {
             .get()
             .is_some_and(|context| context.recoveries.in_progress(view, group).is_some())
     }
+
+    /// Returns true if this node may send its state of the group to a peer. A fenced copy may be
+    /// damaged, so it is sent only during a recovery, which may have no other source.
+    pub(crate) fn may_supply(&self, view: &View, group: GroupId) -> bool {
+        !view.has_fences(group) || self.is_recovering(view, group)
+    }
 }
 
 impl AttestedStore<'_> {
@@ -89,6 +95,9 @@ impl Records for AttestedStore<'_> {
         // Node-local records contain their own proofs.
         let Some(group) = origin.group() else { return Proof::NotRequired };
         let view = self.attestation.views.load();
+        if !self.attestation.may_supply(&view, group) {
+            return Proof::Missing;
+        }
         if self.attestation.has_state_hashes(group) {
             let Ok(stored) = self.store.group_clock(group) else { return Proof::Missing };
             if stored.latest_of_group(group).is_some_and(|(latest, _)| origin < latest) {

@@ -36,6 +36,7 @@ type Row = (u64, u64, Bytes);
 struct RecordingMachine {
     rows: Mutex<Vec<Row>>,
     restored: AtomicBool,
+    withholds_snapshot: AtomicBool,
 }
 
 struct FrozenRows(Vec<Row>);
@@ -56,7 +57,7 @@ impl RecordingMachine {
             engine.scan(Tree::Local, Bound::Unbounded, Bound::Unbounded, usize::MAX).unwrap();
         let number = |b: &[u8]| u64::from_be_bytes(b[..8].try_into().unwrap());
         let rows = rows.into_iter().map(|(k, v)| (number(&k), number(&v), v.slice(8..))).collect();
-        Self { rows: Mutex::new(rows), restored: AtomicBool::new(false) }
+        Self { rows: Mutex::new(rows), ..Self::default() }
     }
 }
 
@@ -81,6 +82,10 @@ impl StateMachine for RecordingMachine {
     }
 
     fn on_persisted(&self, _at: EntryPosition, _leading: bool) {}
+
+    fn may_send_snapshot(&self) -> bool {
+        !self.withholds_snapshot.load(Ordering::Relaxed)
+    }
 
     fn freeze(&self) -> io::Result<Arc<dyn FrozenState>> {
         Ok(Arc::new(FrozenRows(self.rows.lock().clone())))
@@ -310,6 +315,25 @@ async fn writes_survive_the_leader_and_a_lagging_node_gets_a_snapshot() {
     let large = Bytes::from(vec![0; ENTRY_MAX + 1]);
     let rejected = cluster.group(leader).propose(large, Duration::from_secs(1)).await;
     assert_eq!(rejected, Err(ProposeError::TooLarge(ENTRY_MAX + 1)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_that_withholds_its_snapshot_keeps_committing() {
+    let mut cluster = Cluster::start().await;
+    cluster.propose("early").await;
+    let lagging = VOTERS.into_iter().find(|n| *n != cluster.leader()).unwrap();
+    cluster.stop_node(lagging).await;
+    cluster.purge(cluster.propose("missed").await.index).await;
+    let leader = Arc::clone(&cluster.machines[&cluster.leader()]);
+    leader.withholds_snapshot.store(true, Ordering::Relaxed);
+    cluster.start_node(lagging).await;
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let last = cluster.propose("last").await;
+    assert!(!cluster.machines[&lagging].restored.load(Ordering::Relaxed));
+
+    leader.withholds_snapshot.store(false, Ordering::Relaxed);
+    cluster.rows(lagging, last.index).await;
+    assert!(cluster.machines[&lagging].restored.load(Ordering::Relaxed));
 }
 
 /// Entry times stay monotonic when a leader's clock goes backward, including on a node restored

@@ -1,93 +1,185 @@
-//! Tests that a truncated or corrupted journal recovers a prefix of complete frames.
+//! Tests that recovery drops a torn write, and reports any other change as damage.
 
-use proptest::prelude::*;
+use std::fs;
 
-use super::*;
-use crate::Tree;
-use crate::keys::full_key;
+use tempfile::TempDir;
 
-fn batch(n: u8) -> Batch {
-    let mut batch = Batch::default();
-    batch.put(Tree::Local, vec![n], vec![n; usize::from(n)]);
-    batch.delete(Tree::Local, vec![n.wrapping_add(100)]);
-    batch
+use super::{recovery::Recovered, *};
+use crate::{Tree, files::Directory, keys::full_key, manifest::Manifest};
+
+/// Journals in a real directory. Frame `n` writes the row `n`.
+struct Fixture {
+    journal: Journal,
+    files: Arc<Directory>,
+    manifest: Manifest,
+    _dir: TempDir,
 }
 
-fn write_journal(dir: &Path, frames: u8) -> PathBuf {
-    let mut journal = Journal::create(dir, 1).unwrap();
-    for n in 1..=frames {
-        let mut body = Vec::new();
-        write_rows(&batch(n), &mut body);
-        journal.append(&body, false).unwrap();
+impl Fixture {
+    /// Creates the journal with this number.
+    fn new(number: u64) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let files = Arc::new(Directory::lock(dir.path()).unwrap());
+        let previous = Position { journal: number - 1, ..Position::default() };
+        let journal = Journal::create(files.clone(), previous).unwrap();
+        let synced = journal.synced();
+        let manifest =
+            Manifest { first_journal: number, checksum_journal: number - 1, checksum: 0, synced };
+        Self { journal, files, manifest, _dir: dir }
     }
-    dir.join("journal-1")
+
+    fn append(&mut self, batch: &Batch, sync: bool) {
+        let mut body = Vec::new();
+        write_rows(batch, &mut body);
+        self.journal.append(&body, sync).unwrap();
+    }
+
+    /// Appends frame `n`, and returns the offset of its end.
+    fn write(&mut self, n: u8, sync: bool) -> usize {
+        self.append(&Batch::of(Tree::Local, vec![n], vec![n; 5]), sync);
+        usize::try_from(self.journal.end.offset).unwrap()
+    }
+
+    fn read(&self, name: &str) -> Vec<u8> {
+        fs::read(self.files.path(name)).unwrap()
+    }
+
+    fn overwrite(&self, name: &str, contents: &[u8]) {
+        fs::write(self.files.path(name), contents).unwrap();
+    }
+
+    fn recover(&self) -> Result<Recovered, StoreError> {
+        recover(&*self.files, &self.manifest)
+    }
+
+    fn recovered_frames(&self) -> Vec<u8> {
+        self.recover().unwrap().later.keys().map(|key| key[1]).collect()
+    }
+
+    #[track_caller]
+    fn assert_damaged(&self, name: &str) {
+        let result = self.recover();
+        let is_named = matches!(&result, Err(StoreError::Corrupt(text)) if text.contains(name));
+        assert!(is_named, "{result:?}");
+    }
 }
 
-fn puts(rows: &Layer) -> usize {
-    rows.values().filter(|v| v.is_some()).count()
+/// Returns the contents with a flipped bit at `offset`, cut off there, and overwritten from there.
+fn changes_at(contents: &[u8], offset: usize) -> [Vec<u8>; 3] {
+    let mut flipped = contents.to_vec();
+    flipped[offset] ^= 1 << (offset % 8);
+    let mut zeroed = contents.to_vec();
+    zeroed[offset..].fill(0);
+    [flipped, contents[..offset].to_vec(), zeroed]
 }
 
 #[test]
 fn replays_multiple_journals_in_order() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut journal = Journal::create(dir.path(), 9).unwrap();
-    let write = |journal: &mut Journal, value: &'static [u8]| {
-        let mut batch = Batch::default();
-        batch.put(Tree::Local, &b"k"[..], value);
-        let mut body = Vec::new();
-        write_rows(&batch, &mut body);
-        journal.append(&body, true).unwrap();
-    };
-    write(&mut journal, b"old");
+    let mut fixture = Fixture::new(9);
+    fixture.append(&Batch::of(Tree::Local, "k", "old"), true);
     // Journal 10 must sort after journal 9.
-    journal.rotate().unwrap();
-    write(&mut journal, b"new");
-    let (rows, paths) = recover(dir.path()).unwrap();
-    assert_eq!(rows.values().collect::<Vec<_>>(), [&Some(Bytes::from_static(b"new"))]);
-    assert_eq!(next_number(&paths), 11);
-    remove(dir.path(), &paths).unwrap();
-    assert!(recover(dir.path()).unwrap().0.is_empty());
+    fixture.journal.rotate().unwrap();
+    fixture.append(&Batch::of(Tree::Local, "k", "new"), true);
+    let key = full_key(Tree::Local, b"k");
+    assert_eq!(fixture.recover().unwrap().later[&key], Some("new".into()));
+
+    fixture.manifest.checksum_journal = 9;
+    let recovered = fixture.recover().unwrap();
+    assert_eq!(recovered.included[&key], Some("old".into()));
+    assert_eq!(recovered.later[&key], Some("new".into()));
+    assert!(recovered.end == fixture.journal.synced());
 }
 
 #[test]
-fn damage_before_the_last_journal_is_an_error() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = write_journal(dir.path(), 3);
-    let mut bytes = fs::read(&path).unwrap();
-    *bytes.last_mut().unwrap() ^= 1;
-    fs::write(&path, &bytes).unwrap();
-    assert_eq!(
-        puts(&recover(dir.path()).unwrap().0),
-        2,
-        "the last frame of the last journal may be torn"
-    );
-    Journal::create(dir.path(), 2).unwrap();
-    assert!(matches!(recover(dir.path()), Err(StoreError::Corrupt(_))));
+fn a_change_is_damage_up_to_the_last_sync_and_a_torn_write_beyond_it() {
+    let mut fixture = Fixture::new(1);
+    fixture.write(1, false);
+    let synced = fixture.write(2, true);
+    let third = fixture.write(3, false);
+    fixture.write(4, false);
+    assert_eq!(fixture.recovered_frames(), [1, 2, 3, 4]);
+    let contents = fixture.read("journal-1");
+    for offset in 0..contents.len() {
+        for changed in changes_at(&contents, offset) {
+            fixture.overwrite("journal-1", &changed);
+            if offset < synced {
+                fixture.assert_damaged("journal-1");
+            } else {
+                let expected: &[u8] = if offset < third { &[1, 2] } else { &[1, 2, 3] };
+                assert_eq!(fixture.recovered_frames(), expected, "byte {offset}");
+            }
+        }
+    }
 }
 
-proptest! {
-    #[test]
-    fn truncation_or_bit_flip_leaves_prefix(
-        frames in 1..6u8,
-        offset in 0..4_000usize,
-        bit in 0..8u32,
-        cut: bool,
-    ) {
-        let dir = tempfile::tempdir().unwrap();
-        let path = write_journal(dir.path(), frames);
-        let mut bytes = fs::read(&path).unwrap();
-        let offset = offset % bytes.len();
-        if cut { bytes.truncate(offset) } else { bytes[offset] ^= 1 << bit }
-        fs::write(&path, &bytes).unwrap();
-        let (rows, _) = recover(dir.path()).unwrap();
-        let recovered = puts(&rows);
-        prop_assert!(recovered < usize::from(frames));
-        for n in 1..=recovered {
-            let n = u8::try_from(n).unwrap();
-            prop_assert_eq!(
-                rows.get(&full_key(Tree::Local, &[n])),
-                Some(&Some(vec![n; usize::from(n)].into()))
-            );
-        }
+#[test]
+fn any_change_to_a_closed_journal_is_damage() {
+    let mut fixture = Fixture::new(1);
+    fixture.write(1, true);
+    fixture.write(2, true);
+    fixture.journal.rotate().unwrap();
+    let contents = fixture.read("journal-1");
+    for changed in (0..contents.len()).flat_map(|offset| changes_at(&contents, offset)) {
+        fixture.overwrite("journal-1", &changed);
+        fixture.assert_damaged("journal-1");
+    }
+}
+
+#[test]
+fn a_missing_journal_is_damage() {
+    for name in ["journal-1", "journal-2"] {
+        let mut fixture = Fixture::new(1);
+        fixture.journal.rotate().unwrap();
+        fixture.files.remove(name).unwrap();
+        fixture.assert_damaged(name);
+    }
+}
+
+#[test]
+fn another_stores_journal_is_damage() {
+    let mut fixture = Fixture::new(1);
+    fixture.write(1, true);
+    let mut other = Fixture::new(1);
+    other.write(2, true);
+    fixture.overwrite("journal-1", &other.read("journal-1"));
+    fixture.assert_damaged("journal-1");
+}
+
+#[test]
+fn a_power_loss_can_interrupt_a_rotation() {
+    let mut fixture = Fixture::new(1);
+    fixture.write(1, true);
+    let record = fixture.read(SYNCED_FILE);
+    fixture.journal.rotate().unwrap();
+    fixture.overwrite(SYNCED_FILE, &record);
+    let header = fixture.read("journal-2");
+    for length in 0..=header.len() {
+        fixture.overwrite("journal-2", &header[..length]);
+        assert_eq!(fixture.recovered_frames(), [1], "{length} bytes");
+    }
+}
+
+#[test]
+fn without_a_sync_record_no_frame_counts_as_torn() {
+    let mut fixture = Fixture::new(1);
+    let end = fixture.write(1, true);
+    fixture.files.remove(SYNCED_FILE).unwrap();
+    assert_eq!(fixture.recovered_frames(), [1]);
+    fixture.overwrite("journal-1", &fixture.read("journal-1")[..end - 1]);
+    fixture.assert_damaged("journal-1");
+}
+
+#[test]
+fn salvage_reads_the_frames_after_a_damaged_one() {
+    let mut fixture = Fixture::new(1);
+    let first = fixture.write(1, true);
+    let second = fixture.write(2, true);
+    fixture.write(3, true);
+    let contents = fixture.read("journal-1");
+    for offset in first..second {
+        let [flipped, ..] = changes_at(&contents, offset);
+        fixture.overwrite("journal-1", &flipped);
+        let frames: Vec<u8> = salvage(&*fixture.files).unwrap().keys().map(|key| key[1]).collect();
+        assert_eq!(frames, [1, 3], "byte {offset}");
     }
 }

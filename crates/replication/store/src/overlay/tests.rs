@@ -3,7 +3,12 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::{Engine, MemoryEngine, SledEngine, SledOptions, StoreError, Tree};
+use crate::{
+    Engine, MemoryEngine, SledEngine, SledOptions, StoreError, Tree,
+    files::Directory,
+    journal,
+    manifest::{Manifest, checksum_after},
+};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -238,7 +243,13 @@ fn repeats_flush_interrupted_by_crash() {
     let all = |e: &dyn Engine| e.scan(Tree::Log, Bound::Unbounded, Bound::Unbounded, usize::MAX);
     let expected = all(&plain).unwrap();
     assert!(!expected.is_empty());
-    // Every second row has reached the database.
+    // The flush has replaced the manifest, and every second row has reached the database.
+    let files = Directory::lock(image.path()).unwrap();
+    let before = Manifest::read(&files).unwrap();
+    let rows = journal::recover(&files, &before).unwrap().later;
+    let checksum = checksum_after(before.checksum, rows.iter(), |_| Ok(None)).unwrap();
+    Manifest { checksum_journal: 1, checksum, ..before }.write(&files).unwrap();
+    drop(files);
     let half = sled::Config::default().path(image.path()).segment_size(8 << 20);
     let half = half.flush_every_ms(None).open().unwrap();
     assert_eq!(half.len(), 0);

@@ -127,6 +127,8 @@ pub(crate) async fn get_replication_status(
 ) -> Result<pb::GetReplicationStatusResponse, ApiError> {
     cx.authorize("tidegate:GetReplicationStatus", "*")?;
     let (cluster, caller) = (cx.cluster()?, cx.caller()?);
+    // This is how `doctor` learns of a stall, even if the gossip task is not affected yet.
+    cluster.check_disk()?;
     let status = query_gossip(cluster, cx.remaining(), GossipInput::GossipStatus).await?;
     let view = cluster.views.load();
     // Only operators may learn how much other accounts write.
@@ -322,7 +324,8 @@ fn parse_scope(view: &View, scope: Option<pb::scope::Scope>) -> Result<CoverageS
     }
 }
 
-/// Sends a query to the gossip task and waits up to `timeout` for its reply.
+/// Sends a query to the gossip task and waits up to `timeout` for its reply. Fails sooner if the
+/// disk stalls, because the task may be waiting for it.
 async fn query_gossip<T>(
     cluster: &Cluster,
     timeout: Duration,
@@ -331,12 +334,25 @@ async fn query_gossip<T>(
     let (sender, receiver) = oneshot::channel();
     let reply = async {
         cluster.gossip().send(query(sender)).await;
-        receiver.await
+        receiver.await.map_err(|_| ServiceError::internal("gossip has stopped on this node"))
     };
-    let reply = tokio::time::timeout(timeout, reply).await.map_err(|_| {
-        ServiceError::new(Reason::Overloaded, "timed out waiting for this node's gossip task")
-    })?;
-    reply.map_err(|_| ServiceError::internal("gossip has stopped on this node"))
+    let stalled = async {
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            if let Err(error) = cluster.check_disk() {
+                return error;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        reply = reply => reply,
+        error = stalled => Err(error),
+        () = tokio::time::sleep(timeout) => {
+            let message = "timed out waiting for this node's gossip task";
+            Err(ServiceError::new(Reason::Overloaded, message))
+        }
+    }
 }
 
 fn region_of(view: &View, node: NodeId) -> String {

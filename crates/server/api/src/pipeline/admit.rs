@@ -67,6 +67,10 @@ pub(super) async fn admit(api: &Api, cx: &Context) -> Result<(), ServiceError> {
     if !(head.operation.has(Flag::Recovery) && has_every_group(cluster)) {
         cluster.check_ready()?;
     }
+    // Another voter could commit the change, but this node could neither serve nor record it.
+    if matches!(head.operation.kind, Kind::Write | Kind::Session) {
+        cluster.check_accepts_writes()?;
+    }
     match head.protocol {
         Protocol::Aws => {
             let (consistency, read_your_writes) = consistency_mode(head)?;

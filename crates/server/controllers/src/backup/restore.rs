@@ -6,17 +6,20 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::{Read, Seek},
+    ops::Bound,
     path::PathBuf,
     sync::Arc,
 };
 
 use prost::{DecodeError, Message as _};
 use tidegate_audit_log::backup::{Import, ImportError};
+use tidegate_base::UnixMillis;
 use tidegate_cluster::{
     OpenError,
     config::{NodeConfig, audit::Keep},
     read_keys,
     state_machine::{generations, read_chunks},
+    trust::{Cause, Untrusted},
 };
 use tidegate_consensus::{LogIdentity, initialize_log};
 use tidegate_model::{
@@ -27,7 +30,7 @@ use tidegate_model::{
 use tidegate_net::platform::{Platform, TokioPlatform};
 use tidegate_replica::{Clock, Dot, GroupId, NodeId, RaftId, Record, Stamp};
 use tidegate_store::{
-    Committer, Engine, NodeStore, SledEngine, StoreError, Tree, check_data_directory,
+    Batch, Committer, DataDirectory, Disk as _, NodeStore, StoreError, Tree, check_data_directory,
     init_data_directory,
 };
 
@@ -226,6 +229,33 @@ async fn write_group(
     Ok(())
 }
 
+/// Opens the disk's store, unless it has data. What an interrupted restore left is set aside.
+fn open_blank_store(
+    disk: &Arc<DataDirectory>,
+    now: UnixMillis,
+) -> Result<Option<NodeStore>, StoreError> {
+    match Untrusted::read_mark(&**disk)? {
+        Some(mark) if mark.cause == Cause::IncompleteRestore => {
+            disk.set_aside(&mark.set_aside_name(now), &Batch::default())?;
+        }
+        Some(_) => return Ok(None),
+        None => {}
+    }
+    let engine = match Arc::clone(disk).open() {
+        Err(StoreError::Corrupt(_)) => return Ok(None),
+        engine => engine?,
+    };
+    for tree in [Tree::Store, Tree::Record] {
+        // The only row of a store that was opened and never used is its format.
+        let rows = engine.scan(tree, Bound::Unbounded, Bound::Unbounded, 2)?;
+        if rows.iter().any(|(key, _)| key != "format") {
+            return Ok(None);
+        }
+    }
+    // With an inline committer, dropping the store closes it.
+    NodeStore::open(Arc::clone(&engine), Committer::inline(engine)).map(Some)
+}
+
 /// Creates the store of the first node of a new cluster. The other nodes in `config` become members
 /// too, and sync once they start.
 ///
@@ -260,18 +290,15 @@ pub async fn restore(
     if let Some(audit) = config.audit.directory_of(config.node) {
         check_data_directory(&audit)?;
     }
-    // With an inline committer, dropping the store closes it.
-    let engine: Arc<dyn Engine> = Arc::new(SledEngine::open(&config.data, config.store.options())?);
-    let store = NodeStore::open(Arc::clone(&engine), Committer::inline(engine))?;
-    if !store.is_blank()? {
-        return Err(RestoreError::StoreExists(config.data.clone()));
-    }
+    let disk = Arc::new(DataDirectory::lock(&config.data, config.store.options())?);
+    let store = open_blank_store(&disk, platform.real_wall())?;
+    let store = store.ok_or_else(|| RestoreError::StoreExists(config.data.clone()))?;
     if let Some(audit) = config.audit.directory_of(config.node) {
         init_data_directory(&audit)?;
     }
     let mut audit_log = Import::create(config)?;
-    // After an interrupted restore, the next start wipes the store and does not bootstrap.
-    store.mark_for_wipe().await?;
+    // After an interrupted restore, the next start sets the store aside and does not bootstrap.
+    Untrusted::new(Cause::IncompleteRestore, "a restore was interrupted").write_mark(&*disk)?;
     let mut images: BTreeMap<u32, GroupImage> = core::mem::take(&mut backup.images);
     for placement in directory.placements() {
         let image =
@@ -289,7 +316,8 @@ pub async fn restore(
         return Err(BackupError::MismatchedParts(detail).into());
     }
     audit_log.finish()?;
-    store.clear_wipe_mark().await?;
+    store.committer().sync().await?;
+    Untrusted::delete_mark(&*disk)?;
     Ok((backup, contents))
 }
 

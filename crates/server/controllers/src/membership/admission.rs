@@ -194,9 +194,9 @@ async fn take_over_node_id(
         return Ok(());
     }
     rollback_detection::skip_ahead(cluster, counters).await?;
-    // Clients already know a node that had a store, so it must not serve a partial state.
-    let is_behind = counters.status.get().is_behind || check == StoreCheck::RolledBack;
-    Ok(counters.status.write(StatusRow { is_new: false, is_behind }, Batch::default()).await?)
+    // With a partial state, the node would tell clients that their keys do not exist.
+    let status = StatusRow { is_new: false, is_behind: true };
+    Ok(counters.status.write(status, Batch::default()).await?)
 }
 
 /// Stores a number for each new claim, proposes the claims, and waits until the view has them.

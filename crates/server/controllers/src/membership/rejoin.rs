@@ -1,16 +1,20 @@
 //! Rejoins a node that was evicted while it was offline.
 //!
 //! Its group state is too old to merge, because its peers have collected their tombstones. But it
-//! may have the only copy of node-local records, such as quarantines. So it uploads those, wipes
-//! its store, and resyncs under a new incarnation. Any peer can trigger the check; only a response
-//! confirmed by a quorum of the directory leads to action.
+//! may have the only copy of node-local records, such as quarantines. So it uploads those, sets
+//! its store aside, and resyncs under a new incarnation. Any peer can trigger the check; only a
+//! response confirmed by a quorum of the directory leads to action.
 
 use std::time::Duration;
 
 use tidegate_base::Timeout;
 use tidegate_cluster::{
-    Cluster, ClusterHandle, NodeStatus, StopReason, gossip::GossipInput, peer_authz,
-    peers::PeerCallError, state_machine::generations,
+    Cluster, ClusterHandle, NodeStatus, StopReason,
+    gossip::GossipInput,
+    peer_authz,
+    peers::PeerCallError,
+    state_machine::generations,
+    trust::{Cause, Untrusted},
 };
 use tidegate_model::{
     CallerRef, Envelope,
@@ -63,6 +67,7 @@ impl Controller for Rejoin {
     async fn triggered(&mut self, cluster: &Cluster) {
         // If the store cannot be read, run a pass instead of waiting, so that the check repeats.
         let must_resync = has_discarded_entries(cluster, cluster.store()).unwrap_or(true);
+        cluster.set_has_discarded_entries(must_resync);
         if !must_resync && !cluster.needs_resync_generation() {
             cluster.peers().wait_for_eviction_report().await;
         }
@@ -80,12 +85,15 @@ impl Controller for Rejoin {
         ) {
             return Ok(Requeue::Done);
         }
-        result.map_err(|error| ControllerError::Other(error.into()))?;
+        // Without a trusted store, the heal controller reports what the node is waiting for.
+        if cluster.untrusted().is_none() {
+            result.map_err(|error| ControllerError::Other(error.into()))?;
+        }
         Ok(Requeue::After(CHECK_INTERVAL))
     }
 
     fn log_error(&self, error: &ControllerError) {
-        tracing::warn!(%error, "a peer reports that this node was evicted, but rejoining failed");
+        tracing::warn!(%error, "failed to confirm this node's membership");
     }
 }
 
@@ -104,7 +112,7 @@ async fn send_request(
         .await
 }
 
-/// Returns true if a peer's response may cause this node to wipe its store.
+/// Returns true if a peer's response may cause this node to replace its store.
 fn is_trusted(cluster: &Cluster, peer: NodeId) -> bool {
     let view = cluster.views.load();
     cluster.attestation().is_bootstrap_peer(peer)
@@ -131,8 +139,9 @@ async fn step(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
         result = match response.status() {
             MembershipStatus::Unspecified => Err(RejoinError::NoVoterReachable),
             MembershipStatus::Member if has_discarded_entries(cluster, store)? => {
-                tracing::error!("this node has entries that a recovery discarded; resyncing");
-                mark_for_wiping(cluster, store, StopReason::DiscardedEntries).await
+                let detail = "it has entries that a recovery discarded";
+                cluster.reject_store(Untrusted::new(Cause::Discarded, detail)).await;
+                Ok(())
             }
             MembershipStatus::Member => Ok(()),
             MembershipStatus::Removed => {
@@ -165,18 +174,6 @@ pub(crate) fn has_discarded_entries(
         }
     }
     Ok(false)
-}
-
-async fn mark_for_wiping(
-    cluster: &Cluster,
-    store: &NodeStore,
-    reason: StopReason,
-) -> Result<(), RejoinError> {
-    cluster.set_status(NodeStatus::Excluded(reason));
-    store.mark_for_wipe().await?;
-    tracing::error!("wiping this node's store to resync");
-    cluster.set_status(NodeStatus::RestartRequired(reason));
-    Ok(())
 }
 
 pub(crate) fn encode_positions(clock: &Clock) -> Vec<OriginPosition> {
@@ -224,8 +221,8 @@ fn missing_frames(
     Ok(missing_frames)
 }
 
-/// Uploads the node-local records and marks the store for wiping. If the store is already empty,
-/// requests readmission.
+/// Uploads the node-local records and rejects the store. If the store is already empty, requests
+/// readmission.
 async fn resync(
     cluster: &Cluster,
     store: &NodeStore,
@@ -241,7 +238,7 @@ async fn resync(
     // The first response waited for every other peer's. If the cluster has lost its quorum since,
     // a recovery may need this store.
     send_request(cluster, peer, base_request(cluster)).await?;
-    cluster.set_status(NodeStatus::Excluded(StopReason::Evicted));
+    cluster.set_status(NodeStatus::Excluded(StopReason::Untrusted));
     tracing::error!(%peer, "this node was evicted while offline; uploading its node-local records");
     // This waits for any local write in progress.
     cluster.local_log().incarnation().await;
@@ -257,7 +254,8 @@ async fn resync(
         )
         .await?;
     }
-    mark_for_wiping(cluster, store, StopReason::Evicted).await
+    cluster.reject_store(Untrusted::new(Cause::Evicted, "the node was evicted")).await;
+    Ok(())
 }
 
 fn unavailable(error: &ServiceError) -> Status {

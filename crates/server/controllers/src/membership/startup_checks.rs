@@ -109,5 +109,6 @@ pub async fn check_at_startup(
 /// Handles a peer's `Introduce` request.
 pub fn handle(cluster: &Cluster) -> IntroduceResponse {
     let has_directory = cluster.views.load().directory.cluster().is_some();
-    IntroduceResponse { has_cluster: has_directory || !cluster.is_read_replica() }
+    let has_store = !cluster.is_read_replica() || cluster.untrusted().is_some();
+    IntroduceResponse { has_cluster: has_directory || has_store }
 }

@@ -46,6 +46,10 @@ pub fn handle<'a>(
     request: RecoverRequest,
 ) -> BoxFuture<'a, Result<RecoverResponse, Status>> {
     Box::pin(async move {
+        if cluster.untrusted().is_some() {
+            // The recovery must count this node as lost, and not rely on its copy in memory.
+            cluster.check_serving().map_err(|error| Status::unavailable(error.message))?;
+        }
         let step = request.step();
         let signed = SignedPlan { plan: request.plan, signature: request.plan_signature };
         let mut target = request.groups;

@@ -64,6 +64,9 @@ impl ForwardedRequests {
         peer: NodeId,
         request: Option<ForwardedCall>,
     ) -> Result<ForwardCallResponse, Status> {
+        // The peer tries the next voter after this status, but would relay an error response.
+        let accepted = self.api.cluster.check_accepts_writes();
+        accepted.map_err(|error| Status::failed_precondition(error.message))?;
         let ForwardedRequest { protocol, parts, body, source } = self.admit(peer, request)?;
         let api = &self.api;
         let response = match protocol {

@@ -50,6 +50,11 @@ impl NodeLocalKey {
         Some(b.freeze())
     }
 
+    /// Returns the prefixes of the encoded keys of a node's quarantines and session revocations.
+    pub fn denial_prefixes(node: NodeId) -> [Bytes; 2] {
+        [128, 129].map(|kind| [&[kind][..], &node.0.to_be_bytes()].concat().into())
+    }
+
     /// Decodes a key and its writer, or returns `None` if `bytes` is not a valid key.
     pub fn decode(bytes: &[u8]) -> Option<(Self, Origin)> {
         let writer = writer(bytes)?;

@@ -335,3 +335,16 @@ async fn only_voters_serve_unsigned_state() {
     let replica = AttestedStore { store: &driver.store, attestation: &driver.attestation };
     assert_eq!(replica.proof(ORIGIN, 1), Proof::Missing);
 }
+
+#[tokio::test]
+async fn fenced_copy_supplies_no_catch_up() {
+    let driver = driver_with_keys().await;
+    let attestation = keys::attestation_with(HOME, &driver.views, &driver.platform);
+    attestation.record_state_hashes(GROUP, [(1, [1; 32])]);
+    let voter = AttestedStore { store: &driver.store, attestation: &attestation };
+    let fence = |group| driver.views.publish(|view| view.fenced.extend([(group, ACCOUNT)]));
+    fence(GroupId(9));
+    assert!(matches!(voter.proof(ORIGIN, 1), Proof::Present(_)));
+    fence(GROUP);
+    assert_eq!(voter.proof(ORIGIN, 1), Proof::Missing);
+}
