@@ -33,7 +33,7 @@ pub const EVENT_NAMES: [&str; 19] = [
     "cross-region account migrations",
     "nodes that saw all migrations complete",
     "node self-terminations",
-    "corrupt rows detected",
+    "damaged stores healed",
     "batches lost to power failure",
     "runs that recovered",
 ];

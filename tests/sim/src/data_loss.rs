@@ -27,7 +27,7 @@ use crate::{
     outcome::Outcome,
     plan::{NODES, VOTERS},
     workload::Observations,
-    world::{CLIENTS_HOST, SimCluster},
+    world::{CLIENTS_HOST, DiskImage, SimCluster},
 };
 
 /// Time allowed for the doctor to report the loss after the witness returns.
@@ -190,7 +190,7 @@ pub(crate) fn run(
     }
     for (node, mut copy) in copies {
         if Some(node) != lagging && random.random_bool(0.2) {
-            copy.clear();
+            copy = DiskImage::default();
         }
         stage.cluster.replace_store(stage.sim, node, copy);
         stage.cluster.restart(stage.sim, node);

@@ -35,7 +35,7 @@ use crate::{
     outcome::Outcome,
     plan::{NODES, VOTERS},
     workload::Observations,
-    world::{CLIENTS_HOST, SimCluster},
+    world::{CLIENTS_HOST, DiskImage, SimCluster},
 };
 
 /// Timeout for operator requests.
@@ -156,7 +156,7 @@ fn inject_faults(
     }
     let is_replaced = down.contains(&voter) && random.random_bool(0.5);
     if is_replaced {
-        stage.cluster.replace_store(stage.sim, voter, BTreeMap::new());
+        stage.cluster.replace_store(stage.sim, voter, DiskImage::default());
     }
     stage.advance(random.random_range(500..4_000))?;
     for node in down {

@@ -51,7 +51,8 @@ pub enum Fault {
     TornWrite(NodeIndex),
     /// A sync fails and loses its data, although the next sync succeeds.
     SyncFails(NodeIndex),
-    /// The row with the given index is corrupted on disk.
+    /// The row with the given index is corrupted on disk. Unless the node has healed by the end of
+    /// the fault, it is then stopped and one of its files is damaged.
     BitRot(NodeIndex, usize),
     /// All of a node's traffic, including client traffic, is buffered until the fault ends.
     Pause(NodeIndex),

@@ -248,7 +248,7 @@ fn check_history(observations: &Observations, counts: &mut Counts) -> Vec<String
 fn count_events(cluster: &SimCluster, roster: &SharedRoster, counts: &mut Counts) {
     let events = &cluster.events;
     counts.add("node self-terminations", events.restarts);
-    counts.add("corrupt rows detected", events.corrupt_rows);
+    counts.add("damaged stores healed", events.stores_healed);
     counts.add("batches lost to power failure", events.batches_lost);
     let roster = roster.lock();
     counts.add("membership changes", roster.changes_applied);

@@ -1,5 +1,6 @@
 //! The simulated cluster on turmoil's network: hosts, disks and their response to faults.
 
+mod device;
 mod disk;
 mod faults;
 mod misconfiguration;
@@ -29,7 +30,7 @@ use tidegate_store::StoreError;
 
 use turmoil::Sim;
 
-pub(crate) use self::{disk::DiskImage, misconfiguration::Impostor};
+pub(crate) use self::{device::DiskImage, misconfiguration::Impostor};
 use self::{
     disk::{Alerts, HostAlert, SimDisk},
     misconfiguration::Misconfiguration,
@@ -172,8 +173,8 @@ struct Machine {
 pub struct ClusterEvents {
     /// Nodes that terminated themselves and were restarted.
     pub restarts: u64,
-    /// Corrupt rows that were read.
-    pub corrupt_rows: u64,
+    /// Damaged stores that their nodes set aside.
+    pub stores_healed: u64,
     /// Batches lost to power failures.
     pub batches_lost: u64,
     /// Nodes that started with a disk or key that they should have rejected.
@@ -205,15 +206,13 @@ pub struct SimCluster {
     last_disruption: Duration,
     /// Nodes that are down until the faults end.
     offline: BTreeSet<u64>,
-    /// When an unread corrupt row is considered unused.
-    corruption_expires: Option<Duration>,
     random: ChaCha8Rng,
     next_node: u64,
     pub events: ClusterEvents,
 }
 
-/// Runs a node and reports when it exits. A failed task is a bug rather than an injected
-/// fault, so it is returned as an error, which fails the seed.
+/// Runs a node and reports when it exits. A failed task or a failed check of the disk is a bug
+/// rather than an injected fault, so it is returned as an error, which fails the seed.
 async fn run_node(
     config: NodeConfig,
     platform: SimPlatform,
@@ -224,6 +223,7 @@ async fn run_node(
     let disk = Arc::clone(&platform.disk);
     let platform: Arc<dyn Platform> = Arc::new(platform);
     loop {
+        disk.verify()?;
         let disk = Arc::clone(&disk);
         match Node::start_diskless(config.clone(), Arc::clone(&platform), disk).await {
             Ok(running) => {
@@ -250,6 +250,7 @@ async fn run_node(
         }
         tokio::time::sleep(RESTART_DELAY).await;
     }
+    disk.verify()?;
     alerts.lock().push((node, HostAlert::Terminated));
     // Only the simulator can stop a host.
     std::future::pending().await
@@ -280,7 +281,6 @@ impl SimCluster {
             quiet_until: Duration::ZERO,
             last_disruption: Duration::ZERO,
             offline: BTreeSet::new(),
-            corruption_expires: None,
             random: ChaCha8Rng::seed_from_u64(seed ^ 0x7469_6465),
             next_node: nodes.len() as u64 + 1,
             events: ClusterEvents::default(),
@@ -296,9 +296,15 @@ impl SimCluster {
         cluster
     }
 
+    fn empty_disk(&self, node: u64) -> Arc<SimDisk> {
+        let mut random = ChaCha8Rng::from_seed(self.random.get_seed());
+        random.set_stream(node);
+        Arc::new(SimDisk::new(node, self.bug, random))
+    }
+
     /// Adds a host with an empty disk.
     fn add_host(&mut self, sim: &mut Sim<'_>, node: u64) {
-        let disk = Arc::new(SimDisk::new(node, self.bug, Arc::clone(&self.alerts)));
+        let disk = self.empty_disk(node);
         let (region, peers) = {
             let roster = self.roster.lock();
             let serving = roster.serving.iter();

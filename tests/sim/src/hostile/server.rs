@@ -174,7 +174,11 @@ impl PeerService for Adversary {
         &self,
         _: Request<pb::ReadVoterStatusRequest>,
     ) -> RpcResult<pb::ReadVoterStatusResponse> {
-        Ok(Response::new(pb::ReadVoterStatusResponse { available: vec![0, 1, 2, u32::MAX] }))
+        Ok(Response::new(pb::ReadVoterStatusResponse {
+            available: vec![0, 1, 2, u32::MAX],
+            writable: Some(true),
+            healing: false,
+        }))
     }
 
     async fn read_followers(
@@ -207,6 +211,7 @@ impl PeerService for Adversary {
         Ok(Response::new(pb::AccountDigestsResponse {
             positions: position.into_iter().collect(),
             accounts,
+            ..pb::AccountDigestsResponse::default()
         }))
     }
 

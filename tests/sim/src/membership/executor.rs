@@ -468,7 +468,7 @@ impl<'a, 'b> Executor<'a, 'b> {
                 self.destroyed.insert(node);
             }
             Step::NewDisk(node) => {
-                self.replace_disk(node, DiskImage::new(), "disks replaced");
+                self.replace_disk(node, DiskImage::default(), "disks replaced");
                 self.forget_lost_generations()?;
             }
             Step::CopyDisk(node) => {

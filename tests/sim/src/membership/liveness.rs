@@ -30,8 +30,6 @@ const INTERVENTION_DELAY: Duration = Duration::from_secs(8);
 /// Time allowed for convergence after the last intervention.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(45);
 const INTERVENTIONS_MAX: u32 = 8;
-/// Time allowed for a node with discarded entries to reach a voter and wipe its store.
-const RESYNC_DELAY_MS: u64 = 15_000;
 
 /// Checks that a node rejects the deleted `key` and has all `users`.
 async fn check_data(
@@ -65,16 +63,7 @@ impl Executor<'_, '_> {
         self.execute(&Step::Await)?;
         self.admin.ledger.borrow_mut().faults_ended = true;
         self.note("the faults have ended");
-        let Some(mut survey) = self.converge(INTERVENTIONS_MAX)? else { return Ok(()) };
-        if self.may_have_diverged() {
-            // A node with discarded entries is ready until it wipes its store. It then knows only
-            // its configured peers, which the operator may have to update.
-            self.advance(RESYNC_DELAY_MS)?;
-            survey = self.survey()?;
-            self.update_peers(&survey);
-            let Some(later) = self.converge(0)? else { return Ok(()) };
-            survey = later;
-        }
+        let Some(survey) = self.converge(INTERVENTIONS_MAX)? else { return Ok(()) };
 
         self.note("the members have converged; a new node joins");
         self.require("register a node", |admin| async move {

@@ -21,9 +21,6 @@ const COPY_AGE_MIN: Duration = Duration::from_millis(2_500);
 /// Time for a node to detect that its disk was rolled back.
 const ROLLBACK_DETECTION_TIME: Duration = Duration::from_secs(4);
 
-/// Time for a starting node to read all rows that it needs.
-const CORRUPTION_DETECTION_TIME: Duration = Duration::from_secs(5);
-
 /// Returns `true` if the fault partitions its targets from other nodes.
 fn is_partition(fault: &Fault) -> bool {
     matches!(fault, Fault::Partition(..) | Fault::OneWay(..) | Fault::Hold(..) | Fault::Isolate(_))
@@ -200,11 +197,9 @@ impl SimCluster {
             (Fault::FullDisk(_), _) => {
                 self.machines_for(victims).iter().for_each(|m| m.disk.set_full(true));
             }
-            // These two are only armed here and trigger at the next sync.
+            // These two are only armed here and trigger at a later write.
             (Fault::TornWrite(_), _) => {
-                for machine in self.machines_for(victims) {
-                    let _was_armed = machine.disk.arm_torn_write(true);
-                }
+                self.machines_for(victims).iter().for_each(|m| m.disk.arm_torn_write());
             }
             (Fault::SyncFails(_), _) => {
                 for machine in self.machines_for(victims) {
@@ -267,9 +262,7 @@ impl SimCluster {
         sim.crash(host(node));
         self.restarts.remove(&node);
         if let Some(machine) = self.machines.get(&node) {
-            let lost = machine.disk.unsynced().saturating_sub(kept);
-            self.events.batches_lost += lost as u64;
-            machine.disk.lose_unsynced(kept);
+            self.events.batches_lost += machine.disk.lose_power(kept) as u64;
             if let Some(observer) = machine.disk.observer.get() {
                 observer.lock().on_stop(node);
             }
@@ -298,12 +291,8 @@ impl SimCluster {
             roster.serving.remove(&old);
             roster.region(old)
         };
-        if let Some(machine) = self.machines.get(&old) {
-            machine.disk.clear_corruption();
-        }
         let new = self.join(sim, &region);
         self.roster.lock().enqueue(TopologyChange::Replace { old, new });
-        (self.faulty_disk, self.corruption_expires) = (None, None);
     }
 
     pub(crate) fn restart(&mut self, sim: &mut Sim<'_>, node: u64) {
@@ -356,7 +345,8 @@ impl SimCluster {
             }
             (Fault::TornWrite(_), nodes) => {
                 let never_triggered =
-                    self.machines_for(nodes).iter().all(|m| m.disk.arm_torn_write(false));
+                    self.machines_for(nodes).iter().all(|m| m.disk.disarm_torn_write());
+                self.stop_unpowered_hosts(sim);
                 for node in nodes {
                     self.restart(sim, *node);
                 }
@@ -366,10 +356,9 @@ impl SimCluster {
                 return self.machines_for(nodes).iter().all(|m| m.disk.arm_sync_failure(false));
             }
             (Fault::BitRot(..), [a]) if self.faulty_disk == Some(*a) => {
-                // The row may not have been read yet. A restart forces that.
+                self.machines_for(&victims).iter().for_each(|m| m.disk.arm_file_damage());
                 self.cut_power(sim, *a, 0);
                 self.restart(sim, *a);
-                self.corruption_expires = Some(sim.elapsed() + CORRUPTION_DETECTION_TIME);
             }
             (Fault::OldDisk(_), [a]) => return !self.restore_old_disk(sim, *a),
             _ => {}
@@ -401,19 +390,11 @@ impl SimCluster {
         if !self.can_lose_disk() {
             self.last_disruption = sim.elapsed();
         }
+        self.stop_unpowered_hosts(sim);
         let alerts = core::mem::take(&mut *self.alerts.lock());
         for (node, alert) in alerts {
             match alert {
                 HostAlert::BadStart => drop(self.events.bad_starts.insert(node)),
-                HostAlert::TornWrite => {
-                    let count = self.machines.get(&node).map_or(0, |m| m.disk.unsynced());
-                    let kept = self.random.random_range(0..=count);
-                    self.cut_power(sim, node, kept);
-                }
-                HostAlert::Terminated if self.has_read_corruption(node) => {
-                    self.events.corrupt_rows += 1;
-                    self.replace(sim, node);
-                }
                 HostAlert::Terminated => {
                     self.events.restarts += 1;
                     self.cut_power(sim, node, 0);
@@ -427,31 +408,39 @@ impl SimCluster {
             self.restarts.remove(&node);
             self.restart(sim, node);
         }
-        if self.corruption_expires.is_some_and(|at| at <= sim.elapsed()) {
-            self.clear_corruption();
-        }
+        self.release_faulty_disk();
         let leaving = core::mem::take(&mut self.roster.lock().leaving);
         for node in leaving {
             self.cut_power(sim, node, 0);
         }
     }
 
-    fn has_read_corruption(&self, node: u64) -> bool {
-        self.faulty_disk == Some(node)
-            && self.machines.get(&node).is_some_and(|m| m.disk.corruption_was_read())
-    }
-
-    /// Ends fault injection and topology changes.
-    pub fn heal(&mut self) {
-        self.clear_corruption();
-        self.roster.lock().close();
-    }
-
-    /// Clears corruption that was never read, since nothing depends on that row.
-    fn clear_corruption(&mut self) {
-        self.corruption_expires = None;
-        if let Some(machine) = self.faulty_disk.take().and_then(|node| self.machines.get(&node)) {
-            machine.disk.clear_corruption();
+    /// Stops the hosts whose power has failed during a write.
+    fn stop_unpowered_hosts(&mut self, sim: &mut Sim<'_>) {
+        let failed = self.machines.iter().filter(|(_, machine)| machine.disk.has_power_failed());
+        let nodes: Vec<u64> = failed.map(|(node, _)| *node).collect();
+        for node in nodes {
+            let kept = self.random.random_range(0..4);
+            self.cut_power(sim, node, kept);
         }
+    }
+
+    /// Lets other disks fail once the damaged one has healed and its node has rejoined.
+    fn release_faulty_disk(&mut self) {
+        let Some(node) = self.faulty_disk else { return };
+        let Some(Machine { disk, .. }) = self.machines.get(&node) else { return };
+        if disk.is_damaged() {
+            return;
+        }
+        self.faulty_disk = None;
+        if disk.has_healed() {
+            self.events.stores_healed += 1;
+            self.roster.lock().enqueue(TopologyChange::Readmit { node });
+        }
+    }
+
+    /// Ends topology changes.
+    pub fn heal(&self) {
+        self.roster.lock().close();
     }
 }

@@ -8,7 +8,7 @@ use rand::{RngCore, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_cluster::config::NodeConfig;
 use tidegate_node::Node;
-use tidegate_store::{Committer, Engine, NodeStore, StoreError};
+use tidegate_store::{Committer, Engine, MemoryEngine, NodeStore, StoreError};
 use turmoil::Sim;
 
 use super::{Alerts, DiskImage, HostAlert, SimCluster, SimDisk, SimPlatform, Skew};
@@ -57,16 +57,16 @@ impl Misconfiguration {
 }
 
 impl SimCluster {
-    /// Returns a copy of a node's durable rows.
+    /// Returns a copy of everything that a node has synced.
     pub(crate) fn copy(&self, node: u64) -> DiskImage {
         self.machines.get(&node).map(|machine| machine.disk.copy()).unwrap_or_default()
     }
 
     /// Stops a node and replaces the contents of its disk.
-    pub(crate) fn replace_store(&mut self, sim: &mut Sim<'_>, node: u64, rows: DiskImage) {
+    pub(crate) fn replace_store(&mut self, sim: &mut Sim<'_>, node: u64, image: DiskImage) {
         self.cut_power(sim, node, 0);
         if let Some(machine) = self.machines.get(&node) {
-            machine.disk.restore(rows);
+            machine.disk.restore(image);
             *machine.misconfiguration.lock() = None;
         }
         self.events.stores_lost.push((node, sim.elapsed()));
@@ -74,9 +74,9 @@ impl SimCluster {
     }
 
     fn copied_disk(&self, node: u64) -> Arc<SimDisk> {
-        let disk = SimDisk::new(node, self.bug, Alerts::default());
+        let disk = self.empty_disk(node);
         disk.restore(self.copy(node));
-        Arc::new(disk)
+        disk
     }
 
     /// Restarts a node with a misconfiguration, or clears it with `None`.
@@ -107,7 +107,11 @@ impl SimCluster {
 
     /// Opens a copy of a node's store.
     pub(crate) fn store(&self, node: u64) -> Result<NodeStore, StoreError> {
-        let engine: Arc<dyn Engine> = self.copied_disk(node);
+        let engine = MemoryEngine::default();
+        if let Some(machine) = self.machines.get(&node) {
+            engine.restore(machine.disk.reference.snapshot());
+        }
+        let engine: Arc<dyn Engine> = Arc::new(engine);
         NodeStore::open(Arc::clone(&engine), Committer::inline(engine))
     }
 
@@ -147,7 +151,7 @@ impl SimCluster {
         victims: &[u64],
     ) -> bool {
         match (fault, victims) {
-            (Fault::NewDisk(_), [a]) => self.replace_store(sim, *a, DiskImage::new()),
+            (Fault::NewDisk(_), [a]) => self.replace_store(sim, *a, DiskImage::default()),
             (Fault::ReadOnly(_), [_]) => {
                 self.machines_for(victims).iter().for_each(|m| m.disk.set_read_only(true));
             }

@@ -270,12 +270,13 @@ impl SimCluster {
         let key = Bytes::from([&group.to_be_bytes()[..], b"claim"].concat());
         self.machines
             .get(&node)
-            .is_some_and(|m| matches!(m.disk.get(Tree::Meta, &key), Ok(Some(_))))
+            .is_some_and(|m| matches!(m.disk.reference.get(Tree::Meta, &key), Ok(Some(_))))
     }
 
     /// Returns a node's log of a Raft group, unless its disk has no trace of one.
     pub(crate) fn stored_log(&self, node: u64, group: u32) -> Option<StoredLog> {
-        let log = GroupRows { disk: &*self.machines.get(&node)?.disk, node, group }.summary();
+        let disk = &self.machines.get(&node)?.disk.reference;
+        let log = GroupRows { disk, node, group }.summary();
         (log.last.is_some() || log.vote.term > 0 || log.identity.id != node).then_some(log)
     }
 }

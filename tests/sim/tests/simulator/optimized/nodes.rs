@@ -76,6 +76,19 @@ fn operator_errors_are_harmless_or_reported() {
 
 #[test]
 #[ignore = "integration tier"]
+fn damaged_stores_heal() {
+    let scenario = "scenarios/damaged-disks.toml";
+    let args_for = |seed| ["--in-process", "--emit-counts", "--scenario", scenario, "--seed", seed];
+    for output in run_parallel([&args_for("3"), &args_for("4")]) {
+        let stdout = stdout_text(&output);
+        assert!(output.status.success(), "{stdout}");
+        let healed = stdout.lines().find_map(|line| line.split_once("damaged stores healed\t"));
+        assert!(healed.is_some_and(|(_, count)| count != "0"), "{stdout}");
+    }
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn hostile_peer_exercises_every_rpc_without_breach() {
     // In seed 11, a voter gets a new disk while the small Raft group's voter withholds all data.
     let [output] = run_parallel([&[
