@@ -70,6 +70,7 @@ fn timeline(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
                 FaultKind::Delay => "#2f7fb5",
                 FaultKind::Voters => "#2e7d32",
                 FaultKind::Disk => "#795548",
+                FaultKind::Damage => "#ad1457",
             };
             let (from, to) = (x(outcome, fault.start), x(outcome, fault.end));
             write!(

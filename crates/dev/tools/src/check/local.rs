@@ -8,12 +8,16 @@ use std::{
     time::{Duration, Instant},
 };
 
+use rand::rngs::StdRng;
 use tempfile::TempDir;
 use tidegate_cli::{
     BoxError,
+    commands::output::eprint,
     profile::{self, Profile},
 };
+use tidegate_store::SET_ASIDE_DIRECTORY;
 
+use super::damage;
 use crate::cluster::layout::{DevLayout, NetworkOptions, REGIONS};
 
 /// Maximum time for a node to become ready.
@@ -21,7 +25,8 @@ const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// The number of log lines that are shown for a node that has failed.
 const LOG_LINES: usize = 20;
 
-/// A cluster of child processes, which are killed on drop.
+/// A cluster of child processes, which are killed on drop. Their logs and data are kept unless
+/// [`Self::discard`] is called.
 #[derive(Debug)]
 pub(crate) struct LocalCluster {
     dir: TempDir,
@@ -30,6 +35,7 @@ pub(crate) struct LocalCluster {
     processes: BTreeMap<u64, Child>,
     /// A description of each process that exited without being killed.
     exits: Vec<String>,
+    keeps_files: bool,
     /// The nodes of the home region, which are the initial voters.
     pub(crate) home: Vec<u64>,
 }
@@ -40,6 +46,10 @@ impl Drop for LocalCluster {
             // Best effort: errors cannot be reported from `drop`.
             drop(child.kill());
             drop(child.wait());
+        }
+        if self.keeps_files {
+            self.dir.disable_cleanup(true);
+            eprint(&format!("the nodes' logs and data are in `{}`\n", self.dir.path().display()));
         }
     }
 }
@@ -69,8 +79,15 @@ impl LocalCluster {
             regions.first().map(|(_, nodes)| nodes.clone()).ok_or("the cluster has no regions")?;
         layout.create_regions(&regions, &NetworkOptions::any_port())?;
         let nodes = regions.iter().flat_map(|(_, nodes)| nodes).copied().collect();
-        let mut local =
-            Self { dir, layout, nodes, processes: BTreeMap::new(), exits: Vec::new(), home };
+        let mut local = Self {
+            dir,
+            layout,
+            nodes,
+            processes: BTreeMap::new(),
+            exits: Vec::new(),
+            keeps_files: true,
+            home,
+        };
         local.start_missing()?;
         let profile = local.profile()?;
         for endpoint in &profile.endpoints {
@@ -85,7 +102,7 @@ impl LocalCluster {
                     Ok(_) => break,
                     Err(error) if start.elapsed() > READY_TIMEOUT => {
                         let (node, log) = (&endpoint.node, local.log_tail(&endpoint.node));
-                        tidegate_cli::commands::output::eprint(&format!("{log}\n"));
+                        eprint(&format!("{log}\n"));
                         return Err(format!("{node} did not become ready: {error}").into());
                     }
                     Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
@@ -133,8 +150,13 @@ impl LocalCluster {
         }
     }
 
-    /// Stops the cluster, and describes each process that failed without being killed.
-    pub(crate) fn stop(mut self) -> Vec<String> {
+    /// Stops the cluster, and deletes its logs and data.
+    pub(crate) fn discard(mut self) {
+        self.keeps_files = false;
+    }
+
+    /// Describes each process that failed without being killed.
+    pub(crate) fn take_crashes(&mut self) -> Vec<String> {
         let nodes: Vec<u64> = self.processes.keys().copied().collect();
         for node in nodes {
             self.reap(node);
@@ -177,6 +199,24 @@ impl LocalCluster {
         self.start(node)
     }
 
+    /// Kills a node, damages a file of its store, and starts it. Describes the damage.
+    pub(crate) fn damage_store(
+        &mut self,
+        node: u64,
+        random: &mut StdRng,
+    ) -> Result<String, BoxError> {
+        let data = self.layout.config(node)?.data;
+        // A node that has set three damaged stores aside no longer heals.
+        let set_aside = data.join(SET_ASIDE_DIRECTORY);
+        if set_aside.exists() {
+            fs::remove_dir_all(set_aside)?;
+        }
+        self.kill(node)?;
+        let damage = damage::damage_store(&data, random);
+        self.start(node)?;
+        damage
+    }
+
     /// Starts every node that is not running.
     pub(crate) fn start_missing(&mut self) -> Result<(), BoxError> {
         for node in self.nodes() {
@@ -193,6 +233,19 @@ impl LocalCluster {
 mod tests {
     use super::*;
 
+    fn cluster(dir: TempDir, processes: BTreeMap<u64, Child>) -> LocalCluster {
+        let layout = DevLayout::new(dir.path());
+        LocalCluster {
+            dir,
+            layout,
+            nodes: vec![],
+            processes,
+            exits: vec![],
+            keeps_files: true,
+            home: vec![],
+        }
+    }
+
     #[test]
     fn reports_only_the_nodes_that_failed_by_themselves() {
         let dir = tempfile::tempdir().unwrap();
@@ -205,13 +258,22 @@ mod tests {
         for child in processes.values_mut().take(3) {
             child.wait().unwrap();
         }
-        let layout = DevLayout::new(dir.path());
-        let mut local =
-            LocalCluster { dir, layout, nodes: vec![], processes, exits: vec![], home: vec![] };
+        let mut local = cluster(dir, processes);
         local.kill(1).unwrap();
         local.kill(4).unwrap();
         let failed = |node, log| format!("n{node} stopped unexpectedly (exit status: 1):\n{log}");
-        assert_eq!(local.stop(), [failed(1, "the reason"), failed(2, "")]);
+        assert_eq!(local.take_crashes(), [failed(1, "the reason"), failed(2, "")]);
+        local.discard();
+    }
+
+    #[test]
+    fn keeps_its_files_unless_it_is_discarded() {
+        let parent = tempfile::tempdir().unwrap();
+        let create = || cluster(tempfile::tempdir_in(&parent).unwrap(), BTreeMap::new());
+        create().discard();
+        assert_eq!(fs::read_dir(&parent).unwrap().count(), 0);
+        drop(create());
+        assert_eq!(fs::read_dir(&parent).unwrap().count(), 1);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Changes voters and selects disks to replace, without ever destroying a quorum of logs.
+//! Changes voters and selects disks to replace or damage, without ever losing a quorum of logs.
 //!
 //! The history needs no exemption for a lost disk: the workload writes only through Raft, and a
 //! node with a new store serves nothing until it has caught up.
@@ -32,7 +32,7 @@ pub(super) struct Membership {
     unacknowledged: Option<ChangeVotersRequest>,
     /// Consistency token of the last acknowledged change.
     token: String,
-    /// Nodes with a new disk that are not known to have rejoined.
+    /// Nodes with a new or damaged disk that are not known to have rejoined.
     rejoining: BTreeSet<u64>,
     replacements: BTreeMap<u64, u32>,
 }

@@ -8,11 +8,13 @@
 //! - [`workload`]: client sessions that write, read, pass tokens and wait for propagation.
 //! - [`nemesis`]: kills, pauses, partitions and delays.
 //! - [`membership`]: voter changes and disk replacements.
+//! - [`damage`]: damage to a stopped node's files.
 //! - [`local`]: a cluster of child processes.
 //! - [`convergence`]: waits for convergence, reads the final state and cleans up.
 //! - [`report`] and [`html`]: machine-readable and human-readable results.
 
 pub(crate) mod convergence;
+pub(crate) mod damage;
 pub(crate) mod fleet;
 pub(crate) mod followers;
 pub(crate) mod html;

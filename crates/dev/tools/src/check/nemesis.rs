@@ -1,12 +1,16 @@
 //! Injects one fault at a time: killing or pausing a node's process, or partitioning or delaying a
-//! region. Voter changes and disk replacements are only started, so they overlap with later faults.
+//! region. Voter changes, disk replacements and damage to a store are only started, so that the
+//! cluster's response overlaps with later faults.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use rustix::process::{Pid, Signal, kill_process};
 use tidegate_cli::BoxError;
-use tidegate_proto::cluster::v1::{ClearLinksRequest, Link, SetLinkRequest};
+use tidegate_proto::{
+    cluster::v1::{ClearLinksRequest, Link, SetLinkRequest},
+    propagation::v1::GetReplicationStatusRequest,
+};
 
 use super::{local::LocalCluster, membership::Membership, workload::WorkloadState};
 
@@ -30,12 +34,14 @@ pub(crate) enum FaultKind {
     Voters,
     /// Kill a node's process and restart it with an empty disk
     Disk,
+    /// Kill a node's process, damage a file of its store, and restart it
+    Damage,
 }
 
 impl FaultKind {
     /// Returns whether the fault makes Raft groups change their members.
     pub(crate) fn changes_membership(self) -> bool {
-        matches!(self, Self::Voters | Self::Disk)
+        matches!(self, Self::Voters | Self::Disk | Self::Damage)
     }
 }
 
@@ -166,7 +172,21 @@ impl Nemesis {
                 self.local.as_mut().ok_or("disk requires --local")?.replace_disk(node)?;
                 Ok((vec![node], format!("the disk of n{node} was replaced")))
             }
+            FaultKind::Damage => self.damage_store().await,
         }
+    }
+
+    async fn damage_store(&mut self) -> Result<(Vec<u64>, String), BoxError> {
+        let fleet = &self.shared.fleet;
+        let node = self.membership.select_disk(fleet, &mut self.random).await;
+        let node = node.ok_or("no store can be damaged safely at the moment")?;
+        // This fails while the node is still healing from earlier damage.
+        let target = fleet.nodes.iter().find(|target| target.number == node);
+        let client = target.ok_or("the node is not checked")?.client();
+        client.send(&GetReplicationStatusRequest {}).await?;
+        let local = self.local.as_mut().ok_or("damage requires --local")?;
+        let damage = local.damage_store(node, &mut self.random)?;
+        Ok((vec![node], format!("on n{node}, {damage}")))
     }
 
     async fn kill(&mut self, node: u64, time: Duration) -> Result<(), BoxError> {

@@ -175,6 +175,7 @@ impl CheckReport {
             "faults": self.faults.iter().map(fault).collect::<Vec<_>>(),
             "voter_changes": self.count_faults(FaultKind::Voters),
             "replaced_disks": self.count_faults(FaultKind::Disk),
+            "damaged_stores": self.count_faults(FaultKind::Damage),
             "converged_ms": self.log.converged.map(millis),
             "leftovers": self.leftovers,
             "crashes": self.crashes,
@@ -215,8 +216,13 @@ impl CheckReport {
         )?;
         let changes = self.count_faults(FaultKind::Voters);
         let disks = self.count_faults(FaultKind::Disk);
-        if changes + disks > 0 {
-            writeln!(out, "membership: {changes} voter changes, {disks} replaced disks")?;
+        let stores = self.count_faults(FaultKind::Damage);
+        if changes + disks + stores > 0 {
+            writeln!(
+                out,
+                "membership: {changes} voter changes, {disks} replaced disks, {stores} damaged \
+                 stores"
+            )?;
         }
         writeln!(out, "convergence: {}", self.convergence())?;
         for crash in &self.crashes {

@@ -42,6 +42,8 @@ pub(crate) enum DevError {
     /// A running node failed.
     #[error("node {node} failed")]
     Failed { node: u64, source: NodeFailure },
+    #[error("node {node} does not trust its store: {reason}; delete that node's data directory")]
+    UntrustedStore { node: u64, reason: String },
     #[error("the cluster was not ready within {:?}; see the log on stderr", READY_TIMEOUT.get())]
     NotReady,
     #[error("--timeout-factor requires a cluster in development mode")]
@@ -133,6 +135,9 @@ impl DevCluster {
                 }
             };
             let node = start.await.map_err(|source| DevError::Start { node: number, source })?;
+            if let Some(reason) = node.untrusted_store() {
+                return Err(DevError::UntrustedStore { node: number, reason });
+            }
             let (failed, failure) = (node.failed(), self.failure.clone());
             self.monitors.spawn(async move {
                 failure.send_replace(Some((number, failed.await)));

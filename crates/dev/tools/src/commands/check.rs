@@ -53,10 +53,12 @@ pub struct CheckArgs {
     /// Faults to inject
     ///
     /// kill and pause require --local or --pids. partition and delay require a cluster in
-    /// development mode and operator credentials. voters and disk require --local.
+    /// development mode and operator credentials. voters, disk and damage require --local.
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KINDS")]
     nemesis: Vec<FaultKind>,
     /// Start a temporary three-region cluster with this many nodes
+    ///
+    /// If the check does not pass, the nodes' logs and data are kept.
     #[arg(long, value_name = "NODES", value_parser = clap::value_parser!(u64).range(1..=30))]
     local: Option<u64>,
     /// Process IDs of the nodes, such as n1=4711
@@ -88,16 +90,23 @@ fn parse_pid(text: &str) -> Result<(u64, u32), String> {
     Ok((node, pid.parse().map_err(|_| invalid())?))
 }
 
-/// Rejects faults that cannot be injected into this cluster.
-async fn check_nemesis(args: &CheckArgs, fleet: &Fleet) -> Result<(), BoxError> {
+/// Rejects faults that need processes which the arguments do not provide.
+fn check_processes(args: &CheckArgs) -> Result<(), BoxError> {
     let has = |kinds: &[FaultKind]| args.nemesis.iter().any(|k| kinds.contains(k));
     if has(&[FaultKind::Kill, FaultKind::Pause]) && args.local.is_none() && args.pids.is_empty() {
         return Err(UsageError("kill and pause require --local or --pids".to_owned()).into());
     }
-    if has(&[FaultKind::Voters, FaultKind::Disk]) && args.local.is_none_or(|nodes| nodes < 3) {
-        return Err(UsageError("voters and disk require --local 3 or more".to_owned()).into());
+    let changes_membership = args.nemesis.iter().any(|kind| kind.changes_membership());
+    if changes_membership && args.local.is_none_or(|nodes| nodes < 3) {
+        let message = "voters, disk and damage require --local 3 or more";
+        return Err(UsageError(message.to_owned()).into());
     }
-    if has(&[FaultKind::Partition, FaultKind::Delay]) {
+    Ok(())
+}
+
+/// Rejects link faults unless the cluster is in development mode.
+async fn check_links(args: &CheckArgs, fleet: &Fleet) -> Result<(), BoxError> {
+    if args.nemesis.iter().any(|kind| matches!(kind, FaultKind::Partition | FaultKind::Delay)) {
         let node = fleet.nodes.first().ok_or("the profile has no endpoints")?;
         if !node.client().send(&DescribeClusterRequest {}).await?.development {
             let message = "partition and delay require a cluster in development mode";
@@ -154,7 +163,8 @@ async fn run_workload(
 /// a final read failed.
 pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
     Box::pin(async move {
-        let local = match args.local {
+        check_processes(&args)?;
+        let mut local = match args.local {
             Some(count) => {
                 eprintln!("starting {count} nodes");
                 let changes_voters = args.nemesis.contains(&FaultKind::Voters);
@@ -167,7 +177,7 @@ pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
             None => profile::read(&globals.profile)?,
         };
         let fleet = Fleet::connect(&profile, &globals.at, args.inject_bug).await?;
-        check_nemesis(&args, &fleet).await?;
+        check_links(&args, &fleet).await?;
         let seed = args.seed.unwrap_or_else(|| rand::rng().random());
         let prefix = format!("tidegate-check-{:08x}", rand::rng().random::<u32>());
         let nodes =
@@ -177,7 +187,6 @@ pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
         eprintln!("running under IAM path `{}` with seed {seed}", shared.path());
         let prepared = Session::new(0, seed, Arc::clone(&shared)).prepare().await;
         let mut faults = Vec::new();
-        let mut local = local;
         let started_at = shared.recorder.now();
         if prepared.is_ok() {
             let pids: BTreeMap<u64, u32> = args.pids.iter().copied().collect();
@@ -192,7 +201,7 @@ pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
         let cleaner = profile::connect(&profile, &globals.at).await?;
         let leftovers = convergence::clean_up(&cleaner, &shared).await;
         prepared?;
-        let crashes = local.map(LocalCluster::stop).unwrap_or_default();
+        let crashes = local.as_mut().map(LocalCluster::take_crashes).unwrap_or_default();
         let (log, calls) = shared.recorder.finish();
         let analysis = check(&log);
         let clients = args.clients;
@@ -211,6 +220,11 @@ pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
         write_reports(&args, &outcome)?;
         if !print_structured(globals.output, &outcome.to_json())? {
             print(&outcome.to_text()?)?;
+        }
+        if outcome.exit_code() == 0
+            && let Some(local) = local
+        {
+            local.discard();
         }
         Ok(ExitCode::from(outcome.exit_code()))
     })
