@@ -11,12 +11,14 @@ from botocore.exceptions import ClientError
 from support.production import THREE_VOTERS, production_cluster
 from support.wait import wait_until
 
-MAGIC_BYTES, PUT, LOG_TREE = 8, 1, 4
+# The magic number, and the frame with the length of the previous journal.
+HEADER_BYTES = 8 + 16
+PUT, LOG_TREE = 1, 4
 
 
 def log_rows(journal: bytes) -> Iterator[tuple[int, int]]:
     """Yields the start of the frame and the end of the row for each Raft log entry."""
-    frame = MAGIC_BYTES
+    frame = HEADER_BYTES
     while frame < len(journal):
         at = frame + 8
         end = at + struct.unpack_from("<I", journal, frame)[0]
@@ -36,7 +38,12 @@ def lose_power(cluster, node: int, entry: bytes) -> None:
     journal = path.read_bytes()
     frame, end = [(a, b) for a, b in log_rows(journal) if entry in journal[a:b]][-1]
     body = journal[frame + 8 : end]
-    path.write_bytes(journal[:frame] + struct.pack("<II", len(body), zlib.crc32(body)) + body)
+    number = int(path.name.removeprefix("journal-"))
+    checksum = zlib.crc32(struct.pack("<QQ", number, frame) + body)
+    path.write_bytes(journal[:frame] + struct.pack("<II", len(body), checksum) + body)
+    # The last sync ended there: a version, and a `Position` message with three fixed-size fields.
+    synced = struct.pack("<BBQBQBI", 1, 0x09, number, 0x11, end, 0x1D, checksum)
+    path.with_name("SYNCED").write_bytes(struct.pack(">I", zlib.crc32(synced)) + synced)
 
 
 def test_deleted_key_stays_deleted_through_a_recovery(tidegate):
@@ -77,3 +84,4 @@ def test_deleted_key_stays_deleted_through_a_recovery(tidegate):
         )
         cluster.wait_ready(1)
         assert use_key() == "InvalidClientTokenId"
+        assert not list(cluster.node_dir(1).rglob("set-aside"))

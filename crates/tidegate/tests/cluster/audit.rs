@@ -75,7 +75,7 @@ impl Sessions {
 }
 
 /// Returns a node's records of the successful requests for an operation, or `None` on an error.
-async fn records(cluster: &Cluster, node: u64, name: &str) -> Option<Vec<Value>> {
+pub(crate) async fn records(cluster: &Cluster, node: u64, name: &str) -> Option<Vec<Value>> {
     let attribute =
         LookupAttribute { attribute_key: "EventName".into(), attribute_value: name.into() };
     let mut request = LookupEventsRequest {

@@ -29,7 +29,7 @@ pub(crate) fn permit(cluster: &Cluster) {
 }
 
 /// Starts a cluster that consists of n1, and waits until it has used up its permit.
-async fn single_node() -> Cluster {
+pub(crate) async fn single_node() -> Cluster {
     let mut cluster = Cluster::configured().await;
     cluster.configure(1, |settings| {
         settings.remove("peers");

@@ -103,11 +103,17 @@ fn all_guarantees_hold_under_voter_changes_and_disk_replacements() {
     assert!(covered, "one of the faults was never injected");
 }
 
+#[test]
+#[ignore = "integration tier"]
+fn all_guarantees_hold_under_damaged_stores() {
+    check_under_faults("5", "15s", "damage");
+}
+
 mod soak {
     #[test]
     #[ignore = "soak test"]
     fn all_guarantees_hold_on_nine_nodes() {
         let duration = format!("{}s", crate::harness::soak_duration().as_secs());
-        super::check_under_faults("9", &duration, "kill,pause,partition,delay,voters,disk");
+        super::check_under_faults("9", &duration, "kill,pause,partition,delay,voters,disk,damage");
     }
 }

@@ -9,7 +9,6 @@ use tidegate_model::{Key, record::User};
 use tidegate_proto::{
     cluster::v1::{Link, SetLinkRequest},
     iam::v1::{CreateAccountRequest, ListUsersRequest, ListUsersResponse},
-    membership::v1::{TransferLeaderRequest, TransferLeaderResponse},
 };
 use tidegate_replica::{Clock, Record};
 use tidegate_store::{Committer, Engine, NodeStore, SledEngine, SledOptions};
@@ -17,15 +16,16 @@ use tonic_types::StatusExt;
 
 use crate::harness::{
     Cluster, LIST_USERS, Profile, any_authorize_request, authorize, call, create, eventually,
-    put_policy, setup, tidegate, until, users,
+    put_policy, setup, tidegate, users,
 };
 
-const TRANSFER: &str = "/tidegate.membership.v1.MembershipService/TransferLeader";
-const DENY_ALL: &str =
+/// Part of the line that a node logs when it fences an account.
+pub(crate) const FENCED: &str = "not serving decisions for this account";
+pub(crate) const DENY_ALL: &str =
     r#"{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}"#;
 
 /// Creates an account, and returns its ID and its root user's profile.
-async fn create_member_account(cluster: &Cluster) -> (u64, Profile) {
+pub(crate) async fn create_member_account(cluster: &Cluster) -> (u64, Profile) {
     let message = CreateAccountRequest {
         name: "member".to_owned(),
         email: "member@example.com".to_owned(),
@@ -42,7 +42,7 @@ async fn create_member_account(cluster: &Cluster) -> (u64, Profile) {
 }
 
 /// Corrupts a user's record in a stopped node's store: same key and timestamp, different value.
-fn corrupt(store: &Path, account: u64, user: &str) {
+pub(crate) fn corrupt(store: &Path, account: u64, user: &str) {
     let options = SledOptions::default();
     let engine: Arc<dyn Engine> = Arc::new(SledEngine::open(store, options).unwrap());
     let store = NodeStore::open(Arc::clone(&engine), Committer::inline(engine)).unwrap();
@@ -57,7 +57,7 @@ fn corrupt(store: &Path, account: u64, user: &str) {
     store.engine().sync().unwrap();
 }
 
-async fn error_reason(client: &Client) -> String {
+pub(crate) async fn error_reason(client: &Client) -> String {
     match authorize(client, any_authorize_request()).await {
         Ok(_) => String::new(),
         Err(status) => status.get_details_error_info().map(|i| i.reason).unwrap_or_default(),
@@ -65,7 +65,7 @@ async fn error_reason(client: &Client) -> String {
 }
 
 /// Returns the level, subject and message of the doctor's account findings.
-fn account_findings(cluster: &Cluster) -> Vec<(String, String, String)> {
+pub(crate) fn account_findings(cluster: &Cluster) -> Vec<(String, String, String)> {
     let result = tidegate()
         .args(["doctor", "-o", "json", "--profile"])
         .arg(cluster.path().join("profile.toml"))
@@ -80,11 +80,9 @@ fn account_findings(cluster: &Cluster) -> Vec<(String, String, String)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-#[expect(clippy::too_many_lines, reason = "one test scenario")]
 async fn corrupt_account_is_fenced_locally_and_repaired() {
     let mut cluster = Cluster::running().await;
     let (account, profile) = create_member_account(&cluster).await;
-    let home = cluster.client(1).await;
     eventually("the account has a user", async || {
         let Some(client) = profile.connect(1).await else { return false };
         create(&client, "ada").await.is_ok()
@@ -102,7 +100,7 @@ async fn corrupt_account_is_fenced_locally_and_repaired() {
     // The fence lasts under a second, so check the log.
     eventually("the account is fenced", async || {
         let log = std::fs::read_to_string(cluster.log(4)).unwrap();
-        log.contains("not serving decisions for this account")
+        log.contains(FENCED)
     })
     .await;
     assert_eq!(error_reason(&cluster.client(4).await).await, "", "other accounts are still served");
@@ -122,50 +120,30 @@ async fn corrupt_account_is_fenced_locally_and_repaired() {
     })
     .await;
 
-    // A follower stays fenced but keeps voting.
-    let transfer = TransferLeaderRequest { id: 1, groups: Vec::new() };
-    eventually("n1 is the leader", async || {
-        let result: Result<TransferLeaderResponse, _> =
-            call(&home, TRANSFER, transfer.clone()).await;
-        result.is_ok()
-    })
-    .await;
+    // A voter is outvoted, and heals.
     cluster.kill_nine(3);
     corrupt(&cluster.path().join("n3").join("store"), account, "ada");
     cluster.start(3);
-    cluster.wait_ready(3).await;
-    let member_client = profile.connect(3).await.unwrap();
-    eventually("the account is fenced", async || {
-        error_reason(&member_client).await == "ACCOUNT_FENCED"
+    wait_set_aside(&cluster, 3, "outvoted").await;
+    eventually("the voter has healed", async || has_intact_user(&profile, 3).await).await;
+    cluster.wait_converged(&[1, 2, 3, 4, 5]).await;
+    for node in [1, 2, 5] {
+        assert_eq!(cluster.logged(node, FENCED), 0, "n{node} is in the majority");
+    }
+}
+
+/// Waits until a node has set its store aside for `cause`.
+pub(crate) async fn wait_set_aside(cluster: &Cluster, node: u64, cause: &str) {
+    let directory = cluster.path().join(format!("n{node}/store/set-aside"));
+    eventually("the store is set aside", async || {
+        let mut entries = std::fs::read_dir(&directory).into_iter().flatten();
+        entries.any(|entry| entry.unwrap().file_name().to_str().unwrap().ends_with(cause))
     })
     .await;
-    let (level, subject, message) = until("the doctor reports it", async || {
-        account_findings(&cluster).into_iter().find(|f| f.0 == "fail")
-    })
-    .await;
-    assert_eq!(
-        (level.as_str(), subject.as_str()),
-        ("fail", format!("{account:012} on n3").as_str())
-    );
-    assert!(message.contains("it cannot resync because it is a voter"), "{message}");
-    cluster.kill_nine(3);
-    cluster.start(3);
-    cluster.wait_ready(3).await;
-    let member_client = profile.connect(3).await.unwrap();
-    assert_eq!(
-        error_reason(&member_client).await,
-        "ACCOUNT_FENCED",
-        "the fence survives a restart"
-    );
-    assert_eq!(
-        error_reason(&profile.connect(4).await.unwrap()).await,
-        "",
-        "other nodes still serve the account"
-    );
 }
 
 /// Returns `true` if a node lists `ada` with the original path, which `corrupt` changes.
-async fn has_intact_user(profile: &Profile, node: u64) -> bool {
+pub(crate) async fn has_intact_user(profile: &Profile, node: u64) -> bool {
     let Some(client) = profile.connect(node).await else { return false };
     let page: Result<ListUsersResponse, _> =
         call(&client, LIST_USERS, ListUsersRequest::default()).await;
@@ -206,10 +184,7 @@ async fn corrupt_replica_is_repaired_when_lagging_or_under_load() {
     cluster.start(4);
     let log = cluster.log(4);
     let has_logged = |text: &str| std::fs::read_to_string(&log).unwrap().contains(text);
-    eventually("the account is fenced", async || {
-        has_logged("not serving decisions for this account")
-    })
-    .await;
+    eventually("the account is fenced", async || has_logged(FENCED)).await;
     eventually("the account is unfenced", async || has_logged("repaired diverged accounts")).await;
     eventually("the account is repaired", async || has_intact_user(&profile, 4).await).await;
     cluster.wait_converged(&[1, 2, 3, 4, 5]).await;

@@ -6,7 +6,7 @@ use std::{
     io::{Read, Write},
     net::TcpStream,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Child, Command, ExitStatus, Stdio},
     time::{Duration, Instant},
 };
 
@@ -234,6 +234,11 @@ impl Cluster {
         self.processes[&node].id()
     }
 
+    /// Returns a node's exit status, or `None` if it is still running.
+    pub(crate) fn exit_status(&mut self, node: u64) -> Option<ExitStatus> {
+        self.processes.get_mut(&node).unwrap().try_wait().unwrap()
+    }
+
     /// Kills a node with `SIGKILL`.
     pub(crate) fn kill_nine(&mut self, node: u64) {
         let mut child = self.processes.remove(&node).unwrap();
@@ -246,7 +251,7 @@ impl Cluster {
         kill_process(Pid::from_child(&self.processes[&node]), Signal::TERM).unwrap();
         let mut exit_status = None;
         eventually("a node exits", async || {
-            exit_status = self.processes.get_mut(&node).unwrap().try_wait().unwrap();
+            exit_status = self.exit_status(node);
             exit_status.is_some()
         })
         .await;
@@ -264,7 +269,7 @@ impl Cluster {
         let mut is_ready = false;
         eventually("a node serves or exits", async || {
             is_ready = status(&self.profile, node).await.is_some();
-            is_ready || self.processes.get_mut(&node).unwrap().try_wait().unwrap().is_some()
+            is_ready || self.exit_status(node).is_some()
         })
         .await;
         is_ready

@@ -12,6 +12,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use rustix::process::{Pid, Signal, kill_process};
 use tidegate_client::{Credentials, Retries};
 use tidegate_proto::{
+    cluster::v1::DescribeNodeRequest,
     iam::v1::{CreateAccessKeyRequest, DeleteAccessKeyRequest},
     sts::v1::GetCallerIdentityRequest,
 };
@@ -20,10 +21,14 @@ use toml::Value;
 use crate::{
     audit::{self, Sessions},
     bootstrap,
+    damage_sweep::UNTRUSTED,
     disk::{self, Mounted},
     flood::{self, Flood},
-    harness::{Cluster, NODES, create_user, eventually, seed_or, setup, until, users_strong},
+    harness::{
+        Cluster, NODES, create_user, eventually, seed_or, setup, until, users, users_strong,
+    },
     kill_nine::Writers,
+    store_copies::set_aside_count,
 };
 
 /// A long journal commit interval, so that unsynced data stays unwritten.
@@ -48,6 +53,29 @@ enum CutOutcome {
     Intact,
     Missing(usize),
     FailsToOpen,
+}
+
+/// Waits until n1 has opened its store. Returns `false` if it exits or does not trust the store.
+async fn opens_store(cluster: &mut Cluster) -> bool {
+    until("n1 opens or rejects its store", async || {
+        if cluster.exit_status(1).is_some() {
+            return Some(false);
+        }
+        match users(&cluster.profile.connect(1).await?, None).await {
+            Ok(_) => Some(true),
+            Err(status) => status.message().contains(UNTRUSTED).then_some(false),
+        }
+    })
+    .await
+}
+
+/// Asserts that a node has kept its store and its vote. A power cut is not damage.
+async fn assert_did_not_rejoin(cluster: &Cluster, node: u64) {
+    assert_eq!(set_aside_count(cluster, node), 0, "n{node} set its store aside");
+    assert_eq!(cluster.logged(node, UNTRUSTED), 0, "n{node} did not trust its store");
+    assert_eq!(cluster.logged(node, "trail.sqlite"), 0, "n{node} reported its audit log");
+    let description = setup(&cluster.client(node).await, &DescribeNodeRequest {}).await;
+    assert!(description.lost_logs.is_empty(), "{description:?}");
 }
 
 impl Machine {
@@ -116,7 +144,8 @@ impl Machine {
         let Ok(mounted) = mounted else { return CutOutcome::FailsToOpen };
         let _old = fs::remove_file(self.cluster.log(1));
         self.start(&mounted.path, false);
-        if !self.cluster.wait_ready_or_exit(1).await {
+        if !opens_store(&mut self.cluster).await {
+            self.cluster.kill_nine(1);
             return CutOutcome::FailsToOpen;
         }
         // A strong read waits until the voter has become leader and replayed its log.
@@ -124,6 +153,7 @@ impl Machine {
         if self.fsync {
             audit::wait_for_records(&self.cluster, 1, acknowledged, &issued).await;
             flood::wait_for_records(&self.cluster, 1, &flooded).await;
+            assert_did_not_rejoin(&self.cluster, 1).await;
         }
         self.cluster.kill_nine(1);
         let log = fs::read_to_string(self.cluster.log(1)).unwrap();
@@ -204,6 +234,9 @@ async fn cut_power_after_deletion(cluster: &mut Cluster, outer_fs: &Mounted, rou
         rejection_of(cluster, &key).await.is_some_and(|reason| reason != "ACCOUNT_FENCED")
     })
     .await;
+    for node in 1..=3 {
+        assert_did_not_rejoin(cluster, node).await;
+    }
     for node in 1..=3 {
         cluster.kill_nine(node);
     }

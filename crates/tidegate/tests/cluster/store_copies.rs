@@ -15,6 +15,12 @@ pub(crate) fn data_dir(cluster: &Cluster, node: u64) -> PathBuf {
     data
 }
 
+/// Returns the number of stores that a node has set aside.
+pub(crate) fn set_aside_count(cluster: &Cluster, node: u64) -> usize {
+    let directory = data_dir(cluster, node).join(tidegate_store::SET_ASIDE_DIRECTORY);
+    fs::read_dir(directory).map_or(0, Iterator::count)
+}
+
 /// Recursively copies a directory, replacing the destination.
 pub(crate) fn copy_dir(from: &PathBuf, to: &PathBuf) {
     let _may_not_exist = fs::remove_dir_all(to);
