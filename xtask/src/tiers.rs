@@ -269,7 +269,8 @@ pub(crate) const SOAK: &[Step] = &[
                    sim 2000 --world nodes --seconds 300 $coverage
                    sim 2000 --scenario tests/sim/scenarios/membership.toml $coverage
                    for name in operator-errors majority-store-loss hostile-peer \
-                       password-guessing wrong-clocks inactivity power-loss organizations; do
+                       password-guessing wrong-clocks inactivity power-loss organizations \
+                       damaged-disks; do
                      sim 500 --scenario tests/sim/scenarios/$name.toml
                    done"#,
         requires: &[],
