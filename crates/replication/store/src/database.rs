@@ -111,8 +111,9 @@ impl Sled {
                 // A full disk leaves a partial snapshot, which sled would mistake for the newest
                 // one. The previous snapshot is still there.
                 directory.remove(&name)?;
-            } else if name == DATABASE_FILE {
+            } else if is_database_file(&name) && name != "blobs" {
                 // sled takes a read error for the end of its log, and overwrites what follows.
+                // It also does not say which file it could not read.
                 check_readable(&directory.path(&name))?;
             }
         }

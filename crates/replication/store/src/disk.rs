@@ -41,7 +41,11 @@ pub trait Disk: Send + Sync + Debug + 'static {
     /// Returns the small files beside the store, or `None` if nothing outlasts the process.
     fn files(&self) -> Option<&dyn Files>;
 
-    /// Returns the readable rows for each tree and key prefix. The store must be closed.
+    /// Returns the undamaged rows for each tree and key prefix. The store must be closed.
+    ///
+    /// # Errors
+    ///
+    /// Any error of the operating system, because a later attempt may read the rows behind it.
     fn salvage(&self, prefixes: &[(Tree, Bytes)]) -> Result<Vec<Rows>, StoreError>;
 
     /// Keeps the closed store under `name`, and replaces it with one that has only the rows that
@@ -156,7 +160,7 @@ impl DataDirectory {
         format::reset(files)
     }
 
-    /// Adds the database's rows in these ranges to `rows`. Each range ends at its first error.
+    /// Adds the database's rows in these ranges to `rows`. Each range ends at the first damage.
     fn salvage_database(
         &self,
         ranges: &[(Bound<Bytes>, Bound<Bytes>)],
@@ -164,7 +168,11 @@ impl DataDirectory {
     ) -> Result<(), StoreError> {
         let database = Sled::open(&self.directory, self.options.cache_bytes, false)?;
         for range in ranges {
-            for (key, value) in database.range(range.clone()).map_while(Result::ok) {
+            for row in database.range(range.clone()) {
+                let (key, value) = match row {
+                    Err(StoreError::Corrupt(_)) => break,
+                    row => row?,
+                };
                 // Damaged pages can form a cycle.
                 if rows.insert(key, Some(value)).is_some() {
                     break;
@@ -197,9 +205,10 @@ impl Disk for DataDirectory {
         let ranges: Vec<_> = prefixes.iter().map(range).collect();
         let mut rows = Layer::new();
         match catch_panic(&*self.directory, || self.salvage_database(&ranges, &mut rows)) {
-            Ok(()) => {}
-            Err(error @ StoreError::Full { .. }) => return Err(error),
-            Err(error) => tracing::warn!(%error, "failed to read the old database"),
+            Err(error @ StoreError::Corrupt(_)) => {
+                tracing::warn!(%error, "failed to read the old database");
+            }
+            result => result?,
         }
         rows.extend(journal::salvage(&*self.directory)?);
         let live = |(key, row): (&Bytes, &Option<Bytes>)| Some((key.slice(1..), row.clone()?));

@@ -160,3 +160,16 @@ fn salvage_returns_what_is_still_readable() {
         assert_eq!(found, [expected, &[]], "{lost}");
     }
 }
+
+#[test]
+fn salvage_fails_while_a_file_cannot_be_read() {
+    for name in ["journal-2", "db"] {
+        let dir = old_store();
+        let disk = lock(dir.path());
+        // Reading a directory fails even for root.
+        fs::remove_file(dir.path().join(name)).unwrap();
+        fs::create_dir(dir.path().join(name)).unwrap();
+        let result = disk.salvage(&[(Tree::Local, "a".into())]);
+        assert!(matches!(result, Err(StoreError::Io(_))), "{name}: {result:?}");
+    }
+}

@@ -66,6 +66,11 @@ fn read_prefix(number: u64, contents: &Bytes) -> Option<Prefix> {
 /// [`StoreError::Corrupt`] if anything that was synced is missing or wrong.
 pub(crate) fn recover(files: &dyn Files, manifest: &Manifest) -> Result<Recovered, StoreError> {
     let record = files.read(SYNCED_FILE)?.and_then(|contents| decode_row(&contents).ok());
+    // Without the record, a journal that has lost whole frames would look complete. Only a new
+    // store has none yet.
+    if record.is_none() && manifest.synced.journal > 0 {
+        return Err(damaged(files, SYNCED_FILE, "is missing or fails its checksum"));
+    }
     let synced = manifest.synced.max(record.unwrap_or_default());
     let newest = numbers(files)?.last().copied().unwrap_or_default().max(synced.journal);
     let end = Position { journal: manifest.first_journal.saturating_sub(1), ..Position::default() };
@@ -81,16 +86,14 @@ pub(crate) fn recover(files: &dyn Files, manifest: &Manifest) -> Result<Recovere
         let is_whole = prefix.is_some() && intact == length;
         if number == synced.journal && !ends.contains(&synced) {
             let problem = format!(
-                "was synced up to byte {}, but does not have that data after byte {}",
-                synced.offset,
-                intact.min(synced.offset)
+                "is damaged after byte {}, and was synced up to byte {}",
+                intact.min(synced.offset),
+                synced.offset
             );
             return Err(damaged(files, &name, &problem));
         }
-        // A journal is synced before the next one is created. Without a sync record, nothing shows
-        // that a bad frame was never synced, unless no journal has been used yet.
-        let may_be_torn = number == newest && (record.is_some() || synced.journal == 0);
-        if !is_whole && !may_be_torn {
+        // A journal is synced before the next one is created, so only the newest can be torn.
+        if !is_whole && number != newest {
             return Err(damaged(files, &name, &format!("is unreadable after byte {intact}")));
         }
         let Some(prefix) = prefix else { break };
@@ -105,18 +108,14 @@ pub(crate) fn recover(files: &dyn Files, manifest: &Manifest) -> Result<Recovere
             recovered.later.extend(prefix.changes);
         }
     }
-    if record.is_none() && synced.journal > 0 {
-        let path = files.path(SYNCED_FILE);
-        tracing::warn!(path = %path.display(), "the sync record is unreadable; check the disk");
-    }
     Ok(recovered)
 }
 
-/// Returns the changes in every frame that can be read, including those after damaged ones.
+/// Returns the changes in every intact frame, including those after damaged ones.
 pub(crate) fn salvage(files: &dyn Files) -> Result<Layer, StoreError> {
     let mut rows = Layer::new();
     for number in numbers(files)? {
-        let Ok(Some(contents)) = files.read(&file_name(number)) else { continue };
+        let Some(contents) = files.read(&file_name(number))? else { continue };
         if contents.starts_with(legacy::MAGIC) {
             legacy::read_file(&contents, &mut rows);
             continue;

@@ -160,13 +160,13 @@ fn a_power_loss_can_interrupt_a_rotation() {
 }
 
 #[test]
-fn without_a_sync_record_no_frame_counts_as_torn() {
+fn a_missing_sync_record_does_not_hide_the_loss_of_whole_frames() {
     let mut fixture = Fixture::new(1);
     let end = fixture.write(1, true);
+    fixture.write(2, true);
     fixture.files.remove(SYNCED_FILE).unwrap();
-    assert_eq!(fixture.recovered_frames(), [1]);
-    fixture.overwrite("journal-1", &fixture.read("journal-1")[..end - 1]);
-    fixture.assert_damaged("journal-1");
+    fixture.overwrite("journal-1", &fixture.read("journal-1")[..end]);
+    fixture.assert_damaged(SYNCED_FILE);
 }
 
 #[test]

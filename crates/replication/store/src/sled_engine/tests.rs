@@ -134,14 +134,11 @@ fn damage_to_a_journal_is_detected() {
 }
 
 #[test]
-fn damage_to_the_manifest_is_detected_or_harmless() {
-    let harmless = sweep(MANIFEST_FILE);
-    assert!(harmless.iter().all(|case| case.contains("older copy")), "{harmless:?}");
-}
-
-#[test]
-fn damage_to_the_sync_record_is_harmless() {
-    assert_eq!(sweep(SYNCED_FILE).len(), Store::new().damage(SYNCED_FILE).len());
+fn damage_to_the_manifest_or_the_sync_record_is_detected_or_harmless() {
+    for name in [MANIFEST_FILE, SYNCED_FILE] {
+        let harmless = sweep(name);
+        assert!(harmless.iter().all(|case| case.contains("older copy")), "{harmless:?}");
+    }
 }
 
 #[test]
