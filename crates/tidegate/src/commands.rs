@@ -101,23 +101,35 @@ fn command() -> clap::Command {
     Cli::command().subcommands(cli::generated_commands())
 }
 
-/// Parses `args`, runs the command and returns its exit code.
-pub(crate) async fn run(args: impl Iterator<Item = OsString>) -> ExitCode {
+/// What the process does after its command has ended.
+pub(crate) enum Outcome {
+    Exit(ExitCode),
+    /// Runs the same command in a new process image.
+    Restart,
+}
+
+/// Parses `args` and runs the command.
+pub(crate) async fn run(args: impl Iterator<Item = OsString>) -> Outcome {
     let parsed = help::layout(command()).try_get_matches_from(args);
     let (matches, globals) =
         match parsed.and_then(|m| GlobalOptions::from_arg_matches(&m).map(|g| (m, g))) {
             Ok(parsed) => parsed,
-            Err(error) => return print_usage(&error),
+            Err(error) => return Outcome::Exit(print_usage(&error)),
         };
     if is_server(&matches) {
         stderr::start_queue();
     }
-    let code = match Box::pin(dispatch(&matches, &globals)).await {
-        Ok(code) => code,
-        Err(error) => report::report(&error),
-    };
+    let mut result = Box::pin(dispatch(&matches, &globals)).await;
+    if let Err(error) = &mut result
+        && let Some(restart) = error.downcast_mut::<node::Restart>()
+    {
+        stderr::flush();
+        let is_canceled = restart.is_canceled();
+        return if is_canceled { Outcome::Exit(ExitCode::SUCCESS) } else { Outcome::Restart };
+    }
+    let code = result.unwrap_or_else(|error| report::report(&error));
     stderr::flush();
-    code
+    Outcome::Exit(code)
 }
 
 /// Returns true if the command must keep serving while nobody reads its standard error. The other

@@ -1,6 +1,6 @@
 //! `tidegate node`: runs one node until it receives a shutdown signal.
 
-use std::{path::PathBuf, process::ExitCode, sync::Arc};
+use std::{fmt, path::PathBuf, process::ExitCode, sync::Arc};
 
 use futures::FutureExt as _;
 use rustix::fs::Mode;
@@ -60,6 +60,27 @@ pub(super) struct SettingsArgs {
     pub(super) set: Vec<String>,
 }
 
+/// The error with which a node asks for a new process.
+#[derive(Debug, Default)]
+pub(crate) struct Restart {
+    stop_signals: Vec<Signal>,
+}
+
+impl Restart {
+    /// Returns true if the process was told to stop while the node shut down.
+    pub(crate) fn is_canceled(&mut self) -> bool {
+        self.stop_signals.iter_mut().any(|signals| signals.recv().now_or_never().is_some())
+    }
+}
+
+impl fmt::Display for Restart {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the node must restart")
+    }
+}
+
+impl std::error::Error for Restart {}
+
 /// Reloads the node's certificates and `audit.bytes_max` on every SIGHUP. Never returns.
 async fn reload_on_hangup(node: &Node, args: &SettingsArgs, mut hangups: Signal) {
     while hangups.recv().await.is_some() {
@@ -98,7 +119,8 @@ pub(crate) async fn run(args: NodeArgs, globals: &GlobalOptions) -> Result<ExitC
     supervise(config, &args.settings, hangups, async |_| shutdown_signal().await).await
 }
 
-/// Runs a node until `work` returns or the node fails. SIGHUP reloads settings from `source`.
+/// Runs a node until `work` returns, the node fails, or it needs a [`Restart`]. SIGHUP reloads
+/// settings from `source`.
 pub(super) async fn supervise(
     config: NodeConfig,
     source: &SettingsArgs,
@@ -116,11 +138,11 @@ pub(super) async fn supervise(
     );
     let listen = config.listen.clone();
     let node = match Node::start(config, Arc::new(TokioPlatform::new())).await {
-        Err(StartError::Untrusted(_)) => return Err(replace_process().into()),
+        Err(StartError::Untrusted(_)) => return Err(Restart::default().into()),
         result => result?,
     };
     // `work` misses a signal that arrives while the node shuts down for a restart.
-    let mut stop_signals = [signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?];
+    let stop_signals = vec![signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?];
     tracing::info!(
         node = %node.id(),
         grpc = listen.grpc,
@@ -145,9 +167,8 @@ pub(super) async fn supervise(
         node.shutdown().await;
     }
     tracing::info!("node shut down");
-    let must_stop = stop_signals.iter_mut().any(|signals| signals.recv().now_or_never().is_some());
-    if !must_stop && (must_restart || failed.as_ref().is_some_and(NodeFailure::is_damage)) {
-        return Err(replace_process().into());
+    if must_restart || failed.as_ref().is_some_and(NodeFailure::is_damage) {
+        return Err(Restart { stop_signals }.into());
     }
     match failed {
         None => outcome.map(|()| ExitCode::SUCCESS),
@@ -170,15 +191,5 @@ fn exit_after_shutdown_timeout() {
     });
     if let Err(error) = watchdog {
         tracing::warn!(%error, "failed to set a timeout for the shutdown");
-    }
-}
-
-/// Re-executes the current program so that no in-memory state survives. Returns only on failure.
-fn replace_process() -> std::io::Error {
-    use std::os::unix::process::CommandExt as _;
-    tidegate_net::telemetry::stderr::flush();
-    match std::env::current_exe() {
-        Ok(program) => std::process::Command::new(program).args(std::env::args_os().skip(1)).exec(),
-        Err(error) => error,
     }
 }
