@@ -136,6 +136,18 @@ tests:
         exp_samples:
           - { labels: '{alertname="TidegateDiskStalled"}', value: 1 }
 
+  - name: one node heals, and another cannot
+    interval: 30s
+    input_series:
+      - { series: 'tidegate_store_untrusted{instance="n1"}', values: 1 1 0x10 }
+      - { series: 'tidegate_store_untrusted{instance="n2"}', values: 0 0 1x10 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 2m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="TidegateStoreUntrusted"}', value: 1 }
+
   - name: an alarm is raised after a long uptime
     interval: 30s
     input_series:

@@ -226,6 +226,14 @@ groups:
           summary: "The disk of {{ $labels.instance }} does not respond"
           runbook_url: docs/guides/monitoring.md#tidegatediskstalled
 
+      - alert: TidegateStoreUntrusted
+        expr: tidegate_store_untrusted == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not trust its store, and has not healed"
+          runbook_url: docs/guides/monitoring.md#tidegatestoreuntrusted
+
       # The value is the time left. `for` exceeds the range, so that a single jump does not count.
       - alert: TidegateAuditLogFillingUp
         expr: |

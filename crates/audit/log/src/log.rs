@@ -53,9 +53,10 @@ const PULLS_MAX: usize = 2;
 const FOLLOWERS_MAX: usize = 8;
 /// Changes to the usage that are read from the archive at a time.
 const USAGE_PAGE: usize = 4_096;
-/// The way out of a corrupt archive.
-const REMEDY: &str = "If the file is corrupt, move it and its `-wal` and `-shm` files \
-    away while the node is stopped; the node then fetches the audit log from its peers";
+/// The ways out of an archive that cannot be read or written.
+const REMEDY: &str = "If the disk is full, free some space. If the file is corrupt, move it and \
+    its `-wal` and `-shm` files away while the node is stopped; the node then fetches the audit \
+    log from its peers";
 
 /// An error opening the audit log.
 #[derive(Debug, thiserror::Error)]

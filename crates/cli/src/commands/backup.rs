@@ -313,7 +313,8 @@ pub(crate) async fn run(
 fn restore_error(error: RestoreError) -> BoxError {
     if matches!(error, RestoreError::StoreExists(_)) {
         let advice = "If this node was only waiting for a cluster, empty that directory and its \
-                      `audit.directory`, if any, and try again";
+                      `audit.directory`, if any, and try again. If its store is damaged, move \
+                      them away instead";
         return format!("{error}. {advice}").into();
     }
     error.into()

@@ -23,7 +23,7 @@ const NO_COMPLETE_STORE: &str = "start the nodes that have a complete store. If 
     run `tidegate cluster recover --recovery-key` or restore a backup; see docs/guides/recovery.md";
 const REPLAYING: &str = "the node is running; start a majority of the voters. If they are \
     lost, run `tidegate cluster recover --recovery-key`; see docs/guides/recovery.md";
-const HEALING: &str = "it rejoins by itself if the other voters have a quorum; otherwise see \
+const HEALING: &str = "the details end with what the node needs in order to rejoin; see \
     docs/guides/operations.md#disk-failures";
 const STALLED: &str = "check the node's disk, and do not stop the other voters; it resumes once \
     the disk responds; see docs/guides/operations.md#stalled-disks";
