@@ -218,7 +218,7 @@ async fn evicted_node_hands_off_local_records_and_resyncs() {
     })
     .await;
     let log = std::fs::read_to_string(cluster.log(ISOLATED_NODE)).unwrap();
-    for needle in ["was evicted while offline", "wiping this node's store to resync"] {
+    for needle in ["was evicted while offline", "set the old store aside"] {
         assert!(log.contains(needle), "the log does not contain `{needle}`");
     }
     cluster.wait_converged(&NODES).await;

@@ -32,7 +32,7 @@ use tonic::{
 };
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
-use crate::harness::{Cluster, TIMEOUT, create, eventually, setup};
+use crate::harness::{Cluster, TIMEOUT, create, eventually, setup, users};
 
 /// Connects to the peer API of `target` with the certificate of node `number`.
 pub(crate) async fn as_node(
@@ -159,9 +159,16 @@ async fn a_certificate_alone_is_not_enough() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn evicts_oldest_unauthenticated_watches() {
-    const MAX_WATCHES: usize = 1_024;
+async fn unauthenticated_watches_are_charged_to_the_memory_budget() {
+    // The smallest budget is 64 MiB, and a request costs at least 16 KiB.
+    const MAX_WATCHES: usize = 4_096;
     let mut cluster = Cluster::configured().await;
+    cluster.configure(4, |settings| {
+        let limits = settings.entry("limits").or_insert(toml::Table::new().into());
+        let limits = limits.as_table_mut().unwrap();
+        limits.insert("connections_max".into(), 1_024.into());
+        limits.insert("message_bytes_max".into(), (1 << 20).into());
+    });
     cluster.start_all().await;
     let watch = async |channel: &Channel| {
         let mut health = HealthClient::new(channel.clone());
@@ -169,11 +176,11 @@ async fn evicts_oldest_unauthenticated_watches() {
         watch.message().await.map(|_| watch)
     };
     let mut open = Vec::new();
-    for _ in 0..6 {
+    for _ in 0..22 {
         // Each connection supports 256 streams.
         let channel = cluster.client(4).await.channel();
         for _ in 0..200 {
-            open.push(watch(&channel).await.unwrap());
+            open.extend(watch(&channel).await);
         }
     }
     // Reads what has arrived, without waiting for more.
@@ -188,7 +195,8 @@ async fn evicts_oldest_unauthenticated_watches() {
         open.len() <= MAX_WATCHES
     })
     .await;
-    assert_eq!(open.len(), MAX_WATCHES);
+    assert!(open.len() > MAX_WATCHES / 2, "only {} watches are left", open.len());
+    users(&cluster.client(4).await, None).await.unwrap();
 }
 
 mod release {

@@ -110,7 +110,9 @@ impl Damage {
         let kind = Kind::of(path.file_name().unwrap().to_str().unwrap());
         for directory in older {
             let name = files(directory).into_iter().find(|name| name.starts_with(kind.name));
-            let copy = directory.join(name.expect(kind.name));
+            // A young store does not have every kind of file yet.
+            let Some(name) = name else { continue };
+            let copy = directory.join(name);
             if fs::read(&copy).unwrap() != contents {
                 all.push(Self::Restore(copy));
             }
