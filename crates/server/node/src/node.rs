@@ -33,6 +33,8 @@ use crate::{
 
 /// How long a retiring node waits for requests in flight. Streams never finish on their own.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often [`Node::ready`] checks whether a new store has caught up.
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A running node.
 #[derive(Debug)]
@@ -55,6 +57,10 @@ impl Node {
             operator.is_some_and(|operator| view.account(operator).is_ok())
         })
         .await;
+        // This can change without a new view.
+        while self.cluster.store_incomplete().load(Ordering::Acquire) {
+            tokio::time::sleep(READY_POLL_INTERVAL).await;
+        }
     }
 
     /// Waits until this node has contact with every Raft group and has the signing keys of `nodes`.
