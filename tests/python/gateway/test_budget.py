@@ -22,7 +22,9 @@ def test_request_heads_are_charged(scene):
 
 
 def test_a_link_counts_against_its_signer(scene):
-    request = http1("GET", scene.link("get_object", Key="small"), scene.host)
+    link = scene.link("GET", f"/{scene.bucket}/small")
+    assert scene.serve.request(None, "GET", link).status == 200
+    request = http1("GET", link, scene.host)
     scene.check(
         Stall(
             scene.serve.port,

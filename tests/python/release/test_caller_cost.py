@@ -41,11 +41,11 @@ def port(scene, listener: str) -> int:
     return own.get(listener) or int(listen[listener].rpartition(":")[2])
 
 
-def s3_request(scene, caller, method, operation, target, headers=(), body=b"", missing=0, **link):
-    """Encodes a request. `operation` and `link` are the arguments that presign it."""
+def s3_request(scene, caller, method, target, headers=(), body=b"", missing=0):
+    """Encodes a request to the bucket, with the caller's kind of signature."""
     target, headers = f"/{scene.bucket}{target}", scene.host | dict(headers)
     if caller == "link":
-        target = scene.link(operation, **link)
+        target = scene.link(method, target)
     elif caller == "key":
         unsigned = {name: headers.pop(name) for name in LARGE_HEAD if name in headers}
         headers = scene.serve.sign(scene.nobody, method, target, headers | UNSIGNED_PAYLOAD)
@@ -54,12 +54,11 @@ def s3_request(scene, caller, method, operation, target, headers=(), body=b"", m
 
 
 def delete(scene, caller, body: bytes, missing=0, headers=()) -> bytes:
-    arguments = "POST", "delete_objects", "?delete", headers, body, missing
-    return s3_request(scene, caller, *arguments, Delete={"Objects": []})
+    return s3_request(scene, caller, "POST", "?delete", headers, body, missing)
 
 
 def idle(scene, caller):
-    return s3_request(scene, caller, "GET", "get_object", "/small", Key="small")
+    return s3_request(scene, caller, "GET", "/small")
 
 
 def large_head(scene, caller):
@@ -81,16 +80,15 @@ def unread_denials(scene, caller):
 
 
 def unfinished_upload(scene, caller):
-    arguments = "PUT", "put_object", "/stalled", (), bytes(256 << 10), 1 << 30
-    return s3_request(scene, caller, *arguments, Key="stalled")
+    return s3_request(scene, caller, "PUT", "/stalled", (), bytes(256 << 10), 1 << 30)
 
 
 def unread_object(scene, caller):
-    return s3_request(scene, caller, "GET", "get_object", "/large", LARGE_HEAD, Key="large")
+    return s3_request(scene, caller, "GET", "/large", LARGE_HEAD)
 
 
 def unread_listing(scene, caller):
-    return s3_request(scene, caller, "GET", "list_objects_v2", "?list-type=2")
+    return s3_request(scene, caller, "GET", "?list-type=2")
 
 
 def unfinished_form(scene, caller):

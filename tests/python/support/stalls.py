@@ -13,8 +13,11 @@ import socket
 import ssl
 import struct
 
+from botocore.auth import S3SigV4QueryAuth
+from botocore.awsrequest import AWSRequest
+
 from support.cluster import aws_client
-from support.gateway import Identity, Store, policy
+from support.gateway import REGION, Identity, Store, policy
 from support.serve import Serve, prepared
 
 # The ceiling in docs/reference/limits.md, for the process's peak resident memory.
@@ -124,11 +127,11 @@ class Scene:
             iam.put_user_policy(UserName=name, PolicyName="Own", PolicyDocument=document)
         return Identity.of(iam.create_access_key(UserName=name)["AccessKey"])
 
-    def link(self, operation: str, **parameters) -> str:
-        """Returns the path and query of a presigned URL."""
-        s3 = self.serve.client("s3", self.sharer)
-        url = s3.generate_presigned_url(operation, {"Bucket": self.bucket} | parameters)
-        return url.removeprefix(self.serve.url)
+    def link(self, method: str, target: str) -> str:
+        """Presigns an encoded path and query. boto3 itself cannot presign `DeleteObjects`."""
+        request = AWSRequest(method, self.serve.url + target)
+        S3SigV4QueryAuth(self.sharer.credentials(), "s3", REGION).add_auth(request)
+        return request.url.removeprefix(self.serve.url)
 
     def peak_memory_mib(self) -> int:
         status = pathlib.Path(f"/proc/{self.serve.process.pid}/status").read_text()

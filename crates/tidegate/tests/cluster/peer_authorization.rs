@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use futures::FutureExt as _;
+use futures::{FutureExt as _, future::join_all};
 use hyper_util::rt::TokioIo;
 use prost::Message as _;
 use tidegate_model::{
@@ -175,14 +175,15 @@ async fn unauthenticated_watches_are_charged_to_the_memory_budget() {
         let mut watch = health.watch(HealthCheckRequest::default()).await?.into_inner();
         watch.message().await.map(|_| watch)
     };
-    let mut open = Vec::new();
-    for _ in 0..22 {
-        // Each connection supports 256 streams.
-        let channel = cluster.client(4).await.channel();
-        for _ in 0..200 {
-            open.extend(watch(&channel).await);
+    // Each connection supports 256 streams.
+    let open_watches = async |connections: usize| {
+        let mut open = Vec::new();
+        for _ in 0..connections {
+            let channel = cluster.client(4).await.channel();
+            open.extend(join_all((0..200).map(|_| watch(&channel))).await.into_iter().flatten());
         }
-    }
+        open
+    };
     // Reads what has arrived, without waiting for more.
     let is_open = |watch: &mut Streaming<_>| loop {
         match tokio::task::unconstrained(watch.message()).now_or_never() {
@@ -190,12 +191,16 @@ async fn unauthenticated_watches_are_charged_to_the_memory_budget() {
             next => return next.is_none(),
         }
     };
+    let mut open = open_watches(6).await;
+    open.retain_mut(is_open);
+    assert_eq!(open.len(), 1_200, "one address can use the budget while there is room");
+
+    open.extend(open_watches(16).await);
     eventually("the excess watches end", async || {
         open.retain_mut(is_open);
         open.len() <= MAX_WATCHES
     })
     .await;
-    assert!(open.len() > MAX_WATCHES / 2, "only {} watches are left", open.len());
     users(&cluster.client(4).await, None).await.unwrap();
 }
 
