@@ -111,11 +111,12 @@ async fn check_detection(
         })
     };
     let outcome = loop {
+        // The doctor waits for the nodes that are down, but the others respond at once.
+        let asked_at = elapsed();
         let findings = doctor().await;
-        if elapsed() > end {
-            return Err(
-                format!("the doctor did not report the data loss: {:?}", findings.first()).into()
-            );
+        if asked_at > end {
+            let findings: Vec<_> = findings.iter().filter(|f| f.subject == "g1").collect();
+            return Err(format!("the doctor did not report the data loss: {findings:?}").into());
         }
         let reports = |text| findings.iter().any(|f| f.subject == "g1" && f.message.contains(text));
         if reports("the log forked") {

@@ -115,7 +115,7 @@ fn hostile_peer_exercises_every_rpc_without_breach() {
 #[test]
 #[ignore = "integration tier"]
 fn detects_skipped_syncs() {
-    for seeds in [["30", "50"], ["33", "34"], ["35", "37"]] {
+    for seeds in [["1", "4"], ["8", "10"], ["15", "20"]] {
         let args_for =
             |seed| ["--in-process", "--seconds", "20", "--bug", "skip-sync", "--seed", seed];
         let outputs = run_parallel([&args_for(seeds[0]), &args_for(seeds[1])]);
