@@ -101,7 +101,7 @@ fn command() -> clap::Command {
     Cli::command().subcommands(cli::generated_commands())
 }
 
-/// What the process does after its command has ended.
+/// The process's next step after its command has ended.
 pub(crate) enum Outcome {
     Exit(ExitCode),
     /// Runs the same command in a new process image.

@@ -150,7 +150,7 @@ pub struct Trust {
     node: NodeId,
     disk: Arc<dyn Disk>,
     untrusted: Option<Untrusted>,
-    /// What an untrusted store's node is waiting for.
+    /// The reason why an untrusted store cannot be set aside yet.
     obstacle: Mutex<String>,
     is_healing: AtomicBool,
     has_pending_denials: AtomicBool,

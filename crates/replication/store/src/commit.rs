@@ -61,7 +61,7 @@ pub struct Committer {
     activity: Arc<Activity>,
 }
 
-/// What the committer's thread is doing.
+/// The current activity of the committer's thread.
 #[derive(Debug, Default)]
 struct Activity {
     /// When the current write started.

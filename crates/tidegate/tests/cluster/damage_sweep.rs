@@ -31,7 +31,7 @@ pub(crate) const UNTRUSTED: &str = "does not trust its store";
 /// Logged when the audit log has passed its verification.
 const AUDIT_LOG_VERIFIED: &str = "finished checking the audit log";
 
-/// What a node must still know after the damage.
+/// The users and key deletions that must survive the damage.
 #[derive(Default)]
 struct Expected {
     users: BTreeSet<String>,

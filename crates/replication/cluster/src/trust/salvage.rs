@@ -18,7 +18,7 @@ const REPORT_KEY: &str = "set-aside";
 /// The prefix of the rows with the old store's quarantines and session revocations.
 const RECORD_PREFIX: &[u8] = b"salvaged/";
 
-/// What is left to do after a store was set aside.
+/// The work that remains after a store was set aside.
 #[derive(Debug)]
 pub struct Salvaged {
     /// The message of the `RecordsLost` alarm, if records may have been lost.

@@ -10,7 +10,7 @@ use tidegate_replica::{Clock, NodeId};
 
 use crate::membership::rejoin::decode_positions;
 
-/// What one node reports about its copy of a Raft group.
+/// One node's report on its copy of a Raft group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Report {
     /// The positions of `accounts`. Empty if the group was too busy.

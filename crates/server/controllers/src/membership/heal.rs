@@ -40,7 +40,7 @@ const APPEND_RECORDS: usize = 256;
 
 const GUIDE: &str = "see docs/guides/operations.md#disk-failures";
 
-/// What a voter that is ready to heal does next.
+/// The next step of a voter that is ready to heal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Turn {
     /// No other voter is healing.
@@ -52,7 +52,7 @@ enum Turn {
 }
 
 /// Decides whose turn it is. Each voter announces itself before it asks the others, so at least one
-/// of any two sees the other. This is the one-bit mutual exclusion of Burns and Lamport.
+/// of any two sees the other. This is Burns and Lamport's algorithm for mutual exclusion.
 fn next_turn(me: NodeId, healing: impl Iterator<Item = NodeId>) -> Turn {
     match healing.min() {
         None => Turn::Proceed,
