@@ -10,7 +10,7 @@ use std::{cell::RefCell, collections::BTreeSet, rc::Rc, time::Duration};
 use futures::future::join_all;
 use rand::{Rng, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
-use tidegate_doctor::{Finding, NodeInfo, Sample, diagnose};
+use tidegate_doctor::{Finding, Level, NodeInfo, Sample, diagnose};
 use tidegate_proto::{
     cluster::v1::{DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest},
     common::v1::{Consistency, consistency::Mode},
@@ -95,6 +95,21 @@ async fn doctor() -> Vec<Finding> {
     diagnose(cluster.as_ref(), &samples, &[], &unreachable, 0)
 }
 
+/// Returns whether a read on `node` lists every acknowledged user, apart from the most recent.
+async fn has_all_writes(node: u64, mode: Option<Mode>, written: &AckedWrites) -> bool {
+    let present = list_users(node, mode).await;
+    let end = elapsed().saturating_sub(REQUEST_TIMEOUT);
+    present.is_ok_and(|present| {
+        written.borrow().iter().all(|(name, started)| *started > end || present.contains(name))
+    })
+}
+
+/// Returns whether the local views of a majority of the voters have every acknowledged user.
+async fn majority_has_all_writes(written: &AckedWrites) -> bool {
+    let results = join_all(VOTERS.map(|node| has_all_writes(node, None, written))).await;
+    results.into_iter().filter(|is_complete| *is_complete).count() > VOTERS.len() / 2
+}
+
 /// Checks the cluster after the witness returns with `known_users`. Returns the counter name for
 /// the outcome.
 async fn check_detection(
@@ -103,19 +118,13 @@ async fn check_detection(
     written: AckedWrites,
 ) -> Result<&'static str, BoxError> {
     let end = elapsed() + DETECTION_TIMEOUT;
-    let is_complete = async || {
-        let present = list_users(witness, Some(Mode::Strong(true))).await;
-        let end = elapsed().saturating_sub(REQUEST_TIMEOUT);
-        present.is_ok_and(|present| {
-            written.borrow().iter().all(|(name, started)| *started > end || present.contains(name))
-        })
-    };
+    let is_complete = async || has_all_writes(witness, Some(Mode::Strong(true)), &written).await;
     let outcome = loop {
         // The doctor waits for the nodes that are down, but the others respond at once.
         let asked_at = elapsed();
         let findings = doctor().await;
         if asked_at > end {
-            let findings: Vec<_> = findings.iter().filter(|f| f.subject == "g1").collect();
+            let findings: Vec<_> = findings.iter().filter(|f| f.level != Level::Ok).collect();
             return Err(format!("the doctor did not report the data loss: {findings:?}").into());
         }
         let reports = |text| findings.iter().any(|f| f.subject == "g1" && f.message.contains(text));
@@ -127,6 +136,13 @@ async fn check_detection(
         }
         if is_complete().await {
             return Ok("Raft groups that recovered all writes");
+        }
+        // The same voters also lose entries of the directory. No strong read succeeds after a fork
+        // there, so only the voters' own views can show that the users survived.
+        let is_directory_halted =
+            findings.iter().any(|f| f.subject == "g0" && f.message.contains("the log forked"));
+        if is_directory_halted && majority_has_all_writes(&written).await {
+            return Ok("losses reported as forks of the directory alone");
         }
         tokio::time::sleep(PAUSE).await;
     };
