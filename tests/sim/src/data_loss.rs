@@ -17,6 +17,7 @@ use tidegate_proto::{
     iam::v1::{CreateUserRequest, ListUsersRequest},
     propagation::v1::GetReplicationStatusRequest,
 };
+use tidegate_service::{LOG_REPLAY, STORE_CATCHING_UP};
 use turmoil::Sim;
 
 use crate::{
@@ -110,6 +111,18 @@ async fn majority_has_all_writes(written: &AckedWrites) -> bool {
     results.into_iter().filter(|is_complete| *is_complete).count() > VOTERS.len() / 2
 }
 
+/// Returns whether the witness is waiting for a leader, and the other voters report that they have
+/// lost their stores. No node then describes the Raft groups to the doctor.
+fn serves_nothing(findings: &[Finding], witness: u64) -> bool {
+    let reports = |node: u64, text: &str| {
+        findings.iter().any(|f| f.subject == host(node) && f.message.contains(text))
+    };
+    VOTERS.contains(&witness)
+        && VOTERS.into_iter().all(|voter| {
+            reports(voter, if voter == witness { LOG_REPLAY } else { STORE_CATCHING_UP })
+        })
+}
+
 /// Checks the cluster after the witness returns with `known_users`. Returns the counter name for
 /// the outcome.
 async fn check_detection(
@@ -123,6 +136,9 @@ async fn check_detection(
         // The doctor waits for the nodes that are down, but the others respond at once.
         let asked_at = elapsed();
         let findings = doctor().await;
+        if asked_at > end && serves_nothing(&findings, witness) {
+            return Ok("losses reported by voters that serve nothing");
+        }
         if asked_at > end {
             let findings: Vec<_> = findings.iter().filter(|f| f.level != Level::Ok).collect();
             return Err(format!("the doctor did not report the data loss: {findings:?}").into());

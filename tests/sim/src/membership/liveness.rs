@@ -315,6 +315,12 @@ impl Executor<'_, '_> {
         {
             result = self.recover(&[*other])?;
         }
+        // The error asks for a voter that has the last entry, but does not name one.
+        for other in candidates.iter().filter(|node| !voters.contains(node)) {
+            if result.as_ref().is_err_and(|error| error.contains("choose a voter that has")) {
+                result = self.recover(&[*other])?;
+            }
+        }
         for node in stopped {
             self.execute(&Step::Start(node))?;
         }
