@@ -122,7 +122,11 @@ impl<'a> Directory<'a> {
         }
         let reserve = |placement: &AccountPlacement| {
             let placement = Some(placement.clone());
-            Command::ReserveAccount(ReserveAccount { placement, member: None })
+            Command::ReserveAccount(ReserveAccount {
+                placement,
+                member: None,
+                home_region: String::new(),
+            })
         };
         if let Err(ImportError { reason, .. }) = self.apply(id.as_str(), reserve(&placement)) {
             placement.name = format!("account-{id}");

@@ -103,12 +103,15 @@ pub struct ChangeVotersRequest {
     /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "1")]
     pub request_id: ::prost::alloc::string::String,
-    /// The new voters: one, three, five or seven nodes in the groups' home region.
+    /// The new voters: one, three, five or seven nodes. At least one must be in the home region.
     #[prost(uint64, repeated, tag = "2")]
     pub voters: ::prost::alloc::vec::Vec<u64>,
     /// Raft groups to change. Defaults to all, including the directory.
     #[prost(uint32, repeated, tag = "3")]
     pub groups: ::prost::alloc::vec::Vec<u32>,
+    /// The new home region, in which the leader prefers to be. Defaults to each group's current one.
+    #[prost(string, tag = "4")]
+    pub home_region: ::prost::alloc::string::String,
 }
 /// Response message for `ChangeVoters`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

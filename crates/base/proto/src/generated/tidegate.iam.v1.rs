@@ -198,6 +198,9 @@ pub struct Account {
     /// The 12-digit ID of that organization's management account. Empty if it is in none.
     #[prost(string, tag = "7")]
     pub management_account_id: ::prost::alloc::string::String,
+    /// The home region of the account's Raft group.
+    #[prost(string, tag = "8")]
+    pub home_region: ::prost::alloc::string::String,
     /// ARN partition: `aws`, `aws-cn` or `aws-us-gov`.
     #[prost(string, tag = "120")]
     pub partition: ::prost::alloc::string::String,
@@ -427,6 +430,9 @@ pub struct CreateAccountRequest {
     /// ARN partition: `aws` (the default), `aws-cn` or `aws-us-gov`.
     #[prost(string, tag = "121")]
     pub partition: ::prost::alloc::string::String,
+    /// The region in which the account's writes are ordered. Defaults to the directory's home region.
+    #[prost(string, tag = "5")]
+    pub home_region: ::prost::alloc::string::String,
 }
 /// Response message for `CreateAccount`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -208,7 +208,7 @@ pub struct AddGroupRequest {
     /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "1")]
     pub request_id: ::prost::alloc::string::String,
-    /// The voters: one, three, five or seven nodes in the same region.
+    /// The voters: one, three, five or seven nodes. The region of the first is the home region.
     #[prost(uint64, repeated, tag = "2")]
     pub voters: ::prost::alloc::vec::Vec<u64>,
 }

@@ -648,6 +648,9 @@ pub struct PullAuditLogRequest {
     /// True if the caller keeps the blocks up to `after` for the full retention period.
     #[prost(bool, tag = "4")]
     pub keeps_all: bool,
+    /// True if the caller does not poll every node, and needs this node's progress with the others.
+    #[prost(bool, tag = "5")]
+    pub wants_progress: bool,
 }
 /// Response message for `PullAuditLog`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -667,6 +670,19 @@ pub struct PullAuditLogResponse {
     /// The allowances that are low or exhausted. Sent to a node that keeps only a window.
     #[prost(message, repeated, tag = "5")]
     pub strained: ::prost::alloc::vec::Vec<AuditAllowance>,
+    /// If requested, how complete this node's log was before it listed the blocks.
+    #[prost(message, repeated, tag = "6")]
+    pub progress: ::prost::alloc::vec::Vec<AuditProgress>,
+}
+/// How recently a node had all audit log blocks of another node.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditProgress {
+    /// ID of the other node.
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// The time since then, in milliseconds.
+    #[prost(uint64, tag = "2")]
+    pub age_ms: u64,
 }
 /// An account's usage and limit in one pool of the audit log.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

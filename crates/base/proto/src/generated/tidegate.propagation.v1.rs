@@ -215,6 +215,12 @@ pub struct NodeStatus {
     /// Minimum recent round-trip time.
     #[prost(message, optional, tag = "5")]
     pub round_trip: ::core::option::Option<::prost_types::Duration>,
+    /// True if both nodes are read replicas, which know each other only from the voters' reports.
+    #[prost(bool, tag = "6")]
+    pub indirect: bool,
+    /// True if `alive` is false only because no such report has arrived.
+    #[prost(bool, tag = "7")]
+    pub unknown: bool,
 }
 /// Request message for `ListFollowers`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

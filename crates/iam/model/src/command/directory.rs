@@ -3,6 +3,7 @@
 pub(crate) mod access_keys;
 pub(crate) mod accounts;
 pub(crate) mod cluster;
+mod homes;
 pub(crate) mod membership;
 pub(crate) mod organizations;
 pub(crate) mod recovery;

@@ -5,7 +5,8 @@
 //! therefore apply each entry by the same rules, even if they run different builds. No group is
 //! raised before the directory.
 //!
-//! Tidegate 0.1 has version 1. Any change to a command's behavior requires a new version, and
+//! Tidegate 0.1 has version 1, and 0.2 has version 2. After a release, any
+//! change to a command's behavior requires a new version, and
 //! [`TEST_VERSION`] then increases by one. Each command declares the version that introduced it,
 //! and a Raft group rejects the command until it has reached that version.
 //!
@@ -32,7 +33,11 @@ use super::{
 use crate::{Key, record};
 
 /// The highest version that a production node announces and applies.
-pub const APPLY_VERSION: u32 = 1;
+pub const APPLY_VERSION: u32 = 2;
+
+/// The version from which voters can span regions, accounts get a chosen home region, and read
+/// replicas contact only hubs.
+pub const SPANNING_VERSION: u32 = 2;
 
 /// A version that exists only to test upgrades. It prefixes [`record::User::created_by`] of new
 /// users with [`TEST_VERSION_PREFIX`], and is otherwise the same as [`APPLY_VERSION`].

@@ -20,7 +20,7 @@ use crate::{
     BadRecord, Key, LocalRow, Rejection, ids,
     record::{
         AccountPlacement, ApplyVersion, Cluster, ControlMinimum, DepartedNode, EmailOwner,
-        KeyOwner, Node, Placement, SignedRoster, SigningKey,
+        KeyOwner, Node, Placement, SignedRoster, SigningKey, version::SPANNING_VERSION,
     },
 };
 
@@ -129,14 +129,30 @@ impl DirectoryState {
         !self.signing_keys.is_empty()
     }
 
-    /// Returns the Raft group for a new account, chosen by a hash of its ID from the groups in the
-    /// directory's home region.
+    /// Returns the Raft group for a new account, in the directory's home region. If no group for
+    /// accounts has that home, the region of the first one is used.
     pub fn group_for(&self, account: u64) -> Option<GroupId> {
-        let home = &self.placements.get(&0)?.region;
-        let groups = self.placements.values().filter(|p| p.group != 0 && p.region == *home);
-        let groups: Vec<u32> = groups.map(|p| p.group).collect();
+        let group = self.group_in(&self.placements.get(&0)?.region, account);
+        if group.is_some() || self.version() < SPANNING_VERSION {
+            return group;
+        }
+        self.group_in(&self.placements().nth(1)?.region, account)
+    }
+
+    /// Returns the Raft group for a new account, chosen by a hash of its ID from the groups with
+    /// the home region `home`. Groups whose voters are all there are preferred: a cluster that has
+    /// both kinds keeps the other for the operator's account.
+    pub(crate) fn group_in(&self, home: &str, account: u64) -> Option<GroupId> {
+        let mut groups: Vec<&Placement> =
+            self.placements().filter(|p| p.group != 0 && p.region == home).collect();
+        let is_local = |placement: &&Placement| {
+            placement.voters.iter().all(|id| self.node(*id).is_some_and(|n| n.region == home))
+        };
+        if self.version() >= SPANNING_VERSION && groups.iter().any(is_local) {
+            groups.retain(is_local);
+        }
         let n = usize::try_from(account.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 33).ok()?;
-        groups.get(n.checked_rem(groups.len())?).map(|g| GroupId(*g))
+        groups.get(n.checked_rem(groups.len())?).map(|placement| GroupId(placement.group))
     }
 
     /// Returns the account that has reserved `alias`.

@@ -395,7 +395,7 @@ impl Node {
     fn digest(&self) -> Message {
         let merged = self.observed.merged.iter().copied().collect();
         let published = self.observed.published.iter().copied().collect();
-        Message::Digest { merged, published, digests: Vec::new() }
+        Message::Digest { merged, published, digests: Vec::new(), exchange: None }
     }
 }
 

@@ -25,6 +25,9 @@ messages! {
         placement: Option<AccountPlacement> = (message, optional, tag = "1");
         /// Set if an organization creates the account. The reply is then `Reply::CreatedAccount`.
         member: Option<NewMember> = (message, optional, tag = "2");
+        /// The home region of an account without `member`, or empty for the default. Apply version
+        /// 1 ignores it.
+        home_region: String = (string, tag = "3");
     }
 
     /// Marks an account as active after its Raft group has created it.
@@ -99,10 +102,11 @@ impl ApplyToDirectory for ReserveAccount {
             .placement
             .as_ref()
             .ok_or_else(|| Rejection::invalid("The account definition is missing."))?;
-        match &self.member {
-            Some(member) => member.apply(cx, requested),
-            None => cx.reserve_account(requested).map(Reply::AccountPlacement),
+        if let Some(member) = &self.member {
+            return member.apply(cx, requested);
         }
+        let home = Some(self.home_region.as_str()).filter(|home| !home.is_empty());
+        cx.reserve_account(requested, home).map(Reply::AccountPlacement)
     }
 
     fn clear_generated(&mut self) {
@@ -218,6 +222,7 @@ impl DirectoryContext<'_> {
     pub(super) fn reserve_account(
         &mut self,
         requested: &AccountPlacement,
+        home: Option<&str>,
     ) -> Result<AccountPlacement, Rejection> {
         if !is_valid_email(&requested.email) {
             return Err(Rejection::invalid("A valid email address is required for the root user."));
@@ -257,10 +262,7 @@ impl DirectoryContext<'_> {
                 format!("The email address {} belongs to another account.", requested.email);
             return Err(Rejection::duplicate(message));
         }
-        let group = self
-            .directory
-            .group_for(requested.account)
-            .ok_or_else(|| Rejection::invalid("The cluster has no Raft group for accounts."))?;
+        let group = self.group_for_account(requested.account, home)?;
         let placement = AccountPlacement { group: group.0, active: false, ..requested.clone() };
         reserve(self.time, &placement, &mut self.changes);
         Ok(AccountPlacement { created: self.time, ..placement })

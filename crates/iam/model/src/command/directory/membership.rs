@@ -1,7 +1,5 @@
 //! Directory commands for cluster membership and account migration.
 
-use std::collections::BTreeSet;
-
 use prost::Message;
 
 use super::{ApplyToDirectory, DirectoryContext, check_voters, voters::updated_former_voters};
@@ -130,7 +128,7 @@ messages! {
 
     /// Adds a Raft group for accounts.
     AddGroup {
-        /// IDs of the voters. They must all be in one region, which becomes the home region.
+        /// IDs of the voters. The region of the first becomes the home region.
         voters: Vec<u64> = (uint64, repeated, tag = "1");
     }
 
@@ -321,14 +319,16 @@ impl DirectoryContext<'_> {
         }
         for placement in voting_in {
             let voter = self.directory.require_node(c.replacement)?;
+            // A voter in another region would change which regions the group can lose.
+            let region = if self.allows_spanning() { &node.region } else { &placement.region };
             let is_eligible = voter.state == node_state::ACTIVE
-                && voter.region == placement.region
+                && voter.region == *region
                 && !placement.members().any(|n| n == c.replacement);
             if !is_eligible {
                 return Err(Rejection::invalid(format!(
-                    "n{} cannot replace n{} in g{}: it must be active, in the home region {}, \
+                    "n{} cannot replace n{} in g{}: it must be active, in the region {region}, \
                      and not already a voter in that Raft group.",
-                    c.replacement, c.node, placement.group, placement.region
+                    c.replacement, c.node, placement.group
                 )));
             }
             let others = placement.voters.iter().copied().filter(|n| *n != c.node);
@@ -345,16 +345,9 @@ impl DirectoryContext<'_> {
         if self.directory.placements.len() > GROUPS_MAX {
             return Err(Rejection::limit("Groups", GROUPS_MAX));
         }
-        let nodes: Vec<&Node> =
-            voters.iter().map(|n| self.directory.require_node(*n)).collect::<Result<_, _>>()?;
-        let regions: BTreeSet<&str> = nodes.iter().map(|n| n.region.as_str()).collect();
-        let [region] = regions.into_iter().collect::<Vec<_>>()[..] else {
-            return Err(Rejection::invalid(
-                "All voters of a Raft group must be in the same region.",
-            ));
-        };
+        let region = self.first_region(&c.voters)?;
         let last = self.directory.placements.keys().max().copied().unwrap_or(0);
-        let placement = Placement::new(last + 1, region.to_owned(), voters.into_iter().collect());
+        let placement = Placement::new(last + 1, region, voters.into_iter().collect());
         self.changes.put(Key::Placement(placement.group), &placement);
         Ok(Reply::Placement(placement))
     }

@@ -19,10 +19,10 @@ use crate::{
 impl ApplyToDirectory for RecoverGroups {
     /// Atomically starts the new generations, assigns their voters and evicts the lost nodes.
     fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
-        let region = cx.voter_region(&self.voters, &self.lost)?;
+        cx.check_recovery_voters(&self.voters, &self.lost)?;
         let recovering: BTreeSet<u32> = self.groups.iter().map(|g| g.group).collect();
         for group in &self.groups {
-            let Some(placement) = cx.recovered_placement(group, self, &region)? else { continue };
+            let Some(placement) = cx.recovered_placement(group, self)? else { continue };
             cx.changes.put(Key::Placement(group.group), &placement);
             if GroupId(group.group) == GroupId::DIRECTORY {
                 let before = cx.directory.require_group(group.group)?.generation();
@@ -70,7 +70,7 @@ messages! {
     /// Recovers Raft groups whose voters are lost.
     RecoverGroups {
         groups: Vec<RecoveredGroup> = (message, repeated, tag = "1");
-        /// The new voters. They must all be in one region, which becomes the home region.
+        /// The new voters. If none is in the home region, the region of the first replaces it.
         voters: Vec<u64> = (uint64, repeated, tag = "2");
         /// Unreachable nodes. They are evicted and must resync when they rejoin.
         lost: Vec<u64> = (uint64, repeated, tag = "3");
@@ -78,21 +78,15 @@ messages! {
 }
 
 impl DirectoryContext<'_> {
-    /// Validates the new voters and returns their region.
-    fn voter_region(&self, voters: &[u64], lost: &[u64]) -> Result<String, Rejection> {
-        let distinct = check_voters(voters)?;
-        let mut regions = BTreeSet::new();
-        for voter in &distinct {
-            let node = self.directory.node(*voter).filter(|n| n.state == node_state::ACTIVE);
-            let node = node.filter(|_| !lost.contains(voter));
-            let node =
-                node.ok_or_else(|| Rejection::invalid(format!("n{voter} is not an active node.")))?;
-            regions.insert(node.region.clone());
+    /// Validates the new voters.
+    fn check_recovery_voters(&self, voters: &[u64], lost: &[u64]) -> Result<(), Rejection> {
+        for voter in check_voters(voters)? {
+            let node = self.directory.node(voter);
+            if node.is_none_or(|n| n.state != node_state::ACTIVE) || lost.contains(&voter) {
+                return Err(Rejection::invalid(format!("n{voter} is not an active node.")));
+            }
         }
-        match (regions.pop_first(), regions.is_empty()) {
-            (Some(region), true) => Ok(region),
-            _ => Err(Rejection::invalid("All voters of a Raft group must be in the same region.")),
-        }
+        self.first_region(voters).map(drop)
     }
 
     /// Returns the Raft group's placement in its new generation, or `None` if this command has
@@ -101,7 +95,6 @@ impl DirectoryContext<'_> {
         &self,
         recovered_placement: &RecoveredGroup,
         c: &RecoverGroups,
-        region: &str,
     ) -> Result<Option<Placement>, Rejection> {
         let RecoveredGroup { group, ended, seed } = recovered_placement.clone();
         let placement = self.directory.require_group(group)?;
@@ -123,7 +116,7 @@ impl DirectoryContext<'_> {
             return Err(Rejection::no_such("node", &format!("n{seed}")));
         }
         let recovered = Placement {
-            region: region.to_owned(),
+            region: self.home_after_recovery(placement, &c.voters)?,
             former_voters: updated_former_voters(
                 &placement.former_voters,
                 placement.members(),

@@ -1,6 +1,7 @@
 //! Tests for directory commands.
 
 mod announcements;
+mod homes;
 mod recoveries;
 mod trust;
 
@@ -56,7 +57,11 @@ fn run(directory: &mut DirectoryState, command: Command) -> Result<(), String> {
 }
 
 fn change(groups: &[u32], voters: &[u64]) -> Command {
-    Command::ChangeVoters(ChangeVoters { groups: groups.to_vec(), voters: voters.to_vec() })
+    Command::ChangeVoters(ChangeVoters {
+        groups: groups.to_vec(),
+        voters: voters.to_vec(),
+        home_region: String::new(),
+    })
 }
 
 #[test]
@@ -169,7 +174,8 @@ fn naming_a_voter_cancels_its_decommissioning() {
     assert!(succeeds(&mut directory, retire));
     // The first change is rejected, because n5 is in another region.
     for (voters, state) in [([1, 3, 5], node_state::LEAVING), ([1, 2, 3], node_state::ACTIVE)] {
-        let change = ChangeVoters { groups: Vec::new(), voters: voters.into() };
+        let change =
+            ChangeVoters { groups: Vec::new(), voters: voters.into(), home_region: String::new() };
         succeeds(&mut directory, Command::ChangeVoters(change));
         assert_eq!(directory.node(3).unwrap().state, state);
     }
@@ -327,7 +333,8 @@ fn alias_is_exclusive_until_released() {
             name: "n".to_owned(),
             ..AccountPlacement::default()
         };
-        let command = ReserveAccount { placement: Some(placement), member: None };
+        let command =
+            ReserveAccount { placement: Some(placement), member: None, home_region: String::new() };
         run_at(&mut directory, 8, Command::ReserveAccount(command)).unwrap();
     }
     let reserve = |alias: &str, account| {
@@ -372,7 +379,11 @@ fn reserve(account: u64) -> Command {
         email: format!("{account}@x"),
         ..AccountPlacement::default()
     };
-    Command::ReserveAccount(ReserveAccount { placement: Some(placement), member: None })
+    Command::ReserveAccount(ReserveAccount {
+        placement: Some(placement),
+        member: None,
+        home_region: String::new(),
+    })
 }
 
 fn reserve_key(account: u64, id: &str) -> Command {
@@ -458,7 +469,7 @@ fn closed_account_id_is_never_reused() {
     // The email address and custom key IDs are released. Only the account ID is retained.
     let mut next = AccountPlacement { account: 8, name: "b".to_owned(), ..Default::default() };
     "7@x".clone_into(&mut next.email);
-    let next = ReserveAccount { placement: Some(next), member: None };
+    let next = ReserveAccount { placement: Some(next), member: None, home_region: String::new() };
     run(&mut directory, Command::ReserveAccount(next)).unwrap();
     run(&mut directory, reserve_key(8, CUSTOM_KEY_ID)).unwrap();
     let remaining: Vec<_> = records.iter().filter_map(|r| r.value.clone()).collect();

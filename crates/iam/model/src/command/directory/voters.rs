@@ -26,6 +26,8 @@ messages! {
         groups: Vec<u32> = (uint32, repeated, tag = "1");
         /// Node IDs of the new voters.
         voters: Vec<u64> = (uint64, repeated, tag = "2");
+        /// The new home region, or empty to keep each group's. Apply version 1 ignores it.
+        home_region: String = (string, tag = "3");
     }
 
     /// Reports that a Raft group's voters now match its placement.
@@ -97,14 +99,9 @@ impl ApplyToDirectory for ChangeVoters {
         };
         for group in groups {
             let placement = cx.directory.require_group(group)?;
-            if regions.iter().any(|region| *region != placement.region) {
-                let message = format!(
-                    "The voters of g{group} must be in its home region, {}.",
-                    placement.region
-                );
-                return Err(Rejection::invalid(message));
-            }
-            let changed = placement.clone().changing_to(self.voters.clone());
+            let region = cx.home_after_change(placement, &regions, &self.home_region)?;
+            let changed =
+                Placement { region, ..placement.clone() }.changing_to(self.voters.clone());
             cx.changes.put(Key::Placement(group), &changed);
         }
         Ok(Reply::Done(true))

@@ -6,16 +6,16 @@ use crate::record::version::{APPLY_VERSION, TEST_VERSION, TEST_VERSION_PREFIX};
 #[test]
 fn raising_version_affects_only_later_entries() {
     let mut world = World::new();
-    assert_eq!(
-        world.state.version(),
-        APPLY_VERSION,
-        "a new Raft group starts at the current version"
-    );
+    assert_eq!(world.state.version(), 1, "a new Raft group starts at the first version");
+    let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
+    for version in 2..=APPLY_VERSION {
+        let raise = Command::RaiseVersion(RaiseVersion { version });
+        world.apply_as(system.clone(), "", raise).unwrap();
+    }
     world.root(create_user("before")).unwrap();
 
     let raise = || Command::RaiseVersion(RaiseVersion { version: TEST_VERSION });
     assert_eq!(kind(world.root(raise())), RejectionKind::AccessDenied);
-    let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
     world.apply_as(system, "", raise()).unwrap();
     assert_eq!(world.state.version(), TEST_VERSION);
     world.root(create_user("after")).unwrap();

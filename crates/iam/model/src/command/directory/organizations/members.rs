@@ -1,5 +1,7 @@
 //! How accounts join and leave an organization, and the operator's commands.
 
+use tidegate_replica::GroupId;
+
 use super::{
     ApplyToDirectory, DirectoryContext, Editor, Error, account_id, check_new_id, check_text,
     checked_tags,
@@ -106,12 +108,15 @@ impl NewMember {
             editor.check_size()?;
             let member = editor.cx.new_member(organization.record(), requested.account);
             editor.cx.put_member(&Member { was_created: true, ..member });
-            Some(editor.cx.reserve_account(&AccountPlacement {
-                partition: directory.require_account(editor.manager)?.partition.clone(),
+            let manager = directory.require_account(editor.manager)?;
+            let placement = AccountPlacement {
+                partition: manager.partition.clone(),
                 sponsor: Some(quota.sponsor),
                 account_limit: None,
                 ..requested.clone()
-            })?)
+            };
+            let home = directory.placement(GroupId(manager.group)).map(|p| p.region.as_str());
+            Some(editor.cx.reserve_account(&placement, home)?)
         } else {
             None
         };

@@ -48,7 +48,11 @@ fn create(manager: u64) -> Change {
 fn create_account(manager: u64, placement: AccountPlacement) -> Command {
     let creation_id = format!("car-{}", placement.account);
     let member = NewMember { management_account: manager, creation_id, tags: tags(&["a"]) };
-    Command::ReserveAccount(ReserveAccount { placement: Some(placement), member: Some(member) })
+    Command::ReserveAccount(ReserveAccount {
+        placement: Some(placement),
+        member: Some(member),
+        home_region: String::new(),
+    })
 }
 
 fn place(account: u64, manager: u64) -> Command {
@@ -122,7 +126,11 @@ impl Fixture {
         };
         assert_eq!(f.run(SYSTEM, Command::CreateCluster(Box::new(cluster))), "");
         for account in [OPERATOR, MANAGER, MEMBER, OUTSIDER] {
-            let reserve = ReserveAccount { placement: Some(placement(account)), member: None };
+            let reserve = ReserveAccount {
+                placement: Some(placement(account)),
+                member: None,
+                home_region: String::new(),
+            };
             assert_eq!(f.run(SYSTEM, Command::ReserveAccount(reserve)), "");
             assert_eq!(f.run(SYSTEM, Command::ActivateAccount(ActivateAccount { account })), "");
         }

@@ -48,7 +48,8 @@ fn recovery_of_the_directory_retires_the_ids_that_it_may_have_lost() {
         run(directory, Command::ClaimLogs(ClaimLogs { node, claims })).unwrap();
         RaftId(placement(directory).log_of(node).unwrap().id)
     };
-    let change = ChangeVoters { groups: vec![1], voters: vec![1, 2, 3] };
+    let change =
+        ChangeVoters { groups: vec![1], voters: vec![1, 2, 3], home_region: String::new() };
     run(&mut directory, Command::ChangeVoters(change)).unwrap();
     let kept = claim(&mut directory, 1, 1);
     let mut discarded = directory.clone();
