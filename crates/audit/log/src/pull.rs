@@ -1,7 +1,9 @@
 //! Replicates every node's blocks to every other node.
 //!
-//! A node lists the ids of the blocks that each peer has stored and fetches those that it lacks.
-//! The log is a set, so a block that one peer withholds still arrives from another.
+//! A node lists the ids of the blocks that each neighbor has stored and fetches those that it
+//! lacks. The log is a set, so a block that one peer withholds still arrives from another. A voter
+//! of the directory also reports how complete it is for the other nodes, which a read replica does
+//! not poll.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -20,7 +22,7 @@ use tidegate_cluster::{
 };
 use tidegate_net::fair_limiter::Client;
 use tidegate_proto::peer::v1::{
-    AuditAllowance, BlockRef, PullAuditLogRequest, PullAuditLogResponse,
+    AuditAllowance, AuditProgress, BlockRef, PullAuditLogRequest, PullAuditLogResponse,
 };
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::{Reason, ServiceError};
@@ -102,6 +104,8 @@ pub async fn handle(
     // A read replica must not be able to make this node evict blocks.
     let is_archiving = request.keeps_all && is_voter(log, peer);
     let needs_allowances = !request.keeps_all && request.wanted.is_empty();
+    // Read before the listing, which then includes every block that this progress covers.
+    let progress = if request.wants_progress { report_progress(log) } else { Vec::new() };
     let work = log.with_archive(move |archive| {
         let mut archived_row = 0;
         let (_permit, mut response, mut bytes) = (permit, PullAuditLogResponse::default(), 0);
@@ -129,11 +133,36 @@ pub async fn handle(
     let (mut response, archived_row) = work.await?;
     log.archived_row.fetch_max(archived_row, Ordering::AcqRel);
     response.keeps_all = keeps_all(log);
+    response.progress = progress;
     if needs_allowances && response.keeps_all {
         let strained = log.backlog.lock().shares.strained();
         response.strained = strained.into_iter().map(to_wire).collect();
     }
     Ok(response)
+}
+
+/// Returns the time since this node last had all blocks of each other node.
+fn report_progress(log: &AuditLog) -> Vec<AuditProgress> {
+    let (now, peers) = (log.now(), log.peers.lock());
+    let progress = peers.iter().filter_map(|(node, peer)| {
+        Some(AuditProgress { node: *node, age_ms: now.abs_diff(peer.complete_at?) })
+    });
+    progress.collect()
+}
+
+/// Adopts a voter's progress for the nodes that this one does not poll. This node must have all
+/// blocks that the voter had at `asked_at`.
+fn adopt_progress(log: &AuditLog, asked_at: u64, progress: &[AuditProgress]) {
+    let mut peers = log.peers.lock();
+    for AuditProgress { node, age_ms } in progress {
+        if let Some(peer) = peers.get_mut(node)
+            && !log.cluster.peers().is_linked(NodeId(*node))
+        {
+            // A time in the future was recorded before the clock was set back.
+            let known = peer.complete_at.filter(|known| *known <= log.now());
+            peer.complete_at = known.max(Some(asked_at.saturating_sub(*age_ms)));
+        }
+    }
 }
 
 fn to_wire(Allowance { pool, account, bytes, limit_bytes }: Allowance) -> AuditAllowance {
@@ -269,10 +298,19 @@ async fn pull_page(
 ) -> Result<bool, ServiceError> {
     let keeps_all = keeps_all(log);
     let since = if keeps_all { 0 } else { log.with_archive(Archive::window_start).await? };
-    let request =
-        PullAuditLogRequest { after: Some(cursor.clone()), wanted: Vec::new(), since, keeps_all };
+    let peers = log.cluster.peers();
+    let wants_progress = is_voter(log, peer) && peers.linked().len() < peers.known().len();
+    let request = PullAuditLogRequest {
+        after: Some(cursor.clone()),
+        wanted: Vec::new(),
+        since,
+        keeps_all,
+        wants_progress,
+    };
+    let asked_at = log.now();
     let response = send(log, peer, request).await?;
-    let PullAuditLogResponse { refs: mut positions, has_evicted, strained, .. } = response;
+    let PullAuditLogResponse { refs: mut positions, has_evicted, strained, progress, .. } =
+        response;
     // The voters store what this window records, so their allowances apply here too.
     if !keeps_all && response.keeps_all && is_voter(log, peer) {
         log.backlog.lock().shares.follow_voter(strained.into_iter().filter_map(from_wire));
@@ -293,6 +331,9 @@ async fn pull_page(
             log.store_facts(vec![fact]).await?;
         }
         *cursor = last;
+    }
+    if wants_progress && !is_full {
+        adopt_progress(log, asked_at, &progress);
     }
     if *is_backfilling && !is_full && !has_evicted && is_voter(log, peer) {
         log.with_archive(Archive::clear_window_start).await?;
@@ -317,27 +358,30 @@ async fn follow(log: &Arc<AuditLog>, peer: NodeId) {
     if is_backfilling {
         cursor = BlockRef::default();
     }
-    let (mut progress, mut damaged) = (PeerProgress::default(), 0);
+    let mut damaged = 0;
     while is_trusted_peer(log, peer.0) {
-        let started = log.now();
         if core::mem::replace(&mut damaged, log.damaged.load(Ordering::Acquire)) != damaged {
             cursor = BlockRef::default();
         }
-        let result = pull_page(log, peer, &mut cursor, &mut is_backfilling).await;
-        progress.is_behind = matches!(result, Ok(true));
-        match result {
-            Ok(false) => progress.complete_at = Some(started),
-            Ok(true) => {}
-            Err(error) => tracing::debug!(%peer, %error, "failed to pull the peer's audit log"),
+        let mut is_behind = false;
+        if peer_authz::is_neighbor(&log.cluster, peer) {
+            let started = log.now();
+            match pull_page(log, peer, &mut cursor, &mut is_backfilling).await {
+                Ok(false) => {
+                    log.peers.lock().entry(peer.0).or_default().complete_at = Some(started);
+                }
+                Ok(true) => is_behind = true,
+                Err(error) => tracing::debug!(%peer, %error, "failed to pull the peer's audit log"),
+            }
         }
-        log.peers.lock().insert(peer.0, progress);
+        log.peers.lock().entry(peer.0).or_default().is_behind = is_behind;
         let next_poll = log.cluster.platform.until_next(POLL_INTERVAL);
-        tokio::time::sleep(if progress.is_behind { CATCH_UP_INTERVAL } else { next_poll }).await;
+        tokio::time::sleep(if is_behind { CATCH_UP_INTERVAL } else { next_poll }).await;
     }
     log.peers.lock().remove(&peer.0);
 }
 
-/// Pulls from every trusted peer. Never returns.
+/// Pulls from every trusted neighbor. Never returns.
 pub fn run(log: Arc<AuditLog>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut following = FuturesUnordered::new();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Clock, NodeId, RegionName};
+use crate::{NodeId, RegionName};
 
 /// The nodes that must have published a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,11 +28,10 @@ pub struct Coverage {
     pub covered: bool,
 }
 
-/// Computes coverage from the published positions of each member.
-pub(crate) fn coverage<'a>(
+/// Computes coverage from the members that have published a change.
+pub(crate) fn coverage(
     members: &BTreeMap<NodeId, RegionName>,
-    published: impl Fn(NodeId) -> Option<&'a Clock>,
-    positions: &Clock,
+    has_reached: impl Fn(NodeId) -> bool,
     scope: &CoverageScope,
 ) -> Coverage {
     let in_scope: Vec<NodeId> = match scope {
@@ -42,8 +41,7 @@ pub(crate) fn coverage<'a>(
         }
         CoverageScope::Nodes(nodes) => nodes.clone(),
     };
-    let has_reached = |node: &NodeId| published(*node).is_some_and(|p| p.covers_clock(positions));
-    let (reached, missing): (Vec<_>, Vec<_>) = in_scope.into_iter().partition(has_reached);
+    let (reached, missing): (Vec<_>, Vec<_>) = in_scope.into_iter().partition(|n| has_reached(*n));
     let covered = match scope {
         CoverageScope::QuorumOfEachRegion => {
             let mut regions: BTreeMap<&RegionName, (usize, usize)> = BTreeMap::new();
@@ -62,7 +60,6 @@ pub(crate) fn coverage<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{GroupId, Origin};
 
     #[test]
     fn evaluates_each_scope() {
@@ -71,11 +68,7 @@ mod tests {
             .into_iter()
             .map(|(n, r)| (NodeId(n), region(r)))
             .collect();
-        let origin = Origin::Group { group: GroupId(1), generation: 0 };
-        let at = |n: u64| Clock::from_iter([(origin, n)]);
-        let (behind, current) = (at(4), at(5));
-        let published = |node: NodeId| Some(if node.0 == 3 { &behind } else { &current });
-        let check = |scope| coverage(&members, published, &at(5), &scope);
+        let check = |scope| coverage(&members, |node| node.0 != 3, &scope);
         assert_eq!(check(CoverageScope::All).missing, [NodeId(3)]);
         assert!(!check(CoverageScope::All).covered);
         assert!(check(CoverageScope::QuorumOfEachRegion).covered);

@@ -44,6 +44,7 @@ fn golden_messages_round_trip() {
             base: 5,
             response_id: 6,
             queued_micros: 7,
+            exchange: None,
         };
         let message = Message::decode(message.encode_to_vec().into()).ok()?;
         Some(message.encode().into())
@@ -58,6 +59,8 @@ fn golden_messages_round_trip() {
         Format::message::<wire::GroupDigest>(),
         Format::message::<wire::Record>(),
         Format::message::<wire::Frame>(),
+        Format::message::<wire::PeerReport>(),
+        Format::message::<wire::Exchange>(),
         Format::message::<wire::Message>(),
     ];
     let dir = Path::new(env!("CARGO_MANIFEST_DIR"));

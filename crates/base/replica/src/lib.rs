@@ -110,6 +110,7 @@ mod reorder_buffer;
 mod confirmations;
 mod coverage;
 mod digest;
+mod exchange;
 mod liveness;
 mod period;
 mod propagation;
@@ -122,6 +123,7 @@ mod staleness;
 pub use clock::{Clock, INCARNATIONS_MAX};
 pub use coverage::{Coverage, CoverageScope};
 pub use digest::StateDigest;
+pub use exchange::{Exchange, LocalHash, PeerReport};
 pub use id::{Dot, GroupId, NodeId, Origin, RaftId, RegionName, RegionNameError};
 pub use machine::{
     Alarm, CaughtUp, Channel, ConfirmId, MergeBatch, MergeId, Output, PullResponse, Replacement,

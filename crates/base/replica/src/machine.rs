@@ -3,6 +3,7 @@
 mod acks;
 mod config;
 mod generations;
+mod hubs;
 mod incarnations;
 mod merging;
 mod output;
@@ -27,8 +28,8 @@ pub use output::{
 };
 
 use crate::{
-    Clock, Dot, Frame, GroupId, Member, Members, Message, NodeId, Origin, Record, Records,
-    RegionName,
+    Clock, Dot, Frame, GroupId, LocalHash, Member, Members, Message, NodeId, Origin, Record,
+    Records, RegionName,
     catch_up::{Page, PullRequest, Pulls},
     confirmations::{Confirmations, QueuedProbe},
     liveness::Liveness,
@@ -59,6 +60,10 @@ struct PeerState {
     last_seen: Option<Duration>,
     /// The position of each group at its last digest mismatch.
     last_mismatch: BTreeMap<GroupId, (Origin, u64)>,
+    /// The hash of the node-local positions in the peer's last digest.
+    local_hash: Option<LocalHash>,
+    /// When this node last responded to a digest of the peer.
+    replied_at: Option<Duration>,
 }
 
 /// The next deadline of each periodic task.
@@ -175,6 +180,7 @@ pub struct Replica {
     peers: BTreeMap<NodeId, PeerState>,
     /// Recent round trips to any node of each region.
     region_round_trips: BTreeMap<RegionName, RoundTrips>,
+    hubs: hubs::HubState,
     pulls: Pulls,
     reorder_buffer: ReorderBuffer,
     liveness: Liveness,
@@ -187,6 +193,7 @@ pub struct Replica {
     timers: Timers,
     digest_cursor: usize,
     ping_cursor: usize,
+    non_hub_ping_cursor: usize,
     counters: ReplicaCounters,
     outputs: VecDeque<Output>,
 }
@@ -220,6 +227,7 @@ impl Replica {
             digests: BTreeMap::new(),
             peers: BTreeMap::new(),
             region_round_trips: BTreeMap::new(),
+            hubs: hubs::HubState::new(u16::try_from(number % 65_536).unwrap_or_default()),
             pulls: Pulls::new(number),
             reorder_buffer: ReorderBuffer::default(),
             liveness: Liveness::new(config.me, rng.random()),
@@ -232,6 +240,7 @@ impl Replica {
             timers: Timers::default(),
             digest_cursor: 0,
             ping_cursor: 0,
+            non_hub_ping_cursor: 0,
             counters: ReplicaCounters::default(),
             outputs: VecDeque::new(),
             config,
@@ -252,6 +261,7 @@ impl Replica {
         self.peers.retain(|node, _| members.contains(*node));
         self.liveness.set_members(Arc::clone(&members));
         self.members = members;
+        self.retain_trusted_reports();
     }
 
     /// Sets the Raft groups in which this node votes, and abandons any pulls of them.
@@ -309,8 +319,12 @@ impl Replica {
                 self.propagation.record_commit(started_at, change);
             }
         }
-        let alive = |node| self.liveness.is_alive(node);
-        let targets = push::home_targets(dot, &self.config.region, self.members.by_node(), alive);
+        let targets = if self.members.has_hubs() {
+            push::direct_targets(dot, self.members.by_node())
+        } else {
+            let alive = |node| self.liveness.is_alive(node);
+            push::home_targets(dot, &self.config.region, self.members.by_node(), alive)
+        };
         if frame.size() > PUSH_BYTES_MAX {
             for (to, _) in targets {
                 self.send_digest(to, false);
@@ -325,8 +339,9 @@ impl Replica {
         }
     }
 
-    /// Reports a durable frame of the node-local log. It is sent directly to every member on the
-    /// urgent channel, and its propagation is measured from `started_at`.
+    /// Reports a durable frame of the node-local log. It is sent to every linked member on the
+    /// urgent channel, and its propagation is measured from `started_at`. A voter of the directory
+    /// relays it to the other members.
     pub fn appended(&mut self, started_at: Duration, frame: &Frame) {
         let dot = Dot { origin: frame.origin, sequence: frame.upto };
         // For an abandoned incarnation, peers may have a different write under the same dot.
@@ -338,10 +353,11 @@ impl Replica {
         self.track(dot.origin);
         self.propagation.record_commit(started_at, dot);
         let fits_in_push = frame.size() <= PUSH_BYTES_MAX;
-        for to in self.peer_ids() {
+        let relay = if self.is_hub() { None } else { self.live_directory_voters().pop() };
+        for to in self.linked_ids() {
             if fits_in_push {
-                let frame = frame.clone();
-                self.send(to, Channel::Urgent, Message::Push { frame, hops: 1 });
+                let hops = u32::from(Some(to) != relay);
+                self.send(to, Channel::Urgent, Message::Push { frame: frame.clone(), hops });
             } else {
                 self.send_digest(to, false);
             }
@@ -364,9 +380,13 @@ impl Replica {
         }
         match message {
             Message::Push { frame, hops } => self.handle_push(now, from, frame, hops, records),
-            Message::Digest { merged, published, digests } => {
+            Message::Digest { mut merged, mut published, digests, exchange } => {
+                if let Some(exchange) = &exchange {
+                    self.expand(exchange, &mut merged, &mut published);
+                }
                 self.handle_ack(now, from, &published, &digests);
                 self.handle_peer_clock(now, from, &merged);
+                self.handle_exchange(now, from, exchange, published, !digests.is_empty());
             }
             Message::Pull { origin, after, base, nonce } => {
                 let request = PullRequest { to: self.config.me, origin, after, base, nonce };
@@ -389,6 +409,7 @@ impl Replica {
             Message::Echo { nonce, positions, queued } => {
                 self.handle_echo(from, nonce, &positions, queued);
             }
+            Message::Swim(_) if self.members.has_hubs() => {}
             Message::Swim(packet) => {
                 let packets = self.liveness.receive(now, from, &packet);
                 self.send_swim_packets(packets);
@@ -475,6 +496,11 @@ impl Replica {
 
     fn peer_ids(&self) -> Vec<NodeId> {
         self.members.nodes().iter().copied().filter(|n| *n != self.config.me).collect()
+    }
+
+    /// Returns the members that this node keeps in contact with.
+    fn linked_ids(&self) -> Vec<NodeId> {
+        if self.is_hub() { self.peer_ids() } else { self.hub_ids() }
     }
 }
 

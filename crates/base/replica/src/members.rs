@@ -1,6 +1,6 @@
 //! An immutable, indexed list of the cluster's members, which many replicas can share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{GroupId, NodeId, RegionName};
 
@@ -21,6 +21,8 @@ pub struct Members {
     by_node: BTreeMap<NodeId, Member>,
     nodes: Vec<NodeId>,
     voters: BTreeMap<GroupId, Vec<NodeId>>,
+    /// `None` if every member keeps in contact with every other.
+    hubs: Option<BTreeSet<NodeId>>,
 }
 
 impl FromIterator<Member> for Members {
@@ -32,11 +34,33 @@ impl FromIterator<Member> for Members {
                 voters.entry(*group).or_default().push(member.node);
             }
         }
-        Self { nodes: by_node.keys().copied().collect(), by_node, voters }
+        Self { nodes: by_node.keys().copied().collect(), by_node, voters, hubs: None }
     }
 }
 
 impl Members {
+    /// Sets the hubs, which must include all voters. Two members keep in contact only if one of
+    /// them is a hub.
+    #[must_use]
+    pub fn with_hubs(self, hubs: Option<BTreeSet<NodeId>>) -> Self {
+        Self { hubs, ..self }
+    }
+
+    /// Returns true if only some members are hubs.
+    pub(crate) fn has_hubs(&self) -> bool {
+        self.hubs.is_some()
+    }
+
+    /// Returns true if `node` keeps in contact with all members.
+    pub(crate) fn is_hub(&self, node: NodeId) -> bool {
+        self.hubs.as_ref().is_none_or(|hubs| hubs.contains(&node))
+    }
+
+    /// Returns true if `node` votes in `group`.
+    pub(crate) fn votes_in(&self, node: NodeId, group: GroupId) -> bool {
+        self.voters.get(&group).is_some_and(|voters| voters.contains(&node))
+    }
+
     /// Returns true if no members are known yet.
     pub fn is_empty(&self) -> bool {
         self.nodes.is_empty()

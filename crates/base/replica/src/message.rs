@@ -5,7 +5,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 
-use crate::{Clock, Frame, GroupId, Origin, Weight};
+use crate::{Clock, Exchange, Frame, GroupId, Origin, Weight};
 
 /// The size of a page. Kept small so that it does not delay other traffic on its connection.
 pub(crate) const PAGE_BYTES: usize = 256 << 10;
@@ -16,7 +16,9 @@ pub(crate) const RESPONSE_BYTES: usize = PAGES_PER_RESPONSE * PAGE_BYTES;
 mod convert;
 pub(crate) mod wire;
 
-use convert::{digests, frame, positions, read_digests, read_frame, read_positions};
+use convert::{
+    digests, exchange, frame, positions, read_digests, read_exchange, read_frame, read_positions,
+};
 
 /// A message between two replicas.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,7 +27,7 @@ pub enum Message {
     Push {
         /// The frame.
         frame: Frame,
-        /// 0 if the receiver should relay the frame within its region, otherwise 1.
+        /// 0 if the receiver should relay the frame, otherwise 1.
         hops: u32,
     },
     /// The sender's replication progress.
@@ -36,6 +38,8 @@ pub enum Message {
         published: Clock,
         /// The sender's state digest of each group at its published position.
         digests: Vec<(GroupId, [u8; 32])>,
+        /// Set in a cluster with hubs. Version 0.1 ignores it.
+        exchange: Option<Box<Exchange>>,
     },
     /// A request for the writes of `origin` after `after`.
     Pull {
@@ -176,7 +180,8 @@ impl Message {
             Self::Push { frame: f, hops } => {
                 (proto.kind, proto.frame, proto.hops) = (1, Some(frame(f)), *hops);
             }
-            Self::Digest { merged, published, digests: d } => {
+            Self::Digest { merged, published, digests: d, exchange: e } => {
+                proto.exchange = e.as_deref().map(exchange);
                 (proto.kind, proto.merged, proto.published, proto.digests) =
                     (2, positions(merged.iter()), positions(published.iter()), digests(d));
             }
@@ -218,7 +223,12 @@ impl Message {
         let digests = read_digests(&proto.digests)?;
         Ok(match proto.kind {
             1 => Self::Push { frame: read_frame(proto.frame)?, hops: proto.hops },
-            2 => Self::Digest { merged: merged.into_iter().collect(), published, digests },
+            2 => Self::Digest {
+                merged: merged.into_iter().collect(),
+                published,
+                digests,
+                exchange: proto.exchange.map(read_exchange).transpose()?.map(Box::new),
+            },
             3 => match merged.as_slice() {
                 [(origin, after)] => Self::Pull {
                     origin: *origin,

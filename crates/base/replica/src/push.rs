@@ -1,5 +1,5 @@
 //! Push routing: a new change goes to two relays in each remote region, which forward it within
-//! their region.
+//! their region. In a cluster with hubs, it goes directly to every member.
 
 use std::collections::BTreeMap;
 
@@ -48,6 +48,11 @@ pub(crate) fn home_targets(
         targets.extend(nodes.into_iter().enumerate().map(|(n, to)| (to, u32::from(n >= RELAYS))));
     }
     targets
+}
+
+/// Returns all members that do not vote in the change's group, each with hop count 1.
+pub(crate) fn direct_targets(dot: Dot, members: &BTreeMap<NodeId, Member>) -> Vec<(NodeId, u32)> {
+    members.values().filter(|m| !is_voter(m, dot.origin.group())).map(|m| (m.node, 1)).collect()
 }
 
 /// Returns the nodes that a relay forwards a change to: all other non-voters in its region.

@@ -17,9 +17,9 @@ use crate::{Clock, GroupId, NodeId, Origin};
 const WAITING_MAX: usize = 4_096;
 /// Maximum outstanding probes. The oldest are dropped first.
 const PROBES_MAX: usize = 4_096;
-/// How long to wait for a voter before trying the next. Exceeds any terrestrial round trip plus a
-/// quorum confirmation.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long to wait for a voter before trying the next. It covers the wait for a round and three
+/// round trips of 300 ms: the probe's, and two for a confirmation by voters in other regions.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 #[derive(Debug)]
 struct Probe {

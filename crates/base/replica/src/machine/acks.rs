@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use super::{Alarm, Channel, MergeId, Output, Replica};
-use crate::{Clock, Dot, GroupId, Message, NodeId, Origin};
+use crate::{Clock, Dot, Exchange, GroupId, Message, NodeId, Origin};
 
 impl Replica {
     /// Reports that a batch and all earlier ones are durable.
@@ -56,29 +56,40 @@ impl Replica {
     }
 
     /// Returns the nodes that measure the propagation of these origins: a group's voters (any may
-    /// be the leader) or the writing node. Falls back to all peers if those are unknown.
+    /// be the leader) or the writing node. Falls back to all peers if those are unknown. With hubs,
+    /// the voters of the directory are included, because they report to the read replicas.
     fn ack_recipients(&self, advanced: &Clock) -> Vec<NodeId> {
-        let mut recipients = BTreeSet::new();
+        let mut recipients: BTreeSet<NodeId> = BTreeSet::new();
+        if self.members.has_hubs() {
+            recipients.extend(self.members.voters().get(&GroupId::DIRECTORY).into_iter().flatten());
+        }
         for (origin, _) in advanced.iter() {
             match origin {
                 Origin::Group { group, .. } => match self.members.voters().get(&group) {
                     Some(voters) => recipients.extend(voters),
-                    None => return self.peer_ids(),
+                    None => return self.linked_ids(),
                 },
                 Origin::Node { node, .. } if self.members.contains(node) => {
                     recipients.insert(node);
                 }
-                Origin::Node { .. } => return self.peer_ids(),
+                Origin::Node { .. } => return self.linked_ids(),
             }
         }
-        recipients.into_iter().collect()
+        recipients
+            .into_iter()
+            .filter(|node| self.is_linked(*node) || self.is_heard(*node))
+            .collect()
     }
 
     /// Sends this node's clocks to a peer, with its state digests if `digests` is set.
     pub(super) fn send_digest(&mut self, to: NodeId, digests: bool) {
+        if self.members.has_hubs() {
+            return self.send_exchange(to, digests, Exchange::default());
+        }
         let digests = self.digests.iter().filter(|_| digests).map(|(g, d)| (*g, *d)).collect();
         let (merged, published) = (self.merged.clone(), self.published.clone());
-        self.send(to, Channel::Urgent, Message::Digest { merged, published, digests });
+        let digest = Message::Digest { merged, published, digests, exchange: None };
+        self.send(to, Channel::Urgent, digest);
     }
 
     /// Handles a peer's published positions.

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::{Alarm, Channel, IN_FLIGHT_MAX, MergeBatch, Output, Replacement, Replica};
-use crate::{Clock, Dot, Frame, Message, NodeId, Origin, Record, Records, push};
+use crate::{Clock, Dot, Frame, GroupId, Message, NodeId, Origin, Record, Records, push};
 
 /// Records that are about to be merged.
 pub(super) struct Incoming {
@@ -46,7 +46,6 @@ impl Replica {
         if self.is_own(origin) || self.stuck.contains(&origin) || !self.trusts(from, origin) {
             return;
         }
-        // Node-local frames are not relayed, because their writer sends them to every member.
         if hops == 0 && origin.group().is_some() {
             let dot = Dot { origin, sequence: frame.upto };
             for to in push::relay_targets(dot, self.config.me, self.members.by_node()) {
@@ -57,12 +56,26 @@ impl Replica {
         if frame.upto <= position || !self.accepts(origin, frame.upto) {
             return;
         }
+        if hops == 0 && origin.node() == Some(from) {
+            self.relay_to_replicas(from, &frame);
+        }
         if frame.after <= position && !self.spilled.contains(&origin) {
             self.merge_frame(from, frame, records);
             self.merge_buffered(origin, records);
         } else {
             self.counters.reorder_dropped += u64::from(!self.reorder_buffer.insert(from, frame));
             self.pull(now, origin, from);
+        }
+    }
+
+    /// Relays a read replica's node-local frame to the others, which trust only a voter of the
+    /// directory for that.
+    fn relay_to_replicas(&mut self, writer: NodeId, frame: &Frame) {
+        if !self.members.votes_in(self.config.me, GroupId::DIRECTORY) {
+            return;
+        }
+        for to in self.replica_ids().into_iter().filter(|to| *to != writer) {
+            self.send(to, Channel::Urgent, Message::Push { frame: frame.clone(), hops: 1 });
         }
     }
 

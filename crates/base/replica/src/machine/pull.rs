@@ -103,8 +103,8 @@ impl Replica {
         };
         if sources.iter().any(recently_seen) {
             sources.retain(recently_seen);
-        } else if sources.iter().any(|n| self.liveness.is_alive(*n)) {
-            sources.retain(|n| self.liveness.is_alive(*n));
+        } else if sources.iter().any(|n| self.is_alive(*n)) {
+            sources.retain(|n| self.is_alive(*n));
         }
         if sources.is_empty() {
             return None;

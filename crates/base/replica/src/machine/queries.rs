@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use super::{Member, Replica, ReplicaCounters};
-use crate::{Clock, Coverage, CoverageScope, GroupId, NodeId, coverage::coverage};
+use crate::{Clock, Coverage, CoverageScope, GroupId, NodeId, Origin, coverage::coverage};
 
 impl Replica {
     /// Returns the positions merged on this node, durable or not.
@@ -34,14 +34,32 @@ impl Replica {
         ages.collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 
-    /// Returns the positions that a peer last reported as published.
-    pub fn peer_clock(&self, node: NodeId) -> Option<&Clock> {
-        self.peers.get(&node).map(|p| &p.published)
+    /// Returns the positions that a peer has published, according to itself or to a voter of the
+    /// directory.
+    pub fn peer_clock(&self, node: NodeId) -> Option<Clock> {
+        let direct = self.peers.get(&node).map(|peer| peer.published.clone());
+        direct.into_iter().chain(self.reported_clocks(node)).reduce(|mut all, clock| {
+            all.join(&clock);
+            all
+        })
     }
 
-    /// Returns true if the failure detector considers a node alive.
+    /// Returns true if a node is considered alive. For one that is not
+    /// [linked](Self::is_linked), a report from a voter of the directory counts too.
     pub fn is_alive(&self, node: NodeId) -> bool {
-        node == self.config.me || self.liveness.is_alive(node)
+        node == self.config.me
+            || self.is_reachable(node)
+            || (!self.is_linked(node) && self.is_reported_alive(node))
+    }
+
+    /// Returns false if this node has no means to tell whether `node` is alive.
+    pub fn knows_liveness_of(&self, node: NodeId) -> bool {
+        self.is_linked(node) || self.is_alive(node) || !self.live_directory_voters().is_empty()
+    }
+
+    /// With hubs, SWIM does not run, because it contacts random members.
+    pub(super) fn is_reachable(&self, node: NodeId) -> bool {
+        if self.members.has_hubs() { self.is_heard(node) } else { self.liveness.is_alive(node) }
     }
 
     /// Returns the smallest recent round-trip time to a peer, or to its region if the peer has not
@@ -78,24 +96,27 @@ impl Replica {
     ///
     /// Empty until every member has reported its positions.
     pub fn stable_clock(&self) -> Clock {
-        let clock_of = |member: &NodeId| {
-            if *member == self.config.me { Some(&self.published) } else { self.peer_clock(*member) }
+        let min_position = |origin| {
+            let members = self.members.nodes().iter();
+            members.map(|node| self.published_position(*node, origin)).min().unwrap_or(0)
         };
-        let Some(clocks) = self.members.nodes().iter().map(clock_of).collect::<Option<Vec<_>>>()
-        else {
-            return Clock::default();
-        };
-        let min_position = |origin| clocks.iter().map(|clock| clock.get(origin)).min().unwrap_or(0);
-        let origins = clocks.first().into_iter().flat_map(|clock| clock.iter());
+        let origins = self.published.iter();
         origins.map(|(origin, _)| (origin, min_position(origin))).filter(|(_, n)| *n > 0).collect()
     }
 
     /// Returns which nodes of `scope` are known to have published `positions`.
     pub fn coverage(&self, positions: &Clock, scope: &CoverageScope) -> Coverage {
         let regions = self.members.iter().map(|m| (m.node, m.region.clone())).collect();
-        let published = |node: NodeId| {
-            if node == self.config.me { Some(&self.published) } else { self.peer_clock(node) }
+        let has_reached = |node: NodeId| {
+            positions.iter().all(|(origin, at)| self.published_position(node, origin) >= at)
         };
-        coverage(&regions, published, positions, scope)
+        coverage(&regions, has_reached, scope)
+    }
+
+    fn published_position(&self, node: NodeId, origin: Origin) -> u64 {
+        if node == self.config.me {
+            return self.published.get(origin);
+        }
+        self.peer_position(node, origin)
     }
 }

@@ -2,6 +2,7 @@
 
 mod compromised;
 mod hostile;
+mod hubs;
 mod memory;
 mod rules;
 mod timers;

@@ -86,9 +86,7 @@ impl Replica {
     ) -> bool {
         let position = self.merged.get(origin);
         let is_better_source = |(node, peer): (&NodeId, &super::PeerState)| {
-            peer.merged(origin) > position
-                && self.trusts(*node, origin)
-                && self.liveness.is_alive(*node)
+            peer.merged(origin) > position && self.trusts(*node, origin) && self.is_reachable(*node)
         };
         self.relayed.get(&(origin, from)).is_none_or(|relayed| *relayed < sequence)
             && !self.peers.iter().any(is_better_source)

@@ -1,10 +1,12 @@
 //! Conversions to and from the wire format, including all validation of untrusted input.
 
+use core::time::Duration;
+
 use bytes::Bytes;
 
 use super::wire;
 use crate::{
-    DecodeError, Dot, Frame, GroupId, Origin, Record, Stamp,
+    DecodeError, Dot, Exchange, Frame, GroupId, NodeId, Origin, PeerReport, Record, Stamp,
     record::{KEY_BYTES_MAX, PROOF_BYTES_MAX, VALUE_BYTES_MAX},
 };
 
@@ -40,6 +42,38 @@ pub(super) fn frame(frame: &Frame) -> wire::Frame {
         trace: frame.trace.clone(),
         proof: frame.proof.clone(),
     }
+}
+
+pub(super) fn exchange(exchange: &Exchange) -> wire::Exchange {
+    let report = |report: &PeerReport| wire::PeerReport {
+        node: report.node.0,
+        silence_millis: u32::try_from(report.silence.as_millis()).unwrap_or(u32::MAX),
+        behind: positions(report.behind.iter().copied()),
+        omits_local: report.omits_local,
+    };
+    wire::Exchange {
+        wants_reply: exchange.wants_reply,
+        local_hash: exchange.local_hash.map(|hash| hash.to_vec().into()).unwrap_or_default(),
+        is_abbreviated: exchange.is_abbreviated,
+        reports: exchange.reports.iter().map(report).collect(),
+    }
+}
+
+pub(super) fn read_exchange(exchange: wire::Exchange) -> Result<Exchange, DecodeError> {
+    let report = |report: wire::PeerReport| {
+        Ok(PeerReport {
+            node: NodeId(report.node),
+            silence: Duration::from_millis(report.silence_millis.into()),
+            behind: read_positions(&report.behind)?,
+            omits_local: report.omits_local,
+        })
+    };
+    Ok(Exchange {
+        wants_reply: exchange.wants_reply,
+        local_hash: exchange.local_hash.as_ref().try_into().ok(),
+        is_abbreviated: exchange.is_abbreviated,
+        reports: exchange.reports.into_iter().map(report).collect::<Result<_, DecodeError>>()?,
+    })
 }
 
 fn origin(bytes: &[u8]) -> Result<Origin, DecodeError> {

@@ -30,6 +30,17 @@ fn messages_round_trip() {
             merged: clock.clone(),
             published: clock.clone(),
             digests: digests.clone(),
+            exchange: Some(Box::new(Exchange {
+                wants_reply: true,
+                local_hash: Some([9; 16]),
+                is_abbreviated: true,
+                reports: vec![crate::PeerReport {
+                    node: crate::NodeId(4),
+                    silence: Duration::from_millis(70),
+                    behind: vec![(origin, 0)],
+                    omits_local: true,
+                }],
+            })),
         },
         Message::Pull { origin, after: 3, base: 5, nonce: 6 },
         Message::PullReply {

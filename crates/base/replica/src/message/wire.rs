@@ -49,6 +49,30 @@ pub(crate) struct Frame {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct PeerReport {
+    #[prost(uint64, tag = "1")]
+    pub(crate) node: u64,
+    #[prost(uint32, tag = "2")]
+    pub(crate) silence_millis: u32,
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) behind: Vec<Position>,
+    #[prost(bool, tag = "4")]
+    pub(crate) omits_local: bool,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Exchange {
+    #[prost(bool, tag = "1")]
+    pub(crate) wants_reply: bool,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(crate) local_hash: Bytes,
+    #[prost(bool, tag = "3")]
+    pub(crate) is_abbreviated: bool,
+    #[prost(message, repeated, tag = "4")]
+    pub(crate) reports: Vec<PeerReport>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Message {
     #[prost(uint32, tag = "1")]
     pub(crate) kind: u32,
@@ -78,4 +102,6 @@ pub(crate) struct Message {
     pub(crate) response_id: u64,
     #[prost(uint64, tag = "21")]
     pub(crate) queued_micros: u64,
+    #[prost(message, optional, tag = "22")]
+    pub(crate) exchange: Option<Exchange>,
 }

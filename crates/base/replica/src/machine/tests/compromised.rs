@@ -11,7 +11,7 @@ fn compromised(incarnation: u32) -> Origin {
 
 fn ahead(origin: Origin) -> Message {
     let clock = Clock::from_iter([(origin, 9)]);
-    Message::Digest { merged: clock.clone(), published: clock, digests: vec![] }
+    Message::Digest { merged: clock.clone(), published: clock, digests: vec![], exchange: None }
 }
 
 fn page(nonce: u64, frame: Frame, next: Continuation) -> Message {

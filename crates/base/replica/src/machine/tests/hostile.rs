@@ -65,7 +65,8 @@ fn message() -> impl Strategy<Value = Message> {
         (clock(), clock(), digests()).prop_map(|(merged, published, digests)| Message::Digest {
             merged,
             published,
-            digests
+            digests,
+            exchange: None,
         }),
         (origin(), sequence(), sequence(), sequence())
             .prop_map(|(origin, after, base, nonce)| Message::Pull { origin, after, base, nonce }),

@@ -141,7 +141,12 @@ fn ignores_gossip_for_own_group() {
     let mut fixture = Fixture::new();
     assert_eq!(fixture.receive(HOME, push(OWN, 0, 1)), []);
     let ahead = Clock::from_iter([(OWN, 9)]);
-    let digest = Message::Digest { merged: ahead.clone(), published: ahead, digests: vec![] };
+    let digest = Message::Digest {
+        merged: ahead.clone(),
+        published: ahead,
+        digests: vec![],
+        exchange: None,
+    };
     assert_eq!(fixture.receive(HOME, digest), [], "no pull is started");
     assert_eq!(fixture.replica.merged_clock().get(OWN), 0);
 }
@@ -178,7 +183,12 @@ fn switches_source_after_timeout() {
     let mut fixture = Fixture::new();
     let first = nonce(&fixture.receive(HOME, push(FOREIGN, 2, 3)));
     let ahead = Clock::from_iter([(FOREIGN, 3)]);
-    let digest = Message::Digest { merged: ahead.clone(), published: ahead, digests: vec![] };
+    let digest = Message::Digest {
+        merged: ahead.clone(),
+        published: ahead,
+        digests: vec![],
+        exchange: None,
+    };
     assert_eq!(sent(&fixture.receive(NEIGHBOR, digest)), [], "the first pull is still in progress");
     fixture.tick(Duration::from_millis(900));
     let outputs = fixture.tick(Duration::from_millis(100));
@@ -200,7 +210,7 @@ fn prefers_recently_seen_source() {
     fixture.replica.set_members(nodes);
     let digest_at = |upto| {
         let ahead = Clock::from_iter([(FOREIGN, upto)]);
-        Message::Digest { merged: ahead.clone(), published: ahead, digests: vec![] }
+        Message::Digest { merged: ahead.clone(), published: ahead, digests: vec![], exchange: None }
     };
     for node in 4..=10 {
         let _pulled = fixture.receive(NodeId(node), digest_at(3));
@@ -516,7 +526,12 @@ fn enforces_generation_boundaries() {
         "the previous generation is incomplete"
     );
     let ahead = Clock::from_iter([(FOREIGN, 9), (next, 6)]);
-    let digest = Message::Digest { merged: ahead, published: Clock::default(), digests: vec![] };
+    let digest = Message::Digest {
+        merged: ahead,
+        published: Clock::default(),
+        digests: vec![],
+        exchange: None,
+    };
     let outputs = fixture.receive(HOME, digest.clone());
     let nonce = nonce(&outputs);
     assert_eq!(

@@ -28,7 +28,7 @@ impl Records for Source {
 
 fn ahead(upto: u64) -> Message {
     let merged = Clock::from_iter([(FOREIGN, upto)]);
-    Message::Digest { merged, published: Clock::default(), digests: vec![] }
+    Message::Digest { merged, published: Clock::default(), digests: vec![], exchange: None }
 }
 
 /// Builds a pull reply with a proof.

@@ -49,7 +49,8 @@ fn node_local_pulls_have_separate_limit() {
     let groups = (10..60).map(|g| (Origin::Group { group: GroupId(g), generation: 0 }, 9));
     let theirs = Origin::Node { node: HOME, incarnation: 1 };
     let merged: Clock = groups.chain([(theirs, 3)]).collect();
-    let digest = Message::Digest { merged, published: Clock::default(), digests: vec![] };
+    let digest =
+        Message::Digest { merged, published: Clock::default(), digests: vec![], exchange: None };
     fixture.replica.receive(NOW, HOME, digest, &fixture.store);
     let outputs = fixture.outputs();
     let is_pulled = sent(&outputs)
@@ -63,7 +64,8 @@ fn lost_local_writes_raise_alarm_and_are_pulled() {
     let mut fixture = Fixture::new();
     fixture.replica.set_incarnation(5);
     let merged = Clock::from_iter([(LOCAL_LOG, 3)]);
-    let digest = Message::Digest { merged, published: Clock::default(), digests: vec![] };
+    let digest =
+        Message::Digest { merged, published: Clock::default(), digests: vec![], exchange: None };
     fixture.replica.receive(NOW, HOME, digest.clone(), &fixture.store);
     let outputs = fixture.outputs();
     let dot = Dot { origin: LOCAL_LOG, sequence: 3 };

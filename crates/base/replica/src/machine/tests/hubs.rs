@@ -1,0 +1,214 @@
+//! Clusters with hubs, in strict mode, on a network without delays.
+
+use core::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use super::{SECOND, memory::MemoryStore, rules::frame};
+use crate::{
+    Clock, CoverageScope, Exchange, GroupId, Member, Members, Message, NodeId, Origin, Output,
+    PeerReport, RegionName, Replica, ReplicaConfig,
+};
+
+const VOTERS: u64 = 3;
+const STEP: Duration = Duration::from_millis(50);
+
+fn log_of(node: u64) -> Origin {
+    Origin::Node { node: NodeId(node), incarnation: 1 }
+}
+
+/// Nodes 1 to 3 are the directory's voters and the only hubs.
+struct Network {
+    nodes: BTreeMap<u64, (Replica, MemoryStore)>,
+    now: Duration,
+    /// Returns true if the two nodes can reach each other.
+    is_connected: fn(u64, u64) -> bool,
+    /// The sender, the receiver and the size of each message.
+    sent: Vec<(u64, u64, usize)>,
+}
+
+impl Network {
+    fn new(count: u64) -> Self {
+        let region = RegionName::new("a").unwrap();
+        let member = |node| Member {
+            node: NodeId(node),
+            region: region.clone(),
+            voter_of: if node <= VOTERS { vec![GroupId::DIRECTORY] } else { Vec::new() },
+        };
+        let members: Members = (1..=count).map(member).collect();
+        let members = Arc::new(members.with_hubs(Some((1..=VOTERS).map(NodeId).collect())));
+        let start = |node| {
+            let config = ReplicaConfig::new(NodeId(node), region.clone());
+            let mut replica = Replica::new(config, Clock::default(), node);
+            replica.share_members(Arc::clone(&members));
+            replica.set_incarnation(1);
+            replica.trust_only_writers_and_voters();
+            (node, (replica, MemoryStore::default()))
+        };
+        let nodes = (1..=count).map(start).collect();
+        let mut network = Self { nodes, now: SECOND, is_connected: |_, _| true, sent: Vec::new() };
+        network.run(SECOND);
+        network
+    }
+
+    fn replica(&mut self, node: u64) -> &mut Replica {
+        &mut self.nodes.get_mut(&node).unwrap().0
+    }
+
+    /// Writes the first record of a node's log, and returns its position.
+    fn append(&mut self, node: u64) -> Clock {
+        let mut frame = frame(log_of(node), 0, 1);
+        frame.records[0].key = node.to_string().into();
+        let position = Clock::from_iter([(frame.origin, 1)]);
+        let (replica, store) = self.nodes.get_mut(&node).unwrap();
+        store.write(&frame.records[0]);
+        store.clock.join(&position);
+        replica.appended(self.now, &frame);
+        replica.published(&position, &[]);
+        position
+    }
+
+    /// Returns the nodes that have the record of `writer`.
+    fn holders(&self, writer: u64) -> Vec<u64> {
+        let key = writer.to_string();
+        let holders =
+            self.nodes.iter().filter(|(_, (_, s))| s.records.contains_key(key.as_bytes()));
+        holders.map(|(node, _)| *node).collect()
+    }
+
+    /// Handles outputs until there are none.
+    fn deliver(&mut self) {
+        let mut pending: Vec<u64> = self.nodes.keys().copied().collect();
+        while let Some(node) = pending.pop() {
+            while let Some(output) = self.replica(node).poll() {
+                let (replica, store) = self.nodes.get_mut(&node).unwrap();
+                match output {
+                    Output::Merge(batch) => {
+                        store.merge(&batch);
+                        replica.persisted(self.now, batch.id);
+                        replica.published(&batch.clock, &[]);
+                    }
+                    Output::Send { to: NodeId(to), message, .. } => {
+                        let bytes = message.encode();
+                        self.sent.push((node, to, bytes.len()));
+                        if (self.is_connected)(node.min(to), node.max(to)) {
+                            let (replica, store) = self.nodes.get_mut(&to).unwrap();
+                            let message = Message::decode(bytes).unwrap();
+                            replica.receive(self.now, NodeId(node), message, store);
+                            pending.push(to);
+                        }
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    fn run(&mut self, time: Duration) {
+        let end = self.now + time;
+        while self.now < end {
+            self.now += STEP;
+            for (replica, store) in self.nodes.values_mut() {
+                replica.tick(self.now, store);
+            }
+            self.deliver();
+        }
+    }
+
+    /// Waits at `node` for up to `timeout`, and returns the members that are still missing.
+    fn wait(&mut self, node: u64, positions: &Clock, timeout: Duration) -> Vec<u64> {
+        let end = self.now + timeout;
+        loop {
+            let now = self.now;
+            let missing = self.replica(node).coverage(positions, &CoverageScope::All).missing;
+            if missing.is_empty() || now >= end {
+                return missing.into_iter().map(|node| node.0).collect();
+            }
+            self.replica(node).await_members(now, &missing);
+            self.run(STEP);
+        }
+    }
+}
+
+/// Returns the peers, messages and bytes of an idle read replica in ten seconds.
+fn idle_cost(count: u64) -> (usize, usize, usize) {
+    let mut network = Network::new(count);
+    for node in 1..=count {
+        network.append(node);
+    }
+    network.run(5 * SECOND);
+    network.sent.clear();
+    network.run(10 * SECOND);
+    network.sent.retain(|(from, to, _)| *from == count || *to == count);
+    let peers: BTreeSet<u64> = network.sent.iter().map(|(from, to, _)| *from.min(to)).collect();
+    (peers.len(), network.sent.len(), network.sent.iter().map(|(.., bytes)| bytes).sum())
+}
+
+#[test]
+fn an_idle_replica_has_the_same_peers_and_messages_in_a_large_cluster() {
+    let (small, large) = (idle_cost(6), idle_cost(35));
+    assert_eq!((small.0, large.0), (3, 3));
+    assert!(large.1 <= small.1 && large.2 < 2 * small.2, "{small:?} {large:?}");
+}
+
+#[test]
+fn a_voter_relays_a_replicas_record_at_once() {
+    let mut network = Network::new(10);
+    network.append(10);
+    network.deliver();
+    assert_eq!(network.holders(10).len(), 10);
+}
+
+#[test]
+fn a_wait_at_a_replica_names_exactly_the_missing_members() {
+    let mut network = Network::new(10);
+    network.is_connected = |_, high| high != 10;
+    let position = network.append(5);
+    assert_eq!(network.wait(6, &position, 5 * SECOND), [10]);
+    assert!(!network.replica(6).is_alive(NodeId(10)) && network.replica(6).is_alive(NodeId(9)));
+    network.is_connected = |_, _| true;
+    assert_eq!(network.wait(6, &position, SECOND), [0; 0]);
+}
+
+#[test]
+fn only_a_voter_of_the_directory_can_report_on_others() {
+    let mut network = Network::new(6);
+    let published = Clock::from_iter([(log_of(5), 1)]);
+    let report =
+        PeerReport { node: NodeId(5), silence: STEP, behind: Vec::new(), omits_local: false };
+    let exchange = Some(Box::new(Exchange { reports: vec![report], ..Exchange::default() }));
+    let (merged, digests) = (Clock::default(), Vec::new());
+    let digest = Message::Digest { merged, published: published.clone(), digests, exchange };
+    let (replica, store) = network.nodes.get_mut(&6).unwrap();
+    for (sender, is_believed) in [(4, false), (1, true)] {
+        replica.receive(network.now, NodeId(sender), digest.clone(), store);
+        let scope = CoverageScope::Nodes(vec![NodeId(5)]);
+        assert_eq!(replica.coverage(&published, &scope).covered, is_believed);
+    }
+}
+
+#[test]
+fn a_record_reaches_every_replica_without_any_hub() {
+    for is_awaited in [false, true] {
+        let mut network = Network::new(30);
+        network.is_connected = |low, _| low > VOTERS;
+        let position = network.append(10);
+        if is_awaited {
+            assert_eq!(network.wait(10, &position, 10 * SECOND), [1, 2, 3]);
+        } else {
+            network.run(40 * SECOND);
+        }
+        assert_eq!(network.holders(10).len(), 27);
+    }
+}
+
+#[test]
+fn a_record_reaches_everyone_from_a_writer_that_reaches_one_replica() {
+    let mut network = Network::new(8);
+    network.is_connected = |low, high| high != 8 || low == 4;
+    network.append(8);
+    network.run(30 * SECOND);
+    assert_eq!(network.holders(8).len(), 8);
+}
