@@ -1,6 +1,7 @@
 //! Accepts connections: budgets, the PROXY protocol, the TLS handshake and peer identity.
 
 use std::{
+    collections::BTreeMap,
     fmt, io,
     net::IpAddr,
     pin::Pin,
@@ -14,6 +15,7 @@ use futures::{
     future::{Fuse, FusedFuture as _},
 };
 use http::Request;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use tidegate_base::Timeout;
 use tidegate_replica::NodeId;
@@ -38,6 +40,9 @@ const ACCEPT_QUEUE_MAX: usize = 256;
 const HANDSHAKE_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// The pause after a failure to accept, which usually means that no file descriptor is free.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+/// The limit on the connections of one authenticated node. It uses four, and those of its previous
+/// run can linger.
+const CONNECTIONS_PER_NODE_MAX: usize = 16;
 
 /// The identity of a connection's remote end.
 #[derive(Clone, Debug)]
@@ -212,6 +217,8 @@ struct Shared {
     handshake: Handshake,
     proxies: Option<TrustedProxies>,
     rejections: RejectionLog,
+    /// The connections of each node that has presented a certificate.
+    nodes: Mutex<BTreeMap<NodeId, Arc<Budget>>>,
 }
 
 impl Acceptor {
@@ -223,7 +230,7 @@ impl Acceptor {
         proxies: Option<TrustedProxies>,
     ) -> Self {
         let rejections = RejectionLog::new(listener.local_address());
-        let shared = Arc::new(Shared { handshake, proxies, rejections });
+        let shared = Arc::new(Shared { handshake, proxies, rejections, nodes: Mutex::default() });
         Self { listener, budgets, shared, overflows: Counter::default() }
     }
 
@@ -264,7 +271,7 @@ impl Acceptor {
         let holder = Holder::new(source);
         Admission {
             source,
-            _connection: connections.charge(&holder, 1),
+            connection: connections.charge(&holder, 1),
             meter: Meter::new(memory.charge(&holder, CONNECTION_BYTES)),
             memory: Arc::clone(memory),
             holder,
@@ -277,7 +284,7 @@ impl Acceptor {
         let (tx, mut rx) = tokio::sync::mpsc::channel(ACCEPT_QUEUE_MAX);
         tokio::spawn(async move {
             loop {
-                let (io, admission) = tokio::select! {
+                let (io, mut admission) = tokio::select! {
                     biased;
                     // The stream was dropped: release the address immediately so it can be rebound.
                     () = tx.closed() => return,
@@ -286,6 +293,9 @@ impl Acceptor {
                 let tx = tx.clone();
                 tokio::spawn(async move {
                     let Some((io, identity)) = admission.establish(io).await else { return };
+                    if let Some(node) = identity.node {
+                        admission.charge_to_node(node);
+                    }
                     let evicted: BoxFuture<()> = Box::pin(admission.hold_until_evicted());
                     let connection = AcceptedConnection { io, identity, evicted: evicted.fuse() };
                     drop(tx.send(Ok(connection)).await);
@@ -303,7 +313,7 @@ pub(crate) struct Admission {
     pub(crate) holder: Arc<Holder>,
     pub(crate) meter: Arc<Meter>,
     pub(crate) memory: Arc<Budget>,
-    _connection: Charge,
+    connection: Charge,
     shared: Arc<Shared>,
 }
 
@@ -317,6 +327,14 @@ impl Admission {
             () = tokio::time::sleep(HANDSHAKE_TIMEOUT.get()) => Err(io::ErrorKind::TimedOut.into()),
         };
         result.inspect_err(|error| self.shared.rejections.handshake_failed(self.source, error)).ok()
+    }
+
+    /// Moves the connection from the listener's budget to its node's own. Neither unauthenticated
+    /// clients nor other nodes can then take the connections that Raft needs.
+    fn charge_to_node(&mut self, node: NodeId) {
+        let mut nodes = self.shared.nodes.lock();
+        let new_budget = || Budget::new("connections of one node", CONNECTIONS_PER_NODE_MAX);
+        self.connection = nodes.entry(node).or_insert_with(new_budget).charge(&self.holder, 1);
     }
 
     async fn hold_until_evicted(self) {
@@ -350,7 +368,7 @@ impl Admission {
     /// Logs a malformed request if it may be the PROXY protocol header of an untrusted proxy. With
     /// TLS, the handshake would have failed instead.
     pub(crate) fn log_malformed_request(&self) {
-        let Shared { handshake, proxies, rejections } = &*self.shared;
+        let Shared { handshake, proxies, rejections, .. } = &*self.shared;
         if proxies.is_some() && matches!(handshake, Handshake::PlainClients) {
             rejections.wrong_protocol(self.source, "valid HTTP/1.1");
         }

@@ -344,7 +344,7 @@ impl Cluster {
 
     /// Drops the connections to the peers and the stopped Raft groups, at the end of a shutdown.
     pub fn close(&self) {
-        self.peers.set(&BTreeMap::new());
+        self.peers.set(&BTreeMap::new(), None);
         self.groups.write().clear();
     }
 

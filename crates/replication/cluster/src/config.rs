@@ -1,6 +1,7 @@
 //! A node's TOML configuration. Unknown keys are errors.
 
 pub mod audit;
+mod bootstrap;
 pub mod console;
 mod sink_target;
 mod telemetry;
@@ -8,8 +9,7 @@ mod telemetry;
 use std::{path::PathBuf, time::Duration};
 
 use serde::{Deserialize, Serialize};
-use tidegate_base::{AccountId, Timeout};
-use tidegate_model::ids::{access_key_id, account_of_key};
+use tidegate_base::Timeout;
 use tidegate_model::version::{APPLY_VERSION, TEST_VERSION};
 use tidegate_replica::RegionName;
 use tidegate_store::{SledOptions, SyncMode};
@@ -166,11 +166,16 @@ pub struct BootstrapConfig {
     /// Enables development mode, which allows fault injection. Never use it in production.
     #[serde(default)]
     pub development: bool,
-    /// The number of Raft groups for accounts. Must be a power of two.
+    /// The number of Raft groups for accounts, in each home region. Must be a power of two.
     #[serde(default = "default_groups")]
     pub groups: u32,
-    /// The initial voters of the directory and of every account group. They must share one region.
+    /// The initial voters of the directory, in any regions. The one with the lowest ID bootstraps
+    /// the cluster, and its region is the home region.
     pub voters: Vec<u64>,
+    /// The voters of the account groups of each home region, which is that of the first voter
+    /// listed. If empty, the account groups have the directory's voters and home region.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub homes: Vec<Vec<u64>>,
     /// The operator's 12-digit account ID.
     pub operator_account: String,
     /// The email address of the operator's root user.
@@ -241,7 +246,7 @@ pub struct RaftConfig {
 }
 
 impl Default for RaftConfig {
-    /// The defaults suit voters in a single region.
+    /// The defaults suit round trips of up to 300 ms between voters.
     fn default() -> Self {
         Self {
             heartbeat_ms: 250,
@@ -287,7 +292,7 @@ pub struct LimitsConfig {
     /// The staleness above which the node stops serving decisions, in milliseconds.
     pub staleness_hard_ms: u64,
     /// The maximum concurrent connections per listener. Keep it well below the file descriptor
-    /// limit, which the store shares.
+    /// limit, which the store shares. Authenticated nodes do not count; each has its own limit.
     pub connections_max: usize,
     /// The maximum concurrent AWS API requests. Further requests fail with `Throttling`.
     pub requests_max: usize,
@@ -465,26 +470,6 @@ pub enum ConfigError {
     },
 }
 
-/// Rejects an operator access key ID that does not encode the operator's account, because no node
-/// could look it up.
-fn check_operator_key(bootstrap: &BootstrapConfig) -> Result<(), ConfigError> {
-    let id = &bootstrap.operator_access_key_id;
-    let Ok(account) = bootstrap.operator_account.parse::<AccountId>() else {
-        let reason = "must be a 12-digit account ID".to_owned();
-        return Err(ConfigError::Value { key: "bootstrap.operator_account", reason });
-    };
-    if account_of_key(id) == Some(account) {
-        return Ok(());
-    }
-    let mut letters = [0; 16];
-    letters.iter_mut().zip(id.bytes()).for_each(|(letter, byte)| *letter = byte);
-    let reason = format!(
-        "`{id}` does not encode the account {account}; use an ID such as {}",
-        access_key_id(account.as_u64(), &letters)
-    );
-    Err(ConfigError::Value { key: "bootstrap.operator_access_key_id", reason })
-}
-
 impl NodeConfig {
     /// Returns the path of this node's [`BOOTSTRAP_PERMIT`].
     pub fn bootstrap_permit(&self) -> PathBuf {
@@ -563,7 +548,8 @@ impl NodeConfig {
             if !bootstrap.groups.is_power_of_two() || bootstrap.groups > 1_024 {
                 return invalid("bootstrap.groups", "must be a power of two up to 1024");
             }
-            check_operator_key(bootstrap)?;
+            bootstrap::check_operator_key(bootstrap)?;
+            bootstrap::check_homes(self, bootstrap)?;
             if !bootstrap.voters.contains(&self.node) {
                 return invalid(
                     "bootstrap.voters",

@@ -16,7 +16,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tidegate_replica::{
-    BatchScheduler, Clock, Coverage, CoverageScope, Dot, Frame, GroupId, Member, Message, NodeId,
+    BatchScheduler, Clock, Coverage, CoverageScope, Dot, Frame, GroupId, Members, Message, NodeId,
     Origin, PropagationEvent,
 };
 use tokio::sync::{broadcast, mpsc, oneshot};
@@ -76,7 +76,7 @@ pub enum GossipInput {
         digest: Vec<(GroupId, [u8; 32])>,
     },
     /// The directory's member list changed.
-    Members(Vec<Member>),
+    Members(Members),
     /// The groups in which this node votes changed. See [`Gossip::set_own_groups`].
     OwnGroups {
         /// All groups in which it now votes.
@@ -97,7 +97,7 @@ pub enum GossipInput {
     },
     /// Node-local records transferred by an evicted node.
     Transferred(Frame),
-    /// Queries which nodes have published a set of positions.
+    /// Queries which nodes have published a set of positions, and asks about the others.
     Coverage {
         /// The positions.
         positions: Clock,
@@ -128,6 +128,8 @@ pub struct PeerStatus {
     pub node: NodeId,
     /// Whether the failure detector considers it alive.
     pub alive: bool,
+    /// True if this node has no link to it, and no voter of the directory reports on it.
+    pub is_unknown: bool,
     /// Its round-trip time, once measured.
     pub rtt: Option<Duration>,
     /// The positions that it last reported as published.

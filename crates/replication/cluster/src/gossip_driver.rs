@@ -50,6 +50,8 @@ use crate::{
 
 /// The shortest interval between timer ticks of the state machine.
 const TICK: Duration = Duration::from_millis(10);
+/// How often the silence of each peer is exported as a metric.
+const EXPORT_INTERVAL: Duration = Duration::from_millis(500);
 const FULL_DISK_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a node persists the time at which its view was fresh, for use after a restart.
 const FRESHNESS_PERSIST_INTERVAL: Duration = Duration::from_secs(10);
@@ -145,6 +147,8 @@ pub(crate) struct GossipDriver {
     pub(crate) last_maintenance: Duration,
     /// When group states were last checked against their signed hashes.
     pub(crate) last_self_check: Duration,
+    /// When the silence of each peer was last exported.
+    pub(crate) last_export: Duration,
 }
 
 impl GossipDriver {
@@ -292,7 +296,7 @@ impl GossipDriver {
                 self.replica.published(&reached, &digest);
             }
             GossipInput::Transferred(frame) => self.replica.merge_transferred(frame, &self.store),
-            GossipInput::Members(members) => self.replica.set_members(members),
+            GossipInput::Members(members) => self.replica.share_members(Arc::new(members)),
             GossipInput::OwnGroups { groups, done } => {
                 self.replica.set_own_groups(groups);
                 self.pending.ownership_waiters.push(done);
@@ -301,7 +305,11 @@ impl GossipDriver {
             GossipInput::GenerationsEnded(ended) => self.replica.set_ended(ended),
             GossipInput::Confirmed { id, positions } => self.replica.confirmed(now, id, positions),
             GossipInput::Coverage { positions, scope, reply } => {
-                drop(reply.send(self.replica.coverage(&positions, &scope)));
+                let coverage = self.replica.coverage(&positions, &scope);
+                if !coverage.covered {
+                    self.replica.await_members(now, &coverage.missing);
+                }
+                drop(reply.send(coverage));
             }
             GossipInput::GossipStatus(reply) => drop(reply.send(self.status())),
         }
@@ -311,8 +319,9 @@ impl GossipDriver {
         let peer = |m: &Member| PeerStatus {
             node: m.node,
             alive: self.replica.is_alive(m.node),
+            is_unknown: !self.replica.knows_liveness_of(m.node),
             rtt: self.replica.rtt(m.node),
-            published: self.replica.peer_clock(m.node).cloned().unwrap_or_default(),
+            published: self.replica.peer_clock(m.node).unwrap_or_default(),
         };
         GossipStatus {
             published: self.replica.published_clock().clone(),
@@ -396,14 +405,19 @@ impl GossipDriver {
         tracing::error!(%alarm, "replication alarm requires operator attention");
     }
 
-    fn export_last_heard(&self, now: Duration) {
+    fn export_last_heard(&mut self, now: Duration) {
+        if now < self.last_export + EXPORT_INTERVAL {
+            return;
+        }
+        self.last_export = now;
         for member in self.replica.members() {
-            if let Some(last_seen) = self.replica.last_seen(member.node) {
-                let label = NodeLabel { node: member.node.to_string() };
-                self.metrics
-                    .peer_last_heard
-                    .get_or_create(&label)
-                    .set(now.saturating_sub(last_seen).as_secs_f64());
+            let Some(last_seen) = self.replica.last_seen(member.node) else { continue };
+            let label = NodeLabel { node: member.node.to_string() };
+            if self.replica.is_linked(member.node) {
+                let silence = now.saturating_sub(last_seen).as_secs_f64();
+                self.metrics.peer_last_heard.get_or_create(&label).set(silence);
+            } else {
+                self.metrics.peer_last_heard.remove(&label);
             }
         }
     }

@@ -95,15 +95,18 @@ fn has_operator_account(view: &View) -> bool {
     })
 }
 
-/// Checks the Raft groups that share a voter with the directory. Any other group only affects its
-/// own accounts, and its loss must not take every node out of service.
+/// Checks the Raft groups that share most of their voters with the directory. Any other group only
+/// affects its own accounts, and its loss must not take every node out of service.
 fn check_staleness(cluster: &Cluster, view: &View) -> Option<String> {
     let directory = view.directory.placement(GroupId::DIRECTORY);
     let voters: BTreeSet<u64> = directory.into_iter().flat_map(Placement::members).collect();
     let groups: Vec<GroupId> = view
         .directory
         .placements()
-        .filter(|placement| placement.members().any(|node| voters.contains(&node)))
+        .filter(|placement| {
+            let shared = placement.members().filter(|node| voters.contains(node)).count();
+            2 * shared > placement.members().count()
+        })
         .map(|placement| GroupId(placement.group))
         .collect();
     let freshness = cluster.gossip.freshness.load();

@@ -54,6 +54,7 @@ pub mod forks;
 #[cfg(test)]
 mod golden;
 pub mod health;
+pub mod hubs;
 pub mod peer_authz;
 pub mod peer_choice;
 mod replay;

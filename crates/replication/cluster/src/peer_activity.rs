@@ -13,6 +13,8 @@ use tidegate_replica::NodeId;
 pub(crate) struct PeerAuthz {
     /// Monotonic time of each peer's last gossip message.
     pub(crate) last_seen: Mutex<BTreeMap<NodeId, Duration>>,
+    /// The same for the messages that a voter of the directory has reported.
+    pub(crate) last_reported: Mutex<BTreeMap<NodeId, Duration>>,
     /// Monotonic time up to which each peer's rate limit budget is spent.
     pub(crate) rate_limit_used: Mutex<BTreeMap<NodeId, Duration>>,
     /// Set while a replacement store resyncs.

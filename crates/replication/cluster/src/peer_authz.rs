@@ -56,6 +56,23 @@ pub fn time_since_last_gossip(cluster: &Cluster, peer: NodeId) -> Duration {
     cluster.platform.monotonic().saturating_sub(last)
 }
 
+/// Like [`time_since_last_gossip`], but also counts the reports of the directory's voters about a
+/// peer that this node has no link to.
+pub fn time_since_last_activity(cluster: &Cluster, peer: NodeId) -> Duration {
+    let direct = time_since_last_gossip(cluster, peer);
+    if cluster.peers.is_linked(peer) {
+        return direct;
+    }
+    let reported = cluster.peer_authz.last_reported.lock().get(&peer).copied();
+    reported.map_or(direct, |at| direct.min(cluster.platform.monotonic().saturating_sub(at)))
+}
+
+/// Returns true if this node is linked to a peer, or if one of the two is visiting the other.
+pub fn is_neighbor(cluster: &Cluster, peer: NodeId) -> bool {
+    let has_gossiped = || cluster.peer_authz.last_seen.lock().contains_key(&peer);
+    cluster.peers.is_linked(peer) || (has_gossiped() && is_reachable(cluster, peer))
+}
+
 /// Rejects a peer that sends expensive requests too often.
 fn rate_limit(cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
     let (now, mut budgets) =

@@ -14,7 +14,7 @@ use crate::{cluster::Cluster, peer_authz::time_since_last_gossip, peers::PeerCal
 
 /// A node that has sent nothing for this long has missed two pings.
 const SILENCE: Timeout = Timeout::from_secs(1);
-/// The number of peers that a node pings at a time. In a larger cluster, pings are less frequent.
+/// The number of hubs that a node pings at a time. If there are more, pings are less frequent.
 const PINGED_PEERS: usize = 64;
 /// How often a waiting request checks whether its node is still responsive.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -45,7 +45,7 @@ impl Iterator for Turns<'_> {
 
 impl Turns<'_> {
     fn is_responsive(&self, node: NodeId) -> bool {
-        let peers = self.cluster.peer_authz.last_seen.lock().len();
+        let peers = self.cluster.peers.hub_count();
         let rounds = u32::try_from(peers.div_ceil(PINGED_PEERS).max(1)).unwrap_or(u32::MAX);
         node == self.cluster.me
             || time_since_last_gossip(self.cluster, node) < SILENCE.get() * rounds

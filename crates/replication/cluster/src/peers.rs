@@ -1,32 +1,48 @@
 //! Connections to other nodes: two gossip streams, a Raft stream and an RPC channel for each, all
 //! subject to fault injection.
+//!
+//! Two nodes are *linked* if one of them is a [hub](crate::hubs). Connections between other nodes
+//! are opened on demand, and closed when they are idle.
 
+mod backoff;
 pub mod dial;
+mod gossip_stream;
 mod raft_stream;
+mod rpc_channel;
 
-use std::{collections::BTreeMap, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    panic::AssertUnwindSafe,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use tidegate_consensus::RaftMessage;
 use tidegate_proto::peer::v1::{
-    Channel as WireChannel, ForwardCallRequest, ForwardCallResponse, GossipRequest, Hello,
-    gossip_request::Frame, peer_service_client::PeerServiceClient,
+    Channel as WireChannel, ForwardCallRequest, ForwardCallResponse,
+    peer_service_client::PeerServiceClient,
 };
 use tidegate_replica::{Channel, NodeId, RegionName};
 use tidegate_service::View;
 use tokio::{
-    sync::{Notify, mpsc},
+    sync::{Notify, mpsc, watch},
     task::JoinHandle,
 };
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport;
 
 use crate::{
     peers::{
+        backoff::Backoff,
         dial::Dialer,
+        gossip_stream::GossipSender,
         raft_stream::{RaftChannel, RaftSender},
+        rpc_channel::RpcChannel,
     },
     views::Views,
 };
@@ -39,7 +55,8 @@ use tidegate_net::fault_injection::{
 const URGENT_MAX: usize = 4_096;
 /// Queue capacity of each peer's bulk channel. Excess pushes are dropped and pulled later.
 const BULK_MAX: usize = 8_192;
-const RECONNECT_DELAY: Duration = Duration::from_millis(250);
+/// How long a connection that was opened on demand stays open without being used.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum size of a peer message in bytes: a whole Raft batch or one page of a catch-up.
 pub const PEER_MESSAGE_MAX: usize = 16 << 20;
 
@@ -52,13 +69,22 @@ pub struct PeerAddress {
     pub address: String,
 }
 
+/// The handle to one gossip stream.
+#[derive(Debug)]
+struct GossipChannel {
+    queue: mpsc::Sender<Bytes>,
+    keep_open: watch::Sender<bool>,
+}
+
 #[derive(Debug)]
 struct Peer {
     address: PeerAddress,
-    urgent: mpsc::Sender<Bytes>,
-    bulk: mpsc::Sender<Bytes>,
-    rpc_channel: Mutex<Option<transport::Channel>>,
+    urgent: GossipChannel,
+    bulk: GossipChannel,
+    rpc: Arc<RpcChannel>,
     raft: RaftChannel,
+    /// Ends the backoff of the connections that the peer has refused.
+    returned: watch::Sender<()>,
     tasks: Vec<JoinHandle<()>>,
 }
 
@@ -91,6 +117,7 @@ pub struct Peers {
     dialer: Dialer,
     link: Arc<LinkModel>,
     known: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
+    hub_count: AtomicUsize,
     task_panicked: Arc<Notify>,
 }
 
@@ -102,7 +129,7 @@ pub enum PeerCallError {
     Unknown(NodeId),
     /// No connection could be established. Nothing was sent.
     #[error("failed to connect to node {0}")]
-    Connect(NodeId, #[source] transport::Error),
+    Connect(NodeId, #[source] Arc<transport::Error>),
     /// The peer responded with a gRPC error.
     #[error("peer returned an error")]
     Status(#[from] tonic::Status),
@@ -119,7 +146,14 @@ pub enum PeerCallError {
 
 impl Peers {
     pub(crate) fn new(me: LocalNode, dialer: Dialer, link: Arc<LinkModel>) -> Self {
-        Self { me, dialer, link, known: RwLock::default(), task_panicked: Arc::default() }
+        Self {
+            me,
+            dialer,
+            link,
+            known: RwLock::default(),
+            hub_count: AtomicUsize::new(0),
+            task_panicked: Arc::default(),
+        }
     }
 
     /// Waits until one of the tasks that maintain the streams to a peer panics.
@@ -152,8 +186,33 @@ impl Peers {
         self.known.read().keys().copied().collect()
     }
 
+    /// Returns the IDs of the peers that this node keeps in contact with. Periodic requests go only
+    /// to these.
+    pub fn linked(&self) -> Vec<NodeId> {
+        let peers = self.known.read();
+        peers.iter().filter(|(_, peer)| peer.is_linked()).map(|(node, _)| *node).collect()
+    }
+
+    /// Returns true if this node keeps in contact with `node`.
+    pub fn is_linked(&self, node: NodeId) -> bool {
+        self.known.read().get(&node).is_some_and(|peer| peer.is_linked())
+    }
+
+    /// Returns the number of peers that this node pings in turn.
+    pub(crate) fn hub_count(&self) -> usize {
+        self.hub_count.load(Ordering::Relaxed)
+    }
+
+    /// Records that a peer has sent its first message on a new stream, and so is running.
+    pub fn note_returned(&self, node: NodeId) {
+        if let Some(peer) = self.known.read().get(&node) {
+            peer.returned.send_replace(());
+        }
+    }
+
     /// Replaces the set of peers, keeping the connections of those whose address is unchanged.
-    pub fn set(&self, addresses: &BTreeMap<NodeId, PeerAddress>) {
+    /// Without `hubs`, every node is one.
+    pub fn set(&self, addresses: &BTreeMap<NodeId, PeerAddress>, hubs: Option<&BTreeSet<NodeId>>) {
         let mut peers = self.known.write();
         peers.retain(|node, peer| addresses.get(node) == Some(&peer.address));
         for (node, address) in addresses {
@@ -161,6 +220,13 @@ impl Peers {
                 peers.insert(*node, Arc::new(self.start(*node, address.clone())));
             }
         }
+        let is_hub = |node: NodeId| hubs.is_none_or(|hubs| hubs.contains(&node));
+        for (node, peer) in peers.iter() {
+            peer.urgent.keep_open.send_replace(is_hub(self.me.node) || is_hub(*node));
+            // A read replica rarely has bulk data to send.
+            peer.bulk.keep_open.send_replace(is_hub(self.me.node));
+        }
+        self.hub_count.store(hubs.map_or(peers.len(), BTreeSet::len), Ordering::Relaxed);
     }
 
     /// Queues a gossip message. If the queue is full, drops it; anti-entropy repairs the loss.
@@ -168,8 +234,8 @@ impl Peers {
         let peers = self.known.read();
         let Some(peer) = peers.get(&to) else { return };
         let queue = match channel {
-            Channel::Urgent => &peer.urgent,
-            Channel::Bulk => &peer.bulk,
+            Channel::Urgent => &peer.urgent.queue,
+            Channel::Bulk => &peer.bulk.queue,
         };
         if queue.try_send(message).is_err() {
             tracing::debug!(%to, ?channel, "peer queue is full; dropped a gossip message");
@@ -178,28 +244,37 @@ impl Peers {
 
     fn start(&self, node: NodeId, address: PeerAddress) -> Peer {
         let ends = LinkEnds { from: self.me.region.clone(), to: address.region.clone() };
+        let (returned, peer_returned) = watch::channel(());
+        let backoff = Backoff::new(Arc::clone(&self.dialer.platform), peer_returned);
         let mut tasks = Vec::new();
         let mut open_channel = |kind: WireChannel, capacity: usize| {
-            let (input, queued) = mpsc::channel(capacity);
+            let (queue, queued) = mpsc::channel(capacity);
             let (shaped, output) = mpsc::channel(capacity);
             tasks.push(self.spawn(shape(Arc::clone(&self.link), ends.clone(), queued, shaped)));
+            let keep_open = watch::Sender::new(false);
             let sender = GossipSender {
                 me: self.me.clone(),
                 dialer: self.dialer.clone(),
                 node,
                 address: address.address.clone(),
                 channel: kind,
+                keep_open: keep_open.subscribe(),
+                backoff: backoff.clone(),
             };
             tasks.push(self.spawn(sender.run(output)));
-            input
+            GossipChannel { queue, keep_open }
         };
         let urgent = open_channel(WireChannel::Urgent, URGENT_MAX);
         let bulk = open_channel(WireChannel::Bulk, BULK_MAX);
         let (raft, requests) = RaftChannel::new();
         let raft_sender =
             RaftSender { dialer: self.dialer.clone(), node, address: address.address.clone() };
-        tasks.push(self.spawn(raft_sender.run(requests)));
-        Peer { address, urgent, bulk, rpc_channel: Mutex::new(None), raft, tasks }
+        tasks.push(self.spawn(raft_sender.run(requests, backoff.clone())));
+        let rpc = Arc::new(RpcChannel::default());
+        let connect =
+            Arc::clone(&rpc).run(self.dialer.clone(), node, address.address.clone(), backoff);
+        tasks.push(self.spawn(connect));
+        Peer { address, urgent, bulk, rpc, raft, returned, tasks }
     }
 
     /// Sends a Raft message and waits up to `timeout` for the response, subject to fault injection.
@@ -249,13 +324,8 @@ impl Peers {
     {
         let peer = self.known.read().get(&to).cloned().ok_or(PeerCallError::Unknown(to))?;
         let exchange = async {
-            let response = rpc(self.client(to, &peer).await?).await;
-            if let Err(status) = &response
-                && status.code() == tonic::Code::Unavailable
-            {
-                peer.rpc_channel.lock().take();
-            }
-            Ok(response?.into_inner())
+            let response = rpc(peer.client(to).await?).await;
+            Ok(response.inspect_err(|status| peer.rpc.check(status))?.into_inner())
         };
         self.with_fault_injection(&peer, timeout, exchange).await
     }
@@ -269,12 +339,11 @@ impl Peers {
         request: ForwardCallRequest,
     ) -> Result<ForwardCallResponse, PeerCallError> {
         let peer = self.known.read().get(&to).cloned().ok_or(PeerCallError::Unknown(to))?;
-        let exchange =
-            async { Ok(self.client(to, &peer).await?.forward_call(request).await?.into_inner()) };
-        let response = tokio::time::timeout(timeout, exchange).await;
-        response
-            .unwrap_or(Err(PeerCallError::Timeout))
-            .inspect_err(|_| *peer.rpc_channel.lock() = None)
+        let exchange = async {
+            let response = peer.client(to).await?.forward_call(request).await;
+            Ok(response.inspect_err(|status| peer.rpc.check(status))?.into_inner())
+        };
+        tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(PeerCallError::Timeout))
     }
 
     /// Connects to a node that is not a peer. Returns `None` if that fails or a fault is injected.
@@ -287,23 +356,20 @@ impl Peers {
         delay_unary(&self.link, &ends).await.then_some(())?;
         self.dialer.channel(to, &address.address).await.ok().map(PeerServiceClient::new)
     }
+}
 
+impl Peer {
     async fn client(
         &self,
-        to: NodeId,
-        peer: &Peer,
+        node: NodeId,
     ) -> Result<PeerServiceClient<transport::Channel>, PeerCallError> {
-        let cached = peer.rpc_channel.lock().clone();
-        let channel = if let Some(channel) = cached {
-            channel
-        } else {
-            let dialed = self.dialer.channel(to, &peer.address.address).await;
-            let channel = dialed.map_err(|e| PeerCallError::Connect(to, e))?;
-            peer.rpc_channel.lock().get_or_insert(channel).clone()
-        };
-        Ok(PeerServiceClient::new(channel)
+        Ok(PeerServiceClient::new(self.rpc.get(node).await?)
             .max_decoding_message_size(PEER_MESSAGE_MAX)
             .max_encoding_message_size(PEER_MESSAGE_MAX))
+    }
+
+    fn is_linked(&self) -> bool {
+        *self.urgent.keep_open.borrow()
     }
 }
 
@@ -311,81 +377,4 @@ impl Peers {
 /// development.
 pub fn mode_code(view: &View) -> u32 {
     view.directory.cluster().map_or(0, |c| if c.development { 2 } else { 1 })
-}
-
-/// Maintains one gossip stream to one peer.
-struct GossipSender {
-    me: LocalNode,
-    dialer: Dialer,
-    node: NodeId,
-    address: String,
-    channel: WireChannel,
-}
-
-impl GossipSender {
-    async fn run(self, mut messages: mpsc::Receiver<Bytes>) {
-        loop {
-            if let Err(error) = self.run_stream(&mut messages).await {
-                tracing::debug!(
-                    node = %self.node,
-                    channel = ?self.channel,
-                    %error,
-                    "gossip stream failed"
-                );
-            }
-            if messages.is_closed() {
-                return;
-            }
-            // Messages queued while the peer was unreachable are stale. Gossip resends what is
-            // needed.
-            while messages.try_recv().is_ok() {}
-            tokio::time::sleep(RECONNECT_DELAY).await;
-        }
-    }
-
-    /// Triggers a membership check if the error reports that this node was evicted.
-    fn check_eviction(&self, status: tonic::Status) -> tonic::Status {
-        if status.metadata().contains_key(EVICTED_HEADER) {
-            self.me.eviction_reported.notify_one();
-        }
-        status
-    }
-
-    async fn run_stream(
-        &self,
-        messages: &mut mpsc::Receiver<Bytes>,
-    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        let connection = self.dialer.channel(self.node, &self.address).await?;
-        let mut client =
-            PeerServiceClient::new(connection).max_encoding_message_size(PEER_MESSAGE_MAX);
-        // Keep the buffer small, so that urgent messages do not wait behind it.
-        let (tx, rx) = mpsc::channel(16);
-        let hello = Hello {
-            cluster: self.me.cluster.clone(),
-            node: self.me.node.0,
-            region: self.me.region.as_str().to_owned(),
-            channel: self.channel.into(),
-            development: mode_code(&self.me.views.load()),
-        };
-        tx.send(GossipRequest { frame: Some(Frame::Hello(hello)) }).await?;
-        let responses = client.gossip(ReceiverStream::new(rx)).await;
-        let mut responses = responses.map_err(|status| self.check_eviction(status))?.into_inner();
-        loop {
-            tokio::select! {
-                biased;
-                response = responses.message() => match response
-                    .map_err(|status| self.check_eviction(status))?
-                {
-                    Some(_) => {}
-                    None => return Ok(()),
-                },
-                message = messages.recv() => match message {
-                    Some(message) => {
-                        tx.send(GossipRequest { frame: Some(Frame::Message(message)) }).await?;
-                    }
-                    None => return Ok(()),
-                },
-            }
-        }
-    }
 }

@@ -80,7 +80,8 @@ pub fn unknown_outcome(group: GroupId) -> ServiceError {
 }
 
 impl Cluster {
-    /// Returns the group's voters, with the most likely leader first.
+    /// Returns the group's voters, with the most likely leader first: the last known one, and then
+    /// those in the home region.
     pub fn candidates(&self, group: GroupId) -> Vec<NodeId> {
         let view = self.views.load();
         let mut voters: Vec<NodeId> = match view.directory.placement(group) {
@@ -93,7 +94,21 @@ impl Cluster {
             voters.push(seed);
         }
         let known = self.group(group).and_then(|g| g.leader()).or_else(|| self.last_leader(group));
-        voters.sort_by_key(|v| (Some(*v) != known, *v));
+        let home = view.directory.placement(group).map(|placement| &placement.region);
+        let is_home = |voter: NodeId| view.directory.node(voter.0).map(|n| &n.region) == home;
+        voters.sort_by_key(|v| (Some(*v) != known, !is_home(*v), *v));
+        voters
+    }
+
+    /// Like [`Self::candidates`], for a request that needs no leader. Voters in this node's region
+    /// come first.
+    pub fn nearest_voters(&self, group: GroupId) -> Vec<NodeId> {
+        let view = self.views.load();
+        let is_remote = |voter: &NodeId| {
+            view.directory.node(voter.0).is_none_or(|node| node.region != self.region.as_str())
+        };
+        let mut voters = self.candidates(group);
+        voters.sort_by_key(is_remote);
         voters
     }
 
@@ -350,6 +365,20 @@ impl Cluster {
             }
         });
         futures::future::join_all(reads).await.into_iter().flatten().collect()
+    }
+
+    /// Like [`Self::read_index`], for several groups concurrently.
+    pub async fn read_indexes(
+        &self,
+        groups: &[GroupId],
+        timeout: Duration,
+    ) -> Result<Clock, ServiceError> {
+        let reads = groups.iter().map(|group| self.read_index(*group, timeout));
+        let mut all = Clock::default();
+        for positions in futures::future::try_join_all(reads).await? {
+            all.join(&positions);
+        }
+        Ok(all)
     }
 
     /// Returns a position of the group that is no older than this call, from the group's leader.

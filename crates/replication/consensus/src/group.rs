@@ -303,6 +303,7 @@ impl Group {
                 progress: Arc::clone(&progress),
                 history: Arc::clone(&history),
                 log: log.clone(),
+                append_timeout: timings.election_min,
             };
             let raft =
                 Runtime::scope(seed, Raft::new(me.0, raft_config, network, log.clone(), driver))

@@ -90,6 +90,9 @@ pub(crate) struct Network {
     pub(crate) log: GroupLog,
     pub(crate) generation: u32,
     pub(crate) progress: SharedProgress,
+    /// The timeout of a heartbeat or of entries. openraft suggests less than its heartbeat
+    /// interval, which a voter in another region cannot meet, but it accepts a later response.
+    pub(crate) append_timeout: Duration,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -107,6 +110,7 @@ impl RaftNetworkFactory<Types> for Network {
             history: Arc::clone(&self.history),
             log: self.log.clone(),
             accepted: None,
+            append_timeout: self.append_timeout,
         }
     }
 }
@@ -123,6 +127,7 @@ pub(crate) struct Connection {
     log: GroupLog,
     /// The latest epoch that the voter accepted. Reset on failure.
     accepted: Option<Epoch>,
+    append_timeout: Duration,
     progress: SharedProgress,
 }
 
@@ -224,7 +229,7 @@ impl RaftNetworkV2<Types> for Connection {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
         if let Some(committed) = rpc.leader_commit.as_ref().map(|id| id.index)
             && self.announced_commit.fetch_max(committed, Ordering::AcqRel) < committed
@@ -249,7 +254,7 @@ impl RaftNetworkV2<Types> for Connection {
             history,
             is_prev_acked: acked.is_some() && rpc.prev_log_id.map(|id| id.index) <= acked,
         };
-        let reply: AppendReplyProto = self.rpc(wire::APPEND, &body, option.soft_ttl()).await?;
+        let reply: AppendReplyProto = self.rpc(wire::APPEND, &body, self.append_timeout).await?;
         self.accepted = epoch;
         Ok(match reply.kind {
             0 => {

@@ -20,7 +20,7 @@ pub(super) fn check(
             "a single voter in {}: losing it stops all writes, and can lose acknowledged ones",
             single.join(", ")
         );
-        let advice = "run three nodes in the home region, then `tidegate cluster change-voters`";
+        let advice = "run three nodes, then `tidegate cluster change-voters`";
         findings.add(Level::Warn, "voters", "cluster", message, advice);
     }
     if cluster.sinks_paused {

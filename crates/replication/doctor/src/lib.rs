@@ -17,6 +17,7 @@ use self::replication::STALENESS_WARN;
 pub use self::{
     outage::{Outage, explain_outage},
     reachability::check_profile,
+    regions::REGION_LOSS,
     voters::{describe_pending_change, serving_voters},
 };
 
@@ -370,6 +371,7 @@ pub fn diagnose(
     keys::check_sealing_keys(cluster, samples, &mut findings);
     if let Some(cluster) = cluster {
         durability::check(cluster, samples, &mut findings);
+        regions::check(cluster, &mut findings);
         keys::check_exposed_secrets(cluster, samples, &mut findings);
         keys::check_standbys(cluster, samples, &mut findings);
     }
@@ -387,6 +389,7 @@ mod forks;
 mod keys;
 mod outage;
 mod reachability;
+mod regions;
 mod replication;
 mod trust_policies;
 mod voters;

@@ -72,6 +72,16 @@ fn check_quorum(group: &Group, responses: &Responses<'_>, findings: &mut Finding
         findings.add(Level::Fail, "quorum", &subject, message, advice);
         return;
     }
+    if !lacks_quorum && responses.has_lost_contact(group) {
+        let message = format!(
+            "{} of {total} voters respond, but they have not confirmed a quorum recently: writes \
+             and strong reads are unavailable",
+            up.len()
+        );
+        let advice = "check that the voters can reach each other's peer ports, and read their logs";
+        findings.add(Level::Fail, "quorum", &subject, message, advice);
+        return;
+    }
     let level = level(up.len() * 2 <= total, up.len() < total);
     let consequence =
         if level == Level::Fail { ": writes and strong reads are unavailable" } else { "" };

@@ -71,6 +71,14 @@ impl Responses<'_> {
         })
     }
 
+    /// Returns whether the voters have had a quorum, and every node reports that this was long ago.
+    pub(super) fn has_lost_contact(&self, group: &Group) -> bool {
+        let statuses = self.samples.iter().flat_map(|sample| &sample.status.groups);
+        let statuses = statuses.filter(|status| status.group == group.id);
+        let bounds = statuses.filter_map(|status| duration(status.staleness_bound.as_ref()));
+        bounds.min().is_some_and(|bound| bound > STALENESS_WARN)
+    }
+
     pub(super) fn state(&self, group: &Group, id: u64) -> VoterState {
         let name = format!("n{id}");
         if let Some(sample) = self.samples.iter().find(|sample| sample.info.node.node == name) {

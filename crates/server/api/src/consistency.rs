@@ -288,10 +288,7 @@ async fn wait_for(
         Consistency::Strong => {
             let deadline = cluster.platform.monotonic() + timeout;
             let remaining = || deadline.saturating_sub(cluster.platform.monotonic());
-            let mut positions = Clock::default();
-            for group in groups {
-                positions.join(&cluster.read_index(*group, remaining()).await?);
-            }
+            let positions = cluster.read_indexes(groups, timeout).await?;
             wait_for_positions(cluster, &positions, remaining()).await
         }
     }

@@ -77,8 +77,10 @@ pub(crate) async fn send(
     let is_sign_in = request.endpoint() == Endpoint::SignIn;
     let is_for_gateway = is_gateway_call(request);
     let nodes = |group| {
-        let voters = voters(cluster, group, is_sign_in.then_some(&request.source));
-        if is_for_gateway { with_standbys(cluster, voters) } else { voters }
+        if is_for_gateway {
+            return secret_holders(cluster, group);
+        }
+        voters(cluster, group, is_sign_in.then_some(&request.source))
     };
     if (is_sign_in || is_for_gateway) && is_partitioned(cluster, group, &nodes(group)) {
         return Err(no_quorum(group));
@@ -151,8 +153,11 @@ fn voters(cluster: &Cluster, group: GroupId, source: Option<&String>) -> Vec<Nod
     voters
 }
 
-/// Appends the standbys to `voters`, for a request that needs only a secret.
-fn with_standbys(cluster: &Cluster, mut voters: Vec<NodeId>) -> Vec<NodeId> {
+/// Returns the other voters of `group`, the nearest first, and then the standbys, for a request
+/// that needs only a secret.
+fn secret_holders(cluster: &Cluster, group: GroupId) -> Vec<NodeId> {
+    let mut voters = cluster.nearest_voters(group);
+    voters.retain(|node| *node != cluster.me);
     // Standbys that lack a secret would otherwise pass a request around among themselves.
     if cluster.is_read_replica() && !cluster.config.standby {
         let view = cluster.views.load();

@@ -127,10 +127,7 @@ impl ReplicationState {
             let (reachable, all) =
                 (voters.clone().filter(|m| m.unreachable_for.is_none()).count(), voters.count());
             let headline = if reachable > 0 && reachable * 2 <= all {
-                format!(
-                    "Writes are unavailable: only {reachable} of {all} voters in the home region \
-                     are reachable"
-                )
+                format!("Writes are unavailable: only {reachable} of {all} voters are reachable")
             } else {
                 format!(
                     "This page may be stale: n{} in {} cannot reach the home region",
@@ -195,9 +192,7 @@ mod tests {
         assert_eq!(headline(0, &[]), "");
         assert_eq!(headline(0, &[5]), "ap is partitioned");
         assert_eq!(headline(0, &[2, 4]), "n2 and us are partitioned");
-        assert!(
-            headline(9, &[2, 3]).ends_with("only 1 of 3 voters in the home region are reachable")
-        );
+        assert!(headline(9, &[2, 3]).ends_with("only 1 of 3 voters are reachable"));
         assert!(headline(9, &[1, 2, 3, 4]).ends_with("cannot reach the home region"));
     }
 }

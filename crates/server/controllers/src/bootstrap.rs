@@ -11,8 +11,9 @@ use tidegate_cluster::{
 };
 use tidegate_model::{
     CallerRef, Command, Envelope,
-    command::{ActivateAccount, CreateCluster, InitAccount, caller_kind},
+    command::{ActivateAccount, CreateCluster, InitAccount, RaiseVersion, caller_kind},
     record::{AccessKey, AccountPlacement, Cluster as ClusterRecord, Node, Placement},
+    version::APPLY_VERSION,
 };
 use tidegate_replica::GroupId;
 
@@ -60,8 +61,18 @@ async fn step(cluster: &Cluster) {
         }
         return;
     }
-    // Nothing is acknowledged to a client while only the first voter has the directory.
     let has_accounts = view.directory.accounts().any(|account| account.active);
+    // A new cluster has no older nodes to wait for.
+    let version = view.directory.version() + 1;
+    if !has_accounts
+        && version <= cluster.config.raft.apply_version_max.min(APPLY_VERSION)
+        && is_alone(cluster)
+    {
+        let raise = system_envelope(0, Command::RaiseVersion(RaiseVersion { version }));
+        let raised = cluster.propose(GroupId::DIRECTORY, &raise, STEP_TIMEOUT.get()).await;
+        return log_failure("failed to raise the apply version", raised);
+    }
+    // Nothing is acknowledged to a client while only the first voter has the directory.
     if !has_accounts
         && view.directory.placement(GroupId::DIRECTORY).is_some_and(Placement::is_changing)
     {
@@ -76,6 +87,11 @@ async fn step(cluster: &Cluster) {
             complete_account(cluster, &account).await;
         }
     }
+}
+
+/// Returns true if no other node has a log of the directory.
+fn is_alone(cluster: &Cluster) -> bool {
+    cluster.group(GroupId::DIRECTORY).is_some_and(|group| group.members().all.len() == 1)
 }
 
 fn log_failure<T>(message: &str, result: Result<T, tidegate_service::ServiceError>) {
@@ -145,6 +161,35 @@ pub(crate) fn nodes(config: &NodeConfig) -> Vec<Node> {
     nodes
 }
 
+/// Returns the directory, followed by the Raft groups for accounts. The first of those is the
+/// operator's. It has the directory's voters, so that an operator can act whenever the directory
+/// can.
+fn placements(
+    config: &NodeConfig,
+    bootstrap: &BootstrapConfig,
+    nodes: &[Node],
+) -> Result<Vec<Placement>, String> {
+    let region_of = |id: &u64| match nodes.iter().find(|node| node.id == *id) {
+        Some(node) => Ok(node.region.clone()),
+        None => Err(format!("the voter n{id} is not listed in `peers`")),
+    };
+    let groups = bootstrap.groups as usize;
+    let shared = if bootstrap.homes.is_empty() { groups } else { 1 };
+    let mut layout = vec![(config.region.clone(), bootstrap.voters.clone()); shared];
+    for voters in &bootstrap.homes {
+        let regions: Vec<String> = voters.iter().map(region_of).collect::<Result<_, _>>()?;
+        let home = regions.into_iter().next().unwrap_or_default();
+        layout.extend(vec![(home, voters.clone()); groups]);
+    }
+    let directory = Placement::new(0, config.region.clone(), bootstrap.voters.clone());
+    let directory = directory.seeded_by(config.node).changing_to(bootstrap.voters.clone());
+    let accounts = (1..).zip(layout).map(|(group, (home, mut voters))| {
+        voters.sort_unstable();
+        Placement::new(group, home, voters)
+    });
+    Ok([directory].into_iter().chain(accounts).collect())
+}
+
 fn create_cluster(cluster: &Cluster, bootstrap: &BootstrapConfig) -> Result<Envelope, String> {
     let config = &cluster.config;
     let mut id = [0; 16];
@@ -161,9 +206,7 @@ fn create_cluster(cluster: &Cluster, bootstrap: &BootstrapConfig) -> Result<Enve
         .seal_secret(key_id, secret.trim().as_bytes(), nonce, None)
         .map_err(|e| e.to_string())?;
     let nodes = nodes(config);
-    let placement = |group| Placement::new(group, config.region.clone(), bootstrap.voters.clone());
-    let directory = placement(0).seeded_by(config.node).changing_to(bootstrap.voters.clone());
-    let placements = [directory].into_iter().chain((1..=bootstrap.groups).map(placement)).collect();
+    let placements = placements(config, bootstrap, &nodes)?;
     let root_key = AccessKey {
         id: key_id.clone(),
         active: true,

@@ -4,6 +4,7 @@ pub mod admission;
 mod bootstrap_permit;
 pub mod decommission;
 pub(crate) mod heal;
+pub(crate) mod home_leader;
 pub mod node_revocation;
 pub mod rejoin;
 pub(crate) mod roster_exchange;

@@ -216,7 +216,7 @@ impl Responses {
     }
 }
 
-/// Queries all peers. With a `counter`, also sends it and this node's histories.
+/// Queries the linked peers. With a `counter`, also sends it and this node's histories.
 async fn exchange(
     cluster: &Cluster,
     counters: &StoreCounters,
@@ -229,7 +229,7 @@ async fn exchange(
         histories.extend(forks::known_histories(cluster, false));
     }
     let request = ReportStoreCounterRequest { node: cluster.me.0, counter, histories };
-    let peers = cluster.peers().known();
+    let peers = cluster.peers().linked();
     let requests = peers.iter().map(|peer| {
         let request = request.clone();
         cluster
@@ -345,7 +345,7 @@ fn own_counter(
     })
 }
 
-/// Announces the counter to all peers, and reacts if one of them knows a later one.
+/// Announces the counter to the linked peers, and reacts if one of them knows a later one.
 async fn announce(cluster: &Cluster, counters: &StoreCounters) {
     let Some(counter) = own_counter(cluster, counters, false) else { return };
     let responses = exchange(cluster, counters, Some(counter.clone()), RESPONSE_TIMEOUT).await;
@@ -378,7 +378,7 @@ async fn announce(cluster: &Cluster, counters: &StoreCounters) {
     }
 }
 
-/// Increments the store's counter while the store changes, and announces it to all peers.
+/// Increments the store's counter while the store changes, and announces it.
 pub(crate) struct RollbackDetection {
     cluster: Arc<Cluster>,
     counters: Arc<StoreCounters>,

@@ -24,7 +24,7 @@ const GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// The cluster as this node sees it.
 #[derive(Debug, Default)]
 struct Status {
-    /// Whether each peer is reachable.
+    /// Whether each linked peer is reachable.
     peers: BTreeMap<NodeId, bool>,
     /// The last known leader of each Raft group in which this node votes.
     leaders: BTreeMap<GroupId, NodeId>,
@@ -59,7 +59,7 @@ impl StatusLog {
         let (view, now) = (cluster.views.load(), cluster.platform.monotonic());
         let mut status = Status::default();
         for peer in view.directory.nodes().map(|node| NodeId(node.id)) {
-            if peer != cluster.me {
+            if cluster.peers().is_linked(peer) {
                 status.peers.insert(peer, is_reachable(cluster, peer));
             }
         }

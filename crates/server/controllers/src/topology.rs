@@ -3,13 +3,18 @@
 //! A node runs every log that it has. It creates one when the directory shows its claim, and
 //! deletes one when the directory has retired its ID.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use tidegate_base::Timeout;
 use tidegate_cluster::{
     Cluster,
     forks::Forks,
     gossip::GossipInput,
+    hubs,
     peers::{PeerAddress, PeerCallError, Peers},
     recovery::phase,
     state_machine::GroupMachine,
@@ -23,7 +28,7 @@ use tidegate_net::{
     fault_injection::Link,
     platform::{BoxFuture, InjectedBug},
 };
-use tidegate_replica::{GroupId, Member, NodeId, Origin, RaftId, RegionName};
+use tidegate_replica::{GroupId, Member, Members, NodeId, Origin, RaftId, RegionName};
 use tidegate_service::View;
 use tidegate_store::{Batch, StoreError, Tree};
 use tokio::sync::watch;
@@ -77,6 +82,7 @@ impl Transport for PeerTransport {
 struct AppliedTopology {
     placements: Vec<Placement>,
     addresses: BTreeMap<NodeId, PeerAddress>,
+    hubs: Option<BTreeSet<NodeId>>,
 }
 
 /// Starts and stops peer connections and Raft groups to match the directory.
@@ -95,8 +101,14 @@ pub struct TopologyController {
     links: Vec<(RegionName, RegionName, Link)>,
 }
 
+/// Sets the peers of a node that is starting.
+pub fn set_peers(cluster: &Cluster) {
+    let view = cluster.views.load();
+    cluster.peers().set(&peer_addresses(cluster, &view), hubs::select(cluster, &view).as_ref());
+}
+
 /// Returns the peers listed in the directory, plus the configured ones until it is known.
-pub fn peer_addresses(cluster: &Cluster, view: &View) -> BTreeMap<NodeId, PeerAddress> {
+fn peer_addresses(cluster: &Cluster, view: &View) -> BTreeMap<NodeId, PeerAddress> {
     let mut addresses = BTreeMap::new();
     // Configured peers are only initial contacts: the directory defines the membership.
     let configured = cluster.config.peers.iter();
@@ -174,7 +186,7 @@ impl TopologyController {
     }
 
     /// Returns the members and the Raft groups in which each votes. `own` are those of this node.
-    fn members(&self, topology: &AppliedTopology, own: Vec<GroupId>) -> Vec<Member> {
+    fn members(&self, topology: &AppliedTopology, own: Vec<GroupId>) -> Members {
         let me =
             Member { node: self.cluster.me, region: self.cluster.region.clone(), voter_of: own };
         let peers = topology.addresses.iter().map(|(node, address)| {
@@ -182,7 +194,8 @@ impl TopologyController {
             let voter_of = groups.map(|placement| GroupId(placement.group)).collect();
             Member { node: *node, region: address.region.clone(), voter_of }
         });
-        [me].into_iter().chain(peers).collect()
+        let members: Members = [me].into_iter().chain(peers).collect();
+        members.with_hubs(topology.hubs.clone())
     }
 
     /// Deletes this node's log of a group if its ID is retired, and creates one for a granted
@@ -252,15 +265,18 @@ impl TopologyController {
         self.cluster.clock().follow(view.directory.cluster());
         self.set_links(&view);
         let addresses = peer_addresses(&self.cluster, &view);
+        let hubs = hubs::select(&self.cluster, &view);
         let is_unchanged = |last: &AppliedTopology| {
-            last.addresses == addresses && last.placements.iter().eq(view.directory.placements())
+            last.addresses == addresses
+                && last.hubs == hubs
+                && last.placements.iter().eq(view.directory.placements())
         };
         if self.last_applied.as_ref().is_some_and(is_unchanged) {
             return Ok(());
         }
         self.last_applied = None;
         let cluster = &*self.cluster;
-        cluster.peers().set(&addresses);
+        cluster.peers().set(&addresses, hubs.as_ref());
         // A recovery step stops groups and rewrites their logs too.
         let _guard = self.recovery_lock.0.lock().await;
         let ended = cluster.recoveries().all_ended(&view);
@@ -293,10 +309,8 @@ impl TopologyController {
             cluster.set_has_discarded_entries(true);
             cluster.peers().report_eviction();
         }
-        let topology = AppliedTopology {
-            placements: view.directory.placements().cloned().collect(),
-            addresses,
-        };
+        let placements = view.directory.placements().cloned().collect();
+        let topology = AppliedTopology { placements, addresses, hubs };
         cluster.gossip().send(GossipInput::Members(self.members(&topology, own))).await;
         for (group, log) in runnable {
             let handle = self.start_group(&view, group, log).await?;
@@ -347,7 +361,6 @@ impl TopologyController {
         let machine = GroupMachine::open(group, applied, context)?;
         let raft = &cluster.config.raft;
         let timings = Timings {
-            // openraft also uses this interval as the timeout of a replication request.
             heartbeat: Timeout::from_millis(raft.heartbeat_ms).get(),
             election_min: Timeout::from_millis(raft.election_min_ms).get(),
             election_max: Timeout::from_millis(raft.election_max_ms).get(),

@@ -243,9 +243,13 @@ impl PeerHandler {
         }
         let is_urgent = hello.channel() == Channel::Urgent;
         let responses = async_stream::try_stream! {
+            let mut is_first = true;
             while let Some(frame) = frames.message().await? {
                 let Some(Frame::Message(message)) = frame.frame else { continue };
                 claimed.check(cluster.peers())?;
+                if core::mem::take(&mut is_first) {
+                    cluster.peers().note_returned(from);
+                }
                 // Node-local records take priority over Raft group records.
                 match peer_authz::gossip::admit(&cluster, from, message)? {
                     Some(input) if is_urgent && input.is_urgent() => {

@@ -129,7 +129,11 @@ fn directory_commands(seed: &[SeedAccount], exists: impl Fn(u64) -> bool) -> Vec
         let number = account.account;
         if !exists(number) {
             let placement = Some(account.clone());
-            all.push(Command::ReserveAccount(ReserveAccount { placement, member: None }));
+            all.push(Command::ReserveAccount(ReserveAccount {
+                placement,
+                member: None,
+                home_region: String::new(),
+            }));
             all.push(Command::ActivateAccount(ActivateAccount { account: number }));
         }
         for key in keys {

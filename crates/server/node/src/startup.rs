@@ -97,7 +97,7 @@ impl Node {
         let api = Api::new(Arc::clone(&cluster), Arc::clone(&controllers), Arc::clone(&audit_log))?;
         let api = Arc::new(api);
 
-        cluster.peers().set(&topology::peer_addresses(&cluster, &cluster.views.load()));
+        topology::set_peers(&cluster);
         check_with_peers(&cluster, &controllers).await?;
         cluster.record_keys().await.map_err(StartError::Store)?;
         let mut supervisor = Supervisor::default();

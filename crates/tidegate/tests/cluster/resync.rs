@@ -25,7 +25,8 @@ async fn node_that_knows_no_voter_catches_up() {
         address = cluster.join(node, "eu-central-1").await;
     }
     let (request_id, voters) = ("others".to_owned(), NEW_VOTERS.to_vec());
-    let message = ChangeVotersRequest { request_id, voters, groups: Vec::new() };
+    let message =
+        ChangeVotersRequest { request_id, voters, groups: Vec::new(), home_region: String::new() };
     setup(&home, &message).await;
     let new = cluster.client_at(&address).await;
     eventually("the voters are changed", async || {

@@ -26,6 +26,7 @@ fn change(voters: &[u64]) -> ChangeVotersRequest {
         request_id: format!("{voters:?}"),
         voters: voters.to_vec(),
         groups: Vec::new(),
+        home_region: String::new(),
     }
 }
 

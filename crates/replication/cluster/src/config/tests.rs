@@ -93,6 +93,7 @@ fn links_are_validated_and_require_development_mode() {
     let development = |development, link: &LinkConfig| {
         let mut config = example();
         config.bootstrap = Some(BootstrapConfig {
+            homes: Vec::new(),
             is_permitted: false,
             development,
             groups: 4,

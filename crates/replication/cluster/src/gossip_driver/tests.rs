@@ -89,6 +89,7 @@ async fn driver() -> (GossipDriver, Gossip, Queues) {
         pull_responses: VecDeque::new(),
         last_maintenance: Duration::ZERO,
         last_self_check: Duration::ZERO,
+        last_export: Duration::ZERO,
         last_sweep: Duration::ZERO,
     };
     (driver, gossip, queues)
@@ -196,7 +197,9 @@ fn only_node_local_messages_are_urgent() {
     assert!(ack(node).is_urgent() && !ack(group).is_urgent());
     // A digest that overtook earlier pushes would trigger needless pulls.
     let (merged, published) = (Clock::default(), Clock::default());
-    assert!(!Message::Digest { merged, published, digests: Vec::new() }.is_urgent());
+    assert!(
+        !Message::Digest { merged, published, digests: Vec::new(), exchange: None }.is_urgent()
+    );
 }
 
 #[tokio::test]

@@ -7,7 +7,9 @@ use tidegate_model::{
     DirectoryState, Key,
     record::{ApplyVersion, Placement},
 };
-use tidegate_replica::{Clock, Continuation, Dot, Frame, GroupId, Message, NodeId, Origin, Record};
+use tidegate_replica::{
+    Clock, Continuation, Dot, Frame, GroupId, Message, NodeId, Origin, PeerReport, Record,
+};
 use tidegate_service::View;
 use tonic::{Status, metadata::MetadataValue};
 
@@ -121,6 +123,21 @@ pub fn check_frame(cluster: &Cluster, view: &View, frame: &Frame) -> Result<(), 
     Ok(())
 }
 
+/// Keeps the reports that a voter of the directory has sent about members, and records when each
+/// member was last active.
+fn admit_reports(cluster: &Cluster, view: &View, from: NodeId, reports: &mut Vec<PeerReport>) {
+    if reports.is_empty() || !view.directory.is_trusted_voter(from.0, GroupId::DIRECTORY) {
+        return reports.clear();
+    }
+    reports.retain(|report| view.directory.node(report.node.0).is_some());
+    let now = cluster.platform.monotonic();
+    let mut last_reported = cluster.peer_authz.last_reported.lock();
+    for report in reports {
+        let last = last_reported.entry(report.node).or_default();
+        *last = now.saturating_sub(report.silence).max(*last);
+    }
+}
+
 fn check(
     cluster: &Cluster,
     view: &View,
@@ -156,9 +173,12 @@ fn check(
             }
             check_frame(cluster, view, frame)?;
         }
-        Message::Digest { merged, published, digests } => {
+        Message::Digest { merged, published, digests, exchange } => {
             bound(merged);
             bound_with_digests(published, digests);
+            if let Some(exchange) = exchange {
+                admit_reports(cluster, view, from, &mut exchange.reports);
+            }
         }
         Message::Ack { published, digests } => {
             bound_with_digests(published, digests);

@@ -3,7 +3,15 @@
 //! Every peer request includes the sender's cluster id, protocol version and cluster key ids in
 //! its user agent.
 
-use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use futures::{FutureExt as _, StreamExt as _, future::select_ok, stream::FuturesUnordered};
 use http::Uri;
@@ -128,9 +136,14 @@ impl ClaimedCluster {
 impl Dialer {
     /// Returns the result of the first attempt that does not time out.
     async fn dial(&self, node: NodeId, address: &str) -> io::Result<BoxedIo> {
+        let in_handshake = AtomicBool::new(false);
         let mut attempts = FuturesUnordered::new();
         loop {
-            attempts.push(tokio::time::timeout(ATTEMPT_TIMEOUT.get(), self.attempt(node, address)));
+            // A slow handshake means that the peer is busy, and another one would add to its load.
+            if !in_handshake.load(Ordering::Relaxed) {
+                let attempt = self.attempt(node, address, &in_handshake);
+                attempts.push(tokio::time::timeout(ATTEMPT_TIMEOUT.get(), attempt));
+            }
             let next_attempt = tokio::time::sleep(ATTEMPT_INTERVAL);
             tokio::pin!(next_attempt);
             loop {
@@ -140,6 +153,7 @@ impl Dialer {
                         if let Ok(connection) = result {
                             return connection;
                         }
+                        in_handshake.store(false, Ordering::Relaxed);
                     }
                     () = &mut next_attempt => break,
                 }
@@ -150,20 +164,32 @@ impl Dialer {
     /// Connects to `address`, or else to the node's configured address. The directory can only be
     /// updated through a quorum, so this is how nodes meet again after all addresses have changed.
     /// The certificate identifies the node at either address.
-    async fn attempt(&self, node: NodeId, address: &str) -> io::Result<BoxedIo> {
+    async fn attempt(
+        &self,
+        node: NodeId,
+        address: &str,
+        in_handshake: &AtomicBool,
+    ) -> io::Result<BoxedIo> {
         let Some(configured) = self.configured.get(&node).filter(|other| *other != address) else {
-            return self.connect(node, address).await;
+            return self.connect(node, address, in_handshake).await;
         };
         let fallback = async {
             tokio::time::sleep(FALLBACK_DELAY).await;
-            self.connect(node, configured).await
+            self.connect(node, configured, in_handshake).await
         };
-        let (io, _) = select_ok([self.connect(node, address).boxed(), fallback.boxed()]).await?;
+        let listed = self.connect(node, address, in_handshake);
+        let (io, _) = select_ok([listed.boxed(), fallback.boxed()]).await?;
         Ok(io)
     }
 
-    async fn connect(&self, node: NodeId, address: &str) -> io::Result<BoxedIo> {
+    async fn connect(
+        &self,
+        node: NodeId,
+        address: &str,
+        in_handshake: &AtomicBool,
+    ) -> io::Result<BoxedIo> {
         let io = self.platform.connect(address).await?;
+        in_handshake.store(true, Ordering::Relaxed);
         match &self.tls {
             Some(tls) => tls.dial_peer(io, node).await,
             None => Ok(io),

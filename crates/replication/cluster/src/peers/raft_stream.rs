@@ -2,7 +2,7 @@
 //!
 //! Responses include their request id, so one group's slow fsync does not block the others.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidegate_consensus::RaftMessage;
@@ -13,15 +13,15 @@ use tidegate_proto::peer::v1::{
 use tidegate_replica::NodeId;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
 
-use super::dial::Dialer;
+use super::{backoff::Backoff, dial::Dialer};
 use crate::peers::{PEER_MESSAGE_MAX, PeerCallError};
 
 /// Queue capacity per peer. When it is full, requests fail immediately.
 const QUEUE_CAPACITY: usize = 1_024;
 /// The number of in-flight requests above which abandoned ones are pruned.
 const IN_FLIGHT_PRUNE_THRESHOLD: usize = 1_024;
-const RECONNECT_DELAY: Duration = Duration::from_millis(250);
 
 type Reply = oneshot::Sender<Result<Bytes, PeerCallError>>;
 
@@ -61,17 +61,33 @@ pub(crate) struct RaftSender {
 }
 
 impl RaftSender {
-    pub(crate) async fn run(self, mut requests: mpsc::Receiver<QueuedRequest>) {
+    pub(super) async fn run(
+        self,
+        mut requests: mpsc::Receiver<QueuedRequest>,
+        mut backoff: Backoff,
+    ) {
         // Connect lazily, because most pairs of nodes share no Raft group.
         while let Some(first) = requests.recv().await {
             let mut in_flight = InFlight::default();
-            if let Err(error) = self.run_stream(first, &mut requests, &mut in_flight).await {
+            backoff.begin();
+            let connection = self.dialer.channel(self.node, &self.address).await;
+            let has_connected = connection.is_ok();
+            let result = match connection {
+                Ok(channel) => {
+                    Self::run_stream(channel, first, &mut requests, &mut in_flight).await
+                }
+                Err(error) => {
+                    drop(first);
+                    Err(error.into())
+                }
+            };
+            if let Err(error) = result {
                 tracing::debug!(node = %self.node, %error, "Raft stream failed");
             }
             in_flight.fail_all();
-            // Fail requests immediately while the peer is unreachable. Raft has its own backoff.
-            let backoff = tokio::time::sleep(RECONNECT_DELAY);
-            tokio::pin!(backoff);
+            // Fail requests immediately while the peer is unreachable.
+            let delay = backoff.wait(has_connected);
+            tokio::pin!(delay);
             loop {
                 tokio::select! {
                     biased;
@@ -81,21 +97,20 @@ impl RaftSender {
                         }
                         None => return,
                     },
-                    () = &mut backoff => break,
+                    () = &mut delay => break,
                 }
             }
         }
     }
 
     async fn run_stream(
-        &self,
+        channel: Channel,
         first: QueuedRequest,
         requests: &mut mpsc::Receiver<QueuedRequest>,
         in_flight: &mut InFlight,
     ) -> Result<(), Box<dyn core::error::Error + Send + Sync>> {
         let (tx, rx) = mpsc::channel(QUEUE_CAPACITY);
         tx.try_send(in_flight.register(first))?;
-        let channel = self.dialer.channel(self.node, &self.address).await?;
         let mut client = PeerServiceClient::new(channel)
             .max_decoding_message_size(PEER_MESSAGE_MAX)
             .max_encoding_message_size(PEER_MESSAGE_MAX);

@@ -101,14 +101,14 @@ impl Group {
     }
 
     /// Returns this leader, and the members that respond to a new request with everything that it
-    /// had applied. Waits up to two heartbeat intervals for all of `expected`.
+    /// had applied. Waits up to an election timeout for all of `expected`.
     pub fn caught_up<'a>(
         &'a self,
         expected: &'a BTreeSet<RaftId>,
     ) -> BoxFuture<'a, BTreeSet<RaftId>> {
         Box::pin(async move {
             let start = Instant::now();
-            let wait = Duration::from_millis(2 * self.0.raft.config().heartbeat_interval);
+            let wait = Duration::from_millis(self.0.raft.config().election_timeout_min);
             let _has_stopped = self.0.raft.trigger().heartbeat().await;
             loop {
                 let mut found = BTreeSet::from([self.0.identity.id()]);

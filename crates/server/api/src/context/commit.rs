@@ -354,9 +354,7 @@ impl Context {
     /// Makes the response's token cover everything that is committed in `groups`, such as a
     /// controller's writes, and waits until this node serves it.
     pub(crate) async fn include_writes_of(&self, groups: &[GroupId]) -> Result<(), ServiceError> {
-        for group in groups {
-            self.add_committed(&self.cluster()?.read_index(*group, self.remaining()).await?);
-        }
+        self.add_committed(&self.cluster()?.read_indexes(groups, self.remaining()).await?);
         self.wait_until_visible().await
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidegate_authn::Session;
-use tidegate_cluster::peer_authz::time_since_last_gossip;
+use tidegate_cluster::peer_authz::time_since_last_activity;
 use tidegate_model::AccountState;
 use tidegate_replica::NodeId;
 use tidegate_service::{
@@ -23,7 +23,7 @@ impl Context {
         let (cluster, mut coverage) = (&self.api.cluster, Coverage::of(view, self.now().0));
         for node in view.directory.nodes().map(|node| NodeId(node.id)) {
             let is_silent =
-                node != cluster.me && time_since_last_gossip(cluster, node) > SILENCE_MAX;
+                node != cluster.me && time_since_last_activity(cluster, node) > SILENCE_MAX;
             if is_silent && !coverage.missing_nodes.contains(&node) {
                 coverage.missing_nodes.push(node);
             }

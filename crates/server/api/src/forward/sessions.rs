@@ -55,8 +55,8 @@ pub(super) async fn try_voters(
     timeout: Duration,
 ) -> Option<ForwardCallResponse> {
     let deadline = cluster.platform.monotonic() + timeout * 3 / 4;
-    let voters = cluster.candidates(group);
-    let mut directory_voters = cluster.candidates(GroupId::DIRECTORY);
+    let voters = cluster.nearest_voters(group);
+    let mut directory_voters = cluster.nearest_voters(GroupId::DIRECTORY);
     directory_voters.retain(|node| !voters.contains(node));
     let mut turns = cluster.in_turn([voters, directory_voters].concat());
     while let Some(node) = turns.next() {

@@ -15,7 +15,7 @@ use tidegate_replica::GroupId;
 use tidegate_service::{Reason, RejectionKind, ServiceError};
 use tonic::Status;
 
-use super::{ATTEMPT_TIMEOUT, voters, with_standbys};
+use super::{ATTEMPT_TIMEOUT, secret_holders};
 use crate::state::Api;
 
 /// The number of days after today for which a replica gets signing keys.
@@ -98,7 +98,7 @@ pub(crate) async fn fetch(
     let group = locate(cluster, &signature.access_key_id).unwrap_or_default();
     let deadline = cluster.platform.monotonic() + timeout;
     let mut cause = "no voter was reached".to_owned();
-    let mut turns = cluster.in_turn(with_standbys(cluster, voters(cluster, group, None)));
+    let mut turns = cluster.in_turn(secret_holders(cluster, group));
     while let Some(node) = turns.next() {
         let remaining = deadline.saturating_sub(cluster.platform.monotonic());
         if remaining.is_zero() {

@@ -16,7 +16,7 @@ pub(crate) mod quotas;
 pub(crate) mod recovery;
 
 use tidegate_controllers::sealing_keys::can_decrypt_secrets;
-use tidegate_model::Command;
+use tidegate_model::{Command, version::SPANNING_VERSION};
 use tidegate_proto::common::v1::ResponseMetadata;
 use tidegate_service::{Caller, Reason, ServiceError};
 
@@ -80,6 +80,18 @@ async fn check_new_voters(
         return Err(ServiceError::new(Reason::ValidationError, message));
     }
     Ok(caller)
+}
+
+/// Rejects a chosen home region while voters of version 0.1, which would ignore it, may remain.
+fn check_home_region(cx: &Context, home_region: &str) -> Result<(), ServiceError> {
+    if home_region.is_empty() || cx.current_view()?.directory.version() >= SPANNING_VERSION {
+        return Ok(());
+    }
+    let message = format!(
+        "choosing a home region requires apply version {SPANNING_VERSION}; finish the upgrade of \
+         the voters, and try again"
+    );
+    Err(ServiceError::new(Reason::ValidationError, message))
 }
 
 /// Declares that the request disconnects `node` from the cluster. If that is this node, its peers

@@ -147,6 +147,8 @@ pub(crate) async fn get_replication_status(
             region: region_of(&view, peer.node),
             alive: peer.alive,
             published: visible_positions(published),
+            indirect: peer.node != cluster.me && !cluster.peers().is_linked(peer.node),
+            unknown: peer.is_unknown,
             round_trip: peer.rtt.map(wire::duration),
         }
     });

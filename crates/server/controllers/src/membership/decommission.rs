@@ -130,7 +130,8 @@ fn is_member(view: &View, node: u64) -> bool {
     view.directory.placements().any(|p| p.members().any(|n| n == node))
 }
 
-/// Picks another active, reachable voter, spreading the groups over the eligible ones.
+/// Picks another active, reachable voter, preferably in the home region. Spreads the groups over
+/// the eligible ones.
 fn successor(
     view: &View,
     status: &GossipStatus,
@@ -144,7 +145,11 @@ fn successor(
         // A voter of the directory may still be learning the group.
         *n != me.0 && active && is_alive && voters.contains(&NodeId(*n))
     };
-    let eligible: Vec<u64> = placement.members().filter(eligible).collect();
+    let mut eligible: Vec<u64> = placement.members().filter(eligible).collect();
+    let is_home = |n: &u64| view.directory.node(*n).is_some_and(|n| n.region == placement.region);
+    if eligible.iter().any(is_home) {
+        eligible.retain(is_home);
+    }
     let index = usize::try_from(placement.group).ok()?.checked_rem(eligible.len())?;
     eligible.get(index).copied().map(NodeId)
 }

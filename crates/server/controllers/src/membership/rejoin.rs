@@ -121,7 +121,8 @@ fn is_trusted(cluster: &Cluster, peer: NodeId) -> bool {
 }
 
 async fn step(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
-    let peers = cluster.peers().known();
+    let mut peers = cluster.peers().known();
+    peers.retain(|peer| is_trusted(cluster, *peer));
     let responses = peers
         .iter()
         .map(|peer| async { (*peer, send_request(cluster, *peer, base_request(cluster)).await) });

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::{join, join_all};
 use tidegate_cluster::{Cluster, health, rosters};
-use tidegate_replica::GroupId;
+use tidegate_replica::{GroupId, NodeId};
 
 use crate::{
     error::ControllerError,
@@ -15,11 +15,26 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Contacts all peers if this node votes in the directory, because they may not know its address.
-/// Any other node does so only while it cannot reach the directory's leader.
+/// Any other node contacts its linked peers while it cannot reach the directory's leader, and one
+/// other peer in each pass, because all voters that it knows may have been replaced.
 #[derive(Default)]
 pub(crate) struct RosterExchange {
     /// The last logged reason why this node is stuck.
     stuck: Option<String>,
+    /// The peer without a link that was contacted last.
+    last_unlinked: Option<NodeId>,
+}
+
+impl RosterExchange {
+    fn next_peers(&mut self, cluster: &Cluster) -> Vec<NodeId> {
+        let peers = cluster.peers().known().into_iter();
+        let (mut linked, unlinked): (Vec<_>, Vec<_>) =
+            peers.partition(|peer| cluster.peers().is_linked(*peer));
+        let last = self.last_unlinked.unwrap_or(cluster.me);
+        self.last_unlinked = unlinked.into_iter().min_by_key(|peer| (*peer <= last, *peer));
+        linked.extend(self.last_unlinked);
+        linked
+    }
 }
 
 impl Controller for RosterExchange {
@@ -28,7 +43,7 @@ impl Controller for RosterExchange {
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let progress = rosters::sign_progress(cluster);
         if progress.is_some() || !rosters::has_leader(cluster, GroupId::DIRECTORY) {
-            let peers = cluster.peers().known().into_iter();
+            let peers = self.next_peers(cluster).into_iter();
             let exchanges = peers.map(|peer| rosters::exchange(cluster, peer, progress.clone()));
             let view = cluster.views.load();
             let evicted = view.directory.departed_nodes().filter_map(|(id, departed)| {

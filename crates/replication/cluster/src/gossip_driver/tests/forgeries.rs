@@ -82,7 +82,12 @@ fn send_catch_up(
 ) {
     let now = driver.platform.monotonic();
     let merged = Clock::from_iter([(ORIGIN, upto)]);
-    let ahead = Message::Digest { merged, published: Clock::default(), digests: Vec::new() };
+    let ahead = Message::Digest {
+        merged,
+        published: Clock::default(),
+        digests: Vec::new(),
+        exchange: None,
+    };
     driver.handle_message(now, from, ahead);
     let mut pulls = None;
     while let Some(output) = driver.replica.poll() {
@@ -175,7 +180,12 @@ async fn relayed_records_merge_without_advancing_clock() {
     let key = NodeLocalKey::Quarantine(ACCOUNT, "q".to_owned()).encode(writer).unwrap();
     let Message::Push { frame, .. } = push(writer, 9, key, &quarantine) else { panic!() };
     let merged = Clock::from_iter([(writer, 1_000)]);
-    let ahead = Message::Digest { merged, published: Clock::default(), digests: Vec::new() };
+    let ahead = Message::Digest {
+        merged,
+        published: Clock::default(),
+        digests: Vec::new(),
+        exchange: None,
+    };
     driver.handle_message(now, COMPROMISED, ahead.clone());
     let mut pulls = Vec::new();
     while let Some(output) = driver.replica.poll() {

@@ -14,7 +14,7 @@ use tidegate_proto::iam::v1 as pb;
 use tidegate_replica::GroupId;
 use tidegate_service::{Caller, ServiceError, View, creators_in_account, policy_authors};
 
-use super::confirm_operator;
+use super::{check_home_region, confirm_operator};
 use crate::{
     context::{CommitResult, Context},
     error::ApiError,
@@ -60,8 +60,12 @@ pub(crate) async fn create(
     if request.validate_only {
         return Err(ApiError::invalid("CreateAccount does not support validate_only"));
     }
-    let reserve =
-        Command::ReserveAccount(ReserveAccount { placement: Some(placement), member: None });
+    check_home_region(cx, &request.home_region)?;
+    let reserve = Command::ReserveAccount(ReserveAccount {
+        placement: Some(placement),
+        member: None,
+        home_region: request.home_region,
+    });
     let result = cx.commit_to_directory(&caller, reserve).await?;
     let reserved = reply!(result, AccountPlacement)?;
     creation(cx, reserved.account).await?;
@@ -77,7 +81,10 @@ pub(crate) async fn create(
         cx.replayed_secret(&key, &remedy)?
     };
     Ok(pb::CreateAccountResponse {
-        account: Some(to_account(&AccountPlacement { active: true, ..reserved })),
+        account: Some(to_account(
+            &*cx.current_view()?,
+            &AccountPlacement { active: true, ..reserved },
+        )),
         root_access_key: Some(pb::CreatedAccessKey {
             secret_access_key,
             access_key: Some(to_access_key(key)),
@@ -222,7 +229,7 @@ async fn deletion(cx: &Context, id: AccountId, closed: &CommitResult) -> Result<
 
 /// Like [`to_account`], with the account's organization.
 fn describe(view: &View, placement: &AccountPlacement) -> pb::Account {
-    let mut account = to_account(placement);
+    let mut account = to_account(view, placement);
     let id = AccountId::from_u64(placement.account).ok();
     if let Some(membership) = id.and_then(|id| view.directory.membership(id)) {
         membership.organization.id().clone_into(&mut account.organization_id);
@@ -231,18 +238,20 @@ fn describe(view: &View, placement: &AccountPlacement) -> pb::Account {
     account
 }
 
-fn to_account(placement: &AccountPlacement) -> pb::Account {
+fn to_account(view: &View, placement: &AccountPlacement) -> pb::Account {
     let state = match (placement.closing, placement.active) {
         (true, _) => "CLOSING",
         (_, true) => "ACTIVE",
         (_, false) => "PENDING",
     };
+    let group = view.directory.placement(GroupId(placement.group));
     pb::Account {
         id: format!("{:012}", placement.account),
         name: placement.name.clone(),
         email: placement.email.clone(),
         state: state.to_owned(),
         group: placement.group,
+        home_region: group.map(|group| group.region.clone()).unwrap_or_default(),
         partition: placement.partition_name().to_owned(),
         ..pb::Account::default()
     }

@@ -95,6 +95,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     access.check_tagging(&access.organization()?.record().target_arn("*"))?;
     let (name, email) = (input.required_text("AccountName"), input.required_text("Email"));
     let command = Command::ReserveAccount(ReserveAccount {
+        home_region: String::new(),
         placement: Some(new_member(cx, name, email, &input.text_or_empty("RoleName"))?),
         member: Some(NewMember {
             management_account: access.caller.account.as_u64(),
