@@ -292,10 +292,15 @@ async fn status(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxEr
     let mut nodes = new_table(&["node", "region", "alive", "round trip", "positions"]);
     for n in &response.nodes {
         let positions: Vec<String> = n.published.iter().map(|(g, p)| format!("g{g}:{p}")).collect();
+        let alive = match (n.alive, n.unknown) {
+            (true, _) => "yes",
+            (false, true) => "unknown",
+            (false, false) => "NO",
+        };
         nodes.add_row([
             n.node.clone(),
             n.region.clone(),
-            if n.alive { "yes" } else { "NO" }.to_owned(),
+            alive.to_owned(),
             format_proto_duration(n.round_trip.as_ref()),
             positions.join(" "),
         ]);

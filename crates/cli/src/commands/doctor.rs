@@ -7,7 +7,7 @@ use std::{
 
 use tidegate_client::Client;
 use tidegate_doctor::{
-    Finding, Level, NodeInfo, Outage, Sample, check_profile, diagnose, explain_outage,
+    Finding, Level, NodeInfo, Outage, REGION_LOSS, Sample, check_profile, diagnose, explain_outage,
 };
 use tidegate_proto::{
     cluster::v1::{DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest},
@@ -132,7 +132,13 @@ fn render(outage: Option<&Outage>, findings: &[Finding], all: bool) -> String {
     let table = if rows.is_empty() { String::new() } else { render_table(&table) };
     let count = |level| findings.iter().filter(|f| f.level == level).count();
     let (ok, warn, failed) = (count(Level::Ok), count(Level::Warn), count(Level::Fail));
-    format!("{lead}{table}{ok} passed, {warn} warnings, {failed} failed\n")
+    let is_summarized = |f: &&Finding| !all && f.check == REGION_LOSS && f.level == Level::Ok;
+    let regions = merge_subjects(findings.iter().filter(is_summarized));
+    let describe = |(f, regions): &(&Finding, String)| {
+        format!("After the loss of {}, {}.\n", regions.replace(", ", " or "), f.message)
+    };
+    let regions: String = regions.iter().map(describe).collect();
+    format!("{lead}{table}{regions}{ok} passed, {warn} warnings, {failed} failed\n")
 }
 
 /// Explains why read replicas were left out, in place of the finding that the profile lacks them.

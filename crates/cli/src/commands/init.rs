@@ -50,9 +50,15 @@ pub struct InitArgs {
 #[derive(Debug, clap::Args)]
 #[group(id = "new_cluster", multiple = true, conflicts_with = "change")]
 struct NewCluster {
-    /// Add a voter: 1, 3, 5 or 7 in one region [default: one on 127.0.0.1]
+    /// Add a voter: 1, 3, 5 or 7, in any regions [default: one on 127.0.0.1]
     #[arg(long, value_name = "REGION[=HOST]")]
     voter: Vec<NodeSpec>,
+    /// Add a home region for accounts [default: the first voter's region]
+    ///
+    /// A home region with 3, 5 or 7 voters keeps its accounts' writes to them. The directory then
+    /// takes one voter from each of 3, 5 or 7 regions.
+    #[arg(long, value_name = "REGION")]
+    home: Vec<String>,
     /// Add a standby, which can take over if the home region is lost
     #[arg(long, value_name = "REGION[=HOST]")]
     standby: Vec<NodeSpec>,
@@ -60,7 +66,7 @@ struct NewCluster {
     #[arg(long, value_name = "REGION[=HOST]")]
     replica: Vec<NodeSpec>,
     /// Read the nodes and other options from a TOML file
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["voter", "standby", "replica"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["voter", "home", "standby", "replica"])]
     topology: Option<PathBuf>,
     /// Cluster name [default: the directory's name]
     #[arg(long, value_name = "NAME")]
@@ -114,6 +120,7 @@ impl NewCluster {
             }
             None => Description {
                 voters: self.voter,
+                homes: self.home,
                 standbys: self.standby,
                 replicas: self.replica,
                 ..Description::default()

@@ -5,6 +5,7 @@
 
 pub(crate) mod ca;
 mod files;
+mod homes;
 mod render;
 pub mod standalone;
 pub(crate) mod topology;
@@ -109,8 +110,9 @@ impl Layout {
         files.add("safe/sealing.key", sealing);
         files.add("safe/recovery.pem", recovery.serialize_pem());
         files.add("safe/operator.secret", &secret);
+        let directory_voters = topology.voter_layout()?.directory;
         for node in &topology.nodes {
-            let is_voter = node.role == Role::Voter;
+            let is_voter = directory_voters.contains(&node.id);
             let config = render::node_config(topology, node, is_voter.then_some(key_id.as_str()));
             add_node_files(&mut files, topology, node, &ca, &keys, config)?;
             if is_voter {

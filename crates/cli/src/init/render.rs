@@ -4,14 +4,17 @@
 
 use std::fmt::Write as _;
 
-use super::topology::{Node, Role, Topology};
+use super::{
+    homes::VoterLayout,
+    topology::{Node, Role, Topology},
+};
 use crate::profile::Endpoint;
 
 fn quote(text: &str) -> toml::Value {
     toml::Value::from(text)
 }
 
-/// Returns a node's `node.toml`. `operator_key_id` is given for the initial voters only.
+/// Returns a node's `node.toml`. `operator_key_id` is given for the directory's first voters.
 pub(super) fn node_config(
     topology: &Topology,
     node: &Node,
@@ -86,12 +89,14 @@ pub(super) fn listen_section(node: &Node) -> String {
 }
 
 fn bootstrap_section(topology: &Topology, key_id: &str) -> String {
-    let voters = topology.nodes.iter().filter(|node| node.role == Role::Voter);
-    let voters: Vec<u64> = voters.map(|node| node.id).collect();
+    // The layout was validated when the topology was resolved.
+    let VoterLayout { directory: voters, homes } = topology.voter_layout().unwrap_or_default();
+    let homes = if homes.is_empty() { String::new() } else { format!("homes = {homes:?}\n") };
     format!(
         "\n[bootstrap]\n\
          groups = 4\n\
          voters = {voters:?}\n\
+         {homes}\
          operator_account = \"{}\"\n\
          operator_email = {}\n\
          operator_access_key_id = \"{key_id}\"\n\

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 use tidegate_replica::RegionName;
 use url::Url;
 
+use super::homes::VoterLayout;
+
 const DEFAULT_HOST: &str = "127.0.0.1";
 const DEFAULT_BASE_PORT: u16 = 7400;
 /// The distance between the port ranges of two listeners, which limits the nodes on one host.
@@ -105,6 +107,8 @@ impl TryFrom<String> for NodeSpec {
 pub(crate) struct Description {
     pub(crate) cluster: Option<String>,
     pub(crate) voters: Vec<NodeSpec>,
+    /// The regions that accounts can have as their home.
+    pub(crate) homes: Vec<String>,
     pub(crate) standbys: Vec<NodeSpec>,
     pub(crate) replicas: Vec<NodeSpec>,
     pub(crate) base_port: Option<u16>,
@@ -162,6 +166,9 @@ pub(crate) struct Topology {
     shared_names: Vec<String>,
     /// The port below the first gRPC port, or 0 for any free ports.
     base_port: u16,
+    /// The home regions that the cluster was created with, if any were chosen.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    homes: Vec<String>,
     pub(crate) nodes: Vec<Node>,
     /// Removed nodes, whose IDs and ports are not assigned again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -181,24 +188,22 @@ fn origin_host(setting: &str, text: &str) -> Result<String, TopologyError> {
 }
 
 impl Description {
-    /// Requires a usable number of voters in one region. Returns that region.
-    fn home_region(&self) -> Result<String, TopologyError> {
-        let count = self.voters.len();
-        let Some(first) = self.voters.first().filter(|_| [1, 3, 5, 7].contains(&count)) else {
-            return invalid(format!("a cluster needs 1, 3, 5 or 7 voters, not {count}"));
+    /// Makes a read replica the standby if all voters are in one region and no standby is given.
+    /// Returns whether it did.
+    fn promote_standby(&mut self) -> Result<bool, TopologyError> {
+        let Some((NodeSpec { region: home, .. }, others)) = self.voters.split_first() else {
+            return Ok(false);
         };
-        let home = &first.region;
-        if let Some(other) = self.voters.iter().find(|voter| voter.region != *home) {
-            return invalid(format!(
-                "all voters must be in one region, but there are voters in {home} and {}: use a \
-                 standby or a read replica in other regions",
-                other.region
-            ));
+        if others.iter().any(|voter| voter.region != *home) {
+            return Ok(false);
         }
         if self.standbys.iter().any(|standby| standby.region == *home) {
             return invalid(format!("a standby must be outside the home region, {home}"));
         }
-        Ok(home.clone())
+        let remote = self.replicas.iter().position(|replica| replica.region != *home);
+        let promoted = remote.filter(|_| self.standbys.is_empty());
+        self.standbys.extend(promoted.map(|index| self.replicas.remove(index)));
+        Ok(promoted.is_some())
     }
 
     /// Assigns IDs and ports. Also returns whether a read replica was made the standby.
@@ -210,10 +215,7 @@ impl Description {
         if self.voters.is_empty() && self.standbys.is_empty() && self.replicas.is_empty() {
             self.voters.push(NodeSpec { region: "us-east-1".into(), host: DEFAULT_HOST.into() });
         }
-        let home = self.home_region()?;
-        let remote = self.replicas.iter().position(|replica| replica.region != home);
-        let promoted = remote.filter(|_| self.standbys.is_empty());
-        self.standbys.extend(promoted.map(|index| self.replicas.remove(index)));
+        let has_promoted = self.promote_standby()?;
 
         let mut shared_names = Vec::new();
         for (setting, url) in [("console URL", &self.console_url), ("issuer URL", &self.issuer_url)]
@@ -232,6 +234,7 @@ impl Description {
             issuer_url: self.issuer_url.unwrap_or_default(),
             shared_names,
             base_port: self.base_port.unwrap_or(DEFAULT_BASE_PORT),
+            homes: self.homes,
             nodes: Vec::new(),
             removed: Vec::new(),
         };
@@ -245,12 +248,19 @@ impl Description {
             }
         }
         topology.default_urls();
+        topology.voter_layout()?;
         topology.check()?;
-        Ok((topology, promoted.is_some()))
+        Ok((topology, has_promoted))
     }
 }
 
 impl Topology {
+    /// Returns the voters of each Raft group of a new cluster.
+    pub(super) fn voter_layout(&self) -> Result<VoterLayout, TopologyError> {
+        let voters: Vec<&Node> = self.nodes.iter().filter(|n| n.role == Role::Voter).collect();
+        VoterLayout::new(&voters, &self.homes).map_err(TopologyError)
+    }
+
     /// Points the URLs that must be the same on every node at the first voter, unless they are set.
     fn default_urls(&mut self) {
         let Some(first) = self.nodes.first() else { return };

@@ -35,9 +35,11 @@ verbs! {
         "Change the voters of Raft groups\n\nWaits until the new voters have taken over. Exits \
          with 3 if the change is still pending after --timeout."
         Cluster/ChangeVoters [
-            f("voters", "VOTERS", ArgKind::Required, "Node IDs in the home region, such as 1,2,6"),
+            f("voters", "VOTERS", ArgKind::Required, "Node IDs in any regions, such as 1,2,6"),
             f("groups", "groups", ArgKind::Option,
                 "Raft groups to change, such as 0,3 [default: all]"),
+            f("home_region", "home", ArgKind::Option,
+                "Region in which the leaders prefer to be [default: unchanged]"),
         ] NO_LIST;
     "cluster" "remove-node" "Permanently remove a node"
         Cluster/RemoveNode [NODE] NO_LIST;
@@ -64,7 +66,9 @@ verbs! {
         "Remove an offline node\n\nIf the node returns, it transfers the records that only it \
          has, then resyncs."
         Membership/EvictNode [NODE] NO_LIST;
-    "cluster" "transfer-leader" "Transfer Raft leadership to a voter"
+    "cluster" "transfer-leader"
+        "Transfer Raft leadership to a voter\n\nA voter outside the home region soon hands it \
+         back. To move the home region, use `change-voters --home`."
         Membership/TransferLeader [
             NODE,
             f("groups", "groups", ArgKind::Option,
@@ -77,9 +81,10 @@ verbs! {
         Membership/ResetGroupTime [
             f("group", "GROUP", ArgKind::Required, "Raft group ID; 0 is the directory"),
         ] NO_LIST;
-    "cluster" "add-group" "Add a Raft group for accounts in its voters' region"
+    "cluster" "add-group" "Add a Raft group for accounts"
         Membership/AddGroup [
-            f("voters", "VOTERS", ArgKind::Required, "Node IDs in one region, such as 4,5,6"),
+            f("voters", "VOTERS", ArgKind::Required,
+                "Node IDs, such as 4,5,6; the region of the first is the home region"),
         ] NO_LIST;
     "cluster" "migrate-account"
         "Migrate an account to another Raft group\n\nCheck progress with `tidegate cluster \
@@ -94,7 +99,7 @@ verbs! {
          it."
         Membership/RecoverCluster [
             f("voters", "VOTERS", ArgKind::Required,
-                "New voters: reachable nodes in one region, such as 4,5,6"),
+                "New voters: reachable nodes, such as 4,5,6"),
             f("execute", "yes", ArgKind::Flag, "Execute the recovery"),
             f("plan", "recovery-key", ArgKind::LocalFile,
                 "Private recovery key, which signs the plan and replaces an access key"),

@@ -62,6 +62,8 @@ verbs! {
             f("account_id", "account-id", ArgKind::Option, "12-digit account ID [default: random]"),
             f("partition", "partition", ArgKind::Option,
                 "aws, aws-cn or aws-us-gov [default: aws]"),
+            f("home_region", "home", ArgKind::Option,
+                "Region in which its writes are ordered [default: the directory's home region]"),
         ] NO_LIST;
     "account" "delete" "Delete an account and everything in it but its buckets (operators only)"
         Account/DeleteAccount [ACCOUNT] NO_LIST;

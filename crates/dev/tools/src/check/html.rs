@@ -68,6 +68,7 @@ fn timeline(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
                 FaultKind::Pause => "#d98324",
                 FaultKind::Partition => "#5b4b9a",
                 FaultKind::Delay => "#2f7fb5",
+                FaultKind::Region => "#7f0000",
                 FaultKind::Voters => "#2e7d32",
                 FaultKind::Disk => "#795548",
                 FaultKind::Damage => "#ad1457",

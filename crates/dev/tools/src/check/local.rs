@@ -15,15 +15,18 @@ use tidegate_cli::{
     commands::output::eprint,
     profile::{self, Profile},
 };
+use tidegate_cluster::config::LinkConfig;
 use tidegate_store::SET_ASIDE_DIRECTORY;
 
-use super::damage;
+use super::{damage, nemesis::FaultKind};
 use crate::cluster::layout::{DevLayout, NetworkOptions, REGIONS};
 
 /// Maximum time for a node to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// The number of log lines that are shown for a node that has failed.
 const LOG_LINES: usize = 20;
+/// The one-way delay between regions if the voters span them, in milliseconds.
+const REGION_DELAY_MS: u64 = 100;
 
 /// A cluster of child processes, which are killed on drop. Their logs and data are kept unless
 /// [`Self::discard`] is called.
@@ -36,8 +39,12 @@ pub(crate) struct LocalCluster {
     /// A description of each process that exited without being killed.
     exits: Vec<String>,
     keeps_files: bool,
-    /// The nodes of the home region, which are the initial voters.
-    pub(crate) home: Vec<u64>,
+    /// The initial voters.
+    pub(crate) voters: Vec<u64>,
+    /// The nodes that can become voters.
+    pub(crate) candidates: Vec<u64>,
+    /// The delays between the regions when there is no fault.
+    pub(crate) links: Vec<LinkConfig>,
 }
 
 impl Drop for LocalCluster {
@@ -69,16 +76,43 @@ pub(crate) fn regions(count: u64, changes_voters: bool) -> Vec<(String, Vec<u64>
     regions.filter(|(_, nodes)| !nodes.is_empty()).collect()
 }
 
+/// Assigns `count` nodes to three regions in turn, so that the first three are in different ones.
+fn spanning_regions(count: u64) -> Vec<(String, Vec<u64>)> {
+    let nodes = |first: u64| (first..=count).step_by(REGIONS.len()).collect();
+    (1..).zip(REGIONS).map(|(first, (region, _))| (region.to_owned(), nodes(first))).collect()
+}
+
+/// Returns a delay of [`REGION_DELAY_MS`] in each direction between all regions.
+fn distant_links() -> Vec<LinkConfig> {
+    let pairs = REGIONS.iter().flat_map(|(from, _)| REGIONS.map(|(to, _)| (*from, to)));
+    let link = |(from, to): (&str, &str)| LinkConfig {
+        from_region: from.to_owned(),
+        to_region: to.to_owned(),
+        delay_ms: REGION_DELAY_MS,
+        ..LinkConfig::default()
+    };
+    pairs.filter(|(from, to)| from != to).map(link).collect()
+}
+
 impl LocalCluster {
-    /// Starts `count` nodes and waits until all are ready.
-    pub(crate) async fn start_all(count: u64, changes_voters: bool) -> Result<Self, BoxError> {
+    /// Starts `count` nodes in a layout that suits `faults`, and waits until all are ready.
+    pub(crate) async fn start_all(count: u64, faults: &[FaultKind]) -> Result<Self, BoxError> {
         let dir = tempfile::tempdir()?;
         let layout = DevLayout::new(dir.path());
-        let regions = regions(count, changes_voters);
-        let home =
-            regions.first().map(|(_, nodes)| nodes.clone()).ok_or("the cluster has no regions")?;
-        layout.create_regions(&regions, &NetworkOptions::any_port())?;
-        let nodes = regions.iter().flat_map(|(_, nodes)| nodes).copied().collect();
+        let nodes: Vec<u64> = (1..=count).collect();
+        let (regions, voters, candidates, links);
+        if faults.contains(&FaultKind::Region) {
+            regions = spanning_regions(count);
+            voters = vec![1, 2, 3];
+            candidates = nodes.clone();
+            links = distant_links();
+        } else {
+            regions = self::regions(count, faults.contains(&FaultKind::Voters));
+            voters = regions.first().map(|(_, nodes)| nodes.clone()).unwrap_or_default();
+            candidates = voters.clone();
+            links = Vec::new();
+        }
+        layout.create_regions(&regions, &voters, &links, &NetworkOptions::any_port())?;
         let mut local = Self {
             dir,
             layout,
@@ -86,7 +120,9 @@ impl LocalCluster {
             processes: BTreeMap::new(),
             exits: Vec::new(),
             keeps_files: true,
-            home,
+            voters,
+            candidates,
+            links,
         };
         local.start_missing()?;
         let profile = local.profile()?;
@@ -242,7 +278,9 @@ mod tests {
             processes,
             exits: vec![],
             keeps_files: true,
-            home: vec![],
+            voters: vec![],
+            candidates: vec![],
+            links: vec![],
         }
     }
 

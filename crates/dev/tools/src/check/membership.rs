@@ -25,7 +25,7 @@ const REPLACEMENTS_PER_NODE_MAX: u32 = 60;
 #[derive(Debug, Default)]
 pub(super) struct Membership {
     /// The nodes that can vote.
-    home: Vec<u64>,
+    candidates: Vec<u64>,
     /// Every voter set that a Raft group may be using, oldest first.
     voter_sets: Vec<Vec<u64>>,
     /// A change with an unknown outcome. It is repeated, so that it cannot overtake a later one.
@@ -48,9 +48,9 @@ pub(super) async fn is_settled(client: &Client) -> bool {
 }
 
 impl Membership {
-    /// Describes a new cluster, in which all nodes of the home region vote.
-    pub(super) fn new(home: Vec<u64>) -> Self {
-        Self { voter_sets: vec![home.clone()], home, ..Self::default() }
+    /// Describes a new cluster, in which `voters` vote and `candidates` can.
+    pub(super) fn new(voters: Vec<u64>, candidates: Vec<u64>) -> Self {
+        Self { voter_sets: vec![voters], candidates, ..Self::default() }
     }
 
     /// Starts a change to random voters and returns them, without waiting for it to complete.
@@ -59,7 +59,7 @@ impl Membership {
         fleet: &Fleet,
         random: &mut StdRng,
     ) -> Result<Vec<u64>, BoxError> {
-        let request = self.unacknowledged.take().unwrap_or_else(|| self.next_change(random));
+        let request = self.unacknowledged.take().unwrap_or_else(|| self.next_change(fleet, random));
         for node in &fleet.nodes {
             match node.client().send(&request).await {
                 Ok(response) => {
@@ -73,20 +73,22 @@ impl Membership {
         Err("no node acknowledged the change of voters".into())
     }
 
-    fn next_change(&mut self, random: &mut StdRng) -> ChangeVotersRequest {
+    fn next_change(&mut self, fleet: &Fleet, random: &mut StdRng) -> ChangeVotersRequest {
         let mut sizes = vec![1, 3, 3, 5, 7];
-        sizes.retain(|size| *size <= self.home.len());
+        sizes.retain(|size| *size <= self.candidates.len());
         loop {
-            let mut voters = self.home.clone();
+            let mut voters = self.candidates.clone();
             voters.shuffle(random);
             voters.truncate(sizes.choose(random).copied().unwrap_or(1));
             voters.sort_unstable();
-            if self.home.len() < 2 || self.voter_sets.last() != Some(&voters) {
+            if self.candidates.len() < 2 || self.voter_sets.last() != Some(&voters) {
                 self.voter_sets.push(voters.clone());
+                let first = fleet.nodes.iter().find(|node| Some(&node.number) == voters.first());
                 return ChangeVotersRequest {
                     request_id: request_id(),
                     voters,
                     groups: Vec::new(),
+                    home_region: first.map(|node| node.region.clone()).unwrap_or_default(),
                 };
             }
         }
@@ -97,7 +99,7 @@ impl Membership {
         if self.unacknowledged.is_some() {
             return;
         }
-        for node in fleet.nodes.iter().filter(|node| self.home.contains(&node.number)) {
+        for node in fleet.nodes.iter().filter(|node| self.candidates.contains(&node.number)) {
             let client = node.client();
             client.observe_token(&self.token);
             if is_settled(&client).await {
@@ -116,11 +118,11 @@ impl Membership {
             && self.voter_sets.iter().all(keeps_quorum)
     }
 
-    /// Selects a node that can lose its disk, usually in the home region, and records the loss.
+    /// Selects a node that can lose its disk, usually one that can vote, and records the loss.
     pub(super) async fn select_disk(&mut self, fleet: &Fleet, random: &mut StdRng) -> Option<u64> {
         self.refresh(fleet).await;
         let mut nodes = if random.random_bool(0.7) {
-            self.home.clone()
+            self.candidates.clone()
         } else {
             fleet.nodes.iter().map(|node| node.number).collect()
         };
@@ -139,7 +141,7 @@ mod tests {
     #[test]
     fn every_possible_voter_set_keeps_a_quorum_of_logs() {
         let eligible = |m: &Membership| (1..=6).filter(|n| m.can_lose_disk(*n)).collect::<Vec<_>>();
-        let mut membership = Membership::new(vec![1, 2, 3, 4, 5]);
+        let mut membership = Membership::new(vec![1, 2, 3, 4, 5], vec![1, 2, 3, 4, 5]);
         membership.rejoining.insert(1);
         assert_eq!(eligible(&membership), [1, 2, 3, 4, 5, 6]);
         membership.voter_sets.extend([vec![1, 2, 3], vec![4]]);

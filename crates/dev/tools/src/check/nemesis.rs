@@ -1,6 +1,6 @@
-//! Injects one fault at a time: killing or pausing a node's process, or partitioning or delaying a
-//! region. Voter changes, disk replacements and damage to a store are only started, so that the
-//! cluster's response overlaps with later faults.
+//! Injects one fault at a time: killing or pausing a node's process, or killing, partitioning or
+//! delaying a region. Voter changes, disk replacements and damage to a store are only started, so
+//! that the cluster's response overlaps with later faults.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tidegate_cli::BoxError;
 use tidegate_proto::{
     cluster::v1::{ClearLinksRequest, Link, SetLinkRequest},
-    propagation::v1::GetReplicationStatusRequest,
+    propagation::v1::{GetReplicationStatusRequest, GroupStatus},
 };
 
 use super::{local::LocalCluster, membership::Membership, workload::WorkloadState};
@@ -30,7 +30,9 @@ pub(crate) enum FaultKind {
     Partition,
     /// Delay a region's messages
     Delay,
-    /// Change the voters to random nodes of the home region
+    /// Kill all nodes of a region and restart them; the voters then span regions 200 ms apart
+    Region,
+    /// Change the voters to random nodes
     Voters,
     /// Kill a node's process and restart it with an empty disk
     Disk,
@@ -88,8 +90,9 @@ impl Nemesis {
         seed: u64,
     ) -> Self {
         let random = StdRng::seed_from_u64(seed ^ 0x6e65_6d65_7369_7321);
-        let membership =
-            Membership::new(local.as_ref().map(|l| l.home.clone()).unwrap_or_default());
+        let membership = local.as_ref().map_or_else(Membership::default, |local| {
+            Membership::new(local.voters.clone(), local.candidates.clone())
+        });
         Self { kinds, local, pids, shared, membership, random, faults: Vec::new() }
     }
 
@@ -173,6 +176,38 @@ impl Nemesis {
                 Ok((vec![node], format!("the disk of n{node} was replaced")))
             }
             FaultKind::Damage => self.damage_store().await,
+            FaultKind::Region => self.kill_region().await,
+        }
+    }
+
+    /// Kills each region in turn, for long enough that the others must elect new leaders.
+    async fn kill_region(&mut self) -> Result<(Vec<u64>, String), BoxError> {
+        let earlier = self.faults.iter().filter(|fault| fault.kind == FaultKind::Region).count();
+        let regions = self.shared.fleet.regions();
+        let region = regions.iter().cycle().nth(earlier).ok_or("the cluster has no regions")?;
+        let affected = self.shared.fleet.nodes.iter().filter(|node| node.region == *region);
+        let nodes: Vec<u64> = affected.map(|node| node.number).collect();
+        let local = self.local.as_mut().ok_or("region requires --local")?;
+        nodes.iter().try_for_each(|node| local.kill(*node))?;
+        let time = self.random_duration(8_000, 15_000);
+        self.sleep(time).await;
+        self.local.as_mut().map_or(Ok(()), LocalCluster::start_missing)?;
+        self.wait_for_nodes(&nodes).await;
+        Ok((nodes, format!("all nodes in {region} were killed")))
+    }
+
+    /// Waits a while for restarted nodes to catch up, so that the next fault does not
+    /// find the cluster without two regions.
+    async fn wait_for_nodes(&self, nodes: &[u64]) {
+        for node in self.shared.fleet.nodes.iter().filter(|node| nodes.contains(&node.number)) {
+            for _ in 0..SET_LINK_ATTEMPTS {
+                let status = node.client().send(&GetReplicationStatusRequest {}).await;
+                let is_fresh = |group: &GroupStatus| group.staleness_bound.is_some();
+                if self.shared.is_stopped() || status.is_ok_and(|s| s.groups.iter().all(is_fresh)) {
+                    break;
+                }
+                tokio::time::sleep(SET_LINK_RETRY_DELAY).await;
+            }
         }
     }
 
@@ -260,11 +295,24 @@ impl Nemesis {
         Ok((nodes, format!("{region} was {effect} {direction}")))
     }
 
+    /// Removes the link faults, and restores the usual delays of a local cluster.
     async fn clear_links(&self) {
         for node in &self.shared.fleet.nodes {
             // A node that restarted has already lost its link faults.
             if let Err(error) = node.client().send(&ClearLinksRequest {}).await {
                 tracing::debug!(node = node.name, %error, "failed to clear links");
+            }
+            let links = self.local.iter().flat_map(|local| &local.links);
+            for link in links.filter(|link| link.from_region == node.region) {
+                let link = Link {
+                    from_region: link.from_region.clone(),
+                    to_region: link.to_region.clone(),
+                    delay: Duration::from_millis(link.delay_ms).try_into().ok(),
+                    ..Link::default()
+                };
+                if let Err(error) = node.client().send(&SetLinkRequest { link: Some(link) }).await {
+                    tracing::debug!(node = node.name, %error, "failed to restore a delay");
+                }
             }
         }
     }

@@ -7,7 +7,7 @@ use tidegate_cli::commands::report::exit_code;
 use tidegate_history::{
     checker::{self, Finding},
     guarantee::Guarantee,
-    log::Log,
+    log::{EventKind, Log},
 };
 
 use super::{
@@ -131,6 +131,15 @@ impl CheckReport {
         self.faults.iter().filter(|fault| fault.kind == kind).count()
     }
 
+    /// Returns the longest time between two acknowledged writes.
+    fn longest_write_pause(&self) -> Duration {
+        let is_acknowledged =
+            |kind: &EventKind| matches!(kind, EventKind::Write { revision: Some(_), .. });
+        let events = self.log.events.iter().filter(|event| is_acknowledged(&event.kind));
+        let pauses = events.clone().zip(events.skip(1)).map(|(a, b)| b.end.saturating_sub(a.end));
+        pauses.max().unwrap_or_default()
+    }
+
     /// Renders the report as JSON.
     pub(crate) fn to_json(&self) -> Value {
         let finding = |f: &&Finding| json!({ "message": f.message, "evidence": self.evidence(f) });
@@ -176,6 +185,8 @@ impl CheckReport {
             "voter_changes": self.count_faults(FaultKind::Voters),
             "replaced_disks": self.count_faults(FaultKind::Disk),
             "damaged_stores": self.count_faults(FaultKind::Damage),
+            "lost_regions": self.count_faults(FaultKind::Region),
+            "longest_write_pause_ms": millis(self.longest_write_pause()),
             "converged_ms": self.log.converged.map(millis),
             "leftovers": self.leftovers,
             "crashes": self.crashes,
@@ -223,6 +234,11 @@ impl CheckReport {
                 "membership: {changes} voter changes, {disks} replaced disks, {stores} damaged \
                  stores"
             )?;
+        }
+        let regions = self.count_faults(FaultKind::Region);
+        if regions > 0 {
+            let pause = self.longest_write_pause().as_millis();
+            writeln!(out, "regions: {regions} lost; writes paused for at most {pause} ms")?;
         }
         writeln!(out, "convergence: {}", self.convergence())?;
         for crash in &self.crashes {

@@ -15,8 +15,9 @@ use tidegate_cli::{
     redact,
 };
 use tidegate_cluster::config::{
-    BOOTSTRAP_PERMIT, BootstrapConfig, FederationConfig, GossipConfig, LimitsConfig, ListenConfig,
-    NodeConfig, PeerConfig, RaftConfig, StoreConfig, TelemetryConfig, Tls, console::ConsoleConfig,
+    BOOTSTRAP_PERMIT, BootstrapConfig, FederationConfig, GossipConfig, LimitsConfig, LinkConfig,
+    ListenConfig, NodeConfig, PeerConfig, RaftConfig, StoreConfig, TelemetryConfig, Tls,
+    console::ConsoleConfig,
 };
 
 use super::{
@@ -287,7 +288,8 @@ impl DevLayout {
         let regions = network.topology.unwrap_or(Topology::ThreeRegions).regions();
         let regions: Vec<_> =
             regions.iter().map(|(region, nodes)| ((*region).to_owned(), nodes.to_vec())).collect();
-        self.create_regions(&regions, network)
+        let voters = regions.first().map(|(_, nodes)| nodes.clone()).unwrap_or_default();
+        self.create_regions(&regions, &voters, &[], network)
     }
 
     /// Fails if the requested nodes or addresses differ from those of the existing cluster.
@@ -309,12 +311,14 @@ impl DevLayout {
         Err(LayoutError::AddressMismatch { path, actual, requested })
     }
 
-    /// Writes the keys, certificates, configs and profile of a new cluster. The nodes of the first
-    /// region are the voters. The profile is written last, so its presence means that the layout is
+    /// Writes the keys, certificates, configs and profile of a new cluster. Every node starts with
+    /// the faults in `links`. The profile is written last, so its presence means that the layout is
     /// complete.
     pub(crate) fn create_regions(
         &self,
         regions: &[(String, Vec<u64>)],
+        voters: &[u64],
+        links: &[LinkConfig],
         network: &NetworkOptions,
     ) -> Result<(), LayoutError> {
         let names = PermittedNames::new(&network.host(), &[])?;
@@ -328,10 +332,10 @@ impl DevLayout {
         let nodes = regions.iter().map(|(_, nodes)| nodes.len()).sum();
         let ports = Self::ports(nodes, network.base_port()).map_err(io_error(&dir))?;
         let peers = peers(regions, &ports);
-        let voters = regions.first().map_or(&[][..], |(_, nodes)| nodes.as_slice());
         for (peer, ports) in peers.iter().zip(&ports) {
             ca.issue(peer.node, &peer.region, network.certificate_name().as_deref())?;
             let mut config = node_config(&dir, peer, *ports, &peers, (&key_id, voters));
+            config.links = links.to_vec();
             if let Some(address) = network.listen {
                 let [grpc, _, _, aws, console] = ports;
                 config.listen.advertised_grpc = Some(format!("{}:{grpc}", network.host()));
@@ -437,6 +441,7 @@ fn node_config(
 ) -> NodeConfig {
     let node_dir = dir.join(format!("n{}", this_node.node));
     let bootstrap = voters.contains(&this_node.node).then(|| BootstrapConfig {
+        homes: Vec::new(),
         development: true,
         groups: GROUPS,
         voters: voters.to_vec(),

@@ -53,7 +53,7 @@ pub struct CheckArgs {
     /// Faults to inject
     ///
     /// kill and pause require --local or --pids. partition and delay require a cluster in
-    /// development mode and operator credentials. voters, disk and damage require --local.
+    /// development mode and operator credentials. region, voters, disk and damage require --local.
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KINDS")]
     nemesis: Vec<FaultKind>,
     /// Start a temporary three-region cluster with this many nodes
@@ -97,6 +97,9 @@ fn check_processes(args: &CheckArgs) -> Result<(), BoxError> {
         return Err(UsageError("kill and pause require --local or --pids".to_owned()).into());
     }
     let changes_membership = args.nemesis.iter().any(|kind| kind.changes_membership());
+    if has(&[FaultKind::Region]) && args.local.is_none_or(|nodes| nodes < 3) {
+        return Err(UsageError("region requires --local 3 or more".to_owned()).into());
+    }
     if changes_membership && args.local.is_none_or(|nodes| nodes < 3) {
         let message = "voters, disk and damage require --local 3 or more";
         return Err(UsageError(message.to_owned()).into());
@@ -167,8 +170,7 @@ pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
         let mut local = match args.local {
             Some(count) => {
                 eprintln!("starting {count} nodes");
-                let changes_voters = args.nemesis.contains(&FaultKind::Voters);
-                Some(LocalCluster::start_all(count, changes_voters).await?)
+                Some(LocalCluster::start_all(count, &args.nemesis).await?)
             }
             None => None,
         };
