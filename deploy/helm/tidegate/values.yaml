@@ -20,16 +20,20 @@ bootstrap:
   operatorAccessKeyId: ""
   operatorEmail: operator@example.org
   groups: 4
+  # The regions given to `tidegate init --home`, in the same order. Each gets `groups` Raft groups
+  # for accounts. If empty, all voters vote in every Raft group, at home in the first one's region.
+  homes: []
 
 # Each node set is a StatefulSet, whose pod with ordinal N is node firstNodeId + N. List every set
 # of the cluster, including those that other releases run. A set can override any of nodeDefaults.
 nodeSets:
   voter:
-    # voter, standby or replica. Exactly one set has the role voter.
+    # voter, standby or replica. Each region can have one set of voters.
     role: voter
     region: ""
     firstNodeId: 1
-    # 1, 3, 5 or 7 for voters.
+    # The voter sets need 1, 3, 5 or 7 pods in total. But if a region in bootstrap.homes has 3, 5 or
+    # 7 voters, the directory takes the first pod of each voter set, and needs 3, 5 or 7 such sets.
     count: 3
   # replica:
   #   role: replica
@@ -50,7 +54,7 @@ nodeDefaults:
     className: ""
   resources:
     requests: {cpu: 250m, memory: 512Mi}
-  # Keeps the pods of a set on different machines. Ignored if `affinity` is set.
+  # Keeps the pods of a set, and all voters, on different machines. Ignored if `affinity` is set.
   requireSeparateHosts: true
   # The scheduler prefers to spread a set evenly over zones. If true, a pod waits until that is
   # possible, and never runs on a machine without the label topology.kubernetes.io/zone.

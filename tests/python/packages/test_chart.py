@@ -26,6 +26,26 @@ VALUES = {
     "bootstrap": {"operatorAccount": "000000000001", "operatorAccessKeyId": "AKIAEXAMPLE"},
     "nodeSets": {"voter": {"region": "home"}},
 }
+# Each layout has the number of voters by region, the home regions, and the expected `voters` and
+# `homes` of the [bootstrap] section. The regions are deliberately not in alphabetical order.
+LAYOUTS = {
+    "one-region": ({"us": 3}, [], [1, 2, 3], []),
+    "three-regions": ({"us": 1, "eu": 1, "ap": 1}, [], [1, 2, 3], []),
+    "five-voters": ({"us": 2, "eu": 2, "ap": 1}, [], [1, 2, 3, 4, 5], []),
+    "homes-spanning": (
+        {"us": 2, "eu": 2, "ap": 1},
+        ["eu", "us"],
+        [1, 2, 3, 4, 5],
+        [[3, 1, 2, 4, 5], [1, 2, 3, 4, 5]],
+    ),
+    "homes-regional": (
+        {"us": 3, "eu": 7, "ap": 1},
+        ["us", "eu"],
+        [1, 4, 11],
+        [[1, 2, 3], [4, 5, 6, 7, 8, 9, 10]],
+    ),
+    "homes-mixed": ({"us": 1, "eu": 3, "ap": 1}, ["eu", "ap"], [1, 2, 5], [[2, 3, 4], [5, 1, 2]]),
+}
 
 
 def define_kind(group: str, kind: str) -> None:
@@ -220,6 +240,138 @@ def test_set_in_another_cluster_is_only_a_peer(chart):
     assert addresses == [f"t-voter-{n}.home.example.org:7501" for n in range(3)]
 
 
+def voter_sets(counts: dict[str, int], homes=()) -> list[str]:
+    """Returns the overrides for one voter set per region, named after the region."""
+    overrides = ["nodeSets.voter=null"]
+    first = 1
+    for region, count in counts.items():
+        fields = "role=voter", f"region={region}", f"firstNodeId={first}", f"count={count}"
+        overrides += [f"nodeSets.{region}.{field}" for field in fields]
+        first += count
+    return overrides + [f"bootstrap.homes[{i}]={region}" for i, region in enumerate(homes)]
+
+
+def pod_settings(chart, *overrides: str) -> dict[str, str]:
+    """Returns the text of the settings file that each node reads, by pod name."""
+    found = filter(None, yaml.safe_load_all(render(chart, *overrides).stdout))
+    files = {o["metadata"]["name"]: o["data"] for o in found if o["kind"] == "ConfigMap"}
+    settings = {}
+    for name, spec in specs(chart, "StatefulSet", *overrides).items():
+        (container,) = spec["template"]["spec"]["containers"]
+        for pod in (f"{name}-{ordinal}" for ordinal in range(spec["replicas"])):
+            file = container["args"][1].removeprefix("--config=/etc/tidegate/")
+            for variable in container["env"]:
+                assert variable["valueFrom"] == {"fieldRef": {"fieldPath": "metadata.name"}}
+                file = file.replace(f"$({variable['name']})", pod)
+            settings[pod] = files[name][file]
+        # `tidegate bootstrap` and the restore job read node.toml.
+        assert files[name]["node.toml"] == settings[f"{name}-0"]
+    return settings
+
+
+def voter_pods(counts: dict[str, int]) -> list[tuple[str, str]]:
+    """Returns the region and the pod name of each voter, ordered by node ID."""
+    return [(region, f"t-{region}-{n}") for region, count in counts.items() for n in range(count)]
+
+
+@pytest.mark.parametrize("counts, homes, voters, home_voters", LAYOUTS.values(), ids=LAYOUTS)
+def test_only_the_directorys_voters_bootstrap(chart, counts, homes, voters, home_voters):
+    files = pod_settings(chart, *voter_sets(counts, homes))
+    pods = voter_pods(counts)
+    for node, (region, pod) in enumerate(pods, 1):
+        settings = tomllib.loads(files[pod])
+        assert settings["region"] == region and "sealing_key" in settings
+        assert len(settings["peers"]) == len(pods)
+        assert ("bootstrap" in settings) == (node in voters)
+        if node in voters:
+            assert settings["bootstrap"]["voters"] == voters
+            assert settings["bootstrap"].get("homes") == (home_voters or None)
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_binary_reads_the_same_layout_as_from_init(chart, tidegate, tmp_path, layout):
+    def effective_layout(file, pod):
+        command = tidegate, "node", "--print-config", "--config", file
+        settings = tomllib.loads(run(*command, env=os.environ | {"HOSTNAME": pod}))
+        bootstrap = settings.get("bootstrap", {})
+        groups = [bootstrap.get(key) for key in ("groups", "voters", "homes")]
+        return settings["node"], settings["region"], groups
+
+    counts, homes, *_ = LAYOUTS[layout]
+    pods = voter_pods(counts)
+    flags = [f"--voter={region}={pod}" for region, pod in pods]
+    flags += [f"--home={region}" for region in homes]
+    run(tidegate, "init", tmp_path / "prod", *flags, "--standby=standby=t-standby-0")
+    operator = tomllib.loads((tmp_path / "prod/n1/node.toml").read_text())["bootstrap"]
+    assert operator["operator_account"] == VALUES["bootstrap"]["operatorAccount"]
+    key = f"bootstrap.operatorAccessKeyId={operator['operator_access_key_id']}"
+    files = pod_settings(chart, key, *voter_sets(counts, homes))
+    for node, (_, pod) in enumerate(pods, 1):
+        file = tmp_path / f"{pod}.toml"
+        file.write_text(files[pod])
+        expected = effective_layout(tmp_path / f"prod/n{node}/node.toml", pod)
+        assert effective_layout(file, pod) == expected
+
+
+def test_voter_sets_of_one_release_stop_one_pod_at_a_time(chart):
+    values = voter_sets({"us": 1, "eu": 1, "ap": 1})
+    edge = "role=replica", "region=edge", "firstNodeId=10", "count=2"
+    values += [f"nodeSets.edge.{value}" for value in edge]
+    sets = specs(chart, "StatefulSet", *values)
+    budgets = specs(chart, "PodDisruptionBudget", *values)
+    replicas = sets.pop("t-edge")
+    assert "updateStrategy" not in replicas
+    assert budgets.pop("t-edge")["selector"] == replicas["selector"]
+    (budget,) = budgets.values()
+    assert budget["maxUnavailable"] == 1
+    assert budget["selector"]["matchExpressions"] == [
+        {"key": "tidegate/node-set", "operator": "In", "values": ["us", "eu", "ap"]}
+    ]
+    for spec in sets.values():
+        pod = spec["template"]["spec"]
+        assert budget["selector"]["matchLabels"].items() <= spec["selector"]["matchLabels"].items()
+        assert spec["updateStrategy"]["type"] == "OnDelete"
+        assert "preStop" in pod["containers"][0]["lifecycle"]
+        rules = pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+        assert [rule["labelSelector"] for rule in rules] == [budget["selector"]]
+
+
+def test_release_of_one_region_has_the_whole_layout_and_rolling_updates(chart):
+    whole = voter_sets({"us": 3, "eu": 3, "ap": 1}, ["us", "eu"])
+    values = *whole, "nodeSets.us.deploy=false", "nodeSets.ap.deploy=false"
+    local = {pod: text for pod, text in pod_settings(chart, *whole).items() if "-eu-" in pod}
+    assert pod_settings(chart, *values) == local
+    (spec,) = specs(chart, "StatefulSet", *values).values()
+    (budget,) = specs(chart, "PodDisruptionBudget", *values).values()
+    assert "updateStrategy" not in spec
+    assert budget["selector"] == spec["selector"]
+
+
+def test_only_the_first_voter_restores(chart):
+    values = *voter_sets({"us": 3, "eu": 3, "ap": 1}, ["us", "eu"]), "restore.from=s3://a/b"
+    assert render(chart, *values).stdout.count("kind: Job") == 1
+    assert specs(chart, "Job", *values)["t-restore"]["template"]["spec"]["hostname"] == "t-us-0"
+    assert list(specs(chart, "PersistentVolumeClaim", *values)) == ["data-t-us-0"]
+    assert specs(chart, "Job", *values, "nodeSets.us.deploy=false") == {}
+
+
+@pytest.mark.parametrize(
+    "counts, homes, message",
+    [
+        ({"us": 3, "eu": 1}, [], "total count of voters in nodeSets must be 1, 3, 5 or 7, not 4"),
+        ({"us": 3, "eu": 3, "ap": 3}, [], "must be 1, 3, 5 or 7, not 9"),
+        ({"us": 3}, ["eu"], "bootstrap.homes lists eu, but no voter set has that region"),
+        ({"us": 1, "eu": 1, "ap": 1}, ["us", "us"], "items at 0 and 1 are equal"),
+        ({"us": 3, "eu": 3}, ["us", "eu"], "needs voters in 3, 5 or 7 regions, not 2"),
+        ({"us": 4, "eu": 2, "ap": 1}, ["us"], "nodeSets.us.count is 4, but a home region's own"),
+        ({"us": 3, "eu": 3, "ap": 1}, ["us"], "node 6 of nodeSets.eu would vote in no Raft group"),
+        ({"us": 3, "eu": 2, "ap": 1}, ["us", "eu"], "node 5 of nodeSets.eu would vote in no"),
+    ],
+)
+def test_invalid_layouts_are_rejected(chart, counts, homes, message):
+    assert message in render(chart, *voter_sets(counts, homes)).stderr
+
+
 def test_prometheus_rule_has_the_alert_rules(chart):
     values = "prometheusRule.enabled=true", "prometheusRule.runbookBaseUrl=https://example.org/"
     rules = (REPOSITORY / "deploy/monitoring/alerts.yml").read_text()
@@ -305,7 +457,12 @@ def test_restore_cannot_stop_an_existing_release(chart):
         ("image.repository=", "image.repository is required"),
         ("bootstrap.operatorAccount=123456789012", "must be a quoted 12-digit account ID"),
         ("nodeSets.voter.role=leader", "must be voter, standby or replica"),
-        ("nodeSets.voter.role=replica", "exactly one of nodeSets must have the role voter"),
+        ("nodeSets.voter.role=replica", "at least one of nodeSets must have the role voter"),
+        (
+            "nodeSets.x.role=voter,nodeSets.x.region=home,"
+            "nodeSets.x.firstNodeId=4,nodeSets.x.count=2",
+            "nodeSets.voter and nodeSets.x both have voters in home",
+        ),
         (
             "nodeSets.x.role=replica,nodeSets.x.region=x,nodeSets.x.firstNodeId=3,nodeSets.x.count=1",
             "node ID 3 is in both nodeSets.voter and nodeSets.x",

@@ -23,7 +23,6 @@ host name of each pod.
 {{- define "tidegate.nodeSets" -}}
 {{- $sets := dict }}
 {{- $owners := dict }}
-{{- $voterSets := 0 }}
 {{- $domain := printf "%s-nodes.%s.svc.%s" .Release.Name .Release.Namespace .Values.clusterDomain }}
 {{- range $name, $values := .Values.nodeSets }}
   {{- $set := mergeOverwrite (deepCopy $.Values.nodeDefaults) $values }}
@@ -33,12 +32,6 @@ host name of each pod.
   {{- $_ := required (printf "nodeSets.%s.region is required" $name) $set.region }}
   {{- if or (lt (int $set.firstNodeId) 1) (lt (int $set.count) 1) }}
     {{- fail (printf "nodeSets.%s needs a firstNodeId and a count of at least 1" $name) }}
-  {{- end }}
-  {{- if eq $set.role "voter" }}
-    {{- $voterSets = add1 $voterSets }}
-    {{- if not (has (int $set.count) (list 1 3 5 7)) }}
-      {{- fail (printf "nodeSets.%s.count must be 1, 3, 5 or 7 for voters" $name) }}
-    {{- end }}
   {{- end }}
   {{- $_ := set $set "domain" (default $domain $set.domain) }}
   {{- $nodes := list }}
@@ -53,7 +46,6 @@ host name of each pod.
   {{- end }}
   {{- $_ := set $sets $name (set $set "nodes" $nodes) }}
 {{- end }}
-{{- if ne (int $voterSets) 1 }}{{ fail "exactly one of nodeSets must have the role voter" }}{{ end }}
 {{- toJson $sets }}
 {{- end }}
 
@@ -164,10 +156,14 @@ resources:
 {{ kindIs "string" . | ternary . (toJson .) }}
 {{- end }}
 
-{{/* The node.toml that all pods of a set share. Takes (list $ SET). */}}
+{{/*
+A node's settings file. Takes (list $ SET NODE). The files of a set differ only in the [bootstrap]
+section, which only the directory's voters may have.
+*/}}
 {{- define "tidegate.settings" -}}
 {{- $ := first . }}
-{{- $set := last . -}}
+{{- $set := index . 1 }}
+{{- $voters := include "tidegate.voters" $ | fromJson -}}
 cluster = {{ required "cluster is required" $.Values.cluster | quote }}
 node_from_hostname = { offset = {{ int $set.firstNodeId }} }
 region = {{ quote $set.region }}
@@ -210,14 +206,15 @@ issuer_url = {{ default $service $.Values.issuerUrl | quote }}
 
 [audit]
 keep = {{ eq $set.role "replica" | ternary "window" "full" | quote }}
-{{- if eq $set.role "voter" }}
-{{- $voters := list }}
-{{- range $set.nodes }}{{ $voters = append $voters .id }}{{ end }}
+{{- if has (last .).id $voters.directory }}
 {{- with $.Values.bootstrap }}
 
 [bootstrap]
 groups = {{ int .groups }}
-voters = [{{ join ", " $voters }}]
+voters = [{{ join ", " $voters.directory }}]
+{{- with $voters.homes }}
+homes = [{{ range $index, $ids := . }}{{ if $index }}, {{ end }}[{{ join ", " $ids }}]{{ end }}]
+{{- end }}
 {{- if not (and (kindIs "string" .operatorAccount) (regexMatch "^[0-9]{12}$" (toString .operatorAccount))) }}
   {{- fail "bootstrap.operatorAccount must be a quoted 12-digit account ID" }}
 {{- end }}

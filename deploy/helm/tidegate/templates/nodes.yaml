@@ -1,7 +1,18 @@
+{{- $voters := include "tidegate.voters" . | fromJson }}
 {{- range $setName, $set := include "tidegate.nodeSets" . | fromJson }}
 {{- if $set.deploy }}
 {{- $name := printf "%s-%s" $.Release.Name $setName }}
-{{- $settings := include "tidegate.settings" (list $ $set) }}
+{{- $settings := include "tidegate.settings" (list $ $set (first $set.nodes)) }}
+{{- $isVoter := eq $set.role "voter" }}
+{{- /* True if the set's voters share a quorum with another StatefulSet of this release. */}}
+{{- $sharesQuorum := and $isVoter (gt (len $voters.localSets) 1) }}
+{{- /* True if only the first pod votes in the directory, so the pods cannot share node.toml. */}}
+{{- $hasPodFiles := and $isVoter (not (has (last $set.nodes).id $voters.directory)) }}
+{{- $env := $set.env }}
+{{- if $hasPodFiles }}
+  {{- $source := dict "fieldRef" (dict "fieldPath" "metadata.name") }}
+  {{- $env = prepend $env (dict "name" "POD_NAME" "valueFrom" $source) }}
+{{- end }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -10,6 +21,13 @@ metadata:
 data:
   node.toml: |
     {{- $settings | nindent 4 }}
+  {{- if $hasPodFiles }}
+  # Each node reads its pod's file. `tidegate bootstrap` and the restore job read node.toml.
+  {{- range $ordinal, $node := $set.nodes }}
+  {{ $name }}-{{ $ordinal }}.toml: |
+    {{- include "tidegate.settings" (list $ $set $node) | nindent 4 }}
+  {{- end }}
+  {{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -20,6 +38,11 @@ spec:
   replicas: {{ empty $.Values.restore.from | ternary (int $set.count) 0 }}
   # No pod becomes ready before bootstrap, which needs them all. Updates still go one at a time.
   podManagementPolicy: Parallel
+  {{- if $sharesQuorum }}
+  # Kubernetes would update all voter sets at the same time, which would lose the quorum.
+  # The null clears the default of an existing set, which is invalid with OnDelete.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  {{- end }}
   selector:
     matchLabels: &labels
       {{- include "tidegate.selector" (list $ "node") | nindent 6 }}
@@ -45,18 +68,23 @@ spec:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
+              {{- if $sharesQuorum }}
+              labelSelector:
+                {{- include "tidegate.setsSelector" (list $ $voters.localSets) | nindent 16 }}
+              {{- else }}
               labelSelector: {matchLabels: *labels}
+              {{- end }}
       {{- end }}
       containers:
         - name: node
           {{- include "tidegate.container" (list $ $set) | nindent 10 }}
           args:
             - node
-            - --config=/etc/tidegate/node.toml
+            - --config=/etc/tidegate/{{ $hasPodFiles | ternary "$(POD_NAME)" "node" }}.toml
             {{- range $key, $value := $set.settings }}
             - {{ printf "--set=%s=%s" $key (include "tidegate.settingText" $value) | quote }}
             {{- end }}
-          env: {{ toJson $set.env }}
+          env: {{ toJson $env }}
           ports:
             - {name: grpc, containerPort: 7401}
             - {name: peer, containerPort: 7501}
@@ -81,7 +109,7 @@ spec:
             httpGet: {path: /livez, port: metrics}
             timeoutSeconds: 5
             failureThreshold: 6
-          {{- if and (eq $set.role "voter") (ge (int $set.count) 3) }}
+          {{- if and $isVoter (ge (len $voters.directory) 3) }}
           lifecycle:
             preStop:
               exec:
@@ -100,6 +128,8 @@ spec:
     - metadata: {name: data}
       spec:
         {{- include "tidegate.claim" $set | nindent 8 }}
+{{- /* All voters share the first set's budget. One budget per set would let a quorum stop. */}}
+{{- if or (not $isVoter) (eq $setName (first $voters.localSets)) }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -108,8 +138,13 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
+    {{- if $sharesQuorum }}
+    {{- include "tidegate.setsSelector" (list $ $voters.localSets) | nindent 4 }}
+    {{- else }}
     matchLabels:
       {{- include "tidegate.selector" (list $ "node") | nindent 6 }}
       tidegate/node-set: {{ $setName }}
+    {{- end }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -7,8 +7,9 @@
   {{- fail "restore.from must be either an s3:// URL or a path in restore.claimName" }}
 {{- end }}
 {{- $restore := . }}
+{{- $voters := include "tidegate.voters" $ | fromJson }}
 {{- range $setName, $set := include "tidegate.nodeSets" $ | fromJson }}
-{{- if and (eq $set.role "voter") $set.deploy }}
+{{- if and (eq $setName (first $voters.sets)) $set.deploy }}
 {{- $name := printf "%s-%s" $.Release.Name $setName }}
 # The StatefulSet gives this claim to its first pod, because of its name.
 apiVersion: v1
