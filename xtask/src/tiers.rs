@@ -196,6 +196,13 @@ pub(crate) const RELEASE: &[Step] = &[
         requires: &[TEST_TOOLS],
     },
     Step {
+        name: "replica-cost",
+        // Only the nodes are measured, so the driver does not need an optimized build.
+        script: "use_release; cargo build --quiet --workspace --bin bench
+                 $TARGET/debug/bench nodes --binary $TIDEGATE --nodes 5,35 --check",
+        requires: &[Requirement { description: "ss from iproute2", probe: "hash ss" }],
+    },
+    Step {
         name: "instructions",
         script: "use_release; cd tests/python; pytest -s release/test_instruction_counts.py",
         requires: &[
@@ -270,7 +277,7 @@ pub(crate) const SOAK: &[Step] = &[
                    sim 2000 --scenario tests/sim/scenarios/membership.toml $coverage
                    for name in operator-errors majority-store-loss hostile-peer \
                        password-guessing wrong-clocks inactivity power-loss organizations \
-                       damaged-disks; do
+                       damaged-disks region-loss; do
                      sim 500 --scenario tests/sim/scenarios/$name.toml
                    done"#,
         requires: &[],

@@ -83,7 +83,7 @@ struct Run<'a> {
 }
 
 /// Returns the number of cores and the CPU model.
-fn machine() -> Result<String, BoxError> {
+pub(crate) fn machine() -> Result<String, BoxError> {
     let info = fs::read_to_string("/proc/cpuinfo")?;
     let model = info.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
     let model = model.map_or(std::env::consts::ARCH, |(_, model)| model);

@@ -1,13 +1,15 @@
 //! Benchmarks that need a running cluster.
 //!
-//! `cargo xtask bench` runs `compare`. For the others, run
-//! `cargo build --release -p tidegate -p tidegate-bench`, then `target/release/bench <benchmark>`.
-//! Each prints Markdown tables. Baselines are measured in the same run, in alternating rounds.
+//! `cargo xtask bench` runs `compare`, and `cargo xtask bench nodes` runs `nodes`. For the others,
+//! run `cargo build --release -p tidegate -p tidegate-bench`, then
+//! `target/release/bench <benchmark>`. Each prints Markdown tables. Baselines are measured in the
+//! same run, in alternating rounds.
 
 mod audit;
 mod aws;
 mod backup;
 mod compare;
+mod nodes;
 mod process;
 mod propagation;
 mod stats;
@@ -33,6 +35,8 @@ struct Cli {
 enum Benchmark {
     /// Compare Tidegate with other systems, and measure a million users
     Compare(compare::Args),
+    /// Measure the cost of a read replica in clusters of different sizes
+    Nodes(nodes::Args),
     /// Measure end-to-end `GetUser` latency on the AWS endpoint
     Aws(aws::Args),
     /// Compare actual and reported propagation times
@@ -53,6 +57,7 @@ async fn run(cli: Cli) -> Result<(), BoxError> {
     let binary = std::path::absolute(cli.binary.unwrap_or(sibling))?;
     match cli.benchmark {
         Benchmark::Compare(args) => compare::run(&binary, &args).await,
+        Benchmark::Nodes(args) => nodes::run(&binary, &args).await,
         Benchmark::Aws(args) => aws::run(&binary, &args).await,
         Benchmark::Propagation(args) => propagation::run(&binary, &args).await,
         Benchmark::Urgent(args) => urgent::run(&binary, &args).await,

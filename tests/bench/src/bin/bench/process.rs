@@ -40,6 +40,16 @@ impl Process {
         Ok(fs::read_to_string(&self.log)?)
     }
 
+    /// Fails with the process's output if it has exited.
+    pub(crate) fn check_running(&mut self) -> Result<(), BoxError> {
+        match self.child.try_wait()? {
+            Some(status) => {
+                Err(format!("the process ended with {status}\n{}", self.output()?).into())
+            }
+            None => Ok(()),
+        }
+    }
+
     /// Retries `check` until it succeeds. Fails with the process's output if it exits first.
     pub(crate) async fn wait_for<T>(
         &mut self,
