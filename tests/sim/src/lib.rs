@@ -37,6 +37,7 @@ mod password_guessing;
 pub mod plan;
 mod power_loss;
 pub mod pure;
+mod region_loss;
 pub mod run;
 pub mod scenario;
 pub mod settings;

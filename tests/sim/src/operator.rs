@@ -23,7 +23,7 @@ use tidegate_proto::{
 use crate::{
     BoxError,
     network::{address, client, elapsed},
-    plan::{NODES, VOTERS},
+    plan::{HOME, Layout, VOTERS},
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -57,6 +57,9 @@ pub enum TopologyChange {
 /// Cluster membership as shared between the clients, the operator and the simulator.
 #[derive(Debug)]
 pub struct Roster {
+    layout: Layout,
+    /// The initial voters and their replacements.
+    ever_voters: BTreeSet<u64>,
     /// The region of every node, including removed ones.
     pub regions: BTreeMap<u64, String>,
     /// Nodes that clients send requests to.
@@ -86,9 +89,18 @@ pub type SharedRoster = Arc<Mutex<Roster>>;
 
 impl Default for Roster {
     fn default() -> Self {
+        Self::new(Layout::default())
+    }
+}
+
+impl Roster {
+    /// Returns the roster of a new cluster.
+    pub fn new(layout: Layout) -> Self {
         Self {
-            regions: NODES.iter().map(|(n, r)| (*n, (*r).to_owned())).collect(),
-            serving: NODES.iter().map(|(n, _)| *n).collect(),
+            layout,
+            regions: layout.nodes().iter().map(|(n, r)| (*n, (*r).to_owned())).collect(),
+            serving: layout.nodes().iter().map(|(n, _)| *n).collect(),
+            ever_voters: BTreeSet::from(VOTERS),
             removed: BTreeSet::new(),
             partitioned: BTreeSet::new(),
             sole_remote_voter: None,
@@ -102,9 +114,16 @@ impl Default for Roster {
             cross_region_migrations: 0,
         }
     }
-}
 
-impl Roster {
+    /// Returns `true` for a voter of the initial Raft groups, and for any node of a region that has
+    /// all of them.
+    pub fn is_with_voters(&self, node: u64) -> bool {
+        match self.layout {
+            Layout::Spanning => self.ever_voters.contains(&node),
+            Layout::OneHome | Layout::ManyReplicas => self.region(node) == HOME,
+        }
+    }
+
     /// Returns `true` if no change is queued or in progress.
     pub fn is_idle(&self) -> bool {
         !self.busy && self.changes.is_empty()
@@ -112,6 +131,11 @@ impl Roster {
 
     /// Queues a change.
     pub fn enqueue(&mut self, change: TopologyChange) {
+        if let TopologyChange::Replace { old, new } = change
+            && self.ever_voters.contains(&old)
+        {
+            self.ever_voters.insert(new);
+        }
         self.changes.push_back(change);
     }
 
@@ -209,7 +233,12 @@ impl Operator {
         self.roster.lock().voters.remove(&old);
         let voters = self.voters.iter().copied().collect();
         let groups = (0..=GROUPS).collect();
-        let request = ChangeVotersRequest { request_id: self.request_id(), voters, groups };
+        let request = ChangeVotersRequest {
+            request_id: self.request_id(),
+            voters,
+            groups,
+            home_region: String::new(),
+        };
         loop {
             match self.random_client()?.send(&request).await {
                 Ok(_) => break,

@@ -17,6 +17,59 @@ pub const HOME: &str = "eu-central-1";
 pub const NODES: [(u64, &str); 5] =
     [(1, HOME), (2, HOME), (3, HOME), (4, "us-east-1"), (5, "ap-southeast-2")];
 
+/// The initial nodes of [`Layout::ManyReplicas`].
+pub const MANY_NODES: [(u64, &str); 7] = [
+    (1, HOME),
+    (2, HOME),
+    (3, HOME),
+    (4, "us-east-1"),
+    (5, "ap-southeast-2"),
+    (6, "us-east-1"),
+    (7, "ap-southeast-2"),
+];
+
+/// The initial nodes of [`Layout::Spanning`].
+pub const SPANNING_NODES: [(u64, &str); 6] = [
+    (1, HOME),
+    (2, "us-east-1"),
+    (3, "ap-southeast-2"),
+    (4, HOME),
+    (5, "us-east-1"),
+    (6, "ap-southeast-2"),
+];
+
+/// The initial nodes of a run. In all of them, the voters are [`VOTERS`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Layout {
+    /// Voters in one region, and so few read replicas that every node contacts every other.
+    #[default]
+    OneHome,
+    /// Voters in one region, and read replicas that contact only them.
+    ManyReplicas,
+    /// A voter and a read replica in each of three regions.
+    Spanning,
+}
+
+impl Layout {
+    /// Returns the layout of a run with random faults.
+    pub fn of_seed(seed: u64) -> Self {
+        match seed % 4 {
+            0 => Self::OneHome,
+            1 => Self::ManyReplicas,
+            _ => Self::Spanning,
+        }
+    }
+
+    /// Returns the nodes and their regions.
+    pub fn nodes(self) -> &'static [(u64, &'static str)] {
+        match self {
+            Self::OneHome => &NODES,
+            Self::ManyReplicas => &MANY_NODES,
+            Self::Spanning => &SPANNING_NODES,
+        }
+    }
+}
+
 /// The initial voters.
 pub const VOTERS: [u64; 3] = [1, 2, 3];
 
@@ -28,7 +81,7 @@ pub type NodeIndex = usize;
 pub enum Fault {
     /// A node loses power and some of its unsynced writes.
     Crash(NodeIndex),
-    /// All nodes in the voters' region lose power simultaneously.
+    /// All voters, and the other nodes of a region that has all of them, lose power simultaneously.
     Power,
     /// Two nodes are partitioned from each other.
     Partition(NodeIndex, NodeIndex),
@@ -73,6 +126,8 @@ pub enum Fault {
     MigrateRegion(NodeIndex),
     /// A node's disk is copied when the fault starts and restored when it ends.
     OldDisk(NodeIndex),
+    /// All nodes in the region of a node lose power simultaneously.
+    RegionLoss(NodeIndex),
     /// A node gets an empty disk but keeps its ID.
     NewDisk(NodeIndex),
     /// Two nodes run with each other's disks until the fault ends.
@@ -88,7 +143,7 @@ pub enum Fault {
 }
 
 /// Fault names used in scenario files and reports.
-pub const KINDS: [&str; 28] = [
+pub const KINDS: [&str; 29] = [
     "crash",
     "power",
     "partition",
@@ -111,6 +166,7 @@ pub const KINDS: [&str; 28] = [
     "migrate",
     "migrate-region",
     "old-disk",
+    "region-loss",
     "new-disk",
     "swap",
     "read-only",
@@ -120,7 +176,7 @@ pub const KINDS: [&str; 28] = [
 ];
 
 /// How many of the first [`KINDS`] a seed picks from. The rest occur only if a scenario lists them.
-pub const DEFAULT_KINDS: usize = 22;
+pub const DEFAULT_KINDS: usize = 23;
 
 impl Fault {
     /// Returns the index in [`KINDS`].
@@ -148,12 +204,13 @@ impl Fault {
             Self::Migrate => 19,
             Self::MigrateRegion(_) => 20,
             Self::OldDisk(_) => 21,
-            Self::NewDisk(_) => 22,
-            Self::Swap(..) => 23,
-            Self::ReadOnly(_) => 24,
-            Self::WrongKey(_) => 25,
-            Self::CloneNode(_) => 26,
-            Self::CloneCluster => 27,
+            Self::RegionLoss(_) => 22,
+            Self::NewDisk(_) => 23,
+            Self::Swap(..) => 24,
+            Self::ReadOnly(_) => 25,
+            Self::WrongKey(_) => 26,
+            Self::CloneNode(_) => 27,
+            Self::CloneCluster => 28,
         }
     }
 
@@ -238,11 +295,12 @@ fn random_fault(rng: &mut ChaCha8Rng, kind: usize) -> Fault {
         19 => Fault::Migrate,
         20 => Fault::MigrateRegion(node),
         21 => Fault::OldDisk(node),
-        22 => Fault::NewDisk(node),
-        23 => Fault::Swap(node, other),
-        24 => Fault::ReadOnly(node),
-        25 => Fault::WrongKey(node),
-        26 => Fault::CloneNode(node),
+        22 => Fault::RegionLoss(node),
+        23 => Fault::NewDisk(node),
+        24 => Fault::Swap(node, other),
+        25 => Fault::ReadOnly(node),
+        26 => Fault::WrongKey(node),
+        27 => Fault::CloneNode(node),
         _ => Fault::CloneCluster,
     }
 }
@@ -279,6 +337,9 @@ pub fn faults(
         let duration = Duration::from_millis(rng.random_range(50..last_ms));
         let end = if matches!(fault, Fault::Offline(_)) {
             length
+        } else if matches!(fault, Fault::RegionLoss(_)) {
+            // Long enough for the other regions to elect leaders.
+            (start + 3 * duration).min(length)
         } else {
             (start + duration).min(length)
         };

@@ -12,12 +12,12 @@ use crate::{
     data_loss,
     history::{self, OpKind},
     hostile, inactivity, membership,
-    operator::{self, SharedRoster},
+    operator::{self, Roster, SharedRoster},
     organizations,
     outcome::Outcome,
     password_guessing,
-    plan::{self, FaultEvent},
-    power_loss,
+    plan::{self, FaultEvent, Layout},
+    power_loss, region_loss,
     scenario::{ScenarioError, Script},
     settings::Settings,
     workload::{self, Observations, SharedObservations},
@@ -79,7 +79,13 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
     if let Some(plan) = membership::plan(settings) {
         return Ok(membership::run(&mut sim, files, settings, &plan));
     }
-    let (roster, shared) = (SharedRoster::default(), SharedObservations::default());
+    let layout = match settings.scenario.script {
+        None => Layout::of_seed(seed),
+        Some(Script::RegionLoss) => Layout::Spanning,
+        Some(_) => Layout::OneHome,
+    };
+    let roster = SharedRoster::new(Roster::new(layout).into());
+    let shared = SharedObservations::default();
     let mut cluster = SimCluster::start(&mut sim, files, seed, bug, Arc::clone(&roster));
     match settings.scenario.script {
         Some(Script::MajorityStoreLoss) => return data_loss::run(&mut sim, &mut cluster, seed),
@@ -91,6 +97,7 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
         Some(Script::WrongClocks) => return wrong_clocks::run(&mut sim, &mut cluster, seed),
         Some(Script::Inactivity) => return inactivity::run(&mut sim, &mut cluster, seed),
         Some(Script::Organizations) => return organizations::run(&mut sim, &mut cluster, seed),
+        Some(Script::RegionLoss) => return Ok(region_loss::run(&mut sim, &mut cluster, seed)),
         Some(Script::Membership) | None => {}
     }
     let min_writes = (WRITES_MIN * length.as_secs()).div_ceil(300);

@@ -41,6 +41,8 @@ pub enum Script {
     Organizations,
     /// An operator changes voters, replaces disks and runs recoveries at any time.
     Membership,
+    /// Each of three distant regions is lost in turn, while the voters span them.
+    RegionLoss,
 }
 
 /// A parsed scenario file.

@@ -107,6 +107,7 @@ fn config(
     let (peer, grpc) = address(node);
     let no_path = PathBuf::new;
     let bootstrap = initial_voters.contains(&node).then(|| BootstrapConfig {
+        homes: Vec::new(),
         is_permitted: false,
         development: true,
         groups: GROUPS,

@@ -13,7 +13,8 @@ use tidegate_model::{
     record::{ApplyVersion, User},
 };
 use tidegate_replica::{
-    Clock, Continuation, Dot, Frame, GroupId, Message, NodeId, Origin, Record, Stamp,
+    Clock, Continuation, Dot, Exchange, Frame, GroupId, Message, NodeId, Origin, PeerReport,
+    Record, Stamp,
 };
 
 use super::{
@@ -188,6 +189,22 @@ impl AdversaryState {
         Message::PullReply { nonce, response_id: 1, frame, cut, next, replaces }
     }
 
+    /// Returns reports that every node has the digest's positions.
+    fn forged_exchange(&mut self) -> Exchange {
+        let report = |node| PeerReport {
+            node: NodeId(node),
+            silence: core::time::Duration::ZERO,
+            behind: Vec::new(),
+            omits_local: false,
+        };
+        Exchange {
+            wants_reply: self.random.random(),
+            local_hash: Some(self.random.random()),
+            is_abbreviated: self.random.random(),
+            reports: (1..100).map(report).collect(),
+        }
+    }
+
     fn forged_clock(&mut self) -> Clock {
         let position = |_| {
             let origin = self.origin();
@@ -205,6 +222,7 @@ impl AdversaryState {
                 merged: self.forged_clock(),
                 published: self.forged_clock(),
                 digests,
+                exchange: self.random.random_bool(0.5).then(|| Box::new(self.forged_exchange())),
             },
             3 => Message::Ack { published: self.forged_clock(), digests },
             4 => Message::Pull { origin, after: self.near(0), base: self.near(0), nonce },

@@ -73,7 +73,11 @@ impl AdversaryState {
         let command = match self.random.random_range(0..12) {
             0 => Command::RemoveNode(RemoveNode { node }),
             1 => MembershipChange::Evict(EvictNode { node }).into(),
-            2 => Command::ChangeVoters(ChangeVoters { voters: vec![me], groups: Vec::new() }),
+            2 => Command::ChangeVoters(ChangeVoters {
+                voters: vec![me],
+                groups: Vec::new(),
+                home_region: String::new(),
+            }),
             3 => Command::AddSigningKey(AddSigningKey { node, public: vec![7; 32].into() }),
             4 => Command::AnnounceNode(AnnounceNode { node, ..Default::default() }),
             5 => Command::SetIssuing(SetIssuing {
@@ -321,6 +325,7 @@ impl Adversary {
                 let name = self.draw(AdversaryState::noise);
                 let wanted = vec![name.clone(); groups.len()];
                 let request = pb::PullAuditLogRequest {
+                    wants_progress: true,
                     after: Some(pb::BlockRef { row: other, name }),
                     wanted,
                     since: other,

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Faults do not grow the cluster beyond this size.
-const MEMBERS_MAX: usize = 7;
+const MEMBERS_MAX: usize = 8;
 
 /// Minimum age of a disk copy that is restored.
 const COPY_AGE_MIN: Duration = Duration::from_millis(2_500);
@@ -45,11 +45,19 @@ impl SimCluster {
         [a, b].iter().filter_map(|index| members.get(*index).copied()).collect()
     }
 
-    /// Returns the members inside (if `home`) or outside the voters' region.
+    /// Returns the members that are with the voters (if `home`), or the others.
     fn members_by_region(&self, home: bool) -> Vec<u64> {
         let roster = self.roster.lock();
         let members = self.machines.keys().copied().filter(|n| !roster.removed.contains(n));
-        members.filter(|n| (roster.region(*n) == HOME) == home).collect()
+        members.filter(|n| roster.is_with_voters(*n) == home).collect()
+    }
+
+    /// Returns the members in the region of the one at `index`.
+    fn region_at(&self, index: NodeIndex) -> Vec<u64> {
+        let (mut members, chosen) = (self.members(), self.member_at(index));
+        let roster = self.roster.lock();
+        members.retain(|n| chosen.iter().any(|chosen| roster.region(*chosen) == roster.region(*n)));
+        members
     }
 
     /// Returns `true` if no disk is faulty and no topology change is in progress.
@@ -75,6 +83,7 @@ impl SimCluster {
                 offline.filter(|n| !self.is_sole_voter(*n)).into_iter().collect()
             }
             Fault::Power => self.members_by_region(true),
+            Fault::RegionLoss(index) => self.region_at(*index),
             Fault::Partition(a, b)
             | Fault::OneWay(a, b)
             | Fault::Hold(a, b)
@@ -185,7 +194,7 @@ impl SimCluster {
     fn inject(&mut self, sim: &mut Sim<'_>, fault: &Fault, victims: &[u64]) -> bool {
         let now = sim.elapsed();
         match (fault, victims) {
-            (Fault::Crash(_) | Fault::Power | Fault::Offline(_), _) => {
+            (Fault::Crash(_) | Fault::Power | Fault::RegionLoss(_) | Fault::Offline(_), _) => {
                 let kept = self.random.random_range(0..8);
                 for node in victims {
                     self.cut_power(sim, *node, kept);
@@ -227,7 +236,8 @@ impl SimCluster {
                 self.replace(sim, *a);
             }
             (Fault::ReplaceVoter(_), [a]) => {
-                let new = self.join(sim, HOME);
+                let region = self.roster.lock().region(*a);
+                let new = self.join(sim, &region);
                 self.roster.lock().enqueue(TopologyChange::Replace { old: *a, new });
             }
             (Fault::Leave(_), [a]) => {
@@ -313,7 +323,14 @@ impl SimCluster {
             roster.partitioned.retain(|node| !victims.contains(node));
         }
         match (fault, victims.as_slice()) {
-            (Fault::Crash(_) | Fault::Power | Fault::Offline(_) | Fault::NewDisk(_), nodes) => {
+            (
+                Fault::Crash(_)
+                | Fault::Power
+                | Fault::RegionLoss(_)
+                | Fault::Offline(_)
+                | Fault::NewDisk(_),
+                nodes,
+            ) => {
                 for node in nodes {
                     self.restart(sim, *node);
                 }

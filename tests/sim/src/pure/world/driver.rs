@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use rand::{Rng, RngCore};
 use tidegate_replica::{
-    Alarm, Clock, ConfirmId, Dot, GroupId, MergeBatch, NodeId, Origin, Output, PropagationEvent,
-    Replica, ReplicaConfig,
+    Alarm, Clock, ConfirmId, Dot, GroupId, Members, MergeBatch, NodeId, Origin, Output,
+    PropagationEvent, Replica, ReplicaConfig,
 };
 
 use super::{PureWorld, TICK, WorldEvent, is_poison};
@@ -258,8 +258,11 @@ impl PureWorld {
         let record = node.disk.view().record(GroupId::DIRECTORY, MEMBERS);
         let Some(value) = record.and_then(|r| r.value.clone()) else { return };
         if self.members_cache.0 != value {
-            self.members_cache =
-                (value.clone(), Arc::new(layout::decode(&value).into_iter().collect()));
+            let members: Members = layout::decode(&value).into_iter().collect();
+            let voters = members.iter().filter(|m| !m.voter_of.is_empty()).map(|m| m.node);
+            // Half of the seeds run as a large cluster does, with the voters as its hubs.
+            let hubs = (self.options.seed % 2 == 1).then(|| voters.collect());
+            self.members_cache = (value.clone(), Arc::new(members.with_hubs(hubs)));
         }
         let members = Arc::clone(&self.members_cache.1);
         node.voter_of = members.get(id).map(|m| m.voter_of.clone()).unwrap_or_default();
