@@ -22,7 +22,9 @@ def leaders(cluster, node: int) -> set[str]:
 
 def region_losses(cluster) -> dict[str, tuple[str, str]]:
     findings = query(cluster, "doctor")["findings"]
-    return {f["subject"]: (f["level"], f["message"]) for f in findings if f["check"] == "region loss"}
+    return {
+        f["subject"]: (f["level"], f["message"]) for f in findings if f["check"] == "region loss"
+    }
 
 
 def users(cluster, node: int) -> set[str]:
@@ -82,9 +84,16 @@ def test_a_home_region_is_independent_of_the_others(tidegate):
         # The operator can still act, and strong reads still confirm the directory.
         cluster.tidegate("--at", "n4", "user", "create", "operator")
         assert users(cluster, 5) == {"operator"}
+        # Accounts that wait for the lost region do not delay those of the other.
+        create = ("--at", "n4", "account", "create", "--timeout")
+        for name in ("a", "b", "c"):
+            cluster.tidegate(*create, "1s", name, f"{name}@example.com", code=1)
+        cluster.tidegate(*create, "4s", "d", "d@example.com", "--home", US)
 
         key = cluster.safe / "recovery.pem"
-        cluster.tidegate("--at", "n4", "cluster", "recover", "4,5,6", "--recovery-key", key, "--yes")
+        cluster.tidegate(
+            "--at", "n4", "cluster", "recover", "4,5,6", "--recovery-key", key, "--yes"
+        )
         recovered = query(cluster, "--at", "n4", "account", "get", default["id"])
         assert recovered["account"]["home_region"] == US
         cluster.start(1, 2, 3)

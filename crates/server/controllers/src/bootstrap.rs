@@ -2,8 +2,9 @@
 
 mod closing;
 
-use std::{fs, time::Duration};
+use std::{collections::BTreeSet, fs, time::Duration};
 
+use futures::{StreamExt, stream::FuturesUnordered};
 use tidegate_base::{AccountId, Timeout};
 use tidegate_cluster::{
     Cluster,
@@ -24,6 +25,8 @@ use crate::{
 
 /// The longest wait for a view change.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How often to look for new work while a proposal is in flight.
+const RESCAN_INTERVAL: Duration = Duration::from_millis(200);
 /// The timeout of one proposal.
 const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 
@@ -78,15 +81,42 @@ async fn step(cluster: &Cluster) {
     {
         return;
     }
-    let pending: Vec<AccountPlacement> =
-        view.directory.accounts().filter(|a| !a.active || a.closing).cloned().collect();
-    for account in pending {
-        if account.closing {
-            closing::erase(cluster, &account).await;
-        } else {
-            complete_account(cluster, &account).await;
+    drop(view);
+    complete_pending(cluster).await;
+}
+
+/// Tries once to finish each account's creation or closure. The Raft groups proceed independently,
+/// so that one without a quorum does not delay the accounts of the others.
+async fn complete_pending(cluster: &Cluster) {
+    let mut attempted = BTreeSet::new();
+    let mut busy_groups = BTreeSet::new();
+    let mut running = FuturesUnordered::new();
+    loop {
+        for account in cluster.views.load().directory.accounts() {
+            if (!account.active || account.closing)
+                && !busy_groups.contains(&account.group)
+                && attempted.insert((account.account, account.closing))
+            {
+                busy_groups.insert(account.group);
+                running.push(complete(cluster, account.clone()));
+            }
+        }
+        match tokio::time::timeout(RESCAN_INTERVAL, running.next()).await {
+            Ok(Some(group)) => busy_groups.retain(|busy| *busy != group),
+            Ok(None) => return,
+            Err(_elapsed) => {}
         }
     }
+}
+
+/// Tries to finish an account's creation or closure, and returns its Raft group.
+async fn complete(cluster: &Cluster, account: AccountPlacement) -> u32 {
+    if account.closing {
+        closing::erase(cluster, &account).await;
+    } else {
+        complete_account(cluster, &account).await;
+    }
+    account.group
 }
 
 /// Returns true if no other node has a log of the directory.
