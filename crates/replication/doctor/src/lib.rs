@@ -371,7 +371,7 @@ pub fn diagnose(
     keys::check_sealing_keys(cluster, samples, &mut findings);
     if let Some(cluster) = cluster {
         durability::check(cluster, samples, &mut findings);
-        regions::check(cluster, &mut findings);
+        regions::check(cluster, unreachable, &mut findings);
         keys::check_exposed_secrets(cluster, samples, &mut findings);
         keys::check_standbys(cluster, samples, &mut findings);
     }

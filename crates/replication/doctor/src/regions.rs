@@ -24,8 +24,17 @@ fn survives(cluster: &DescribeClusterResponse, group: &Group, region: &str) -> b
     2 * lost < voters.len()
 }
 
-/// Adds one finding for each region that has voters.
-pub(super) fn check(cluster: &DescribeClusterResponse, findings: &mut Findings) {
+/// Adds one finding for each region that has voters. While a voter is unreachable, the layout does
+/// not show what would stop, and the quorum check describes the risk instead.
+pub(super) fn check(
+    cluster: &DescribeClusterResponse,
+    unreachable: &[(String, String)],
+    findings: &mut Findings,
+) {
+    let is_down = |id: &u64| unreachable.iter().any(|(name, _)| *name == format!("n{id}"));
+    if cluster.groups.iter().flat_map(serving_voters).any(is_down) {
+        return;
+    }
     let groups = || cluster.groups.iter();
     let regions: BTreeSet<&str> = groups().flat_map(|g| voter_regions(cluster, g)).collect();
     for region in &regions {
@@ -66,6 +75,10 @@ mod tests {
 
     /// Checks groups with these voters. Nodes 1 to 3 are in region a, 4 to 6 in b, and 7 in c.
     fn describe(voters: &[[u64; 3]]) -> Vec<String> {
+        describe_without(voters, &[])
+    }
+
+    fn describe_without(voters: &[[u64; 3]], unreachable: &[(String, String)]) -> Vec<String> {
         let node =
             |(id, region): (u64, char)| Node { id, region: region.into(), ..Node::default() };
         let group = |(id, voters): (u32, &[u64; 3])| Group {
@@ -79,12 +92,19 @@ mod tests {
             ..DescribeClusterResponse::default()
         };
         let mut findings = Findings::default();
-        check(&cluster, &mut findings);
+        check(&cluster, unreachable, &mut findings);
         let first_words = |text: &str| text.split(' ').take(2).collect::<Vec<_>>().join(" ");
         let line = |f: &crate::Finding| {
             format!("{} {}: {}", f.level.as_str(), f.subject, first_words(&f.message))
         };
         findings.0.iter().map(line).collect()
+    }
+
+    #[test]
+    fn promises_nothing_while_a_voter_is_down() {
+        let down = |name: &str| [(name.to_owned(), "refused".to_owned())];
+        assert!(describe_without(&[[1, 4, 7]], &down("n1")).is_empty());
+        assert_eq!(describe_without(&[[1, 4, 7]], &down("n2")).len(), 3);
     }
 
     #[test]
