@@ -62,6 +62,12 @@ def test_a_search_at_a_replica_finds_or_reports_the_other_replicas_events(cluste
     cluster.start(8)
 
 
+def test_a_relayed_quarantine_raises_no_alarm(cluster):
+    at(cluster, 1, "user", "create", "relayed", "--wait")
+    at(cluster, 10, "quarantine", "add", "user/relayed", "--reason", "test")
+    assert not [node for node in cluster.nodes if "forgery" in cluster.logs(node)]
+
+
 @pytest.mark.parametrize("down", [VOTERS, (*VOTERS, STANDBY)], ids=["voters", "all hubs"])
 def test_a_quarantine_spreads_without_the_home_region(cluster, down):
     user = f"leaked-{len(down)}"

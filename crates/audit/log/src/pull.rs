@@ -332,7 +332,8 @@ async fn pull_page(
         }
         *cursor = last;
     }
-    if wants_progress && !is_full {
+    // A peer that has evicted blocks cannot vouch that this node has them.
+    if wants_progress && !is_full && !has_evicted {
         adopt_progress(log, asked_at, &progress);
     }
     if *is_backfilling && !is_full && !has_evicted && is_voter(log, peer) {

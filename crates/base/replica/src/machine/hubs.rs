@@ -197,7 +197,8 @@ impl Replica {
 
     /// Starts a visit if the voters of the directory are unreachable, or have lacked one of this
     /// node's records since the last call. They advance a node-local log only if its writer reaches
-    /// them, so such a record spreads only from here.
+    /// them, so such a record spreads only from here. Otherwise visits a replica that they do not
+    /// hear, which may be on the other side of a partition.
     fn visit_next_replica(&mut self, now: Duration) {
         if now < self.hubs.next_visit_at {
             return;
@@ -212,10 +213,14 @@ impl Replica {
             peers.any(|peer| peer.merged(origin) >= position)
         };
         // A node that has just started has not heard from any voter yet.
-        if is_first || (!voters.is_empty() && earlier.iter().all(is_at_voter)) {
+        if is_first {
             return;
         }
-        if let Some(node) = next_in_turn(&self.replica_ids(), &mut self.hubs.visit_cursor) {
+        let mut replicas = self.replica_ids();
+        if !voters.is_empty() && earlier.iter().all(is_at_voter) {
+            replicas.retain(|node| !self.is_reported_alive(*node));
+        }
+        if let Some(node) = next_in_turn(&replicas, &mut self.hubs.visit_cursor) {
             self.hubs.visits.insert(node, now + VISIT_DURATION);
         }
     }

@@ -8,6 +8,9 @@ use bytes::Bytes;
 use super::{Alarm, Channel, IN_FLIGHT_MAX, MergeBatch, Output, Replacement, Replica};
 use crate::{Clock, Dot, Frame, GroupId, Message, NodeId, Origin, Record, Records, push};
 
+/// A voter relays node-local frames of up to this size. Read replicas pull larger ones.
+const RELAY_BYTES_MAX: usize = 16 << 10;
+
 /// Records that are about to be merged.
 pub(super) struct Incoming {
     pub(super) from: NodeId,
@@ -56,11 +59,14 @@ impl Replica {
         if frame.upto <= position || !self.accepts(origin, frame.upto) {
             return;
         }
-        if hops == 0 && origin.node() == Some(from) {
-            self.relay_to_replicas(from, &frame);
-        }
         if frame.after <= position && !self.spilled.contains(&origin) {
+            let is_from_writer = hops == 0 && origin.node() == Some(from);
+            let copy = (is_from_writer && frame.size() <= RELAY_BYTES_MAX).then(|| frame.clone());
             self.merge_frame(from, frame, records);
+            // A frame that did not advance the clock could be replayed without limit.
+            if let Some(frame) = copy.filter(|_| self.merged.get(origin) > position) {
+                self.relay_to_replicas(from, &frame);
+            }
             self.merge_buffered(origin, records);
         } else {
             self.counters.reorder_dropped += u64::from(!self.reorder_buffer.insert(from, frame));
@@ -69,12 +75,23 @@ impl Replica {
     }
 
     /// Relays a read replica's node-local frame to the others, which trust only a voter of the
-    /// directory for that.
+    /// directory for that. One with another version of the directory might report a forgery, so it
+    /// is left to pull the frame.
     fn relay_to_replicas(&mut self, writer: NodeId, frame: &Frame) {
         if !self.members.votes_in(self.config.me, GroupId::DIRECTORY) {
             return;
         }
-        for to in self.replica_ids().into_iter().filter(|to| *to != writer) {
+        let directory = |clock: &Clock| {
+            let mut clock = clock.clone();
+            clock.retain(|origin| origin.group() == Some(GroupId::DIRECTORY));
+            clock
+        };
+        let own = directory(&self.published);
+        let mut targets = self.replica_ids();
+        targets.retain(|to| {
+            *to != writer && self.peers.get(to).is_some_and(|p| directory(&p.published) == own)
+        });
+        for to in targets {
             self.send(to, Channel::Urgent, Message::Push { frame: frame.clone(), hops: 1 });
         }
     }

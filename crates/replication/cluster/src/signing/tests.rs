@@ -355,7 +355,7 @@ fn local_records_can_be_relayed_but_not_altered() {
     let mut longer = records[1].clone();
     longer.value = Some([&longer.value.unwrap()[..], &[10, 0]].concat().into());
     assert!(rejection(&victim, page(local_frame(vec![longer]))).is_some());
-    // Only the writer may push its records, because a push claims that the range is complete.
+    // Another replica may not push them, because a push claims that the range is complete.
     let claim = push(local_frame(vec![records[0].clone()]));
     assert_eq!(forgery_reason(&victim, claim), "n3 pushed records on behalf of n1");
 }

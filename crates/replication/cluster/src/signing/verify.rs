@@ -254,8 +254,8 @@ impl Attestation {
         Ok(())
     }
 
-    /// Verifies each node-local record. Only the writer and directory voters may send unsigned
-    /// ones.
+    /// Verifies each node-local record. Only the writer and directory voters may push them, or send
+    /// unsigned ones.
     fn check_local_records(
         &self,
         view: &View,
@@ -266,7 +266,7 @@ impl Attestation {
     ) -> Result<(), VerifyError> {
         let is_trusted =
             from == writer || view.directory.is_trusted_voter(from.0, GroupId::DIRECTORY);
-        if is_push && from != writer {
+        if is_push && !is_trusted {
             return forged(format!("{from} pushed records on behalf of {writer}"));
         }
         for record in &frame.records {

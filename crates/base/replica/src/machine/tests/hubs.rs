@@ -162,6 +162,28 @@ fn a_voter_relays_a_replicas_record_at_once() {
 }
 
 #[test]
+fn a_voter_does_not_relay_a_frame_that_it_cannot_merge() {
+    let mut network = Network::new(10);
+    let push = Message::Push { frame: frame(log_of(10), 5, 6), hops: 0 };
+    let (voter, store) = network.nodes.get_mut(&1).unwrap();
+    voter.receive(network.now, NodeId(10), push, store);
+    while let Some(output) = voter.poll() {
+        assert!(!matches!(output, Output::Send { message: Message::Push { .. }, .. }));
+    }
+}
+
+#[test]
+fn a_record_crosses_a_partition_over_a_link_between_two_replicas() {
+    let mut network = Network::new(6);
+    network.is_connected =
+        |low, high| [1, 5].contains(&low) == [1, 5].contains(&high) || (low, high) == (5, 6);
+    network.append(2);
+    network.append(5);
+    network.run(30 * SECOND);
+    assert_eq!((network.holders(2).len(), network.holders(5).len()), (6, 6));
+}
+
+#[test]
 fn a_wait_at_a_replica_names_exactly_the_missing_members() {
     let mut network = Network::new(10);
     network.is_connected = |_, high| high != 10;
