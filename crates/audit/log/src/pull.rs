@@ -332,7 +332,7 @@ async fn pull_page(
         }
         *cursor = last;
     }
-    // A peer that has evicted blocks cannot vouch that this node has them.
+    // A peer that has evicted blocks cannot attest that this node has them.
     if wants_progress && !is_full && !has_evicted {
         adopt_progress(log, asked_at, &progress);
     }

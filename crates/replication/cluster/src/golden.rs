@@ -78,6 +78,7 @@ fn golden_peer_messages_round_trip() {
         Format::message::<peer::PullAuditLogRequest>(),
         Format::message::<peer::PullAuditLogResponse>(),
         Format::message::<peer::AuditAllowance>(),
+        Format::message::<peer::AuditProgress>(),
         Format::message::<peer::ReadClockRequest>(),
         Format::message::<peer::ReadClockResponse>(),
         Format::message::<peer::ReadVoterStatusRequest>(),

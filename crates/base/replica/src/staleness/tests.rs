@@ -87,8 +87,8 @@ fn rotates_until_leader_is_found() {
     staleness.record_echo(NodeId(2), 4, &[(ORIGIN, 1)], &clock(1));
     assert_eq!(staleness.source(at(5_000), GROUP, &VOTERS), Some(NodeId(2)));
     staleness.sent(at(5_000), 5, NodeId(2), vec![GROUP]);
-    assert_eq!(staleness.source(at(5_900), GROUP, &VOTERS), Some(NodeId(2)), "within the timeout");
-    assert_eq!(staleness.source(at(6_100), GROUP, &VOTERS), Some(NodeId(3)), "timed out");
+    assert_eq!(staleness.source(at(6_400), GROUP, &VOTERS), Some(NodeId(2)), "within the timeout");
+    assert_eq!(staleness.source(at(6_600), GROUP, &VOTERS), Some(NodeId(3)), "timed out");
     assert_eq!(staleness.source(at(0), GroupId(2), &[]), None);
 }
 

@@ -180,7 +180,9 @@ fn a_record_crosses_a_partition_over_a_link_between_two_replicas() {
     network.append(2);
     network.append(5);
     network.run(30 * SECOND);
-    assert_eq!((network.holders(2).len(), network.holders(5).len()), (6, 6));
+    assert_eq!(network.holders(5).len(), 6);
+    // As without hubs, n5 does not offer a record that it has only from another read replica.
+    assert_eq!(network.holders(2), [2, 3, 4, 5, 6]);
 }
 
 #[test]

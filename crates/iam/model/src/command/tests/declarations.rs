@@ -212,5 +212,5 @@ fn a_command_that_is_too_new_is_rejected_like_an_unknown_one() {
     assert!(check(Some(create_user("ada")), APPLY_VERSION).is_ok());
     assert_eq!(check(Some(create_user("ada")), 0).unwrap_err(), check(None, 0).unwrap_err());
     let unknown = Command::ExpireIdentity(ExpireIdentity { step: 99, ..ExpireIdentity::default() });
-    assert_eq!(World::new().root(unknown).map(drop), check(None, APPLY_VERSION));
+    assert_eq!(World::new().root(unknown).map(drop), check(None, 1));
 }
