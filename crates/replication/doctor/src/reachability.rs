@@ -78,7 +78,9 @@ fn check_quorum(group: &Group, responses: &Responses<'_>, findings: &mut Finding
              and strong reads are unavailable",
             up.len()
         );
-        let advice = "check that the voters can reach each other's peer ports, and read their logs";
+        let advice = "check that the voters can reach each other's peer ports; if they can, and \
+                      still elect no leader, run `tidegate cluster recover`; see \
+                      docs/guides/recovery.md";
         findings.add(Level::Fail, "quorum", &subject, message, advice);
         return;
     }

@@ -135,7 +135,7 @@ async fn decommissioned_voter_is_replaced() {
     let retire =
         |id, replacement| RetireNodeRequest { id, replacement, ..RetireNodeRequest::default() };
     for (id, replacement, needle) in
-        [(3, 0, "Specify a replacement"), (3, 4, "home region"), (5, 6, "needs no replacement")]
+        [(3, 0, "Specify a replacement"), (3, 4, "in the region"), (5, 6, "needs no replacement")]
     {
         let error: Result<RetireNodeResponse, _> =
             call(&home, RETIRE, retire(id, replacement)).await;

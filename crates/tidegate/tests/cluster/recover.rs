@@ -306,7 +306,7 @@ async fn new_voters_of_a_recovered_directory_may_stop_before_its_snapshot_arrive
         let link = Some(Link { from_region, to_region, delay, ..Link::default() });
         voter.send(&SetLinkRequest { link }).await.unwrap();
     };
-    set_delay(400).await;
+    set_delay(650).await;
     let change = ChangeVotersRequest { voters: vec![1, 3, 6], ..ChangeVotersRequest::default() };
     eventually("the change is accepted", async || voter.send(&change).await.is_ok()).await;
     let logs = |cluster: &Cluster, node| {

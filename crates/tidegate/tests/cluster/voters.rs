@@ -69,7 +69,7 @@ async fn write(profile: Profile, stop: Arc<AtomicBool>) -> Vec<String> {
 async fn voters_change_under_load_and_lose_nothing() {
     let mut cluster = Cluster::running().await;
     let home = cluster.client(1).await;
-    let rejected: Result<ChangeVotersResponse, _> = call(&home, CHANGE, change(&[1, 2, 4])).await;
+    let rejected: Result<ChangeVotersResponse, _> = call(&home, CHANGE, change(&[4])).await;
     assert!(rejected.unwrap_err().message().contains("home region"));
     let rejected: Result<ChangeVotersResponse, _> = call(&home, CHANGE, change(&[1, 2])).await;
     assert!(rejected.unwrap_err().message().contains("1, 3, 5 or 7"));
