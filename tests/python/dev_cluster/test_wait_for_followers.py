@@ -11,6 +11,7 @@ import uuid
 import grpc
 import pytest
 
+from support.follower import ANY_APPLY_VERSION
 from support.grpc import GrpcClient, generate_stubs
 from support.wait import wait_until
 
@@ -36,7 +37,8 @@ class Follower:
         self.id = hashlib.sha256(secret.encode()).hexdigest()[:32]
         self.outgoing, self.running = queue.Queue(), threading.Event()
         self.running.set()
-        self.outgoing.put(self.request(start={"name": "shop", "id": secret}))
+        start = {"name": "shop", "id": secret, "apply_version_max": ANY_APPLY_VERSION}
+        self.outgoing.put(self.request(start=start))
         client = GrpcClient(profile, node)
         method = client.channel.stream_stream(
             FOLLOW, self.request.SerializeToString, follower_pb2.FollowResponse.FromString

@@ -6,7 +6,7 @@ import pytest
 from support.callers import Connection, grpc_error, trust_policy
 from support.cluster import dev_cluster
 from support.escalation import Environment, protobuf_field
-from support.follower import FOLLOW, HEAD_BYTES, QUARANTINE, RESOURCE, USER, RawFollower
+from support.follower import FOLLOW, HEAD_BYTES, QUARANTINE, RESOURCE, START, USER, RawFollower
 from support.identity_providers import SamlProvider
 from support.permission_matrix.entities import PASSWORD
 from support.pki import Pki
@@ -177,7 +177,7 @@ def test_loss_of_access_ends_the_stream(env, reason):
 
 def test_opening_a_stream_is_audited(env):
     root, _ = env.member_account()
-    assert root.call(FOLLOW, {"start": {}}).ok
+    assert root.call(FOLLOW, START).ok
     query = {"lookup_attributes": [{"attribute_key": "EventName", "attribute_value": "Follow"}]}
     wait_until(lambda: root.call_ok("AuditService/LookupEvents", **query).get("events"), "a record")
 

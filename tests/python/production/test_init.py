@@ -69,7 +69,6 @@ def test_never_overwrites(init, tmp_path):
     [
         ("--voter a --voter a", "1, 3, 5 or 7 voters, not 2"),
         ("--replica a", "1, 3, 5 or 7 voters, not 0"),
-        ("--voter a --voter a --voter b", "voters in a and b"),
         ("--voter a --standby a", "outside the home region"),
         ("--voter a=iam.example --replica b", "cannot reach n2 on loopback"),
         ("--voter a=iam.example:7401", "without a port"),

@@ -21,7 +21,7 @@ from support.callers import (
     rpc_path,
 )
 from support.escalation import Environment
-from support.follower import FOLLOW, USER, RawFollower
+from support.follower import FOLLOW, START, USER, RawFollower
 from support.wait import wait_until
 
 
@@ -74,7 +74,7 @@ def open_unread_streams(caller: Caller, count: int) -> threading.Thread:
     tls.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, bytes([0, 4, 0, 0, 0, 0])))
     headers = [(":method", "POST"), (":scheme", "https"), (":path", rpc_path(FOLLOW))]
     headers += [(":authority", caller.connection.host), ("content-type", "application/grpc")]
-    start = encode_request(FOLLOW, {"start": {}})
+    start = encode_request(FOLLOW, START)
     for stream in range(1, 2 * count, 2):
         fields = headers + caller.metadata(FOLLOW, None)
         block = b"".join(b"\0" + literal(name) + literal(value) for name, value in fields)
@@ -105,10 +105,10 @@ def test_a_revoked_follower_that_reads_nothing_loses_its_slots(cluster):
 
     connection = open_unread_streams(eve, 256)
     wait_until(lambda: count() == 256, "the streams are open")
-    assert root.call(FOLLOW, {"start": {}}).code == "OVERLOADED"
+    assert root.call(FOLLOW, START).code == "OVERLOADED"
     root.call_ok("iam DeleteAccessKey", UserName=eve.name, AccessKeyId=eve.key.id)
     wait_until(lambda: not connection.is_alive(), "the node closes the connection")
-    wait_until(lambda: root.call(FOLLOW, {"start": {}}).ok, "a slot is free")
+    wait_until(lambda: root.call(FOLLOW, START).ok, "a slot is free")
 
 
 def test_reported_uses_cannot_fill_the_table_of_other_accounts(cluster):

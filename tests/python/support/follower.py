@@ -5,6 +5,9 @@ import queue
 from support.callers import Caller, encode_request
 
 FOLLOW = "FollowerService/Follow"
+# The `apply_version_max` of a test follower that does not interpret the data.
+ANY_APPLY_VERSION = 127
+START = {"start": {"apply_version_max": ANY_APPLY_VERSION}}
 # The first byte of an entry's key, and its length before the name.
 USER, RESOURCE, QUARANTINE, HEAD_BYTES = 2, 20, 32, 9
 
@@ -14,9 +17,10 @@ class RawFollower:
 
     def __init__(self, caller: Caller, cursor: bytes = b""):
         self.requests: queue.Queue[bytes | None] = queue.Queue()
-        # A cursor is field 2 of field 1. These are shorter than 126 bytes.
-        assert len(cursor) < 126
-        self.requests.put(bytes([10, len(cursor) + 2, 18, len(cursor)]) + cursor)
+        # The cursor is field 2 of field 1, and the version is field 6. Lengths take one byte.
+        start = bytes([18, len(cursor), *cursor, 48, ANY_APPLY_VERSION])
+        assert len(start) < 128
+        self.requests.put(bytes([10, len(start)]) + start)
         self.responses = caller.connection.start_rpc(
             FOLLOW, iter(self.requests.get, None), caller.metadata(FOLLOW, None)
         )

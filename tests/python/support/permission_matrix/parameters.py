@@ -8,6 +8,7 @@ import base64
 from support.aws import READ_POLICY_JSON
 from support.callers import Caller, grpc_methods, trust_policy
 from support.cluster import HOME_REGION
+from support.follower import START
 from support.permission_matrix.entities import (
     AUTOSCALING,
     CODECOMMIT,
@@ -452,7 +453,7 @@ def only_grpc(e: Entities) -> dict:
         "DecisionService/PlanResources": lambda: {
             "request": authz["request"] | {"action": "docs:Read", "resource": "arn:aws:docs:::a/"}
         },
-        "FollowerService/Follow": lambda: {"start": {}},
+        "FollowerService/Follow": lambda: START,
         "GatewayService/AuthorizeSignedRequest": lambda: {"anonymous": True},
         "GatewayService/Multiplex": dict,
         "GatewayService/VerifySignatures": lambda: {"credential": {}, "signed": [{}]},
