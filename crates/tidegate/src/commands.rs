@@ -75,7 +75,7 @@ enum Command {
     /// Test a cluster's consistency guarantees
     ///
     /// Runs a mixed workload, optionally with injected faults, and reports which guarantees held.
-    /// Exits with 0 if all did.
+    /// Exits with 0 if all did, with 5 if one was violated, and with 6 if the result is unknown.
     Check(check::CheckArgs),
     #[command(flatten)]
     Admin(cli::AdminCommand),

@@ -8,10 +8,12 @@
 //! - [`quarantines`]: rules for issuing, enforcing and lifting quarantines.
 //! - [`servers`]: the numbers of nodes and followers.
 //! - [`log`]: the events that `tidegate check` records from a live cluster.
+//! - [`catch_up`]: decides which nodes have caught up after a run.
 //! - [`guarantee`]: the guarantees, named as in docs/concepts/consistency.md.
 //! - [`checker`]: finds the guarantees that a log exercises or violates, with minimal
 //!   counterexamples.
 
+pub mod catch_up;
 pub mod checker;
 pub mod guarantee;
 pub mod log;

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 pub use crate::registers::WriteId;
-use crate::servers;
+use crate::{catch_up::Lag, servers};
 
 /// The value of a register.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -123,15 +123,20 @@ pub struct Log {
     /// Time that the nodes took to converge after the faults stopped. `None` if they did not
     /// converge in time.
     pub converged: Option<Duration>,
+    /// The nodes and followers whose final state is unknown. Their final reads are ignored.
+    pub lagging: BTreeMap<u64, Lag>,
 }
 
 impl Log {
+    /// Returns the name of the entity that backs a register.
+    pub fn register_name(&self, register: u32) -> &str {
+        let position = usize::try_from(register).unwrap_or(usize::MAX);
+        self.registers.get(position).map_or("?", String::as_str)
+    }
+
     /// Formats an event for a report.
     pub fn describe(&self, event: &Event) -> String {
-        let name = |register: &u32| {
-            let position = usize::try_from(*register).unwrap_or(usize::MAX);
-            self.registers.get(position).map_or("?", String::as_str)
-        };
+        let name = |register: &u32| self.register_name(*register);
         let description = match &event.kind {
             EventKind::Write { register, id, state, revision, .. } => {
                 let position = revision.map_or_else(

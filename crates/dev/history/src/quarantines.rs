@@ -114,7 +114,9 @@ pub struct Violation {
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { rule, at, node, id } = self;
-        write!(f, "{rule}: at {at:?} on {}, quarantine {id}", servers::name(*node))
+        let time =
+            if *rule == rule::FINAL_STATE { "the end".to_owned() } else { format!("{at:?}") };
+        write!(f, "{rule}: at {time} on {}, quarantine {id}", servers::name(*node))
     }
 }
 

@@ -170,7 +170,7 @@ pub enum Violation {
     Missed {
         /// The violated rule.
         rule: &'static str,
-        /// Start time of the read.
+        /// Start time of the read, or `Duration::MAX` for the final state.
         at: Duration,
         /// The node or follower that served the read.
         node: u64,
@@ -208,6 +208,12 @@ impl fmt::Display for Violation {
                 )
             }
             Self::Phantom { seen } => write!(f, "write {seen} was observed but never made"),
+            Self::Missed { rule: rule::FINAL_STATE, node, register, seen, required, .. } => write!(
+                f,
+                "final state: {} has register {register} at revision {seen}, expected at least \
+                 {required}",
+                servers::name(*node)
+            ),
             Self::Missed { rule, at, node, register, seen, required } => write!(
                 f,
                 "{rule}: at {at:?}, {} served register {register} at revision {seen}, expected \

@@ -1,11 +1,16 @@
 //! `tidegate check` passes on a correct cluster, even under faults, detects each injected bug, and
 //! cleans up after itself.
 
-use std::path::Path;
+use std::{
+    io::{BufRead as _, BufReader},
+    path::Path,
+    process::Stdio,
+};
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::harness::{Cluster, seed_or, tidegate, users, users_strong};
+use crate::harness::{Cluster, seed_or, tidegate, until, users, users_strong};
 
 /// Lengths of the workload. A slow machine needs longer to exercise a guarantee at all.
 const DURATIONS: [&str; 5] = ["3s", "6s", "12s", "24s", "60s"];
@@ -31,6 +36,14 @@ fn verdicts<'a>(report: &'a Value, verdict: &str) -> Vec<&'a str> {
     all.filter(|g| g["verdict"] == verdict).map(|g| g["name"].as_str().unwrap()).collect()
 }
 
+/// Asserts that a run passed, or was only too short to exercise every guarantee and fault.
+#[track_caller]
+fn assert_nothing_failed(code: Option<i32>, report: &Value) {
+    let expected = if report["unknown"] == serde_json::json!([]) { 0 } else { 6 };
+    assert_eq!(code, Some(expected), "{report:#}");
+    assert!(verdicts(report, "unknown").is_empty(), "{report:#}");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
 async fn detects_injected_bugs_and_cleans_up() {
@@ -45,12 +58,12 @@ async fn detects_injected_bugs_and_cleans_up() {
     };
     let covered = DURATIONS.iter().any(|duration| {
         let (code, report, page) = run("", duration);
-        assert_eq!((code, verdicts(&report, "violated")), (Some(0), Vec::new()), "{report:#}");
-        assert!(page.contains("No guarantee was violated") && page.contains("deny-persists"));
+        assert_nothing_failed(code, &report);
+        assert!(page.contains("deny-persists"));
         let guarantees = report["guarantees"].as_array().unwrap().iter();
         let on_followers = guarantees.filter(|g| g["exercised_on_followers"] != 0).count();
         // Both token guarantees, monotonic reads, the staleness bound and waits.
-        verdicts(&report, "not exercised").is_empty() && on_followers == 5
+        code == Some(0) && on_followers == 5
     });
     assert!(covered, "some guarantee was never exercised");
     for (bug, found) in [
@@ -76,12 +89,34 @@ async fn detects_injected_bugs_and_cleans_up() {
     assert_eq!(users_strong(&cluster.client(1).await).await, before);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
+async fn frozen_node_makes_the_result_unknown() {
+    let cluster = Cluster::running().await;
+    let mut command = tidegate();
+    command.arg("--profile").arg(cluster.path().join("profile.toml"));
+    command.args(["check", "--duration", "1s", "--settle", "4s", "--followers", "0"]);
+    let report = cluster.path().join("report.json");
+    command.arg("--report").arg(&report).stdout(Stdio::null()).stderr(Stdio::piped());
+    let mut checker = command.spawn().unwrap();
+    let mut lines = BufReader::new(checker.stderr.take().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap().starts_with("running under")));
+    let pid = Pid::from_raw(cluster.pid(5).try_into().unwrap()).unwrap();
+    kill_process(pid, Signal::STOP).unwrap();
+
+    let status = until("the checker exits", async || checker.try_wait().unwrap()).await;
+    let report: Value = serde_json::from_slice(&std::fs::read(report).unwrap()).unwrap();
+    assert_eq!(status.code(), Some(6), "{report:#}");
+    assert_eq!(verdicts(&report, "unknown"), ["acknowledged-writes-survive", "convergence"]);
+    assert!(report["unknown"].to_string().contains("n5 "), "{report:#}");
+}
+
 /// Runs the checker against its own cluster, and returns the report.
 fn check_under_faults(nodes: &str, duration: &str, faults: &str) -> Value {
     let seed = seed_or(rand::random()).to_string();
     let args = ["--local", nodes, "--duration", duration, "--nemesis", faults, "--pause", "60ms"];
     let (code, report, _) = check(&[&args[..], &["--seed", &seed]].concat(), None);
-    assert_eq!((code, verdicts(&report, "violated")), (Some(0), Vec::new()), "{report:#}");
+    assert_nothing_failed(code, &report);
     assert!(!report["faults"].as_array().unwrap().is_empty(), "{report:#}");
     println!("{report:#}");
     report

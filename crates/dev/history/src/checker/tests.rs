@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::*;
+use crate::catch_up::Lag;
 
 fn at(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -45,7 +46,7 @@ fn read(
 }
 
 fn check_events(events: Vec<Event>) -> Verdict {
-    check(&Log { events, registers: vec!["r".to_owned()], converged: Some(at(1)) })
+    check(&Log { events, registers: vec!["user ada".to_owned()], ..Log::default() })
 }
 
 #[track_caller]
@@ -220,8 +221,58 @@ fn counts_only_exercised_guarantees() {
     let verdict = check_events(vec![write(1, (0, 1), 1, 5), strong]);
     assert_eq!(verdict.exercised.get(&Guarantee::StrongReads), Some(&1));
     assert_eq!(verdict.exercised.get(&Guarantee::TokenFloor), None);
-    let mut log = Log { events: vec![write(1, (0, 1), 1, 5)], ..Log::default() };
-    assert_eq!(check(&log).findings.len(), 1, "convergence was never observed");
-    log.converged = Some(at(1));
-    assert!(check(&log).findings.is_empty());
+}
+
+fn final_read(node: u64, state: State) -> Event {
+    event(0, node, (9, 10), EventKind::FinalRead { register: 0, state })
+}
+
+#[test]
+fn final_reads_count_only_on_nodes_that_caught_up() {
+    let events = vec![
+        write(1, (0, 1), 1, 5),
+        final_read(1, State::WrittenBy(1)),
+        final_read(5, State::Absent),
+    ];
+    let lagging = BTreeMap::from([(5, Lag::LacksLastWrite)]);
+    let verdict = check(&Log { events, lagging, ..Log::default() });
+    assert_eq!(verdict.findings, []);
+    assert_eq!(verdict.exercised.get(&Guarantee::AcknowledgedWritesSurvive), Some(&1));
+}
+
+#[test]
+fn messages_name_the_entity_and_the_time() {
+    let written = State::WrittenBy(1);
+    let cases = [
+        (vec![final_read(2, State::Absent)], "at 10.000 s, n2 missed revision 5 of user ada"),
+        (
+            vec![read(1, 2, (2, 3), State::Absent, ReadConsistency::Strong)],
+            "at 3.000 s, n2 missed revision 5 of user ada",
+        ),
+        (
+            vec![read(1, 2, (2, 3), State::Literal("on"), ReadConsistency::Eventual)],
+            "at 3.000 s, n2 returned a value of user ada that was never written: on",
+        ),
+        (
+            vec![write(1, (2, 3), 3, 4)],
+            "at 3.000 s, write 3 of user ada was not ordered after write 1",
+        ),
+        (
+            vec![final_read(1, written), final_read(2, State::Absent)],
+            "at 10.000 s, n2 disagreed with n1 about the final value of user ada",
+        ),
+    ];
+    for (events, expected) in cases {
+        let verdict = check_events([vec![write(1, (0, 1), 1, 5)], events].concat());
+        assert_eq!(verdict.findings[0].message, expected);
+    }
+}
+
+#[test]
+fn counts_the_violations_that_it_does_not_describe() {
+    let mut events = vec![write(1, (0, 1), 1, 5)];
+    events.extend((2..82).map(|t| read(1, 2, (t, t + 1), State::Absent, ReadConsistency::Strong)));
+    let verdict = check_events(events);
+    assert_eq!(verdict.violations, BTreeMap::from([(Guarantee::StrongReads, 80)]));
+    assert_eq!(verdict.findings.len(), 5);
 }

@@ -1,23 +1,20 @@
-//! Renders a check's result as a self-contained HTML page: guarantees, evidence and a timeline for
-//! each node.
+//! Renders a check's result as a self-contained HTML page: guarantees, evidence and charts.
 
-use std::{fmt::Write as _, time::Duration};
+use std::fmt::Write as _;
 
 use tidegate_base::xml::escape;
-use tidegate_history::{guarantee::Guarantee, log::EventKind};
+use tidegate_history::guarantee::Guarantee;
 
 use super::{
-    nemesis::FaultKind,
-    report::{CheckReport, Verdict},
+    charts,
+    report::{CheckReport, RunResult, Verdict},
+    requests,
 };
 
-/// Width of the timeline in pixels.
-const WIDTH: f64 = 1_000.0;
-/// Height of one node's row in pixels.
-const ROW_HEIGHT: usize = 26;
-
 const STYLE: &str = "body{font:15px/1.5 system-ui,sans-serif;max-width:72rem;margin:2rem \
-     auto;padding:0 1rem;color:#1c2733;background:#fff}h1{font-size:1.5rem}h2{font-size:1.15rem;\
+     auto;padding:0 1rem;color:#1c2733;background:#fff}h1{font-size:1.5rem}\
+     h3{font-size:1rem;margin:1.2rem 0 0}h3+p{margin:0 0 .3rem}code{white-space:nowrap}\
+     h2{font-size:1.15rem;\
      margin-top:2rem}table{border-collapse:collapse;width:100%}td,th{text-align:left;\
      padding:.35rem .6rem;border-bottom:1px solid #dde3ea;vertical-align:top}\
      .passed{color:#0b6b3a;\
@@ -38,78 +35,6 @@ fn css_class(verdict: Verdict) -> &'static str {
     }
 }
 
-/// Returns the x coordinate of `time` on the timeline.
-fn x(outcome: &CheckReport, time: Duration) -> f64 {
-    let total = outcome.log.events.last().map_or(outcome.duration, |e| e.end.max(outcome.duration));
-    60.0 + time.as_secs_f64() / total.as_secs_f64().max(0.001) * (WIDTH - 70.0)
-}
-
-/// Renders one row per node, with faults as bars and violating events as dots.
-fn timeline(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
-    let height = outcome.nodes.len() * ROW_HEIGHT + 24;
-    let mut svg = format!(
-        "<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"faults by node and time\">"
-    );
-    for (index, (number, name, region)) in outcome.nodes.iter().enumerate() {
-        let y = index * ROW_HEIGHT;
-        write!(
-            svg,
-            "<text x=\"0\" y=\"{}\" font-size=\"12\">{}</text><rect x=\"60\" y=\"{}\" \
-             width=\"{}\" height=\"2\" fill=\"#b9c4cf\"><title>{}</title></rect>",
-            y + 17,
-            escape(name),
-            y + 12,
-            WIDTH - 70.0,
-            escape(region)
-        )?;
-        for fault in outcome.faults.iter().filter(|f| f.nodes.contains(number)) {
-            let color = match fault.kind {
-                FaultKind::Kill => "#b3261e",
-                FaultKind::Pause => "#d98324",
-                FaultKind::Partition => "#5b4b9a",
-                FaultKind::Delay => "#2f7fb5",
-                FaultKind::Region => "#7f0000",
-                FaultKind::Voters => "#2e7d32",
-                FaultKind::Disk => "#795548",
-                FaultKind::Damage => "#ad1457",
-            };
-            let (from, to) = (x(outcome, fault.start), x(outcome, fault.end));
-            write!(
-                svg,
-                "<rect x=\"{from:.1}\" y=\"{}\" width=\"{:.1}\" height=\"16\" fill=\"{color}\" \
-                 opacity=\".75\"><title>{}</title></rect>",
-                y + 5,
-                (to - from).max(2.0),
-                escape(&fault.description)
-            )?;
-        }
-        let event_indexes = outcome.analysis.findings.iter().flat_map(|f| &f.evidence);
-        for event in event_indexes.filter_map(|p| outcome.log.events.get(*p)) {
-            if event.node == *number {
-                let (cx, sentence) = (x(outcome, event.end), outcome.log.describe(event));
-                write!(
-                    svg,
-                    "<circle cx=\"{cx:.1}\" cy=\"{}\" r=\"4\" fill=\"#b3261e\" \
-                     stroke=\"#fff\"><title>{}</title></circle>",
-                    y + 13,
-                    escape(&sentence)
-                )?;
-            }
-        }
-    }
-    let y = outcome.nodes.len() * ROW_HEIGHT + 16;
-    for tick in 0..=4 {
-        let time = outcome.duration.mul_f64(f64::from(tick) / 4.0);
-        write!(
-            svg,
-            "<text x=\"{:.1}\" y=\"{y}\" font-size=\"11\">{:.0} s</text>",
-            x(outcome, time),
-            time.as_secs_f64()
-        )?;
-    }
-    Ok(svg + "</svg>")
-}
-
 fn guarantee_rows(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
     let mut rows = String::new();
     for guarantee in Guarantee::ALL {
@@ -122,7 +47,10 @@ fn guarantee_rows(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
             guarantee.name(),
             escape(guarantee.description())
         )?;
-        for finding in outcome.findings(guarantee).iter().take(3) {
+        if let Some(total) = outcome.violation_total(guarantee) {
+            write!(rows, "<p>{total}</p>")?;
+        }
+        for finding in outcome.findings(guarantee) {
             let lines = outcome.evidence(finding).join("\n");
             write!(rows, "<pre>{}\n{}</pre>", escape(&finding.message), escape(&lines))?;
         }
@@ -133,33 +61,24 @@ fn guarantee_rows(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
 
 /// Renders the HTML report.
 pub(crate) fn render(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
-    let title = if outcome.has_violations() {
-        "A guarantee was violated"
-    } else if outcome.crashes.is_empty() {
-        "No guarantee was violated"
-    } else {
-        "A node stopped unexpectedly"
+    let title = match outcome.result() {
+        RunResult::Passed => "No guarantee was violated",
+        RunResult::Unknown => "The result is unknown",
+        RunResult::Failed if outcome.analysis.violations.is_empty() => {
+            "A node stopped unexpectedly"
+        }
+        RunResult::Failed => "A guarantee was violated",
     };
-    let reads =
-        outcome.log.events.iter().filter(|e| matches!(e.kind, EventKind::Read { .. })).count();
-    let writes =
-        outcome.log.events.iter().filter(|e| matches!(e.kind, EventKind::Write { .. })).count();
     let mut page = format!(
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" \
          content=\"width=device-width\"><title>{title}</title><style>{STYLE}</style><h1>{title}</\
          h1>"
     );
-    let converged = outcome.convergence();
-    write!(
-        page,
-        "<p>{} sessions for {} s on {} nodes: {writes} writes, {reads} reads, {} faults. \
-         Convergence: {converged}. Seed <code>{}</code>.</p>",
-        outcome.clients,
-        outcome.duration.as_secs(),
-        outcome.nodes.len(),
-        outcome.faults.len(),
-        outcome.seed
-    )?;
+    write!(page, "<p>{}</p><table>", escape(&outcome.conclusion()))?;
+    for (label, value) in outcome.summary() {
+        write!(page, "<tr><th>{label}</th><td>{}</td></tr>", escape(&value))?;
+    }
+    write!(page, "</table>")?;
     for crash in &outcome.crashes {
         write!(page, "<pre>{}</pre>", escape(crash))?;
     }
@@ -169,24 +88,20 @@ pub(crate) fn render(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
          th><th>Checks</th></tr>{}</table>",
         guarantee_rows(outcome)?
     )?;
+    write!(page, "<h2>Timeline</h2>{}", charts::render(outcome)?)?;
     write!(
         page,
-        "<h2>Nodes and faults</h2><p>Red: killed. Orange: paused. Violet: partitioned. Blue: \
-         delayed. Green: new voters. Brown: new disk. Dots: evidence of a violation.</p>{}",
-        timeline(outcome)?
-    )?;
-    write!(
-        page,
-        "<h2>Requests</h2><table><tr><th>Request</th><th>Succeeded</th><th>Failed or timed \
-         out</th></tr>"
+        "<h2>Requests</h2><table><tr><th>Request</th><th>Succeeded</th><th>Expected refusals</th>\
+         <th>Outage errors</th></tr>"
     )?;
     for (label, calls) in &outcome.calls {
         write!(
             page,
-            "<tr><td>{}</td><td>{}</td><td>{}</td></tr>",
+            "<tr><td>{}</td><td>{}</td><td>{}</td><td>{}</td></tr>",
             escape(label),
             calls.succeeded,
-            calls.failed
+            escape(&requests::describe(&calls.refusals)),
+            escape(&requests::describe(&calls.outages))
         )?;
     }
     write!(page, "</table></html>")?;

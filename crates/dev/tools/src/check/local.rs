@@ -191,6 +191,15 @@ impl LocalCluster {
         self.keeps_files = false;
     }
 
+    /// Stops the cluster, and returns the directory with its logs and data.
+    pub(crate) fn keep(mut self) -> PathBuf {
+        self.dir.disable_cleanup(true);
+        let path = self.dir.path().to_owned();
+        // The caller reports the directory, so `drop` must not.
+        self.keeps_files = false;
+        path
+    }
+
     /// Describes each process that failed without being killed.
     pub(crate) fn take_crashes(&mut self) -> Vec<String> {
         let nodes: Vec<u64> = self.processes.keys().copied().collect();

@@ -5,14 +5,20 @@
 //! - [`followers`]: followers in the checker's own process.
 //! - [`operations`]: the register kinds and how each is read and written through the public API.
 //! - [`recorder`]: the event log, timed by the checker's clock.
+//! - [`requests`]: request counts by outcome.
 //! - [`workload`]: client sessions that write, read, pass tokens and wait for propagation.
+//! - [`monitor`]: status polls, propagation times and progress.
+//! - [`topology`]: the faults that a cluster supports.
 //! - [`nemesis`]: kills, pauses, partitions and delays.
 //! - [`membership`]: voter changes and disk replacements.
 //! - [`damage`]: damage to a stopped node's files.
 //! - [`local`]: a cluster of child processes.
-//! - [`convergence`]: waits for convergence, reads the final state and cleans up.
-//! - [`report`] and [`html`]: machine-readable and human-readable results.
+//! - [`convergence`]: waits for convergence and reads the final state.
+//! - [`cleanup`]: deletes the run's entities.
+//! - [`report`], [`html`] and [`charts`]: machine-readable and human-readable results.
 
+pub(crate) mod charts;
+pub(crate) mod cleanup;
 pub(crate) mod convergence;
 pub(crate) mod damage;
 pub(crate) mod fleet;
@@ -20,8 +26,11 @@ pub(crate) mod followers;
 pub(crate) mod html;
 pub(crate) mod local;
 pub(crate) mod membership;
+pub(crate) mod monitor;
 pub(crate) mod nemesis;
 pub(crate) mod operations;
 pub(crate) mod recorder;
 pub(crate) mod report;
+pub(crate) mod requests;
+pub(crate) mod topology;
 pub(crate) mod workload;

@@ -2,9 +2,14 @@
 //! delaying a region. Voter changes, disk replacements and damage to a store are only started, so
 //! that the cluster's response overlaps with later faults.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use futures::future::join_all;
+use rand::{
+    Rng, SeedableRng,
+    rngs::StdRng,
+    seq::{IndexedRandom, SliceRandom},
+};
 use rustix::process::{Pid, Signal, kill_process};
 use tidegate_cli::BoxError;
 use tidegate_proto::{
@@ -12,7 +17,9 @@ use tidegate_proto::{
     propagation::v1::{GetReplicationStatusRequest, GroupStatus},
 };
 
-use super::{local::LocalCluster, membership::Membership, workload::WorkloadState};
+use super::{
+    fleet::FleetNode, local::LocalCluster, membership::Membership, workload::WorkloadState,
+};
 
 /// Maximum number of attempts to configure a link on a node.
 const SET_LINK_ATTEMPTS: u32 = 40;
@@ -44,6 +51,12 @@ impl FaultKind {
     /// Returns whether the fault makes Raft groups change their members.
     pub(crate) fn changes_membership(self) -> bool {
         matches!(self, Self::Voters | Self::Disk | Self::Damage)
+    }
+}
+
+impl fmt::Display for FaultKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&format!("{self:?}").to_lowercase())
     }
 }
 
@@ -111,6 +124,8 @@ impl Nemesis {
 
     /// Injects faults until the run ends, then heals the cluster. Returns the injected faults.
     pub(crate) async fn run(mut self) -> (Vec<Fault>, Option<LocalCluster>) {
+        // Each round has every kind once, so that a short run does not miss one by chance.
+        let mut round = Vec::new();
         while !self.shared.is_stopped() {
             let overlaps = self.faults.last().is_some_and(|fault| fault.kind.changes_membership())
                 && self.random.random_bool(0.6);
@@ -120,11 +135,16 @@ impl Nemesis {
             if self.shared.is_stopped() {
                 continue;
             }
-            let Some(&kind) = self.kinds.choose(&mut self.random) else { continue };
+            if round.is_empty() {
+                round.clone_from(&self.kinds);
+                round.shuffle(&mut self.random);
+            }
+            let Some(kind) = round.pop() else { continue };
             let start = self.shared.recorder.now();
             match self.inject(kind).await {
                 Ok((nodes, description)) => {
                     let end = self.shared.recorder.now();
+                    eprintln!("fault: {description}");
                     self.faults.push(Fault { start, end, kind, nodes, description });
                 }
                 Err(error) => {
@@ -297,22 +317,24 @@ impl Nemesis {
 
     /// Removes the link faults, and restores the usual delays of a local cluster.
     async fn clear_links(&self) {
-        for node in &self.shared.fleet.nodes {
-            // A node that restarted has already lost its link faults.
-            if let Err(error) = node.client().send(&ClearLinksRequest {}).await {
-                tracing::debug!(node = node.name, %error, "failed to clear links");
-            }
-            let links = self.local.iter().flat_map(|local| &local.links);
-            for link in links.filter(|link| link.from_region == node.region) {
-                let link = Link {
-                    from_region: link.from_region.clone(),
-                    to_region: link.to_region.clone(),
-                    delay: Duration::from_millis(link.delay_ms).try_into().ok(),
-                    ..Link::default()
-                };
-                if let Err(error) = node.client().send(&SetLinkRequest { link: Some(link) }).await {
-                    tracing::debug!(node = node.name, %error, "failed to restore a delay");
-                }
+        join_all(self.shared.fleet.nodes.iter().map(|node| self.clear_links_of(node))).await;
+    }
+
+    async fn clear_links_of(&self, node: &FleetNode) {
+        // A node that restarted has already lost its link faults.
+        if let Err(error) = node.client().send(&ClearLinksRequest {}).await {
+            tracing::debug!(node = node.name, %error, "failed to clear links");
+        }
+        let links = self.local.iter().flat_map(|local| &local.links);
+        for link in links.filter(|link| link.from_region == node.region) {
+            let link = Link {
+                from_region: link.from_region.clone(),
+                to_region: link.to_region.clone(),
+                delay: Duration::from_millis(link.delay_ms).try_into().ok(),
+                ..Link::default()
+            };
+            if let Err(error) = node.client().send(&SetLinkRequest { link: Some(link) }).await {
+                tracing::debug!(node = node.name, %error, "failed to restore a delay");
             }
         }
     }

@@ -2,19 +2,47 @@
 //! the log is sorted by end time.
 
 use std::{
+    collections::BTreeMap,
     sync::atomic::{AtomicU64, Ordering},
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use parking_lot::Mutex;
-use tidegate_history::log::{Event, EventKind, Log, WriteId};
+use tidegate_history::{
+    catch_up::Lag,
+    log::{Event, EventKind, Log, WriteId},
+};
 
-/// Request counts by outcome.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct RequestCounts {
-    pub(crate) succeeded: u64,
-    /// Rejected or timed out. These requests make no claim about state.
-    pub(crate) failed: u64,
+use super::requests::{Outcome, RequestCounts};
+
+/// A duration that the HTML report plots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Metric {
+    Propagation,
+    Staleness,
+    ReadLatency,
+    WriteLatency,
+}
+
+/// One measurement on a node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sample {
+    pub(crate) metric: Metric,
+    pub(crate) node: u64,
+    /// Time of the measurement.
+    pub(crate) at: Duration,
+    pub(crate) value: Duration,
+}
+
+/// Everything that was recorded during a run.
+#[derive(Debug)]
+pub(crate) struct Recording {
+    /// The wall-clock time that all other times count from.
+    pub(crate) started_at: SystemTime,
+    pub(crate) log: Log,
+    /// Request counts by label.
+    pub(crate) calls: BTreeMap<&'static str, RequestCounts>,
+    pub(crate) samples: Vec<Sample>,
 }
 
 /// Thread-safe recorder of a run's events.
@@ -22,7 +50,8 @@ pub(crate) struct RequestCounts {
 pub(crate) struct Recorder {
     started_at: Instant,
     log: Mutex<Log>,
-    calls: Mutex<std::collections::BTreeMap<&'static str, RequestCounts>>,
+    calls: Mutex<BTreeMap<&'static str, RequestCounts>>,
+    samples: Mutex<Vec<Sample>>,
     last_write_id: AtomicU64,
 }
 
@@ -33,6 +62,7 @@ impl Recorder {
             started_at: Instant::now(),
             log: Mutex::default(),
             calls: Mutex::default(),
+            samples: Mutex::default(),
             last_write_id: AtomicU64::new(0),
         }
     }
@@ -70,19 +100,46 @@ impl Recorder {
     }
 
     /// Counts one request.
-    pub(crate) fn count_request(&self, label: &'static str, succeeded: bool) {
-        let mut calls = self.calls.lock();
-        let calls = calls.entry(label).or_default();
-        if succeeded { calls.succeeded += 1 } else { calls.failed += 1 }
+    pub(crate) fn count_request(&self, label: &'static str, outcome: Outcome) {
+        self.calls.lock().entry(label).or_default().count(outcome);
     }
 
-    /// Records how long the nodes took to converge, or `None` if they did not.
-    pub(crate) fn set_converged(&self, after: Option<Duration>) {
-        self.log.lock().converged = after;
+    /// Returns the counts of all requests so far.
+    pub(crate) fn request_totals(&self) -> RequestCounts {
+        RequestCounts::sum(self.calls.lock().values())
     }
 
-    /// Takes the log and returns it with the request counts.
-    pub(crate) fn finish(&self) -> (Log, std::collections::BTreeMap<&'static str, RequestCounts>) {
-        (core::mem::take(&mut *self.log.lock()), self.calls.lock().clone())
+    /// Records a measurement.
+    pub(crate) fn sample(&self, metric: Metric, node: u64, value: Duration) {
+        self.samples.lock().push(Sample { metric, node, at: self.now(), value });
+    }
+
+    /// Records the time since `start` as a measurement.
+    pub(crate) fn sample_since(&self, metric: Metric, node: u64, start: Duration) {
+        self.sample(metric, node, self.now().saturating_sub(start));
+    }
+
+    /// Records how long the nodes took to converge. It counts only if no server is lagging.
+    pub(crate) fn set_converged(&self, after: Duration) {
+        self.log.lock().converged = Some(after);
+    }
+
+    /// Records why the final state of a node or follower is unknown.
+    pub(crate) fn set_lagging(&self, server: u64, lag: Lag) {
+        self.log.lock().lagging.insert(server, lag);
+    }
+
+    /// Takes everything that was recorded.
+    pub(crate) fn finish(&self) -> Recording {
+        let mut log = core::mem::take(&mut *self.log.lock());
+        if !log.lagging.is_empty() {
+            log.converged = None;
+        }
+        Recording {
+            started_at: SystemTime::now() - self.now(),
+            log,
+            calls: core::mem::take(&mut *self.calls.lock()),
+            samples: core::mem::take(&mut *self.samples.lock()),
+        }
     }
 }

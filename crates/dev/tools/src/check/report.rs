@@ -1,23 +1,28 @@
 //! The result of a check, rendered as JSON or text.
 
-use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
+mod conclusion;
+
+use std::{
+    collections::BTreeMap,
+    fmt::Write as _,
+    path::PathBuf,
+    time::{Duration, SystemTime},
+};
 
 use serde_json::{Value, json};
-use tidegate_cli::commands::report::exit_code;
+use tidegate_base::units;
 use tidegate_history::{
     checker::{self, Finding},
     guarantee::Guarantee,
     log::{EventKind, Log},
 };
 
+pub(crate) use self::conclusion::RunResult;
 use super::{
-    convergence::FINAL_READ,
     nemesis::{Fault, FaultKind},
-    recorder::RequestCounts,
+    recorder::Sample,
+    requests::{self, RequestCounts},
 };
-
-/// Maximum number of violations listed per guarantee. The rest are only counted.
-const MAX_REPORTED_VIOLATIONS: usize = 5;
 
 /// A completed run and its analysis.
 #[derive(Debug)]
@@ -26,6 +31,8 @@ pub(crate) struct CheckReport {
     pub(crate) seed: u64,
     /// Number of concurrent sessions.
     pub(crate) clients: u32,
+    /// The wall-clock time that all other times count from.
+    pub(crate) started_at: SystemTime,
     pub(crate) duration: Duration,
     /// Number, name and region of each node.
     pub(crate) nodes: Vec<(u64, String, String)>,
@@ -33,12 +40,19 @@ pub(crate) struct CheckReport {
     pub(crate) analysis: checker::Verdict,
     /// Request counts by label.
     pub(crate) calls: BTreeMap<&'static str, RequestCounts>,
+    pub(crate) samples: Vec<Sample>,
+    /// The kinds of fault that the run had to inject.
+    pub(crate) fault_kinds: Vec<FaultKind>,
     /// The injected faults.
     pub(crate) faults: Vec<Fault>,
+    /// True if the checker simulated a bug.
+    pub(crate) has_injected_bug: bool,
     /// Resources that cleanup failed to delete.
     pub(crate) leftovers: Vec<String>,
     /// Each local node that failed without being killed, with the end of its log.
     pub(crate) crashes: Vec<String>,
+    /// The directory with the logs and data of a local cluster, if they were kept.
+    pub(crate) kept_files: Option<PathBuf>,
 }
 
 /// The result for one guarantee.
@@ -48,7 +62,7 @@ pub(crate) enum Verdict {
     Passed,
     Violated,
     NotExercised,
-    /// Not violated, but some of the required reads failed.
+    /// Not violated, but the final state of a node or follower is unknown.
     Unknown,
 }
 
@@ -65,7 +79,12 @@ impl Verdict {
 }
 
 impl CheckReport {
-    /// Returns the violations of `guarantee`.
+    /// Returns how many times `guarantee` was violated.
+    pub(crate) fn violations(&self, guarantee: Guarantee) -> u64 {
+        self.analysis.violations.get(&guarantee).copied().unwrap_or(0)
+    }
+
+    /// Returns the first few violations of `guarantee`.
     pub(crate) fn findings(&self, guarantee: Guarantee) -> Vec<&Finding> {
         self.analysis.findings.iter().filter(|f| f.guarantee == guarantee).collect()
     }
@@ -82,43 +101,65 @@ impl CheckReport {
 
     /// Returns the result for `guarantee`.
     pub(crate) fn verdict(&self, guarantee: Guarantee) -> Verdict {
-        if !self.findings(guarantee).is_empty() {
+        let needs_final_state =
+            matches!(guarantee, Guarantee::AcknowledgedWritesSurvive | Guarantee::Convergence);
+        if self.violations(guarantee) > 0 {
             Verdict::Violated
+        } else if needs_final_state && !self.log.lagging.is_empty() {
+            Verdict::Unknown
         } else if self.exercised(guarantee) == 0 {
             Verdict::NotExercised
-        } else if guarantee == Guarantee::Convergence && self.calls.contains_key(FINAL_READ) {
-            Verdict::Unknown
         } else {
             Verdict::Passed
         }
     }
 
-    /// Returns `true` if any guarantee was violated.
-    pub(crate) fn has_violations(&self) -> bool {
-        !self.analysis.findings.is_empty()
-    }
-
-    /// Returns the exit code of the run.
-    pub(crate) fn exit_code(&self) -> u8 {
-        if self.has_violations() || !self.crashes.is_empty() {
-            exit_code::CHECK_FAILED
-        } else if self.calls.contains_key(FINAL_READ) {
-            exit_code::CHECK_UNKNOWN
-        } else {
-            0
+    /// Says how many violations of `guarantee` there are, if it has any.
+    pub(crate) fn violation_total(&self, guarantee: Guarantee) -> Option<String> {
+        let total = self.violations(guarantee);
+        let shown = self.findings(guarantee).len() as u64;
+        match total {
+            0 => None,
+            _ if shown < total => Some(format!("{total} violations, of which the first {shown}:")),
+            _ => Some(format!("{}:", count(total, "violation"))),
         }
     }
 
-    /// Describes whether the checked nodes converged. The cluster may have others.
-    pub(crate) fn convergence(&self) -> String {
-        let Some(after) = self.log.converged else {
-            return "the nodes did not converge in time".to_owned();
-        };
-        if let Some(counts) = self.calls.get(FINAL_READ) {
-            return format!("unknown, because {} final reads failed", counts.failed);
+    fn started_at(&self) -> String {
+        humantime::format_rfc3339_millis(self.started_at).to_string()
+    }
+
+    /// Returns the facts about the run, as pairs of a label and a value.
+    pub(crate) fn summary(&self) -> Vec<(&'static str, String)> {
+        let run = format!(
+            "{} on {} for {}, seed {}; times count from {}",
+            count(self.clients.into(), "session"),
+            count(self.nodes.len() as u64, "node"),
+            humantime::format_duration(Duration::from_secs(self.duration.as_secs())),
+            self.seed,
+            self.started_at(),
+        );
+        let totals = RequestCounts::sum(self.calls.values());
+        let mut lines = vec![
+            ("run", run),
+            ("successful requests", totals.succeeded.to_string()),
+            ("expected refusals", requests::describe(&totals.refusals)),
+            ("outage errors", requests::describe(&totals.outages)),
+        ];
+        let mut faults: BTreeMap<String, u64> = BTreeMap::new();
+        for fault in &self.faults {
+            *faults.entry(fault.kind.to_string()).or_default() += 1;
         }
-        let (nodes, millis) = (self.nodes.len(), after.as_millis());
-        format!("the {nodes} checked nodes converged {millis} ms after the last fault")
+        lines.push(("faults", requests::describe(&faults)));
+        lines.push(("longest write pause", units::duration_rounded_up(self.longest_write_pause())));
+        if let Some(after) = self.log.converged {
+            // The cluster may have nodes that the profile does not list.
+            let after = units::duration(after);
+            lines.push(("convergence", format!("the checked nodes caught up in {after}")));
+        }
+        lines.extend(self.doubts().into_iter().map(|doubt| ("unknown", doubt.reason)));
+        lines.extend(self.leftovers.iter().map(|leftover| ("failed to delete", leftover.clone())));
+        lines
     }
 
     /// Describes the events that show a violation.
@@ -151,27 +192,34 @@ impl CheckReport {
                 "verdict": self.verdict(*g).as_str(),
                 "exercised": self.exercised(*g),
                 "exercised_on_followers": self.exercised_on_followers(*g),
-                "violations": findings.len(),
-                "findings": findings.iter().take(MAX_REPORTED_VIOLATIONS)
-                    .map(finding)
-                    .collect::<Vec<_>>(),
+                "violations": self.violations(*g),
+                "findings": findings.iter().map(finding).collect::<Vec<_>>(),
             })
         };
         let fault = |f: &Fault| {
             json!({
-                "kind": format!("{:?}", f.kind).to_lowercase(),
+                "kind": f.kind.to_string(),
                 "description": f.description,
                 "start_ms": millis(f.start),
                 "end_ms": millis(f.end),
             })
         };
-        let calls: BTreeMap<_, _> = self
-            .calls
-            .iter()
-            .map(|(label, c)| (*label, json!({ "succeeded": c.succeeded, "failed": c.failed })))
-            .collect();
+        let counts = |c: &RequestCounts| {
+            json!({
+                "succeeded": c.succeeded,
+                "failed": c.refusal_count() + c.outage_count(),
+                "refusals": c.refusals,
+                "outages": c.outages,
+            })
+        };
+        let calls: BTreeMap<_, _> =
+            self.calls.iter().map(|(label, c)| (*label, counts(c))).collect();
         json!({
-            "passed": self.exit_code() == 0,
+            "passed": self.result() == RunResult::Passed,
+            "verdict": self.result().as_str(),
+            "conclusion": self.conclusion(),
+            "unknown": self.doubts().into_iter().map(|doubt| doubt.reason).collect::<Vec<_>>(),
+            "started_at": self.started_at(),
             "seed": self.seed,
             "clients": self.clients,
             "duration_ms": millis(self.duration),
@@ -208,47 +256,31 @@ impl CheckReport {
                 self.verdict(guarantee).as_str(),
                 guarantee.name()
             )?;
-            for finding in self.findings(guarantee).iter().take(MAX_REPORTED_VIOLATIONS) {
+            if let Some(total) = self.violation_total(guarantee) {
+                writeln!(out, "  {total}")?;
+            }
+            for finding in self.findings(guarantee) {
                 writeln!(out, "  {}", finding.message)?;
                 for line in self.evidence(finding) {
                     writeln!(out, "    {line}")?;
                 }
             }
         }
-        let succeeded: u64 = self.calls.values().map(|c| c.succeeded).sum();
-        let failed: u64 = self.calls.values().map(|c| c.failed).sum();
-        let faults = self.faults.len();
-        let seconds = self.duration.as_secs();
-        writeln!(
-            out,
-            "\n{succeeded} requests succeeded and {failed} failed in {seconds} s, {faults} \
-             faults, seed {}",
-            self.seed
-        )?;
-        let changes = self.count_faults(FaultKind::Voters);
-        let disks = self.count_faults(FaultKind::Disk);
-        let stores = self.count_faults(FaultKind::Damage);
-        if changes + disks + stores > 0 {
-            writeln!(
-                out,
-                "membership: {changes} voter changes, {disks} replaced disks, {stores} damaged \
-                 stores"
-            )?;
+        writeln!(out)?;
+        for (label, value) in self.summary() {
+            writeln!(out, "{:<21}{value}", format!("{label}:"))?;
         }
-        let regions = self.count_faults(FaultKind::Region);
-        if regions > 0 {
-            let pause = self.longest_write_pause().as_millis();
-            writeln!(out, "regions: {regions} lost; writes paused for at most {pause} ms")?;
-        }
-        writeln!(out, "convergence: {}", self.convergence())?;
         for crash in &self.crashes {
             writeln!(out, "{crash}")?;
         }
-        for leftover in &self.leftovers {
-            writeln!(out, "failed to delete: {leftover}")?;
-        }
+        writeln!(out, "\n{}", self.conclusion())?;
         Ok(out)
     }
+}
+
+/// Formats a number with a regular noun, such as "1 node" or "3 nodes".
+fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 fn millis(time: Duration) -> u64 {

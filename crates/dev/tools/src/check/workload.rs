@@ -2,6 +2,7 @@
 //! consistency modes, passes tokens between nodes and waits for propagation.
 
 mod followers;
+mod prepare;
 
 use std::{
     collections::BTreeMap,
@@ -14,27 +15,20 @@ use std::{
 
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use tidegate_cli::BoxError;
-use tidegate_client::{CallError, Client, Credentials, request_id};
+use tidegate_client::{CallError, Client, request_id};
 use tidegate_history::log::{EventKind, ReadConsistency, State, WriteId};
-use tidegate_proto::{
-    common::v1::{ErrorReason, ResponseMetadata},
-    iam::v1::{
-        CreateAccessKeyRequest, CreatePolicyRequest, CreateRoleRequest, PutUserPolicyRequest,
-    },
-    sts::v1::GetCallerIdentityRequest,
-};
+use tidegate_proto::common::v1::{ErrorReason, ResponseMetadata};
+use tokio::sync::watch;
 
 use super::{
     fleet::{Fleet, FleetNode},
     followers::FleetFollower,
     operations::{self, DesiredState, ReadOptions, ReadResult, Register, RegisterKind},
-    recorder::Recorder,
+    recorder::{Metric, Recorder},
+    requests::Outcome,
 };
 use crate::duration::from_proto;
 
-/// Number of grant registers that all sessions write.
-const GRANT_COUNT: usize = 4;
 const RETRY_DELAY: Duration = Duration::from_millis(150);
 /// How long a write is retried before its outcome is recorded as unknown.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,16 +39,23 @@ const MAX_SESSION_TOKENS: usize = 4;
 const STALENESS_BOUND: Duration = Duration::from_secs(2);
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A managed policy that allows nothing the workload requests.
-const NOOP_POLICY: &str = concat!(
-    r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:GetObject","#,
-    r#""Resource":"arn:aws:s3:::tidegate-check-attached/*"}}"#,
-);
+/// An acknowledged write.
+#[derive(Clone, Debug, Default)]
+pub(super) struct AcknowledgedWrite {
+    id: WriteId,
+    revision: u64,
+    token: String,
+    /// Time of the acknowledgment.
+    pub(super) acknowledged: Duration,
+}
 
-const ASSUME_ROLE_POLICY: &str = concat!(
-    r#"{"Version":"2012-10-17","#,
-    r#""Statement":{"Effect":"Allow","Action":"sts:AssumeRole","Resource":"*"}}"#,
-);
+impl AcknowledgedWrite {
+    /// Returns the options of a read that must see this write and all earlier ones.
+    pub(super) fn read_options(&self) -> ReadOptions {
+        let mode = ReadConsistency::AtLeast(vec![self.id]);
+        ReadOptions { mode, tokens: vec![self.token.clone()], use_alternate: false }
+    }
+}
 
 /// State shared by all sessions.
 #[derive(Debug)]
@@ -66,6 +67,8 @@ pub(crate) struct WorkloadState {
     pub(crate) prefix: String,
     /// Set to stop the sessions.
     pub(crate) stopped: AtomicBool,
+    /// The acknowledged write with the highest revision.
+    pub(super) last_write: watch::Sender<AcknowledgedWrite>,
     /// Registers that all sessions write.
     shared_registers: Mutex<Vec<Register>>,
     /// Short-lived users, oldest first.
@@ -85,6 +88,7 @@ impl WorkloadState {
             recorder: Recorder::new(),
             prefix,
             stopped: AtomicBool::new(false),
+            last_write: watch::Sender::new(AcknowledgedWrite::default()),
             shared_registers: Mutex::default(),
             users: Mutex::default(),
             last_tokens: Mutex::default(),
@@ -107,6 +111,22 @@ impl WorkloadState {
     /// Returns `true` once the run has ended.
     pub(super) fn is_stopped(&self) -> bool {
         self.stopped.load(Ordering::Relaxed)
+    }
+
+    /// Notes that the write `id` was just acknowledged.
+    fn acknowledge(&self, id: WriteId, metadata: &ResponseMetadata) {
+        self.last_write.send_if_modified(|last| {
+            let is_later = metadata.revision > last.revision;
+            if is_later {
+                *last = AcknowledgedWrite {
+                    id,
+                    revision: metadata.revision,
+                    token: metadata.token.clone(),
+                    acknowledged: self.recorder.now(),
+                };
+            }
+            is_later
+        });
     }
 
     fn add_register(&self, name: String, kind: RegisterKind) -> Register {
@@ -139,13 +159,15 @@ pub(crate) struct Session {
     tokens: Vec<(WriteId, String)>,
     /// Users that this session created and has not yet deleted.
     own_users: Vec<Register>,
+    /// The start time and event of the write in flight.
+    pending_write: Option<(Duration, EventKind)>,
 }
 
 impl Session {
     /// Creates session `number` of the run with the given seed.
     pub(crate) fn new(number: u32, seed: u64, shared: Arc<WorkloadState>) -> Self {
         let rng = StdRng::seed_from_u64(seed ^ u64::from(number).rotate_left(32));
-        Self { number, shared, rng, tokens: Vec::new(), own_users: Vec::new() }
+        Self { number, shared, rng, tokens: Vec::new(), own_users: Vec::new(), pending_write: None }
     }
 
     fn random_node(&mut self) -> Option<FleetNode> {
@@ -185,10 +207,14 @@ impl Session {
                 client = client.session();
                 client.observe_token(token);
             }
+            let sent = self.shared.recorder.now();
             let result = attempt(client).await;
-            self.shared.recorder.count_request(label, result.is_ok());
+            self.shared.recorder.count_request(label, Outcome::of(&result));
             match result {
-                Ok(result) => return Ok(Some(result)),
+                Ok(result) => {
+                    self.shared.recorder.sample_since(Metric::WriteLatency, node.number, sent);
+                    return Ok(Some(result));
+                }
                 Err(error) if is_definitive(&error) => return Err(error),
                 Err(error) => {
                     tracing::debug!(node = node.name, %error, "{label} failed, retrying");
@@ -206,18 +232,26 @@ impl Session {
         let (id, request_id) = (self.shared.recorder.next_write_id(), request_id());
         let (shared, path) = (Arc::clone(&self.shared), self.shared.path());
         let start = shared.recorder.now();
+        let event = |revision| EventKind::Write {
+            register: register.number,
+            id,
+            state: register.state(desired, id),
+            denies: desired == DesiredState::Deny,
+            revision,
+        };
+        self.pending_write = Some((start, event(None)));
         let result = self
             .retry(register.write_label(), async |client| {
                 operations::write(&client, register, (id, desired), &path, request_id.clone()).await
             })
             .await;
+        self.pending_write = None;
         // A definitive error means that nothing was written.
         let Ok(outcome) = result else { return false };
-        let (state, denies) = (register.state(desired, id), desired == DesiredState::Deny);
         let revision = outcome.as_ref().map(|m| m.revision);
-        let action = EventKind::Write { register: register.number, id, state, denies, revision };
-        shared.recorder.record(self.number, 0, start, action);
+        shared.recorder.record(self.number, 0, start, event(revision));
         let Some(metadata) = outcome else { return false };
+        shared.acknowledge(id, &metadata);
         self.save_token(id, metadata.token);
         true
     }
@@ -298,9 +332,12 @@ impl Session {
         let shared = Arc::clone(&self.shared);
         let start = shared.recorder.now();
         let result = operations::read(&node.client(), &register, &options).await;
-        shared.recorder.count_request(register.read_label(), result.is_ok());
+        shared.recorder.count_request(register.read_label(), Outcome::of_read(&register, &result));
         match result {
-            Ok(read) => self.record_read(node.number, &register, options.mode, start, read),
+            Ok(read) => {
+                shared.recorder.sample_since(Metric::ReadLatency, node.number, start);
+                self.record_read(node.number, &register, options.mode, start, read);
+            }
             Err(error) => {
                 if let Some((last_token, _)) = own_token
                     && error.kind() == ErrorReason::NotYetPropagated
@@ -325,6 +362,9 @@ impl Session {
         let state =
             shared.fleet.filter_read(server, register.number, (state, denies), &consistency);
         let staleness = evidence.as_ref().and_then(|e| e.staleness_bound).map(from_proto);
+        if let Some(staleness) = staleness {
+            shared.recorder.sample(Metric::Staleness, server, staleness);
+        }
         let observed = if let State::WrittenBy(id) = state { Some(id) } else { None };
         let action = EventKind::Read { register: register.number, state, consistency, staleness };
         let index = shared.recorder.record(self.number, server, start, action);
@@ -349,9 +389,8 @@ impl Session {
         let start = shared.recorder.now();
         let waited =
             node.client().wait_for_propagation(&token, None, PROPAGATION_TIMEOUT, drop).await;
-        let covered = waited.is_ok_and(|end| end.covered);
-        shared.recorder.count_request("wait for propagation", covered);
-        if covered {
+        shared.recorder.count_request("wait for propagation", Outcome::of_wait(&waited));
+        if waited.is_ok_and(|end| end.covered) {
             shared.recorder.record(self.number, node.number, start, EventKind::Propagated { id });
         }
     }
@@ -399,143 +438,13 @@ impl Session {
             tokio::time::sleep(pause.mul_f64(2.0 * self.rng.random::<f64>())).await;
         }
     }
+}
 
-    /// Creates the registers that all sessions write.
-    ///
-    /// # Errors
-    ///
-    /// Fails if a resource cannot be created, in which case the check cannot run.
-    pub(crate) async fn prepare(mut self) -> Result<(), BoxError> {
-        let shared = Arc::clone(&self.shared);
-        let prefix = shared.prefix.clone();
-        let identity =
-            self.retry("prepare", async |c| c.send(&GetCallerIdentityRequest {}).await).await?;
-        let account = identity.ok_or("GetCallerIdentity failed on every node")?.account;
-        for index in 0..GRANT_COUNT {
-            let user = self.create_user(format!("{prefix}-grant-{index}")).await?;
-            let arn = format!("arn:aws:iam::{account}:user{}{user}", shared.path());
-            let register =
-                shared.add_register(format!("grant of {user}"), RegisterKind::Grant { user, arn });
-            shared.shared_registers.lock().push(register);
+impl Drop for Session {
+    /// Records an interrupted write as unacknowledged, because it may still take effect.
+    fn drop(&mut self) {
+        if let Some((start, write)) = self.pending_write.take() {
+            self.shared.recorder.record(self.number, 0, start, write);
         }
-        let request = CreatePolicyRequest {
-            policy_name: format!("{prefix}-policy"),
-            path: shared.path(),
-            policy_document: NOOP_POLICY.to_owned(),
-            request_id: request_id(),
-            ..CreatePolicyRequest::default()
-        };
-        let created = self.retry("prepare", async |c| c.send(&request).await).await?;
-        let policy = created.and_then(|m| m.policy).ok_or("failed to create a managed policy")?.arn;
-        let user = self.create_user(format!("{prefix}-attached")).await?;
-        let name = format!("attachment to {user}");
-        let register = shared.add_register(name, RegisterKind::Attached { user, policy });
-        shared.shared_registers.lock().push(register);
-        self.add_key_register(&prefix).await?;
-        self.add_trust_register(&prefix, account).await
-    }
-
-    async fn create_user(&mut self, user: String) -> Result<String, BoxError> {
-        let register = self
-            .shared
-            .add_register(format!("user {user}"), RegisterKind::User { user: user.clone() });
-        if self.write(&register, DesiredState::Present).await {
-            self.shared.users.lock().push(register);
-            return Ok(user);
-        }
-        Err(format!(
-            "failed to create user {user}: check the caller's permissions and that the \
-             account's Raft group is available"
-        )
-        .into())
-    }
-
-    async fn add_key_register(&mut self, prefix: &str) -> Result<(), BoxError> {
-        let shared = Arc::clone(&self.shared);
-        let user = self.create_user(format!("{prefix}-key")).await?;
-        let (start, id) = (shared.recorder.now(), shared.recorder.next_write_id());
-        let (credentials, metadata) = self.create_access_key(&user).await?;
-        let register =
-            shared.add_register(format!("key of {user}"), RegisterKind::Key { user, credentials });
-        self.record_creation(&register, id, start, metadata);
-        Ok(())
-    }
-
-    async fn create_access_key(
-        &mut self,
-        user: &str,
-    ) -> Result<(Credentials, ResponseMetadata), BoxError> {
-        let request = CreateAccessKeyRequest {
-            user_name: user.to_owned(),
-            request_id: request_id(),
-            validate_only: false,
-        };
-        let created = self.retry("write key", async |c| c.send(&request).await).await?;
-        let created = created.ok_or("failed to create an access key")?;
-        let key = created.access_key.ok_or("the response has no access key")?;
-        let credentials = Credentials {
-            access_key_id: key.access_key.ok_or("the response has no access key")?.access_key_id,
-            secret_access_key: key.secret_access_key,
-            session_token: None,
-        };
-        Ok((credentials, created.metadata.ok_or("the response has no metadata")?))
-    }
-
-    /// Creates the user that assumes roles. This must precede role creation, so that any node that
-    /// has a role also has this user's policy.
-    async fn create_assumer(&mut self, prefix: &str) -> Result<Credentials, BoxError> {
-        let user = self.create_user(format!("{prefix}-assumer")).await?;
-        let (credentials, _) = self.create_access_key(&user).await?;
-        let request = PutUserPolicyRequest {
-            user_name: user,
-            policy_name: operations::INLINE_POLICY_NAME.to_owned(),
-            policy_document: ASSUME_ROLE_POLICY.to_owned(),
-            request_id: request_id(),
-            validate_only: false,
-        };
-        let put = self.retry("prepare", async |c| c.send(&request).await).await?;
-        put.ok_or("failed to grant sts:AssumeRole to the test user")?;
-        Ok(credentials)
-    }
-
-    async fn add_trust_register(&mut self, prefix: &str, account: String) -> Result<(), BoxError> {
-        let shared = Arc::clone(&self.shared);
-        let assumer = self.create_assumer(prefix).await?;
-        let (start, id) = (shared.recorder.now(), shared.recorder.next_write_id());
-        let request = CreateRoleRequest {
-            role_name: format!("{prefix}-role"),
-            path: shared.path(),
-            assume_role_policy_document: operations::trust_policy(&account, true),
-            request_id: request_id(),
-            ..CreateRoleRequest::default()
-        };
-        let created = self.retry("write trust", async |c| c.send(&request).await).await?;
-        let created = created.ok_or("failed to create a role")?;
-        let created_role = created.role.ok_or("the response has no role")?;
-        let (role, arn) = (created_role.role_name, created_role.arn);
-        let register = shared.add_register(
-            format!("trust of {role}"),
-            RegisterKind::Trust { role, arn, account, assumer },
-        );
-        let metadata = created.metadata.ok_or("the response has no metadata")?;
-        self.record_creation(&register, id, start, metadata);
-        Ok(())
-    }
-
-    /// Records a register's creation and makes it writable by all sessions.
-    fn record_creation(
-        &mut self,
-        register: &Register,
-        id: WriteId,
-        start: Duration,
-        metadata: ResponseMetadata,
-    ) {
-        let (state, revision) =
-            (register.state(DesiredState::Present, id), Some(metadata.revision));
-        let action =
-            EventKind::Write { register: register.number, id, state, denies: false, revision };
-        self.shared.recorder.record(self.number, 0, start, action);
-        self.save_token(id, metadata.token);
-        self.shared.shared_registers.lock().push(register.clone());
     }
 }

@@ -14,22 +14,26 @@ use tidegate_cli::{
     commands::{
         CommandFuture, GlobalOptions,
         output::{print, print_structured},
-        report::UsageError,
         shutdown_signal,
     },
-    files, profile,
+    files,
+    profile::{self, Profile},
 };
-use tidegate_history::checker::check;
+use tidegate_history::{checker::check, log::Log};
 use tidegate_proto::cluster::v1::DescribeClusterRequest;
+use tokio::time::Instant;
 
 use crate::check::{
-    convergence,
+    cleanup, convergence,
     fleet::{Fleet, InjectedViolation},
     followers,
     html::render,
     local::LocalCluster,
+    monitor,
     nemesis::{Fault, FaultKind, Nemesis},
-    report::CheckReport,
+    recorder::Recording,
+    report::{CheckReport, RunResult},
+    topology::{FaultChoice, Topology},
     workload::{Session, WorkloadState},
 };
 
@@ -40,7 +44,7 @@ pub struct CheckArgs {
     #[arg(long, default_value = "1m")]
     duration: humantime::Duration,
     /// Number of concurrent client sessions
-    #[arg(long, default_value_t = 8)]
+    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..))]
     clients: u32,
     /// Number of followers to run in this process and check like nodes
     ///
@@ -52,13 +56,14 @@ pub struct CheckArgs {
     pause: humantime::Duration,
     /// Faults to inject
     ///
-    /// kill and pause require --local or --pids. partition and delay require a cluster in
-    /// development mode and operator credentials. region, voters, disk and damage require --local.
-    #[arg(long, value_enum, value_delimiter = ',', value_name = "KINDS")]
-    nemesis: Vec<FaultKind>,
+    /// standard selects all that the cluster supports. kill and pause require --local or --pids.
+    /// partition and delay require two regions, development mode and operator credentials. region,
+    /// voters, disk and damage require --local.
+    #[arg(long, value_parser = FaultChoice::parser(), value_delimiter = ',', value_name = "KINDS")]
+    nemesis: Vec<FaultChoice>,
     /// Start a temporary three-region cluster with this many nodes
     ///
-    /// If the check does not pass, the nodes' logs and data are kept.
+    /// If the check fails or a node does not catch up, the nodes' logs and data are kept.
     #[arg(long, value_name = "NODES", value_parser = clap::value_parser!(u64).range(1..=30))]
     local: Option<u64>,
     /// Process IDs of the nodes, such as n1=4711
@@ -90,33 +95,19 @@ fn parse_pid(text: &str) -> Result<(u64, u32), String> {
     Ok((node, pid.parse().map_err(|_| invalid())?))
 }
 
-/// Rejects faults that need processes which the arguments do not provide.
-fn check_processes(args: &CheckArgs) -> Result<(), BoxError> {
-    let has = |kinds: &[FaultKind]| args.nemesis.iter().any(|k| kinds.contains(k));
-    if has(&[FaultKind::Kill, FaultKind::Pause]) && args.local.is_none() && args.pids.is_empty() {
-        return Err(UsageError("kill and pause require --local or --pids".to_owned()).into());
-    }
-    let changes_membership = args.nemesis.iter().any(|kind| kind.changes_membership());
-    if has(&[FaultKind::Region]) && args.local.is_none_or(|nodes| nodes < 3) {
-        return Err(UsageError("region requires --local 3 or more".to_owned()).into());
-    }
-    if changes_membership && args.local.is_none_or(|nodes| nodes < 3) {
-        let message = "voters, disk and damage require --local 3 or more";
-        return Err(UsageError(message.to_owned()).into());
-    }
-    Ok(())
-}
-
-/// Rejects link faults unless the cluster is in development mode.
-async fn check_links(args: &CheckArgs, fleet: &Fleet) -> Result<(), BoxError> {
-    if args.nemesis.iter().any(|kind| matches!(kind, FaultKind::Partition | FaultKind::Delay)) {
+/// Returns the faults to inject, now that the cluster's regions and mode can be known.
+async fn select_faults(
+    args: &CheckArgs,
+    mut topology: Topology,
+    fleet: &Fleet,
+) -> Result<Vec<FaultKind>, BoxError> {
+    topology.has_several_regions = fleet.regions().len() > 1;
+    let kinds = topology.resolve(&args.nemesis)?;
+    if kinds.iter().any(|kind| matches!(kind, FaultKind::Partition | FaultKind::Delay)) {
         let node = fleet.nodes.first().ok_or("the profile has no endpoints")?;
-        if !node.client().send(&DescribeClusterRequest {}).await?.development {
-            let message = "partition and delay require a cluster in development mode";
-            return Err(UsageError(message.to_owned()).into());
-        }
+        topology.is_development = node.client().send(&DescribeClusterRequest {}).await?.development;
     }
-    Ok(())
+    Ok(topology.resolve(&args.nemesis)?)
 }
 
 /// Stops the workload after `duration` or on a shutdown signal.
@@ -147,86 +138,121 @@ async fn run_workload(
         let session = Session::new(number, seed, Arc::clone(shared));
         sessions.spawn_local(session.run(*args.pause));
     }
+    let must_settle = nemesis.kinds.iter().any(|kind| kind.changes_membership());
     let nemesis = tokio::spawn(nemesis.run());
-    let watch = tokio::spawn(convergence::watch(Arc::clone(shared)));
-    sessions.run_until(stop_after(shared, *args.duration)).await;
+    tokio::select! {
+        biased;
+        () = sessions.run_until(stop_after(shared, *args.duration)) => {}
+        () = monitor::watch(shared, *args.duration) => {}
+    }
     // Stop the faults first so that in-flight writes can finish.
     let result = sessions.run_until(nemesis).await?;
-    sessions.await;
-    watch.await?;
-    eprintln!("faults stopped; waiting for the nodes to converge");
-    let must_settle = args.nemesis.iter().any(|kind| kind.changes_membership());
-    convergence::wait_for_convergence(shared, *args.settle, must_settle).await;
-    convergence::read_final_state(shared).await;
-    Session::new(0, seed, Arc::clone(shared)).read_final_followers(*args.settle).await;
+    eprintln!("waiting up to {} for the nodes to converge", args.settle);
+    // The limit keeps the addition from overflowing.
+    let settle = Duration::min(*args.settle, Duration::from_secs(u32::MAX.into()));
+    let deadline = Instant::now() + settle;
+    // Requests that are stuck must leave time to look at the nodes.
+    if tokio::time::timeout(settle / 2, sessions).await.is_err() {
+        eprintln!("abandoned the requests that are still in flight");
+    }
+    let followers = Session::new(0, seed, Arc::clone(shared)).read_final_followers(deadline);
+    tokio::join!(convergence::settle(shared, deadline, must_settle), followers);
     Ok(result)
 }
 
+/// Deletes the run's entities, through the nodes that caught up if there are any. Returns a
+/// description of each failure.
+async fn clean_up(profile: &Profile, at: &str, shared: &WorkloadState, log: &Log) -> Vec<String> {
+    eprintln!("deleting the entities under `{}`", shared.path());
+    let nodes = shared.fleet.nodes.iter().filter(|node| !log.lagging.contains_key(&node.number));
+    let names = nodes.map(|node| node.name.as_str()).collect::<Vec<_>>().join(",");
+    match profile::connect(profile, if names.is_empty() { at } else { &names }).await {
+        Ok(client) => cleanup::clean_up(client, shared).await,
+        Err(error) => vec![format!("the entities under `{}`: {error}", shared.path())],
+    }
+}
+
+/// Runs the workload, cleans up and analyzes the history.
+async fn run_check(
+    args: &CheckArgs,
+    globals: &GlobalOptions,
+    topology: Topology,
+    local: &mut Option<LocalCluster>,
+) -> Result<CheckReport, BoxError> {
+    let profile = match local {
+        Some(local) => local.profile()?,
+        None => profile::read(&globals.profile)?,
+    };
+    let fleet = Fleet::connect(&profile, &globals.at, args.inject_bug).await?;
+    let fault_kinds = select_faults(args, topology, &fleet).await?;
+    let seed = args.seed.unwrap_or_else(|| rand::rng().random());
+    let prefix = format!("tidegate-check-{:08x}", rand::rng().random::<u32>());
+    let nodes = fleet.nodes.iter().map(|n| (n.number, n.name.clone(), n.region.clone())).collect();
+    let followers = followers::start(&profile, &globals.at, &prefix, args.followers).await?;
+    let shared = Arc::new(WorkloadState::new(fleet, followers, prefix));
+    eprintln!("creating the test entities");
+    let prepared = Session::new(0, seed, Arc::clone(&shared)).prepare().await;
+    let mut faults = Vec::new();
+    let start = shared.recorder.now();
+    if prepared.is_ok() {
+        eprintln!("running under IAM path `{}` with seed {seed}", shared.path());
+        let pids: BTreeMap<u64, u32> = args.pids.iter().copied().collect();
+        let nemesis =
+            Nemesis::new(fault_kinds.clone(), local.take(), pids, Arc::clone(&shared), seed);
+        (faults, *local) = run_workload(args, seed, nemesis, &shared).await?;
+    }
+    let duration = shared.recorder.now().saturating_sub(start).min(*args.duration);
+    for at in &shared.followers {
+        at.follower.shutdown().await;
+    }
+    let Recording { started_at, log, calls, samples } = shared.recorder.finish();
+    let leftovers = clean_up(&profile, &globals.at, &shared, &log).await;
+    prepared?;
+    Ok(CheckReport {
+        seed,
+        clients: args.clients,
+        started_at,
+        duration,
+        nodes,
+        analysis: check(&log),
+        log,
+        calls,
+        samples,
+        fault_kinds,
+        faults,
+        has_injected_bug: args.inject_bug.is_some(),
+        leftovers,
+        crashes: local.as_mut().map(LocalCluster::take_crashes).unwrap_or_default(),
+        kept_files: None,
+    })
+}
+
 /// Runs the check. Exits with 5 if a guarantee was violated or a local node crashed, and with 6 if
-/// a final read failed.
+/// a part of the check could not be done.
 pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
     Box::pin(async move {
-        check_processes(&args)?;
+        let topology = Topology::planned(args.local, !args.pids.is_empty(), &args.nemesis);
+        let planned_faults = topology.resolve(&args.nemesis)?;
         let mut local = match args.local {
             Some(count) => {
                 eprintln!("starting {count} nodes");
-                Some(LocalCluster::start_all(count, &args.nemesis).await?)
+                Some(LocalCluster::start_all(count, &planned_faults).await?)
             }
             None => None,
         };
-        let profile = match &local {
-            Some(local) => local.profile()?,
-            None => profile::read(&globals.profile)?,
-        };
-        let fleet = Fleet::connect(&profile, &globals.at, args.inject_bug).await?;
-        check_links(&args, &fleet).await?;
-        let seed = args.seed.unwrap_or_else(|| rand::rng().random());
-        let prefix = format!("tidegate-check-{:08x}", rand::rng().random::<u32>());
-        let nodes =
-            fleet.nodes.iter().map(|n| (n.number, n.name.clone(), n.region.clone())).collect();
-        let followers = followers::start(&profile, &globals.at, &prefix, args.followers).await?;
-        let shared = Arc::new(WorkloadState::new(fleet, followers, prefix));
-        eprintln!("running under IAM path `{}` with seed {seed}", shared.path());
-        let prepared = Session::new(0, seed, Arc::clone(&shared)).prepare().await;
-        let mut faults = Vec::new();
-        let started_at = shared.recorder.now();
-        if prepared.is_ok() {
-            let pids: BTreeMap<u64, u32> = args.pids.iter().copied().collect();
-            let nemesis =
-                Nemesis::new(args.nemesis.clone(), local.take(), pids, Arc::clone(&shared), seed);
-            (faults, local) = run_workload(&args, seed, nemesis, &shared).await?;
+        let mut outcome = run_check(&args, globals, topology, &mut local).await?;
+        if let Some(local) = local {
+            if outcome.result() == RunResult::Failed || !outcome.log.lagging.is_empty() {
+                outcome.kept_files = Some(local.keep());
+            } else {
+                local.discard();
+            }
         }
-        let duration = shared.recorder.now().saturating_sub(started_at).min(*args.duration);
-        for at in &shared.followers {
-            at.follower.shutdown().await;
-        }
-        let cleaner = profile::connect(&profile, &globals.at).await?;
-        let leftovers = convergence::clean_up(&cleaner, &shared).await;
-        prepared?;
-        let crashes = local.as_mut().map(LocalCluster::take_crashes).unwrap_or_default();
-        let (log, calls) = shared.recorder.finish();
-        let analysis = check(&log);
-        let clients = args.clients;
-        let outcome = CheckReport {
-            seed,
-            clients,
-            duration,
-            nodes,
-            log,
-            analysis,
-            calls,
-            faults,
-            leftovers,
-            crashes,
-        };
         write_reports(&args, &outcome)?;
-        if !print_structured(globals.output, &outcome.to_json())? {
+        if print_structured(globals.output, &outcome.to_json())? {
+            eprintln!("{}", outcome.conclusion());
+        } else {
             print(&outcome.to_text()?)?;
-        }
-        if outcome.exit_code() == 0
-            && let Some(local) = local
-        {
-            local.discard();
         }
         Ok(ExitCode::from(outcome.exit_code()))
     })

@@ -1,15 +1,21 @@
 //! A session's operations on followers: local decisions, and waits that include followers.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
+use futures::future::join_all;
 use rand::seq::IndexedRandom;
 use tidegate_client::followers_scope;
-use tidegate_history::log::{EventKind, ReadConsistency};
+use tidegate_history::{
+    catch_up::Lag,
+    log::{EventKind, ReadConsistency},
+};
+use tokio::time::{Instant, timeout_at};
 
 use super::{PROPAGATION_TIMEOUT, RETRY_DELAY, Session};
 use crate::check::{
     followers::FleetFollower,
     operations::{self, DesiredState, ReadOptions, Register, RegisterKind},
+    requests::Outcome,
 };
 
 impl Session {
@@ -26,7 +32,7 @@ impl Session {
         let start = self.shared.recorder.now();
         let consistency = options.consistency().unwrap_or_default();
         let decision = at.follower.decide_with(&operations::grant_request(arn), &consistency);
-        self.shared.recorder.count_request("decide on follower", decision.is_ok());
+        self.shared.recorder.count_request("decide on follower", Outcome::of_decision(&decision));
         let Ok(decision) = decision else { return false };
         let read = operations::parse_grant(decision.into_response());
         self.record_read(at.number, register, options.mode.clone(), start, read);
@@ -68,8 +74,7 @@ impl Session {
         let (start, client, scope) = (shared.recorder.now(), node.client(), followers_scope());
         let waited = client.wait_for_propagation(&token, Some(scope), PROPAGATION_TIMEOUT, drop);
         let waited = waited.await;
-        let covered = waited.as_ref().is_ok_and(|end| end.covered);
-        shared.recorder.count_request("wait for followers", covered);
+        shared.recorder.count_request("wait for followers", Outcome::of_wait(&waited));
         let Ok(end) = waited else { return };
         for at in &shared.followers {
             if end.followers.iter().any(|follower| follower.reached && follower.name == at.name) {
@@ -80,22 +85,22 @@ impl Session {
         }
     }
 
-    /// Reads every grant on every follower with the run's latest tokens. A follower that cannot do
-    /// so within `timeout` has not converged.
-    pub(crate) async fn read_final_followers(mut self, timeout: Duration) {
+    /// Reads every grant on every follower with the token of the last write. A follower that cannot
+    /// do so by `deadline` is recorded as lagging.
+    pub(crate) async fn read_final_followers(mut self, deadline: Instant) {
         let shared = Arc::clone(&self.shared);
-        let latest = shared.token_pool.lock().iter().rev().take(8).cloned().collect::<Vec<_>>();
-        let (ids, tokens) = latest.into_iter().unzip();
-        let mode = ReadConsistency::AtLeast(ids);
-        let options = ReadOptions { mode, tokens, use_alternate: false };
-        let deadline = shared.recorder.now() + timeout;
-        for at in &shared.followers {
-            while !(at.catch_up(&options.tokens).await && at.follower.status().is_ready) {
-                if shared.recorder.now() > deadline {
-                    eprintln!("follower {} did not catch up", at.name);
-                    return shared.recorder.set_converged(None);
+        let options = shared.last_write.borrow().read_options();
+        let waits = shared.followers.iter().map(|at| {
+            timeout_at(deadline, async {
+                while !(at.catch_up(&options.tokens).await && at.follower.status().is_ready) {
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
-                tokio::time::sleep(RETRY_DELAY).await;
+            })
+        });
+        for (at, waited) in shared.followers.iter().zip(join_all(waits).await) {
+            if waited.is_err() {
+                shared.recorder.set_lagging(at.number, Lag::LacksLastWrite);
+                continue;
             }
             for register in self.grants() {
                 self.decide(at, &register, &options);
