@@ -21,9 +21,11 @@ const SEEDS: u64 = 120;
 ///   so the puller treated a partial catch-up as complete.
 /// - 62065: pulls alternated between two terminated nodes whose removal had not arrived yet,
 ///   although live nodes were available.
+/// - 3003039: a leader outside the directory missed an acknowledgment, and never got a report.
+/// - 3006009: a new read replica answered pings, but no voter sent it a digest.
 ///
 /// The first and third also exist as injected bugs.
-const REGRESSIONS: [u64; 6] = [96, 191, 6873, 49_245, 52_981, 62_065];
+const REGRESSIONS: [u64; 8] = [96, 191, 6873, 49_245, 52_981, 62_065, 3_003_039, 3_006_009];
 
 fn assert_seeds_pass(seeds: impl Iterator<Item = u64>) -> PureCounts {
     let mut totals = PureCounts::default();

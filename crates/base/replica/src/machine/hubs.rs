@@ -171,8 +171,11 @@ impl Replica {
     /// Sends the requests of one round of digests.
     pub(super) fn request_digests(&mut self, now: Duration) {
         self.hubs.visits.retain(|_, end| now < *end);
-        if !self.is_hub() {
+        // Other hubs need the reports too, because a lost acknowledgment is not sent again.
+        if self.members.has_hubs() && !self.members.votes_in(self.config.me, GroupId::DIRECTORY) {
             self.request_digest_from_hub();
+        }
+        if !self.is_hub() {
             self.visit_next_replica(now);
         }
         let visited: Vec<NodeId> = self.hubs.visits.keys().copied().collect();

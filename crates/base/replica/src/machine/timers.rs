@@ -110,9 +110,9 @@ impl Replica {
                 self.replica_ids().into_iter().partition(is_silent);
             let mut silent_cursor = self.ping_cursor;
             targets.extend(rotate(&silent, &mut silent_cursor, PING_PEERS));
-            for replica in rotate(&others, &mut self.non_hub_ping_cursor, PING_REPLICAS) {
-                targets.push(replica);
-                if self.awaits_request_from(replica) {
+            targets.extend(rotate(&others, &mut self.non_hub_ping_cursor, PING_REPLICAS));
+            for replica in self.replica_ids() {
+                if self.is_heard(replica) && self.awaits_request_from(replica) {
                     self.send_digest(replica, false);
                 }
             }
