@@ -1,8 +1,8 @@
 //! Replicates every node's blocks to every other node.
 //!
 //! A node lists the ids of the blocks that each neighbor has stored and fetches those that it
-//! lacks. The log is a set, so a block that one peer withholds still arrives from another. A voter
-//! of the directory also reports how complete it is for the other nodes, which a read replica does
+//! lacks. The log is a set, so a block that one peer withholds still arrives from another. The
+//! directory's voters also report how complete it is for the other nodes, which a read replica does
 //! not poll.
 
 use std::{

@@ -1,7 +1,7 @@
 //! The additions to a digest that a cluster with hubs needs (ADR 55).
 //!
-//! A read replica hears from no other read replica, so the directory's voters report the positions
-//! of all members to it. Every member has a node-local origin, so a clock grows with the cluster.
+//! A read replica hears from no other read replica, so the directory's voters report all members'
+//! positions to it. Every member has a node-local origin, so a clock grows with the cluster.
 //! Two nodes that have the same node-local positions therefore exchange only their hash.
 
 use core::time::Duration;

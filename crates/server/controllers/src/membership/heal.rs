@@ -51,8 +51,8 @@ enum Turn {
     YieldTo(NodeId),
 }
 
-/// Decides whose turn it is. Each voter announces itself before it asks the others, so at least one
-/// of any two sees the other. This is Burns and Lamport's algorithm for mutual exclusion.
+/// Decides whose turn it is. Each voter announces itself before it asks the others, so in any pair
+/// at least one sees the other. This is Burns and Lamport's algorithm for mutual exclusion.
 fn next_turn(me: NodeId, healing: impl Iterator<Item = NodeId>) -> Turn {
     match healing.min() {
         None => Turn::Proceed,
