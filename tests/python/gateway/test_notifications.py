@@ -1,13 +1,22 @@
 """Bucket notifications in front of moto."""
 
+import contextlib
 import json
 
 from support.gateway import REGION, policy, unique
-from support.gateway_services import LAMBDA, create_function, fails
+from support.gateway_services import LAMBDA, create_function, fails, hint
 
 EVENTS = ["s3:ObjectCreated:*"]
 S3 = "s3.amazonaws.com"
 UNVALIDATED = "Unable to validate the following destination configurations"
+
+
+@contextlib.contextmanager
+def unvalidated(cause: str):
+    with fails("InvalidArgument") as caught:
+        yield
+    assert caught.value.response["Error"]["Message"] == UNVALIDATED
+    assert cause in hint(caught)
 
 
 def to_s3(*actions: str, **more) -> dict:
@@ -72,7 +81,7 @@ def test_topics_and_functions_are_targets(gateway, tenant):
     bucket, queue = gateway.create_bucket(tenant.root), Queue(gateway, tenant)
     topic, raw = sns.create_topic(Name="events")["TopicArn"], {"RawMessageDelivery": "true"}
     sns.subscribe(TopicArn=topic, Protocol="sqs", Endpoint=queue.arn, Attributes=raw)
-    with fails("InvalidArgument", f"{S3} is not authorized to perform: sns:Publish"):
+    with unvalidated(f"{S3} is not authorized to perform: sns:Publish"):
         configure(s3, bucket, "Topic", topic)
     document = policy(to_s3("sns:Publish", Resource=topic))
     sns.set_topic_attributes(TopicArn=topic, AttributeName="Policy", AttributeValue=document)
@@ -92,7 +101,7 @@ def test_topics_and_functions_are_targets(gateway, tenant):
         SourceArn=f"arn:aws:s3:::{bucket}",
         SourceAccount=tenant.id,
     )
-    with fails("InvalidArgument", f"lambda:InvokeFunction on resource: {function}:live"):
+    with unvalidated(f"lambda:InvokeFunction on resource: {function}:live"):
         configure(s3, bucket, "LambdaFunction", f"{function}:live")
     configure(s3, bucket, "LambdaFunction", function)
     assert configured(s3, bucket) == [function]
@@ -105,7 +114,7 @@ def test_the_targets_policy_must_allow_the_bucket(gateway, tenant, other_tenant)
     plain = {"Bool": {"aws:SecureTransport": "false"}}
     deny = to_s3("sqs:SendMessage", Effect="Deny", Principal={"AWS": "*"}, Condition=plain)
     queue.set(Policy=policy(to_s3("sqs:SendMessage", Condition=source), deny))
-    with fails("InvalidArgument", f"sqs:SendMessage on resource: {queue.arn}"):
+    with unvalidated(f"sqs:SendMessage on resource: {queue.arn}"):
         configure(s3, other, "Queue", queue.arn)
     assert configured(s3, other) == [] and queue.received() == []
     configure(s3, bucket, "Queue", queue.arn)
@@ -117,7 +126,7 @@ def test_the_targets_policy_must_allow_the_bucket(gateway, tenant, other_tenant)
     )
     with fails("InvalidArgument", UNVALIDATED) as caught:
         configure(gateway.client("s3", other_tenant.root), other, "Queue", queue.arn)
-    assert "policy" not in str(caught.value)
+    assert "policy" not in str(caught.value) + hint(caught)
 
     configure(s3, other, "Queue", queue.arn, SkipDestinationValidation=True)
     assert configured(s3, other) == [queue.arn]
@@ -127,12 +136,12 @@ def test_s3_must_be_able_to_use_the_targets_key(gateway, tenant):
     s3, kms = (gateway.client(service, tenant.root) for service in ("s3", "kms"))
     bucket, queue = gateway.create_bucket(tenant.root), Queue(gateway, tenant)
     queue.set(KmsMasterKeyId="alias/aws/sqs")
-    with fails("InvalidArgument", "AWS managed key"):
+    with unvalidated("AWS managed key"):
         configure(s3, bucket, "Queue", queue.arn)
     key = kms.create_key()["KeyMetadata"]["Arn"]
     kms.create_alias(AliasName="alias/events", TargetKeyId=key)
     queue.set(KmsMasterKeyId="alias/events")
-    with fails("InvalidArgument", f"kms:GenerateDataKey on resource: {key}"):
+    with unvalidated(f"kms:GenerateDataKey on resource: {key}"):
         configure(s3, bucket, "Queue", queue.arn)
     own = {"StringEquals": {"aws:SourceAccount": tenant.id}}
     statements = [
@@ -142,7 +151,7 @@ def test_s3_must_be_able_to_use_the_targets_key(gateway, tenant):
     kms.put_key_policy(KeyId=key, Policy=policy(*statements))
     configure(s3, bucket, "Queue", queue.arn)
     kms.disable_key(KeyId=key)
-    with fails("InvalidArgument", "disabled"):
+    with unvalidated("disabled"):
         configure(s3, bucket, "Queue", queue.arn)
 
 

@@ -118,10 +118,10 @@ def test_a_missing_principal_is_rejected_before_anything_changes(gateway, bucket
         with fails("MalformedPolicy", "Invalid principal in policy"):
             bucket.put(principal, "Deny")
     kms, sqs = (gateway.client(service, tenant.root) for service in ("kms", "sqs"))
-    with fails("MalformedPolicyDocumentException", "Invalid principal"):
+    with fails("MalformedPolicyDocumentException", "principal"):
         kms.create_key(Policy=grant(nobody, "kms:*"), BypassPolicyLockoutSafetyCheck=True)
     assert not kms.list_keys()["Keys"]
-    with fails("InvalidAttributeValue", "Invalid principal"):
+    with fails("InvalidAttributeValue", "Invalid value for the parameter Policy"):
         sqs.create_queue(QueueName="jobs", Attributes={"Policy": grant(nobody, "sqs:*")})
     assert not sqs.list_queues().get("QueueUrls")
 

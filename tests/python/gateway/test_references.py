@@ -5,7 +5,7 @@ import json
 import pytest
 
 from support.gateway import REGION, policy, unique
-from support.gateway_services import DENIED, LAMBDA, create_function, create_table, fails
+from support.gateway_services import DENIED, LAMBDA, create_function, create_table, fails, hint
 
 INVALID = "InvalidParameterValueException"
 UNASSUMABLE = "The role defined for the function cannot be assumed by Lambda."
@@ -30,11 +30,15 @@ def allow(tenant, role: str, *statements: dict) -> None:
 
 def test_a_role_must_exist_and_trust_lambda(gateway, shared_tenant, functions):
     missing = shared_tenant.root.arn.replace(":root", ":role/missing")
-    with fails(INVALID, f"{UNASSUMABLE} The role {missing} does not exist"):
+    with fails(INVALID) as caught:
         create_function(functions, missing)
+    # Clients compare the whole message.
+    assert caught.value.response["Error"]["Message"] == UNASSUMABLE
+    assert f"The role {missing} does not exist" in hint(caught)
     other = shared_tenant.role(service="ec2.amazonaws.com")
-    with fails(INVALID, f"{UNASSUMABLE} The trust policy of {other} does not allow {LAMBDA}"):
+    with fails(INVALID, UNASSUMABLE) as caught:
         create_function(functions, other)
+    assert f"The trust policy of {other} does not allow {LAMBDA}" in hint(caught)
     role = shared_tenant.role(service=LAMBDA)
     function = create_function(functions, role)
     with fails(INVALID, UNASSUMABLE):
@@ -68,7 +72,7 @@ def test_the_role_must_read_a_queue(gateway, shared_tenant, functions):
     request = {"FunctionName": function.rpartition(":")[2], "EventSourceArn": queue}
     with fails(INVALID, "does not have permissions to call DeleteMessage on SQS") as caught:
         functions.create_event_source_mapping(**request)
-    assert f"sqs:DeleteMessage on resource: {queue}" in str(caught.value)
+    assert f"sqs:DeleteMessage on resource: {queue}" in hint(caught)
     assert functions.list_event_source_mappings(EventSourceArn=queue)["EventSourceMappings"] == []
 
     tagged = {"StringEquals": {"aws:ResourceTag/team": "a"}}

@@ -21,6 +21,11 @@ def fails(code: str, text: str = ""):
     assert error["Code"] == code and text in error["Message"], error
 
 
+def hint(caught) -> str:
+    """Returns the gateway's explanation of the error that `fails` caught."""
+    return caught.value.response["ResponseMetadata"]["HTTPHeaders"].get("x-tidegate-hint", "")
+
+
 def grant(who: Identity, action: str, **more) -> str:
     return policy({"Principal": {"AWS": who.arn}, "Action": action} | more)
 

@@ -38,6 +38,10 @@ use crate::{
 
 /// The number of characters of an error message that are logged.
 const LOGGED_MESSAGE_CHARS: usize = 512;
+/// The number of characters of a hint that are sent and logged.
+const HINT_CHARS: usize = 2_048;
+/// The response header that explains an error whose message is AWS's. Nodes use the same.
+const HINT_HEADER: HeaderName = HeaderName::from_static("x-tidegate-hint");
 const S3: &str = "s3";
 const MOTO_RESET: &str = "/moto-api/reset";
 
@@ -245,13 +249,24 @@ fn fail(record: &mut Record, head: &Parts, error: &Error) -> Response {
         (ErrorKind::Service(..), outcome) | (_, outcome @ Outcome::Denied) => outcome,
         _ => Outcome::Rejected,
     };
-    if record.service != S3 {
+    let (code, mut response) = if record.service == S3 {
+        let encoded = encode_error(error, &record.request_id);
+        let mut response = s3::xml_response(encoded.body);
+        *response.status_mut() = encoded.status;
+        (encoded.code, response)
+    } else {
         let format = ErrorFormat::new(&record.service, head);
-        return body::buffered(format.encode(error, &record.request_id));
+        (format.code(error.kind).1, body::buffered(format.encode(error, &record.request_id)))
+    };
+    record.error_code = Some(code.to_owned());
+    if !error.hint.is_empty() {
+        let hint: String = error.hint.chars().take(HINT_CHARS).collect();
+        let printable = hint.replace(|c: char| !c.is_ascii() || c.is_ascii_control(), "?");
+        if let Ok(value) = HeaderValue::from_str(&printable) {
+            response.headers_mut().insert(HINT_HEADER, value);
+        }
+        record.hint = Some(hint);
     }
-    let encoded = encode_error(error, &record.request_id);
-    let mut response = s3::xml_response(encoded.body);
-    *response.status_mut() = encoded.status;
     response
 }
 

@@ -36,6 +36,12 @@ pub struct Record {
     /// The message of an error that the gateway itself returned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// The code of that error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error_code: Option<String>,
+    /// The cause of that error, if AWS's message does not name it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
     /// The time until the response's head was ready, in milliseconds.
     pub duration_ms: f64,
     /// The bytes of the request's body that were read, including any `aws-chunked` framing.

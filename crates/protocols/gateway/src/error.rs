@@ -47,6 +47,9 @@ pub struct Error {
     pub kind: ErrorKind,
     /// The message for the client.
     pub message: String,
+    /// An explanation that AWS does not give; empty if there is none. It is not in the message,
+    /// because clients retry on AWS's exact text.
+    pub hint: String,
     /// The details of a signature mismatch. They are not part of the message, which is logged.
     pub signature: Option<Box<SignatureDetails>>,
 }
@@ -54,7 +57,13 @@ pub struct Error {
 impl Error {
     /// Creates an error.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), signature: None }
+        Self { kind, message: message.into(), hint: String::new(), signature: None }
+    }
+
+    /// Adds an explanation, which the client gets in a header.
+    #[must_use]
+    pub fn with_hint(self, hint: impl Into<String>) -> Self {
+        Self { hint: hint.into(), ..self }
     }
 
     /// Creates an error that only one service has, with its HTTP status and error code.

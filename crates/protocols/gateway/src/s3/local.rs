@@ -147,6 +147,10 @@ pub fn object_acl(head: &Head, status: StatusCode, owner: &str) -> Result<Respon
 
 /// Returns S3's error for an invalid bucket policy.
 pub fn malformed_policy(message: &str) -> Error {
+    const INVALID_PRINCIPAL: &str = "Invalid principal in policy";
+    if message.starts_with(INVALID_PRINCIPAL) {
+        return bad_request("MalformedPolicy", INVALID_PRINCIPAL).with_hint(message);
+    }
     bad_request("MalformedPolicy", message)
 }
 

@@ -118,16 +118,16 @@ impl FunctionReferences {
         all
     }
 
-    /// Returns AWS's error for a reference whose `action` is denied, followed by `details`.
+    /// Returns AWS's error for a reference whose `action` is denied, with `details` as its hint.
     pub fn rejection(&self, reference: &Reference, action: &str, details: &str) -> Error {
         let (service, name) = action.split_once(':').unwrap_or_default();
         let summary = match service {
             _ if action == ASSUME_ROLE => {
-                "The role defined for the function cannot be assumed by Lambda".to_owned()
+                "The role defined for the function cannot be assumed by Lambda.".to_owned()
             }
             "dynamodb" | "kinesis" => format!(
                 "Cannot access stream {}. Please ensure the role can perform the GetRecords, \
-                 GetShardIterator, DescribeStream, and ListStreams Actions on your stream in IAM",
+                 GetShardIterator, DescribeStream, and ListStreams Actions on your stream in IAM.",
                 reference.target
             ),
             // Terraform retries a function's creation only on the first wording.
@@ -137,6 +137,6 @@ impl FunctionReferences {
                 service.to_ascii_uppercase()
             ),
         };
-        Error::service(400, "InvalidParameterValueException", format!("{summary}. {details}"))
+        Error::service(400, "InvalidParameterValueException", summary).with_hint(details)
     }
 }

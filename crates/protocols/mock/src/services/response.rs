@@ -83,16 +83,21 @@ impl ErrorFormat {
         Error::new(ErrorKind::AccessDenied, message.trim_end())
     }
 
+    /// Returns the HTTP status and the error code for a class of errors.
+    pub fn code(self, kind: ErrorKind) -> (u16, &'static str) {
+        match self.protocol {
+            Protocol::Json(_) => json_code(kind, 400),
+            Protocol::Rest => json_code(kind, 403),
+            Protocol::Ec2 => ec2_code(kind),
+            Protocol::Query(_) | Protocol::QueryCompatible | Protocol::Cbor => {
+                self.query_code(kind)
+            }
+        }
+    }
+
     /// Encodes an error as a complete response.
     pub fn encode(self, error: &Error, request_id: &str) -> http::Response<Bytes> {
-        let (status, code) = match self.protocol {
-            Protocol::Json(_) => json_code(error.kind, 400),
-            Protocol::Rest => json_code(error.kind, 403),
-            Protocol::Ec2 => ec2_code(error.kind),
-            Protocol::Query(_) | Protocol::QueryCompatible | Protocol::Cbor => {
-                self.query_code(error.kind)
-            }
-        };
+        let (status, code) = self.code(error.kind);
         let fault = if status < 500 { "Sender" } else { "Receiver" };
         let mut headers = vec![("x-amzn-requestid", request_id.to_owned())];
         let (content_type, body) = match self.protocol {

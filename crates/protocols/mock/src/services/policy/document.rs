@@ -28,7 +28,7 @@ const ERROR_SUMMARIES: [(&str, &str, &str); 9] = [
     (
         "dynamodb",
         PRINCIPAL,
-        "One or more parameter values were invalid: Invalid principal in policy document.",
+        "One or more parameter values were invalid: Invalid principal in policy document",
     ),
     ("dynamodb", "", "One or more parameter values were invalid: Invalid policy document:"),
     ("kms", PRINCIPAL, "Policy contains a statement with one or more invalid principals."),
@@ -38,7 +38,7 @@ const ERROR_SUMMARIES: [(&str, &str, &str); 9] = [
         "The provided principal was invalid. Please check the principal and try again.",
     ),
     ("secretsmanager", PRINCIPAL, "This resource policy contains an unsupported principal."),
-    ("sns", PRINCIPAL, "Invalid parameter: Policy Error: PrincipalNotFound."),
+    ("sns", PRINCIPAL, "Invalid parameter: Policy Error: PrincipalNotFound"),
     (
         "sns",
         "Policy has invalid action",
@@ -194,16 +194,20 @@ impl Request {
         let mut rows = ERROR_SUMMARIES.iter();
         let row = rows
             .find(|(service, start, _)| *service == self.service() && details.starts_with(start));
-        let message =
-            row.map_or_else(|| details.to_owned(), |(.., summary)| format!("{summary} {details}"));
+        // A message that ends with a colon continues with the details on AWS too.
+        let (message, hint) = match row {
+            Some((.., summary)) if summary.ends_with(':') => (format!("{summary} {details}"), ""),
+            Some((.., summary)) => ((*summary).to_owned(), details),
+            None => (details.to_owned(), ""),
+        };
         let code = match self.service() {
             "kms" | "secretsmanager" => "MalformedPolicyDocumentException",
             "lambda" => "InvalidParameterValueException",
             "sqs" => "InvalidAttributeValue",
             "ssm" => "MalformedResourcePolicyDocumentException",
-            _ => return invalid(message),
+            _ => return invalid(message).with_hint(hint),
         };
-        Error::service(400, code, message)
+        Error::service(400, code, message).with_hint(hint)
     }
 
     /// Returns whether the request asks to reject a policy that grants public access.
