@@ -27,6 +27,8 @@ const ACCESS_ROLE: &str = "OrganizationAccountAccessRole";
 const GENERATED_ID_FIRST: u64 = 1_000;
 /// The number of account IDs that can be generated. IDs have 12 digits.
 const GENERATED_IDS: u64 = 999_999_999_000;
+/// The number of IDs that are tried to find one in a given Raft group.
+const GENERATED_ID_ATTEMPTS: usize = 10_000;
 
 pub(crate) async fn create(
     cx: &Context,
@@ -35,7 +37,7 @@ pub(crate) async fn create(
     let action = "tidegate:CreateAccount";
     cx.authorize_operator(action, "*")?;
     let number = if request.account_id.is_empty() {
-        generate_id(cx)
+        generate_id(cx)?
     } else {
         // Existing roles may trust an ID that is not yet an account of this cluster.
         cx.authorize("tidegate:ChooseAccountId", "*")?;
@@ -162,9 +164,21 @@ pub(crate) fn parse_account_id(text: &str) -> Result<AccountId, ApiError> {
     text.parse().map_err(|error: AccountIdError| ApiError::invalid(error.to_string()))
 }
 
-fn generate_id(cx: &Context) -> u64 {
+/// Returns a random account ID.
+///
+/// An account's Raft group follows from its ID, and a propagation model's delays follow from the
+/// group. In development mode, the number of accounts therefore determines the group, so that the
+/// model's seed reproduces a run.
+fn generate_id(cx: &Context) -> Result<u64, ServiceError> {
     let fold = |number: u64, byte: &u8| (number << 8 | u64::from(*byte)) % GENERATED_IDS;
-    cx.random_id().iter().fold(0, fold) + GENERATED_ID_FIRST
+    let random_id = || cx.random_id().iter().fold(0, fold) + GENERATED_ID_FIRST;
+    if !cx.is_development() {
+        return Ok(random_id());
+    }
+    let directory = &cx.current_view()?.directory;
+    let group = directory.group_for(directory.accounts().count() as u64);
+    let mut candidates = std::iter::repeat_with(random_id).take(GENERATED_ID_ATTEMPTS);
+    Ok(candidates.find(|id| directory.group_for(*id) == group).unwrap_or_else(random_id))
 }
 
 /// Returns the directory entry of an account that `caller` creates, without any way to access it.
@@ -191,7 +205,7 @@ pub(crate) fn new_member(
     Ok(AccountPlacement {
         access_role: Some(role),
         partition: caller.state.account().map(|own| own.partition.clone()).unwrap_or_default(),
-        ..new_placement(caller, generate_id(cx), name, email)
+        ..new_placement(caller, generate_id(cx)?, name, email)
     })
 }
 
