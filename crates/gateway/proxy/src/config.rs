@@ -19,6 +19,8 @@ use tidegate_gateway_protocol::{
 use tidegate_mock_protocol::services::Services;
 use tidegate_net::{forwarded::HttpProxies, proxy_protocol::TrustedProxies};
 
+use crate::delayed_iam::DelayedIam;
+
 /// The default of [`Config::connections_max`].
 pub const CLIENT_CONNECTIONS_MAX: usize = 4_096;
 /// The actions that every gateway's own user needs. `tidegate:AdoptResource` and
@@ -110,6 +112,8 @@ pub struct Config {
     pub access_log: AccessLogTarget,
     /// The address of `/healthz`, `/readyz` and `/metrics`.
     pub admin_listen: Option<SocketAddr>,
+    /// Set only by a development cluster.
+    pub delayed_iam: Option<Arc<dyn DelayedIam>>,
 }
 
 impl Config {
@@ -142,6 +146,7 @@ impl Config {
             connections_max: CLIENT_CONNECTIONS_MAX,
             access_log: AccessLogTarget::Stdout,
             admin_listen: None,
+            delayed_iam: None,
         }
     }
 

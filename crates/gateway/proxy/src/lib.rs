@@ -31,6 +31,7 @@ mod config;
 mod console_host;
 mod cors;
 mod cors_lookups;
+mod delayed_iam;
 mod form;
 mod import;
 mod limits;
@@ -61,6 +62,7 @@ pub use config::{
     AccessLogTarget, CLIENT_CONNECTIONS_MAX, ClusterConfig, Config, ListenerConfig, RecordSink,
     StartError, TlsIdentity, UpstreamConfig, required_policy,
 };
+pub use delayed_iam::{AccountLookup, DelayedIam, IamLookup};
 pub use import::{ImportError, Importer};
 pub use mock::{DevAccounts, StackCopier};
 pub use probe::{Probe, ProbeFailure, ProbeReport};

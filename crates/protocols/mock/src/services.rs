@@ -76,7 +76,7 @@ pub use cloudformation::StackRequest;
 pub(crate) use cloudformation::object_of;
 pub(crate) use ec2::Property;
 pub use function_references::FunctionReferences;
-pub use instance_profiles::InstanceProfile;
+pub use instance_profiles::{InstanceProfile, PassedProfiles};
 pub use missing_secrets::MissingSecrets;
 pub use parameter_tags::ParameterTags;
 pub use plan::{Failure, Lookup, Plan, Step};

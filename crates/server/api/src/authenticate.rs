@@ -139,7 +139,7 @@ pub async fn verify_signature(
         }
     };
     let attempt = || {
-        let (view, context) = (cluster.views.load(), condition_keys(api, head, region));
+        let (view, context) = (head.load_view(cluster), condition_keys(api, head, region));
         let cluster_key = cluster.cluster_key();
         authenticate(&view, cluster_key, &api.signing_keys, &signature, now, context, verify)
             .map(Box::new)

@@ -40,6 +40,18 @@ impl Consistency {
             _ => Self::Bounded(Duration::from_millis(name.strip_prefix("bounded:")?.parse().ok()?)),
         })
     }
+
+    /// Returns a mode that also requires `positions`. A bounded or strong read stays as it is.
+    pub(crate) fn covering(self, positions: &Clock) -> Self {
+        match self {
+            Self::Eventual if positions.iter().next().is_some() => Self::AtLeast(positions.clone()),
+            Self::AtLeast(mut required) => {
+                required.join(positions);
+                Self::AtLeast(required)
+            }
+            other => other,
+        }
+    }
 }
 
 /// Verifies consistency tokens and returns the union of their positions.
@@ -116,6 +128,12 @@ impl ReadView {
     pub fn current(cluster: &Cluster) -> Self {
         let freshness = cluster.gossip().freshness.load_full();
         Self { freshness, view: cluster.views.load(), checked_at: None }
+    }
+
+    /// Wraps a view that a [`History`](crate::history::History) has selected. Its staleness is
+    /// unknown.
+    pub(crate) fn selected(view: Arc<View>) -> Self {
+        Self { view, freshness: Arc::default(), checked_at: None }
     }
 
     /// Returns a view of `groups` that satisfies `consistency`, waiting up to `timeout`.

@@ -7,6 +7,7 @@
 
 mod authorize;
 mod commit;
+mod history;
 mod paging;
 mod resource;
 mod usage;
@@ -75,6 +76,8 @@ pub struct Context {
     caller: OnceLock<Box<Caller>>,
     cancellation: OnceLock<Cancellation>,
     audit: AuditRecord,
+    /// See [`ClusterContext::into_probe`].
+    is_probe: bool,
     state: Mutex<State>,
 }
 
@@ -105,6 +108,10 @@ struct State {
     headers: HeaderMap,
     /// See [`Context::hold`].
     permit: Option<Permit>,
+    /// See [`Context::note_tokens`].
+    token_positions: Clock,
+    /// See [`Context::note_client_operation`].
+    client_operation: Option<String>,
 }
 
 impl Context {
@@ -185,7 +192,7 @@ impl Context {
     /// `Internal` if no permission check has passed yet and the registry row does not exempt the
     /// operation.
     pub fn current_view(&self) -> Result<Arc<View>, ServiceError> {
-        Ok(self.cluster()?.views.load())
+        Ok(self.head.load_view(self.cluster()?))
     }
 
     /// Returns the audit log, under the same condition as [`Self::current_view`].
@@ -415,6 +422,7 @@ impl ClusterContext {
             deadline,
             caller: OnceLock::new(),
             cancellation: OnceLock::new(),
+            is_probe: false,
             state: Mutex::default(),
         })
     }

@@ -5,6 +5,7 @@
 //! requests never reach. Any remainder is evaluated in [`Queue::Decisions`], where it is canceled
 //! with its request.
 
+mod compare;
 mod external_id;
 pub(crate) mod gateway;
 mod plan;
@@ -47,6 +48,8 @@ pub struct DecisionView {
     view: ReadView,
     provider_keys: ProviderKeys,
     is_strong: bool,
+    /// The requested consistency, if the node has a history.
+    compared_as: Option<Box<Consistency>>,
 }
 
 /// The results of a batch.
@@ -134,7 +137,8 @@ impl Api {
             view = Box::pin(ReadView::for_groups(cluster, consistency, &groups, remaining)).await?;
         }
         let is_strong = matches!(consistency, Consistency::Strong);
-        Ok(DecisionView { view, provider_keys: fetched.keys, is_strong })
+        let compared_as = self.history.get().map(|_| Box::new(consistency.clone()));
+        Ok(DecisionView { view, provider_keys: fetched.keys, is_strong, compared_as })
     }
 
     /// The second half of [`Self::decide`]. `view` must have been obtained for `requests`, and
@@ -149,7 +153,16 @@ impl Api {
         view: DecisionView,
         requests: Vec<AuthorizationRequest>,
     ) -> Result<Decisions, ServiceError> {
-        let DecisionView { view, provider_keys, is_strong } = view;
+        let DecisionView { mut view, provider_keys, is_strong, compared_as } = view;
+        if let (Some(history), Some(consistency)) = (self.history.get(), compared_as) {
+            let batch = compare::Batch {
+                api: self,
+                caller,
+                provider_keys: &provider_keys,
+                requests: &requests,
+            };
+            view = batch.select_view(history, &view, &consistency).map_or(view, ReadView::selected);
+        }
         self.revalidate_caller(caller, &view)?;
         let results = Vec::with_capacity(requests.len());
         let mut batch = Batch { view, provider_keys, requests, results };

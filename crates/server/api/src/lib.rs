@@ -22,6 +22,7 @@ pub mod decide;
 mod error;
 pub mod followers;
 pub mod forward;
+pub mod history;
 pub mod jwks_cache;
 pub mod limits;
 pub mod observer;

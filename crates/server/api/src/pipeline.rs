@@ -14,6 +14,7 @@
 //! runs to completion, so that its audit record and any alarms report what happened.
 
 mod admit;
+mod compare;
 mod detach;
 mod message;
 mod metrics;
@@ -94,7 +95,7 @@ pub enum Outcome<T> {
 /// Runs a request through the pipeline.
 pub async fn run<C: Codec>(
     api: &Arc<Api>,
-    head: RequestHead,
+    mut head: RequestHead,
     mut payload: Payload,
     codec: C,
 ) -> Response<C::Output> {
@@ -102,7 +103,12 @@ pub async fn run<C: Codec>(
     let timeout = head.timeout.map_or(wait_max, |timeout| timeout.min(wait_max));
     let started = api.cluster.platform.monotonic();
     let deadline = started + timeout;
-    let (head, codec) = (Arc::new(head), Arc::new(codec));
+    let codec = Arc::new(codec);
+    if let Some(history) = api.history.get() {
+        let view = compare::select_view(api, history, &head, &mut payload, &codec, deadline);
+        head.view = Box::pin(view).await;
+    }
+    let head = Arc::new(head);
     let measurement = Measurement::new(&api.cluster, &head, started);
     loop {
         let cx = Arc::new(ClusterContext::new(api, &head, deadline));
@@ -181,6 +187,9 @@ async fn authenticate(api: &Api, cx: &Context, payload: &mut Payload) -> Result<
     };
     let identified = cx.audit().identify(&mut caller);
     identified.map_err(|error| ApiError::new(Code::Throttling, error.message))?;
+    if cx.is_probe() {
+        cx.audit().log_checks(&mut caller);
+    }
     api.charge_to(&head.source, &caller);
     if head.protocol == Protocol::Grpc {
         let mut read = pin!(authenticate::read_grpc_body(api, head, signature.as_ref(), payload));

@@ -11,9 +11,10 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderName, header::AUTHORIZATION, request::Parts, uri::Authority};
 use tidegate_base::percent_decode;
+use tidegate_cluster::Cluster;
 use tidegate_net::{connection::PeerIdentity, slot::Slot};
 use tidegate_proto::peer::v1::IngressInfo;
-use tidegate_service::Caller;
+use tidegate_service::{Caller, View};
 
 use crate::{operation::Operation, text::before};
 
@@ -80,7 +81,7 @@ impl Source {
 pub(crate) struct Relayed;
 
 /// Everything about a request except its body.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct RequestHead {
     /// The wire protocol.
     pub protocol: Protocol,
@@ -96,13 +97,28 @@ pub struct RequestHead {
     pub timeout: Option<Duration>,
     /// The caller of a console session, whose cookie replaces a signature.
     pub session: Option<Box<Caller>>,
+    /// Replaces the node's current view. Only a [`History`](crate::history::History) sets it.
+    pub view: Option<Arc<View>>,
 }
 
 impl RequestHead {
     /// Creates a request without a request id, timeout or console session.
     pub fn new(protocol: Protocol, operation: Operation, parts: Parts, source: Source) -> Self {
-        let request_id = String::new();
-        Self { protocol, operation, parts, source, request_id, timeout: None, session: None }
+        Self {
+            protocol,
+            operation,
+            parts,
+            source,
+            request_id: String::new(),
+            timeout: None,
+            session: None,
+            view: None,
+        }
+    }
+
+    /// Returns the view that the request reads, unless it asks for a more recent one.
+    pub(crate) fn load_view(&self, cluster: &Cluster) -> Arc<View> {
+        self.view.clone().unwrap_or_else(|| cluster.views.load())
     }
 
     /// Returns true if another node forwarded the request. It is never forwarded again.

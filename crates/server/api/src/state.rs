@@ -13,8 +13,8 @@ use tidegate_service::{Caller, Reason, ServiceError, paying_account};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use crate::{
-    challenge::Challenge, condition_keys::GlobalKeys, followers::Followers, jwks_cache::JwksCache,
-    limits::Limits, observer::Observer, request::Source, usage::Usage,
+    challenge::Challenge, condition_keys::GlobalKeys, followers::Followers, history::History,
+    jwks_cache::JwksCache, limits::Limits, observer::Observer, request::Source, usage::Usage,
 };
 
 /// The limits and caches for client requests, and handles to the layers below.
@@ -44,6 +44,8 @@ pub struct Api {
     pub usage: Arc<Usage>,
     /// Set only by a development cluster.
     pub observer: OnceLock<Observer>,
+    /// Set only by a development cluster that looks for races.
+    pub history: OnceLock<Arc<History>>,
     /// The bearer tokens whose signatures have been verified.
     pub(crate) bearer_signatures: Mutex<VerifiedSignatures>,
     pub(crate) recovery_challenge: Challenge,
@@ -75,6 +77,7 @@ impl Api {
             followers: Arc::default(),
             usage: Arc::default(),
             observer: OnceLock::new(),
+            history: OnceLock::new(),
             bearer_signatures: Mutex::default(),
             recovery_challenge: Challenge::default(),
             is_draining: watch::Sender::new(false),

@@ -1,8 +1,12 @@
-//! Credentials for the services in the process of a development cluster, and for its tests.
+//! Credentials and views for the services in a development cluster's process, and for its tests.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use tidegate_api::consistency::{Consistency, ReadView};
+use tidegate_api::{
+    Api,
+    consistency::{Consistency, ReadView},
+    history::{Answer, Call},
+};
 use tidegate_authn::{Secret, Session, SessionAttributes, SessionKind};
 use tidegate_base::{AccountId, Timeout};
 use tidegate_cluster::{Cluster, attestation::wait_until_registered};
@@ -10,7 +14,9 @@ use tidegate_controllers::bootstrap::system_envelope;
 use tidegate_model::{AccountState, Command, EntityKind, ids, node_local::ROOT_ENTITY};
 use tidegate_net::platform::random_id;
 use tidegate_replica::GroupId;
-use tidegate_service::{AssumeRoleAsService, AssumedRole, Impersonation, Reason, ServiceError};
+use tidegate_service::{
+    AssumeRoleAsService, AssumedRole, Impersonation, Reason, ServiceError, View,
+};
 
 use crate::seed::{self, SeedKey};
 
@@ -39,6 +45,58 @@ impl core::fmt::Debug for ServiceSession {
     }
 }
 
+pub(crate) fn require_development_mode(cluster: &Cluster) -> Result<(), ServiceError> {
+    if Cluster::is_development(&cluster.views.load()) {
+        return Ok(());
+    }
+    let message = "the cluster was not created in development mode";
+    Err(ServiceError::new(Reason::DevelopmentOnly, message))
+}
+
+/// Finds an account in one view.
+pub type AccountLookup<'a> = dyn Fn(AccountId) -> Option<Arc<AccountState>> + 'a;
+
+/// The views of a node on which a propagation model or a history can hide writes.
+#[derive(Debug)]
+pub struct DelayedViews(pub(crate) std::sync::Weak<Api>);
+
+impl DelayedViews {
+    /// Runs `check` on the accounts as `call` sees them. Succeeds without running it if the node
+    /// hides no writes. `describe` converts an error for the history's observer.
+    pub fn check<E>(
+        &self,
+        call: Call,
+        check: &dyn Fn(&AccountLookup<'_>) -> Result<(), E>,
+        describe: fn(&E) -> Answer,
+    ) -> Result<(), E> {
+        let Some(api) = self.0.upgrade() else { return Ok(()) };
+        let check_view = |view: &View| check(&|id| view.account(id).ok().cloned());
+        let current = api.cluster.views.load();
+        if let Some(history) = api.history.get() {
+            let call = Call { time: api.cluster.platform.real_wall(), ..call };
+            let evaluate =
+                |view: &View| check_view(view).err().as_ref().map(describe).unwrap_or_default();
+            if let Some(view) = history.compare(call, &current, &Consistency::Eventual, evaluate) {
+                return check_view(&view);
+            }
+        }
+        if api.cluster.propagation_delay().is_active() { check_view(&current) } else { Ok(()) }
+    }
+}
+
+/// Ends the delay of all acknowledged writes on all `nodes`, and waits until they have them.
+pub(crate) async fn settle(nodes: Vec<&Cluster>, timeout: Duration) -> bool {
+    let Some(first) = nodes.first() else { return false };
+    let view = latest_view(first).await;
+    let groups: Vec<_> = view.directory.placements().map(|found| GroupId(found.group)).collect();
+    let positions = view.positions_of(&groups);
+    let waits = nodes.iter().map(|node| {
+        node.propagation_delay().release(&positions);
+        node.views.wait_for(&positions, timeout)
+    });
+    futures::future::join_all(waits).await.iter().all(Option::is_some)
+}
+
 /// Access to any account of a development cluster, for the mock's stacks and instances.
 #[derive(Debug)]
 pub struct SessionIssuer(pub(crate) std::sync::Weak<Cluster>);
@@ -48,10 +106,7 @@ impl SessionIssuer {
     fn open(&self, account: &str) -> Result<(Arc<Cluster>, AccountId), ServiceError> {
         let stopped = || ServiceError::new(Reason::NotReady, "the node has stopped");
         let cluster = self.0.upgrade().ok_or_else(stopped)?;
-        if !cluster.views.load().directory.cluster().is_some_and(|found| found.development) {
-            let message = "the cluster was not created in development mode";
-            return Err(ServiceError::new(Reason::DevelopmentOnly, message));
-        }
+        require_development_mode(&cluster)?;
         Ok((cluster, account.parse::<AccountId>().map_err(ServiceError::internal)?))
     }
 

@@ -18,10 +18,12 @@ mod seed;
 mod startup;
 mod supervisor;
 
-pub use development::{PrincipalCredentials, ServiceSession, SessionIssuer};
+pub use development::{
+    AccountLookup, DelayedViews, PrincipalCredentials, ServiceSession, SessionIssuer,
+};
 pub use error::{NodeFailure, StartError};
 pub use node::Node;
 pub use seed::{SeedAccount, SeedKey};
 pub use supervisor::TaskFailure;
-pub use tidegate_api::observer::ObservedRequest;
+pub use tidegate_api::{history, observer::ObservedRequest};
 pub use tidegate_service::AssumeRoleAsService;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
-use tidegate_api::{Api, observer::Observer, usage};
+use tidegate_api::{Api, history::History, observer::Observer, usage};
 use tidegate_audit_log::{AuditLog, writer};
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_cluster::{
@@ -223,6 +223,29 @@ impl Node {
     /// Reports the node's IAM and STS requests, for development mode. Only the first call counts.
     pub fn observe(&self, observer: Observer) {
         self.api.observer.get_or_init(|| observer);
+    }
+
+    /// Makes the node compare calls with `history`, for development mode. Only the first call
+    /// counts.
+    ///
+    /// # Errors
+    /// The cluster is not in development mode.
+    pub fn compare_calls(&self, history: Arc<History>) -> Result<(), ServiceError> {
+        development::require_development_mode(&self.cluster)?;
+        self.api.history.get_or_init(|| history);
+        Ok(())
+    }
+
+    /// Returns the views of this node, for a gateway in the same process.
+    pub fn delayed_views(&self) -> development::DelayedViews {
+        development::DelayedViews(Arc::downgrade(&self.api))
+    }
+
+    /// Makes every acknowledged write take effect on all of `nodes` now, for development mode.
+    /// Returns false if one of them has not received the writes after `timeout`.
+    pub fn settle(nodes: &[Self], timeout: Duration) -> BoxFuture<'_, bool> {
+        let clusters = nodes.iter().map(|node| &*node.cluster).collect();
+        Box::pin(development::settle(clusters, timeout))
     }
 
     /// Issues the session that a service would get for a role, so that a test can run as it.

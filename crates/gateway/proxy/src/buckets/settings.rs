@@ -16,7 +16,7 @@ use super::{
     no_content,
     registry::{self, Claim, claim_request},
 };
-use crate::s3_replies::no_such_bucket;
+use crate::{delayed_iam::check_delayed_principals, s3_replies::no_such_bucket};
 
 pub(super) async fn execute(
     claim: &Claim<'_>,
@@ -43,10 +43,15 @@ pub(super) async fn execute(
             let response = claim.gateway.upstream.fetch(request).await?;
             return local::object_acl(head, response.status(), bucket.owner);
         }
-        Action::SetPolicy(Some(policy)) => nodes
-            .write(claim_request!(claim, PutResourcePolicyRequest { policy, validate_only: false }))
-            .await
-            .map(drop),
+        Action::SetPolicy(Some(policy)) => {
+            let origin = claim.signed.and_then(|signed| signed.client_request.as_ref());
+            let id = origin.map_or("", |origin| &origin.request_id);
+            let iam = claim.gateway.config.delayed_iam.as_deref();
+            check_delayed_principals(iam, id, &resource.arn, &policy, local::malformed_policy)?;
+            let request =
+                claim_request!(claim, PutResourcePolicyRequest { policy, validate_only: false });
+            nodes.write(request).await.map(drop)
+        }
         Action::SetPolicy(None) => {
             nodes.write(claim_request!(claim, DeleteResourcePolicyRequest {})).await.map(drop)
         }

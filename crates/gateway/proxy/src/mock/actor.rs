@@ -29,8 +29,10 @@ pub(crate) struct ActorDecision {
 
 /// Decides `permissions` for the principal of `reference`. For a role, a node requires the
 /// `signature` of a request to the reference's service, unless it is in development mode.
+/// `request_id` is that of the client's request, or empty if there is none.
 pub(crate) async fn decide_as(
     gateway: &Gateway,
+    request_id: &str,
     reference: &Reference,
     signature: Option<&Signature>,
     permissions: &[Permission],
@@ -53,11 +55,11 @@ pub(crate) async fn decide_as(
         gateway.condition_keys.of(permission, &facts)
     };
     let mut keys: Vec<_> = permissions.iter().map(keys_of).collect();
-    let mut response = call(gateway, reference, signature, permissions, &keys).await?;
+    let mut response = call(gateway, request_id, reference, signature, permissions, &keys).await?;
     if !response.missing_keys.is_empty() {
         let all: Vec<_> = permissions.iter().collect();
         tags::supply(gateway, &all, &mut keys, &response).await?;
-        response = call(gateway, reference, signature, permissions, &keys).await?;
+        response = call(gateway, request_id, reference, signature, permissions, &keys).await?;
     }
     let mut decided = Vec::new();
     for ((index, permission), decision) in (0..).zip(permissions).zip(response.decisions) {
@@ -83,6 +85,7 @@ pub(crate) async fn decide_as(
 
 async fn call(
     gateway: &Gateway,
+    request_id: &str,
     reference: &Reference,
     signature: Option<&Signature>,
     permissions: &[Permission],
@@ -100,5 +103,10 @@ async fn call(
         ..to_wire_permission(permission, PermissionKeys::clone(keys), true)
     };
     let permissions = permissions.iter().zip(keys).map(to_wire).collect();
-    follow_up(gateway, signature, &new_request(gateway, signature, permissions)).await
+    let client = pb::ClientRequest { request_id: request_id.to_owned(), ..Default::default() };
+    let request = pb::AuthorizeSignedRequestRequest {
+        client_request: Some(client),
+        ..new_request(gateway, signature, permissions)
+    };
+    follow_up(gateway, signature, &request).await
 }

@@ -2,7 +2,7 @@
 
 use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::{
-    Error, ErrorKind, Scope,
+    Error, Scope,
     access_log::{Effect, Outcome, Record},
     s3::kms::DECRYPT,
     signature::Signature,
@@ -67,16 +67,19 @@ pub(crate) async fn examine(
         let problem = Problem::unusable(reference, action, &reference.target, "it does not exist");
         return Ok(Some(problem));
     }
-    examine_policies(gateway, reference).await
+    examine_policies(gateway, "", reference).await
 }
 
+/// `request_id` is that of the client's request, or empty if there is none.
 async fn examine_policies(
     gateway: &Gateway,
+    request_id: &str,
     reference: &Reference,
 ) -> Result<Option<Problem>, Error> {
-    match Problem::of(&decide_as(gateway, reference, None, &reference.permissions()).await?) {
+    let permissions = reference.permissions();
+    match Problem::of(&decide_as(gateway, request_id, reference, None, &permissions).await?) {
         Some(problem) => Ok(Some(problem)),
-        None => examine_key(gateway, reference).await,
+        None => examine_key(gateway, request_id, reference).await,
     }
 }
 
@@ -96,7 +99,11 @@ async fn is_missing(gateway: &Gateway, arn: &str) -> Result<bool, Error> {
 }
 
 /// Checks the use of the KMS key that encrypts a queue or topic.
-async fn examine_key(gateway: &Gateway, reference: &Reference) -> Result<Option<Problem>, Error> {
+async fn examine_key(
+    gateway: &Gateway,
+    request_id: &str,
+    reference: &Reference,
+) -> Result<Option<Problem>, Error> {
     let Some(("sns" | "sqs", scope)) = locate(&reference.target) else { return Ok(None) };
     let is_read = reference.actions.contains(&"sqs:ReceiveMessage");
     let (first, actions) =
@@ -119,7 +126,8 @@ async fn examine_key(gateway: &Gateway, reference: &Reference) -> Result<Option<
     // The state of another account's key stays hidden unless its policy allows the principal.
     if problem.is_none() || key.name().is_some_and(|name| name.scope.account != scope.account) {
         let permissions: Vec<_> = actions.iter().map(|name| key.permission(name, &arn)).collect();
-        let decisions = decide_as(gateway, &reference.for_key(), None, &permissions).await?;
+        let decisions =
+            decide_as(gateway, request_id, &reference.for_key(), None, &permissions).await?;
         if let Some(denial) = Problem::of(&decisions) {
             return Ok(Some(denial));
         }
@@ -136,7 +144,9 @@ pub(crate) async fn check_function(
 ) -> Result<(), Error> {
     for reference in found.references() {
         let permissions = reference.permissions();
-        let decisions = decide_as(&cx.gateway, &reference, Some(signature), &permissions).await?;
+        let id = &cx.record.request_id;
+        let decisions =
+            decide_as(&cx.gateway, id, &reference, Some(signature), &permissions).await?;
         let problem = Problem::of(&decisions);
         if problem.as_ref().is_none_or(|problem| problem.action != ASSUME_ROLE) {
             log_for_role(cx, &reference, decisions, problem.is_none());
@@ -183,11 +193,11 @@ pub(crate) async fn check_notifications(
     is_owner: bool,
 ) -> Result<(), Error> {
     for reference in references {
-        let Some(problem) = examine_policies(&cx.gateway, reference).await? else { continue };
+        let problem = examine_policies(&cx.gateway, &cx.record.request_id, reference).await?;
+        let Some(problem) = problem else { continue };
         let details = if is_owner { &problem.message } else { &reference.target };
-        let message =
-            format!("Unable to validate the following destination configurations: {details}");
-        reject(cx, Error::new(ErrorKind::Service(400, "InvalidArgument"), message))?;
+        let message = "Unable to validate the following destination configurations";
+        reject(cx, Error::service(400, "InvalidArgument", message).with_hint(details))?;
     }
     Ok(())
 }
@@ -200,5 +210,6 @@ fn reject(cx: &mut RequestContext, error: Error) -> Result<(), Error> {
     }
     cx.record.outcome = Outcome::AuditOnly;
     cx.record.error = Some(error.message);
+    cx.record.hint = Some(error.hint);
     Ok(())
 }

@@ -18,7 +18,8 @@ use tidegate_gateway_protocol::{
     signature::{PendingSignature, Signature},
 };
 use tidegate_mock_protocol::services::{
-    BODY_BYTES_MAX, ErrorFormat, Plan, Probe, Request, Step, kms::KeySearch, placeholder_role,
+    BODY_BYTES_MAX, ErrorFormat, PassedProfiles, Plan, Probe, Request, Step, kms::KeySearch,
+    placeholder_role,
 };
 use tidegate_proto::gateway::v1::SignedRequest;
 use tokio::sync::OwnedMutexGuard;
@@ -27,6 +28,7 @@ use crate::{
     authorize::{self, Signer},
     body::{self, ClientBody, Response},
     config::PARTITION,
+    delayed_iam::IamLookup,
     mock::{StackObserver, instance_profiles, kms, object_keys, place::Place, references},
     state::{Gateway, RequestContext, now},
 };
@@ -60,20 +62,13 @@ pub(crate) async fn handle(
 ) -> Result<Response, Error> {
     let body = body.read_all(BODY_BYTES_MAX).await?;
     let signature = signature.with_body(&body);
-    let signer = authorize::authenticate(cx, &signature).await?;
     let (gateway, credential) = (Arc::clone(&cx.gateway), &signature.credential);
-    let mut request = gateway.config.services.parse(&credential.service, head, &body)?;
-    if gateway.upstream.profile == Profile::Moto {
-        request.adapt_to_moto();
+    // The report of a race must name the operation of a request whose key is rejected.
+    if gateway.config.delayed_iam.as_ref().is_some_and(|iam| iam.finds_races()) {
+        let _reported_later = parse(cx, &credential.service, head, &body);
     }
-    request.operation().clone_into(&mut cx.record.operation);
-    cx.record.action_only = request.is_action_only(&[]);
-    if let Some(feature) = request.development_feature() {
-        cx.require_development(feature);
-    }
-    if gateway.config.services.requires_development(request.service()) {
-        cx.require_development(format!("The service {}", request.service()));
-    }
+    let signer = authorize::authenticate(cx, &signature).await?;
+    let mut request = parse(cx, &credential.service, head, &body)?;
     let mut call = Call {
         gateway: &gateway,
         signer: &signer,
@@ -92,7 +87,8 @@ pub(crate) async fn handle(
     let scope = Scope { partition: PARTITION, region: call.region, account: &signer.account_id };
     let mut step = request.resolve(scope)?;
     loop {
-        let profiles = call.resolve_profiles(&mut step).await?;
+        let passed = step.passed_profiles()?;
+        let profiles = call.resolve_profiles(&mut step, passed.as_ref()).await?;
         step = match step {
             Step::Lookup(lookup) => {
                 let response = call.fetch(lookup.request()?).await?;
@@ -115,6 +111,7 @@ pub(crate) async fn handle(
                 cx.document.clone_from(&plan.parameters);
                 call.authorize(cx, &signature, &plan.permissions, format).await?;
                 call.signed = cx.signed.take();
+                call.check_delayed_profiles(passed.as_ref())?;
                 call.authorize_keys(cx, &signature, &plan).await?;
                 call.check_references(cx, &signature, &plan.parsed).await?;
                 call.create_placeholder_roles(&plan.permissions).await?;
@@ -127,6 +124,29 @@ pub(crate) async fn handle(
             }
         };
     }
+}
+
+/// Parses a request, and notes its operation and whether it needs development mode.
+fn parse(
+    cx: &mut RequestContext,
+    service: &str,
+    head: &Parts,
+    body: &Bytes,
+) -> Result<Request, Error> {
+    let gateway = Arc::clone(&cx.gateway);
+    let mut request = gateway.config.services.parse(service, head, body)?;
+    if gateway.upstream.profile == Profile::Moto {
+        request.adapt_to_moto();
+    }
+    request.operation().clone_into(&mut cx.record.operation);
+    cx.record.action_only = request.is_action_only(&[]);
+    if let Some(feature) = request.development_feature() {
+        cx.require_development(feature);
+    }
+    if gateway.config.services.requires_development(request.service()) {
+        cx.require_development(format!("The service {}", request.service()));
+    }
+    Ok(request)
 }
 
 impl Call<'_> {
@@ -230,8 +250,12 @@ impl Call<'_> {
     }
 
     /// Replaces the instance profiles in a step's permissions with their roles. Returns their ARNs.
-    async fn resolve_profiles(&self, step: &mut Step<'_>) -> Result<Vec<String>, Error> {
-        if !step.passes_profile() {
+    async fn resolve_profiles(
+        &self,
+        step: &mut Step<'_>,
+        passed: Option<&PassedProfiles>,
+    ) -> Result<Vec<String>, Error> {
+        if passed.is_none() {
             return Ok(Vec::new());
         }
         let Some(observer) = self.stack_observer else {
@@ -241,6 +265,18 @@ impl Call<'_> {
         };
         let account = observer.account(&self.signer.account_id).await?;
         step.resolve_profiles(|name| Ok(instance_profiles::find(&account, name)))
+    }
+
+    /// Fails if a profile, or its role, has not propagated to this request yet.
+    fn check_delayed_profiles(&self, passed: Option<&PassedProfiles>) -> Result<(), Error> {
+        let (Some(iam), Some(passed)) = (&self.gateway.config.delayed_iam, passed) else {
+            return Ok(());
+        };
+        let lookup = IamLookup { request_id: &self.request_id, resources: passed.arns() };
+        iam.check(lookup, &|find_account| {
+            let account = self.signer.account_id.parse().ok().and_then(find_account);
+            passed.check(|name| instance_profiles::find(account.as_ref()?, name))
+        })
     }
 
     async fn execute(&self, plan: Plan, profiles: &[String]) -> Result<Response, Error> {

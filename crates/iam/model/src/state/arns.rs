@@ -36,6 +36,17 @@ pub fn is_entity(name: &str) -> bool {
     }
 }
 
+/// Returns the ARN of a user or role that `policy` names, and that its account does not have.
+pub fn find_missing_principal<'p>(
+    policy: &'p PolicyDocument,
+    find_account: &dyn Fn(AccountId) -> Option<Arc<AccountState>>,
+) -> Option<&'p str> {
+    policy.aws_principals().filter(|name| is_entity(name)).find(|name| {
+        let Some(account) = account_of(name) else { return false };
+        find_account(account).and_then(|state| state.id_of_principal(name)).is_none()
+    })
+}
+
 /// Returns the account in a principal's ARN, or `None` if `name` is a unique ID.
 pub fn account_of(name: &str) -> Option<AccountId> {
     Arn::parse(name).ok()?.account_id()

@@ -60,15 +60,55 @@ impl Evaluator<'_> {
     }
 }
 
+/// The instance profiles that a request passes.
+#[derive(Debug)]
+pub struct PassedProfiles {
+    permissions: Vec<Permission>,
+    /// True if the request names the profile by its ARN.
+    has_arn: bool,
+}
+
+impl PassedProfiles {
+    /// Returns the ARNs as the request gives them.
+    pub fn arns(&self) -> Vec<String> {
+        self.permissions.iter().map(|permission| permission.resource.clone()).collect()
+    }
+
+    /// Fails with EC2's error unless each profile exists and has a role. `find` takes a name.
+    pub fn check(&self, find: impl Fn(&str) -> Option<InstanceProfile>) -> Result<(), Error> {
+        replace_profiles(&mut self.permissions.clone(), self.has_arn, |name| Ok(find(name)))
+            .map(drop)
+    }
+}
+
+fn has_arn(parameters: &[(String, String)]) -> bool {
+    parameters.iter().any(|(name, value)| name == ARN_PARAMETER && !value.is_empty())
+}
+
 impl Step<'_> {
-    /// Returns whether the step needs [`Self::resolve_profiles`] before it can be decided.
-    pub fn passes_profile(&self) -> bool {
-        let permissions = match self {
-            Self::Lookup(_) => return false,
+    /// Returns the profiles that [`Self::resolve_profiles`] must replace before the step can be
+    /// decided, if there are any.
+    pub fn passed_profiles(&self) -> Result<Option<PassedProfiles>, Error> {
+        let all = match self {
+            Self::Lookup(_) => return Ok(None),
             Self::Ready(plan) => &plan.permissions,
             Self::Failed(failure) => &failure.permissions,
         };
-        permissions.iter().any(|permission| passed(permission).is_some())
+        let permissions: Vec<_> = all.iter().filter(|p| passed(p).is_some()).cloned().collect();
+        if permissions.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(PassedProfiles { permissions, has_arn: has_arn(&self.form_parameters()?) }))
+    }
+
+    /// Returns the parameters of a request for EC2; none for any other.
+    fn form_parameters(&self) -> Result<Vec<(String, String)>, Error> {
+        match self {
+            Self::Ready(plan) if plan.parsed.service() == "ec2" => {
+                form::decode(str::from_utf8(plan.request.body()).unwrap_or_default())
+            }
+            _ => Ok(Vec::new()),
+        }
     }
 
     /// Replaces each passed profile with its role, and returns the ARNs of the profiles. `find`
@@ -77,18 +117,13 @@ impl Step<'_> {
         &mut self,
         find: impl Fn(&str) -> Result<Option<InstanceProfile>, Error>,
     ) -> Result<Vec<String>, Error> {
-        let (permissions, mut pairs) = match self {
+        let mut pairs = self.form_parameters()?;
+        let permissions = match self {
             Self::Lookup(_) => return Ok(Vec::new()),
-            Self::Failed(failure) => (&mut failure.permissions, Vec::new()),
-            Self::Ready(plan) => {
-                let is_form = plan.parsed.service() == "ec2";
-                let body = str::from_utf8(plan.request.body()).ok().filter(|_| is_form);
-                let pairs = form::decode(body.unwrap_or_default())?;
-                (&mut plan.permissions, pairs)
-            }
+            Self::Failed(failure) => &mut failure.permissions,
+            Self::Ready(plan) => &mut plan.permissions,
         };
-        let has_arn = pairs.iter().any(|(name, value)| name == ARN_PARAMETER && !value.is_empty());
-        let arns = match replace_profiles(permissions, has_arn, find) {
+        let arns = match replace_profiles(permissions, has_arn(&pairs), find) {
             Ok(arns) => arns,
             Err(error) => {
                 let permissions = std::mem::take(permissions);

@@ -267,6 +267,12 @@ impl AuditRecord {
         });
     }
 
+    /// Logs the caller's permission checks, although the request has no record.
+    pub(crate) fn log_checks(&self, caller: &mut Caller) {
+        self.checks.keep_history();
+        caller.checks = Some(self.checks.clone());
+    }
+
     pub(crate) fn any_check_allowed(&self) -> bool {
         self.checks.any_allowed()
     }

@@ -64,10 +64,16 @@ impl Context {
         let view =
             ReadView::for_account(&self.api.cluster, &consistency, account, self.remaining())
                 .await?;
+        let view = self.selected_or(view);
         let mut state = self.state.lock();
         state.has_waited = true;
         state.last_read = Some((view.clone(), view.groups_of(account)));
         Ok(view)
+    }
+
+    /// Returns the view that a history has selected for this request, or else `view`.
+    pub(crate) fn selected_or(&self, view: ReadView) -> ReadView {
+        self.head.view.clone().map_or(view, ReadView::selected)
     }
 
     fn consistency(&self) -> Consistency {
@@ -138,6 +144,7 @@ impl Context {
     pub async fn view_of(&self, groups: &[GroupId]) -> Result<ReadView, ServiceError> {
         let (cluster, consistency) = (self.cluster()?, self.consistency());
         let view = ReadView::for_groups(cluster, &consistency, groups, self.remaining()).await?;
+        let view = self.selected_or(view);
         self.state.lock().last_read = Some((view.clone(), groups.to_vec()));
         Ok(view)
     }
@@ -149,7 +156,7 @@ impl Context {
 
     /// Authorizes `action` on `resource`: `*`, or an ARN taken from the cluster's own records.
     pub fn authorize(&self, action: &str, resource: &str) -> Result<Authorized, ServiceError> {
-        check_in(&self.api.cluster.views.load(), self.caller()?, action, resource)?;
+        check_in(&self.head.load_view(&self.api.cluster), self.caller()?, action, resource)?;
         Ok(self.authorized())
     }
 

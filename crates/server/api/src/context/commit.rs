@@ -91,8 +91,10 @@ impl Context {
         let cluster = &self.api.cluster;
         let view = cluster.views.load();
         let account = Arc::clone(view.account(caller.account)?);
+        self.compare_command(&view, caller, &command)?;
         let caller = self.check_command(&view, caller, &command)?;
         let view = self.check_trusted_principals(view, &command).await?;
+        self.check_delayed_principals(&view, &caller, &command)?;
         find_principals(&view, caller.account, &mut command);
         if let Some(kind) = command.resource_kind() {
             self.changes_resource(kind);
@@ -290,6 +292,18 @@ impl Context {
     /// # Errors
     /// As for [`Self::current_view`] and [`Self::commit`].
     pub async fn submit(
+        &self,
+        group: GroupId,
+        envelope: &Envelope,
+    ) -> Result<(LogPosition, VersionedReply), ServiceError> {
+        match self.api.history.get() {
+            None => self.propose(group, envelope).await,
+            Some(_) if self.is_probe() => Err(ServiceError::internal("a probe cannot commit")),
+            Some(history) => Box::pin(self.submit_recorded(history, group, envelope)).await,
+        }
+    }
+
+    pub(super) async fn propose(
         &self,
         group: GroupId,
         envelope: &Envelope,

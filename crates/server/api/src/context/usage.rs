@@ -47,6 +47,8 @@ impl Context {
 
     /// Records that a session was issued.
     pub(crate) fn record_session(&self, session: &Session) {
-        self.api.usage.record_session(session, self.now());
+        if !self.is_probe() {
+            self.api.usage.record_session(session, self.now());
+        }
     }
 }

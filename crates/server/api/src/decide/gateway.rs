@@ -137,6 +137,7 @@ impl Client {
             return Err(Failure::Client(tidegate_service::unknown_key_error(&scope.access_key_id)));
         };
         let view = ReadView::for_account(cluster, consistency, account, cx.remaining()).await?;
+        let view = cx.selected_or(view);
         let (keys, now) = (&api.relayed_signing_keys, cx.now());
         let found = authenticate_relayed(&view, cluster.cluster_key(), keys, scope, now, verify);
         let signer = found.map_err(|error| match error {
@@ -212,7 +213,8 @@ impl Client {
         let metadata = view.metadata(&api.cluster, &groups)?;
         let is_missing_keys = |found: &GatewayDecision| !found.missing_keys.is_empty();
         let is_allowed = |found: &GatewayDecision| found.decision.is_allowed();
-        if (origin.is_provisional && results.iter().flatten().any(is_missing_keys))
+        if cx.is_probe()
+            || (origin.is_provisional && results.iter().flatten().any(is_missing_keys))
             || (origin.is_in_progress && results.iter().flatten().all(is_allowed))
         {
             return Ok((results, metadata));
@@ -277,7 +279,9 @@ async fn directory_view(
     cx: &ClusterContext,
     consistency: &Consistency,
 ) -> Result<ReadView, ServiceError> {
-    ReadView::for_groups(cx.cluster()?, consistency, &[GroupId::DIRECTORY], cx.remaining()).await
+    let groups = [GroupId::DIRECTORY];
+    let view = ReadView::for_groups(cx.cluster()?, consistency, &groups, cx.remaining()).await?;
+    Ok(cx.selected_or(view))
 }
 
 /// A client's requests, and the results of those that have been evaluated so far.

@@ -27,7 +27,7 @@ pub async fn evaluate(
             Err(error) => errors.push((index, error)),
         }
     }
-    let consistency = cx.options().consistency;
+    let consistency = cx.consistency_with_tokens(cx.options().consistency);
     let view = api.decision_view(&caller, &requests, &consistency, cx.remaining()).await?;
     // Names are resolved in the view that decides, so that they are as recent as the policies.
     let account = view.account(caller.account)?;

@@ -49,7 +49,8 @@ pub(crate) async fn authorize_stream(
     cx: &ClusterContext,
     input: MessageStream<pb::AuthorizeStreamRequest>,
 ) -> Result<MessageStream<pb::AuthorizeStreamResponse>, ApiError> {
-    Ok(stream::responses(Arc::clone(cx.api()?), cx.caller()?.clone(), input).boxed())
+    let (api, caller) = (Arc::clone(cx.api()?), cx.caller()?.clone());
+    Ok(stream::responses(api, caller, cx.token_positions(), input).boxed())
 }
 
 pub(crate) async fn explain(
@@ -93,6 +94,6 @@ async fn decide_all(
 ) -> Result<Decisions, ServiceError> {
     // The box keeps this future small.
     let (api, mut caller) = (cx.api()?, Box::new(cx.caller()?.clone()));
-    let consistency = wire::consistency(&api.cluster, consistency)?;
+    let consistency = cx.consistency_with_tokens(wire::consistency(&api.cluster, consistency)?);
     api.decide(&mut caller, requests, &consistency, cx.remaining()).await
 }

@@ -1,5 +1,6 @@
 //! The gRPC gateway service: converts between protobuf and [`crate::decide`].
 
+mod compare;
 pub(super) mod signed_request;
 mod stream;
 
@@ -43,6 +44,20 @@ pub(crate) async fn authorize_signed_request(
         let message = format!("a request can have at most {PERMISSIONS_MAX} permissions");
         return Err(ServiceError::new(Reason::TooLarge, message).into());
     }
+    let mut selected = None;
+    if let Some(history) = cx.api()?.history.get()
+        && let Some(view) = Box::pin(compare::select_view(cx, history, &input)).await
+    {
+        selected = Some(Box::new(cx.with_view(view)?));
+    }
+    decide_signed_request(selected.as_deref().unwrap_or(cx), input).await
+}
+
+/// Authenticates the client of an authorized gateway, and decides its permissions.
+async fn decide_signed_request(
+    cx: &ClusterContext,
+    input: pb::AuthorizeSignedRequestRequest,
+) -> Result<pb::AuthorizeSignedRequestResponse, ApiError> {
     let cluster = cx.cluster()?;
     let consistency = wire::consistency(cluster, input.consistency.as_ref())?;
     let requests = input.permissions.into_iter().map(to_request_with_actor);
@@ -70,7 +85,9 @@ pub(crate) async fn authorize_signed_request(
     let client = match client {
         Ok(client) => client,
         Err(failure) => {
-            if let (Failure::Client(error), Some(key)) = (&failure, access_key) {
+            if let (Failure::Client(error), Some(key)) = (&failure, access_key)
+                && !cx.is_probe()
+            {
                 let (key, error) =
                     (tidegate_audit::truncate_text(&key), ApiError::from(error.clone()));
                 cx.audit_log()?.count_failure(&origin.address, &key, error.aws().code);

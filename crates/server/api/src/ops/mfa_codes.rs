@@ -80,8 +80,12 @@ pub(crate) async fn consume(cx: &Context, input: &Fields) -> Result<Option<u64>,
         })
     };
     let authorized = cx.authorize_command(&command(0))?;
-    count_attempt(cx, authorized, &serial)?;
     let now = cx.now().0;
+    if cx.is_probe() {
+        // A code can be used only once, and the actual request needs it.
+        return Ok(Some(now));
+    }
+    count_attempt(cx, authorized, &serial)?;
     let seed = open_seed(cx, authorized, &account.mfa_arn(resource), device)?;
     // A used code is not a guess: it is rejected in the same way, but not counted.
     let unused = MfaDevice { last_step: 0, ..device.clone() };

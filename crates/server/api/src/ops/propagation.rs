@@ -70,6 +70,7 @@ pub(crate) async fn wait(
         }
         scope => {
             let scope = parse_scope(&cluster.views.load(), scope)?;
+            cx.settle(&positions);
             track(cluster, positions, scope, timeout).boxed()
         }
     };

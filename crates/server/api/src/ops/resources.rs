@@ -140,6 +140,9 @@ impl<'a> Write<'a> {
             if target.claim_id.is_some() && claim.is_none() {
                 return Err(wire::no_such("claim of the resource", arn));
             }
+            if let Some(request) = &signed.client_request {
+                cx.note_client_operation(write.arn.service(), &request.operation);
+            }
             let client = signed_request::verify(cx, signed, (arn, owner), current, change);
             let client = Box::pin(client).await?;
             cx.audit().charge_to(client.account.as_u64())?;

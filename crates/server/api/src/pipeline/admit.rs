@@ -104,6 +104,7 @@ pub(super) async fn wait_for_tokens(
     // This node may have issued the token itself, so it must not report that it has yet to arrive.
     cluster.views.load().check_replayed(positions.iter().filter_map(|(o, _)| o.group()))?;
     Box::pin(wait_for_positions(cluster, &positions, cx.remaining())).await?;
+    cx.note_tokens(&positions);
     // During a key rotation, the join of a single token renews it under the active key. The union
     // may span too many groups for one token.
     if (count > 1 || cluster.cluster_key().is_rotating())
@@ -196,7 +197,9 @@ fn body_timeout(api: &Api, parts: &Parts) -> Result<Duration, ServiceError> {
         return Err(ServiceError::new(Reason::ExpiredToken, error.to_string()));
     }
     // The key may arrive with the positions that the tokens cover, or once the node is ready.
-    if tokens(parts).is_some() || is_fenced || cluster.check_ready().is_err() {
+    let may_arrive = tokens(parts).is_some() || is_fenced || cluster.check_ready().is_err();
+    // A history evaluates the request on other views, which may have the key.
+    if may_arrive || api.history.get().is_some() {
         return Ok(UNSIGNED_BODY_TIMEOUT.get());
     }
     Err(unknown_key_error(id))

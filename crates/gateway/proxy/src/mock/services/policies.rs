@@ -13,7 +13,7 @@ use tidegate_policy::{PolicyKind, aws};
 use tidegate_policy_analysis::checks::{self, CheckError, CheckResult};
 
 use super::{Call, registry::Entry, replace_body};
-use crate::mock::place::Place;
+use crate::{delayed_iam::check_delayed_principals, mock::place::Place};
 
 type Response = http::Response<Bytes>;
 
@@ -250,6 +250,10 @@ impl Call<'_> {
         aws::check(policy, PolicyKind::Resource)
             .map_err(|error| request.policy_error(error.aws_message()))?;
         self.check_policy(request, arn, policy).await?;
+        let iam = self.gateway.config.delayed_iam.as_deref();
+        check_delayed_principals(iam, &self.request_id, arn, policy, |details| {
+            request.policy_error(details)
+        })?;
         request.check_lockout(arn, policy, &self.signer.arn, &self.signer.user_id)?;
         if request.blocks_public_policy() && !is_private(policy.to_owned()).await {
             let message = "The resource policy grants broad access to the secret";

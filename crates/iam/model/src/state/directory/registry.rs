@@ -117,6 +117,26 @@ impl DirectoryState {
         (found.record().arn == arn.as_str()).then_some(&**found)
     }
 
+    /// Returns a copy that has the registered resources of `other`.
+    #[must_use]
+    pub fn with_registry_of(&self, other: &Self) -> Self {
+        Self { registry: other.registry.clone(), ..self.clone() }
+    }
+
+    /// Returns a copy in which the resource `arn` has the policy that it has in `other`. `None`
+    /// unless both have the same claim of the resource.
+    pub fn with_resource_policy_of(&self, other: &Self, arn: &str) -> Option<Self> {
+        let own = self.registered_resource(arn)?.record();
+        let theirs = other.registered_resource(arn)?.record();
+        if own.claim_id != theirs.claim_id {
+            return None;
+        }
+        let record = Registration { policy: theirs.policy.clone(), ..own.clone() };
+        let mut copy = self.clone();
+        copy.registry.set(ResourceArn::containing(arn)?.key(), Some(record)).ok()?;
+        Some(copy)
+    }
+
     /// Returns the resources of `owner`, or of all accounts, with the keys that they are sorted by.
     /// A key begins with the service and a colon.
     pub fn registered_resources(

@@ -9,6 +9,7 @@ use tidegate_decision_protocol::{
     ResponseOrder, missing_request, to_requests, to_wire_decision_or_error,
 };
 use tidegate_proto::decision::v1::{AuthorizeStreamRequest, AuthorizeStreamResponse};
+use tidegate_replica::Clock;
 use tidegate_service::{Caller, ServiceError};
 
 use crate::{
@@ -40,6 +41,8 @@ struct ReadyMessage {
 struct StreamState {
     api: Arc<Api>,
     caller: Caller,
+    /// The positions of the tokens that the stream was opened with, if the node has a history.
+    token_positions: Clock,
     inbox: Inbox<AuthorizeStreamRequest, ReadyMessage>,
     order: ResponseOrder<AuthorizeStreamResponse>,
     ready: VecDeque<AuthorizeStreamResponse>,
@@ -51,12 +54,14 @@ struct StreamState {
 pub(super) fn responses(
     api: Arc<Api>,
     caller: Caller,
+    token_positions: Clock,
     input: MessageStream<AuthorizeStreamRequest>,
 ) -> impl Stream<Item = Result<AuthorizeStreamResponse, ApiError>> + Send {
     let session = StreamState {
         inbox: Inbox::new(&api, input),
         api,
         caller,
+        token_positions,
         order: ResponseOrder::default(),
         ready: VecDeque::new(),
         used_minute: 0,
@@ -95,7 +100,8 @@ impl StreamState {
         let message = StreamMessage { correlation_id, in_order, requests: to_requests(request) };
         let has_token = message.requests.iter().any(AuthorizationRequest::has_web_identity);
         let timeout = self.api.cluster.wait_max();
-        let view = match wire::consistency(&self.api.cluster, consistency.as_ref()) {
+        let consistency = wire::consistency(&self.api.cluster, consistency.as_ref());
+        let view = match consistency.map(|mode| mode.covering(&self.token_positions)) {
             Ok(consistency @ (Consistency::Eventual | Consistency::Bounded(_))) if !has_token => {
                 self.api.decision_view(&self.caller, &message.requests, &consistency, timeout).await
             }
