@@ -174,14 +174,14 @@ fn print_usage(error: &clap::Error) -> ExitCode {
 
 /// Initializes logging and tracing. Traces are exported to `OTEL_EXPORTER_OTLP_ENDPOINT` if set,
 /// otherwise to `endpoint`. An empty endpoint disables export.
-fn init_telemetry(globals: &GlobalOptions, json: bool, config: &TelemetryConfig) -> Telemetry {
+fn init_telemetry(log_filter: &str, json: bool, config: &TelemetryConfig) -> Telemetry {
     let env_var = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let endpoint =
         env_var("OTEL_EXPORTER_OTLP_ENDPOINT").unwrap_or_else(|| config.otlp_endpoint.clone());
     let service = env_var("OTEL_SERVICE_NAME").unwrap_or_else(|| "tidegate".to_owned());
     let ratio = env_var("OTEL_TRACES_SAMPLER_ARG").and_then(|text| text.parse::<f64>().ok());
     let ratio = ratio.filter(|ratio| (0.0..=1.0).contains(ratio)).unwrap_or(config.sample_ratio);
-    tidegate_net::telemetry::trace::install(&globals.log, json, &endpoint, &service, ratio)
+    tidegate_net::telemetry::trace::install(log_filter, json, &endpoint, &service, ratio)
 }
 
 /// Returns true if the selected [`Command`] implements `--dry-run`, or rejects it by subcommand.
@@ -201,8 +201,12 @@ async fn dispatch(
 ) -> Result<ExitCode, BoxError> {
     // A node initializes telemetry from its own settings.
     let is_node = matches!(matches.subcommand_name(), Some("node" | "serve"));
+    // `dev races` creates and resets many clusters, whose warnings would bury its progress.
+    let is_quiet = matches.value_source("log") == Some(clap::parser::ValueSource::DefaultValue)
+        && matches.subcommand_matches("dev").and_then(|dev| dev.subcommand_name()) == Some("races");
+    let log_filter = if is_quiet { "error,openraft=off" } else { &globals.log };
     let _telemetry =
-        (!is_node).then(|| init_telemetry(globals, false, &TelemetryConfig::default()));
+        (!is_node).then(|| init_telemetry(log_filter, false, &TelemetryConfig::default()));
     if let Some(command) = cli::run_generated(matches, globals) {
         return command.await;
     }

@@ -120,6 +120,10 @@ class Cluster:
         self.admin("/propagation", self._propagation)
         self.run("dev", "reset")
 
+    def settle(self) -> None:
+        """Makes all earlier writes take effect everywhere, so that no later call races them."""
+        self.admin("/settle")
+
     def environment(self, at: str | None = None) -> dict[str, str | None]:
         """Returns the variables of `tidegate dev env` for a region or node. None means unset."""
         variables = {}

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import pathlib
 import sys
 
 import pytest
@@ -108,9 +109,15 @@ def _tidegate_clusters(pytestconfig, tmp_path_factory):
         common += ["--seed", str(pytestconfig.rootpath / seed)]
     clusters = {}
 
+    # `tidegate dev races` sees only the requests to its own cluster.
+    races = os.environ.get("TIDEGATE_RACES") and os.environ["TIDEGATE_PROFILE"]
+
     def empty_cluster(*options: str) -> Cluster:
+        options = () if races else options
         if options in clusters:
             clusters[options].reset()
+        elif races:
+            clusters[options] = Cluster(pathlib.Path(races).parent)
         else:
             directory = tmp_path_factory.mktemp("tidegate")
             clusters[options] = running.enter_context(Cluster.start(directory, *options, *common))

@@ -8,3 +8,4 @@ mod cluster;
 pub mod commands;
 mod duration;
 mod python;
+mod races;

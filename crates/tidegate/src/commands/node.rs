@@ -106,7 +106,7 @@ pub(crate) async fn run(args: NodeArgs, globals: &GlobalOptions) -> Result<ExitC
         print(&settings::display(config)?)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let _telemetry = init_telemetry(globals, true, &config.telemetry);
+    let _telemetry = init_telemetry(&globals.log, true, &config.telemetry);
     if let Some(token) = &args.join {
         join(&mut config, token).await?;
     }

@@ -125,7 +125,7 @@ pub(crate) async fn run(args: ServeArgs, globals: &GlobalOptions) -> Result<Exit
     let source = SettingsArgs { config: Some(dir.node_config()), set: Vec::new() };
     let mut config = settings::load(source.config.as_deref(), &source.set)?;
     args.configure_console(&mut config, origins)?;
-    let _telemetry = init_telemetry(globals, false, &config.telemetry);
+    let _telemetry = init_telemetry(&globals.log, false, &config.telemetry);
     let console_url: Uri = config.console.url.parse()?;
     let work = async |node: &Node| {
         tokio::select! {

@@ -95,6 +95,13 @@ async fn handle(state: Arc<AdminState>, token: Arc<str>, request: HttpRequest) -
     }
     match (request.method.as_str(), request.path.as_str()) {
         ("POST", "/reset") => reset(&state.cluster).await,
+        ("POST", "/settle") => {
+            if state.cluster.lock().await.settle().await {
+                return HttpResponse::json(200, &json!({}));
+            }
+            let message = "a node has not received every write: is its region partitioned?";
+            error_response(504, "NOT_YET_PROPAGATED", message)
+        }
         ("POST", "/credentials") => credentials::issue(&state, &request.body).await,
         ("GET", "/findings") => {
             let (findings, not_checked) = state.cluster.lock().await.findings().await;

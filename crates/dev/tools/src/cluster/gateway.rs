@@ -5,6 +5,7 @@
 //! entity that a test could list, delete or collide with.
 
 mod access_log;
+mod delayed_iam;
 mod own_requests;
 mod stacks;
 
@@ -28,15 +29,19 @@ use tidegate_mock_protocol::{
     role_aliases::{Instance, RoleAlias},
     services::Services,
 };
-use tidegate_node::Node;
+use tidegate_node::{Node, history::History};
 
-use self::access_log::{AccessLog, DEV_ACCESS_LOG_BYTES_MAX};
+use self::{
+    access_log::{AccessLog, DEV_ACCESS_LOG_BYTES_MAX},
+    delayed_iam::NodeViews,
+};
 use super::{
     READY_TIMEOUT, data_dir,
     findings::{Finding, Verdict},
     layout::DevLayout,
     pki::{DevCa, PermittedNames},
 };
+use crate::races::Watch;
 
 /// The file that records what has been copied from stacks.
 pub(crate) const STACKS_FILE: &str = "stacks.json";
@@ -82,11 +87,16 @@ pub(crate) struct DevGateways {
     stack_copier: Option<Arc<StackCopier>>,
     /// The file that records what has been copied from stacks.
     stacks_path: PathBuf,
+    races: Option<Watch>,
 }
 
 impl DevGateways {
     /// Assigns ports, issues a certificate and opens the access log. Starts nothing.
-    pub(super) fn new(layout: &DevLayout, mut options: GatewayOptions) -> Result<Self, BoxError> {
+    pub(super) fn new(
+        layout: &DevLayout,
+        mut options: GatewayOptions,
+        races: Option<Watch>,
+    ) -> Result<Self, BoxError> {
         let profile = profile::read(&layout.profile_path())?;
         let first = profile.endpoints.first().ok_or("the profile has no endpoints")?;
         let host =
@@ -107,7 +117,13 @@ impl DevGateways {
             servers: Vec::new(),
             stack_copier: None,
             stacks_path: layout.dir().join(STACKS_FILE),
+            races,
         })
+    }
+
+    /// Returns the history that the nodes compare their calls with, if they do.
+    pub(super) fn history(&self) -> Option<&Arc<History>> {
+        self.races.as_ref().map(|races| &races.history)
     }
 
     /// Starts the gateways, and returns once all of them can decide requests.
@@ -115,7 +131,15 @@ impl DevGateways {
         let first = nodes.first().ok_or("the cluster has no nodes")?;
         let policy = required_policy(&self.options.domains, self.options.audit_only);
         let session = first.service_session(IDENTITY, &policy).await?;
+        let history = self.history().cloned();
+        if let Some(history) = &history {
+            // After a reset, the writes are those of another cluster.
+            history.settle_all();
+        }
         for node in nodes {
+            if let Some(history) = &history {
+                node.compare_calls(Arc::clone(history))?;
+            }
             let log = Arc::clone(&self.log);
             node.observe(Box::new(move |request| log.lock().write(own_requests::record(request))));
             // The directory has the resource registry. As on AWS, a new bucket is usable at once.
@@ -123,14 +147,19 @@ impl DevGateways {
             let covered = node.covers(&session.consistency_token, READY_TIMEOUT.get()).await?;
             covered.ok_or("a node did not receive the directory in time")?;
         }
-        let credentials = stacks::credentials(session);
+        let credentials = stacks::credentials(session, history.as_deref());
         if let Some(home) = self.sites.first() {
             let connection = self.config(home, credentials.clone())?.cluster;
-            let copier = stacks::copier(first, connection, self.stacks_path.clone());
+            let copier = stacks::copier(first, connection, self.stacks_path.clone(), history);
             self.stack_copier = Some(copier.await?);
         }
         for site in &self.sites {
-            let config = self.config(site, credentials.clone())?;
+            let mut config = self.config(site, credentials.clone())?;
+            if let Some(node) = nodes.iter().find(|n| n.id().to_string() == site.endpoint.node) {
+                let finds_races = self.races.is_some();
+                let views = NodeViews { views: node.delayed_views(), finds_races };
+                config.delayed_iam = Some(Arc::new(views));
+            }
             let server = Server::start_with(config, self.stack_copier.clone()).await?;
             self.options.upstream.kind = Some(server.upstream_kind());
             self.servers.push(server);
@@ -153,7 +182,11 @@ impl DevGateways {
             ListenerConfig { address: site.http, tls: None },
         ];
         let log = Arc::clone(&self.log);
+        let races = self.races.clone();
         let sink = RecordSink::new(move |record| {
+            if let Some(races) = &races {
+                races.detector.lock().observe_response(&record);
+            }
             // The node that executes a relayed request logs it, with its caller and permissions.
             if !record.is_relayed() {
                 log.lock().write(record);

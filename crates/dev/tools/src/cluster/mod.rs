@@ -25,8 +25,12 @@ use gateway::{DevGateways, GatewayOptions};
 use import::Imports;
 use layout::{DevLayout, LayoutError, NetworkOptions};
 
+use crate::races::Watch;
+
 /// How long the cluster may take to become ready.
 const READY_TIMEOUT: Timeout = Timeout::from_secs(60);
+/// How long nodes may take to receive the writes that a test waits for.
+const SETTLE_TIMEOUT: Timeout = Timeout::from_secs(10);
 /// How long gateway requests in progress may delay a shutdown.
 const GATEWAY_GRACE: Duration = Duration::from_secs(3);
 /// How long they may delay a reset, which discards their results anyway.
@@ -169,14 +173,32 @@ impl DevCluster {
     }
 
     /// Starts a gateway for each node. They are restarted by every reset.
-    pub(crate) async fn start_gateways(&mut self, options: GatewayOptions) -> Result<(), DevError> {
-        let gateways = DevGateways::new(&self.layout, options).map_err(DevError::Gateway)?;
+    pub(crate) async fn start_gateways(
+        &mut self,
+        options: GatewayOptions,
+        races: Option<Watch>,
+    ) -> Result<(), DevError> {
+        let gateways = DevGateways::new(&self.layout, options, races).map_err(DevError::Gateway)?;
         self.gateways.insert(gateways).start(&self.nodes).await.map_err(DevError::Gateway)
     }
 
     /// Returns the gateways, if the cluster has an upstream.
     pub(crate) fn gateways(&self) -> Option<&DevGateways> {
         self.gateways.as_ref()
+    }
+
+    /// Makes all acknowledged writes take effect on every node, whatever delays them. Returns false
+    /// if a node does not receive them in time.
+    pub(crate) async fn settle(&self) -> bool {
+        self.forget_writes();
+        Node::settle(&self.nodes, SETTLE_TIMEOUT.get()).await
+    }
+
+    /// Tells the race detector, if there is one, that no later call races the writes so far.
+    pub(crate) fn forget_writes(&self) {
+        if let Some(history) = self.gateways.as_ref().and_then(DevGateways::history) {
+            history.settle_all();
+        }
     }
 
     /// Loads each import, and waits until every node has it.

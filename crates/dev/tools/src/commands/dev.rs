@@ -6,6 +6,7 @@ mod detached;
 mod gateway;
 mod isolation;
 mod job;
+mod races;
 mod run;
 mod server;
 
@@ -81,6 +82,15 @@ enum DevCommand {
     /// The command's AWS clients call the cluster as the root user, and do not see your AWS
     /// profiles. Exits with the command's exit code. See docs/guides/application-testing.md.
     Run(Box<run::RunArgs>),
+    /// Find the calls of a script or test suite that race an IAM write
+    ///
+    /// Runs the command once to find each call that depends on an earlier write. Then runs it again
+    /// for each, and answers that call as if the write had not propagated. Every run has a new
+    /// cluster, moto and copy of the project. Exits with 5 for a call that is not retried, and
+    /// with 6 if a result is unknown. See docs/guides/races.md.
+    Races(Box<races::RacesArgs>),
+    /// Make all earlier writes take effect everywhere, so that no later call races them
+    Settle,
     /// Show the cluster's addresses and mode; exits with 1 if it is not running
     Status,
     /// List the permissions that were denied since the last reset
@@ -108,6 +118,38 @@ enum DevCommand {
     Stop,
 }
 
+impl DevCommand {
+    /// Runs the subcommand. `umask` is the user's, for the programs that it starts.
+    async fn run(self, globals: &GlobalOptions, umask: Mode) -> Result<ExitCode, BoxError> {
+        match self {
+            Self::Run(args) => {
+                reject_options_before("run")?;
+                Box::pin(run::run(*args, &globals.at, umask)).await
+            }
+            Self::Races(args) => {
+                reject_options_before("races")?;
+                Box::pin(races::run(*args, globals, umask)).await
+            }
+            Self::Settle => control::settle(globals).await,
+            Self::Status => control::status(globals).await,
+            Self::Denials => control::denials(globals).await,
+            Self::Env(args) => control::env(&args, globals).await,
+            Self::Findings { strict } => control::findings(strict, globals).await,
+            Self::Reset => control::reset(globals).await,
+            Self::Stop => control::stop(globals).await,
+        }
+    }
+}
+
+/// Rejects the options of `dev` before `subcommand`. clap accepts them, but they have no effect.
+fn reject_options_before(subcommand: &str) -> Result<(), UsageError> {
+    let next = std::env::args_os().skip_while(|arg| arg != "dev").nth(1);
+    if next.is_some_and(|arg| arg != subcommand) {
+        return Err(UsageError(format!("put the options after `dev {subcommand}`")));
+    }
+    Ok(())
+}
+
 /// Runs `tidegate dev` or one of its subcommands.
 pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
     Box::pin(async move {
@@ -126,25 +168,12 @@ pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
             }
             return Ok(ExitCode::SUCCESS);
         }
-        if let Some(DevCommand::Run(run_args)) = args.command {
-            // clap would accept the options of `dev` here, and they would have no effect.
-            let next = std::env::args_os().skip_while(|arg| arg != "dev").nth(1);
-            if next.is_some_and(|arg| arg != "run") {
-                return Err(UsageError("put the options after `dev run`".to_owned()).into());
-            }
-            return Box::pin(run::run(*run_args, &globals.at, umask)).await;
+        // These two have their own cluster options.
+        if !matches!(args.command, Some(DevCommand::Run(_) | DevCommand::Races(_))) {
+            args.cluster.timeout_factor.install();
         }
-        args.cluster.timeout_factor.install();
-        match &args.command {
-            Some(DevCommand::Status) => return control::status(globals).await,
-            Some(DevCommand::Denials) => return control::denials(globals).await,
-            Some(DevCommand::Env(env_args)) => return control::env(env_args, globals).await,
-            Some(DevCommand::Findings { strict }) => {
-                return control::findings(*strict, globals).await;
-            }
-            Some(DevCommand::Reset) => return control::reset(globals).await,
-            Some(DevCommand::Stop) => return control::stop(globals).await,
-            Some(DevCommand::Run(_)) | None => {}
+        if let Some(command) = args.command {
+            return Box::pin(command.run(globals, umask)).await;
         }
         // The user did not choose this name, so a repository could have supplied the link.
         if args.data == Path::new(DEFAULT_DATA) && args.data.is_symlink() {
@@ -199,7 +228,7 @@ async fn serve(
             stop.send_replace(true);
         });
     }
-    let mut server = Server::start(&args.cluster, layout, network, Some(stop)).await?;
+    let mut server = Server::start(&args.cluster, layout, network, Some(stop), None).await?;
     let Server { profile, import_summary, .. } = &server;
     let (path, model) = (layout.profile_path(), args.cluster.propagation);
     let cluster = server.cluster.lock().await;

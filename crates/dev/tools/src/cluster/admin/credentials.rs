@@ -113,6 +113,13 @@ async fn resolve(cluster: &DevCluster, node: &Node, wanted: &str) -> Result<Targ
     })
 }
 
+/// Waits until a new key has propagated. It is part of a test's setup, so no call races it.
+async fn wait_for_key(cluster: &DevCluster, token: &str) {
+    let timeout = PROPAGATION_TIMEOUT.get();
+    join_all(cluster.nodes().iter().map(|node| node.covers(token, timeout))).await;
+    cluster.forget_writes();
+}
+
 pub(super) async fn issue(state: &AdminState, body: &[u8]) -> HttpResponse {
     let body: Body = match parse_body(body) {
         Ok(body) => body,
@@ -161,8 +168,7 @@ pub(super) async fn issue(state: &AdminState, body: &[u8]) -> HttpResponse {
     match result {
         Ok(PrincipalCredentials::AccessKey(key, token)) => {
             if let Some(token) = &token {
-                let timeout = PROPAGATION_TIMEOUT.get();
-                join_all(cluster.nodes().iter().map(|node| node.covers(token, timeout))).await;
+                wait_for_key(&cluster, token).await;
             }
             let (id, secret) = (key.id, key.secret);
             let body = json!({ "AccessKeyId": id, "SecretAccessKey": secret, "Arn": principal });

@@ -7,12 +7,16 @@ use tidegate_cli::BoxError;
 use tidegate_client::Credentials;
 use tidegate_gateway::{ClusterConfig, DevAccounts, StackCopier};
 use tidegate_model::{AccountState, Command};
-use tidegate_node::{Node, ServiceSession, SessionIssuer};
+use tidegate_node::{Node, ServiceSession, SessionIssuer, history::History};
 
 /// The name of the federated user that registers the resources of stacks.
 const IDENTITY: &str = "tidegate-stacks";
 
-pub(super) fn credentials(session: ServiceSession) -> Credentials {
+/// Converts a session of a service in this process, and tells `history` that it is not a client's.
+pub(super) fn credentials(session: ServiceSession, history: Option<&History>) -> Credentials {
+    if let Some(history) = history {
+        history.add_internal_key(&session.access_key_id);
+    }
     Credentials {
         access_key_id: session.access_key_id,
         secret_access_key: session.secret_access_key,
@@ -20,20 +24,30 @@ pub(super) fn credentials(session: ServiceSession) -> Credentials {
     }
 }
 
-struct Accounts(SessionIssuer);
+struct Accounts {
+    issuer: SessionIssuer,
+    history: Option<Arc<History>>,
+}
 
 impl DevAccounts for Accounts {
     fn session<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Credentials, String>> {
-        let session = self.0.issue(id, StackCopier::ACCOUNT_POLICY);
-        Box::pin(session.map_ok(credentials).map_err(|error| error.to_string()))
+        let session = self.issuer.issue(id, StackCopier::ACCOUNT_POLICY);
+        let session = session.map_ok(|session| credentials(session, self.history.as_deref()));
+        Box::pin(session.map_err(|error| error.to_string()))
     }
 
     fn state<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<AccountState, String>> {
-        Box::pin(self.0.state(id).map_err(|error| error.to_string()))
+        Box::pin(self.issuer.state(id).map_err(|error| error.to_string()))
     }
 
     fn apply<'a>(&'a self, id: &'a str, command: Command) -> BoxFuture<'a, Result<String, String>> {
-        Box::pin(self.0.apply(id, command).map_err(|error| error.to_string()))
+        // The IAM entities of a stack are ready when the stack is.
+        let applied = self.issuer.apply(id, command).inspect_ok(|_| {
+            if let Some(history) = &self.history {
+                history.settle_all();
+            }
+        });
+        Box::pin(applied.map_err(|error| error.to_string()))
     }
 }
 
@@ -42,10 +56,12 @@ pub(super) async fn copier(
     node: &Node,
     connection: ClusterConfig,
     path: PathBuf,
+    history: Option<Arc<History>>,
 ) -> Result<Arc<StackCopier>, BoxError> {
     let session = node.service_session(IDENTITY, StackCopier::REGISTRY_POLICY).await?;
-    let accounts = Box::new(Accounts(node.account_sessions()));
-    let connection = ClusterConfig { credentials: credentials(session), ..connection };
+    let credentials = credentials(session, history.as_deref());
+    let connection = ClusterConfig { credentials, ..connection };
+    let accounts = Box::new(Accounts { issuer: node.account_sessions(), history });
     let (id, _) = node.cluster().ok_or("the node has not joined a cluster")?;
     Ok(Arc::new(StackCopier::new(connection, accounts, id, path)?))
 }

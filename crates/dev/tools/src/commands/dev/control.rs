@@ -214,6 +214,15 @@ pub(super) async fn findings(strict: bool, globals: &GlobalOptions) -> Result<Ex
     Ok(CheckStatus { has_finding: !wrong.is_empty(), has_unknown }.exit_code())
 }
 
+/// Returns once all earlier writes have taken effect on every node.
+pub(super) async fn settle(globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    let (body, _) = admin_request(globals, "/settle", Some(json!({}))).await?;
+    if !output::print_structured(globals.output, &body)? {
+        eprintln!("All writes have taken effect.");
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
 /// Resets the cluster and prints the result.
 pub(super) async fn reset(globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let (body, _) = admin_request(globals, RESET_PATH, Some(json!({}))).await?;

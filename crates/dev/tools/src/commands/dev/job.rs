@@ -100,6 +100,8 @@ pub(super) struct Job {
     unrelated: Vec<Pid>,
     /// The end of the latest signal's grace period.
     grace_end: Instant,
+    /// The latest signal that this process received while the command ran.
+    signal: Option<Signal>,
 }
 
 impl Job {
@@ -111,6 +113,7 @@ impl Job {
             child: command.kill_on_drop(true).spawn()?,
             unrelated,
             grace_end: Instant::now(),
+            signal: None,
         })
     }
 
@@ -121,6 +124,7 @@ impl Job {
             tokio::select! {
                 biased;
                 signal = signals.recv() => {
+                    self.signal = Some(signal);
                     // timeout(1) signals this process and then its group, which counts as once.
                     let _repeated = tokio::time::timeout(POLL_INTERVAL, signals.recv()).await;
                     // Waiting closes the sentinel's stdin, so it exits unless it got the signal.
@@ -135,7 +139,8 @@ impl Job {
                 status = self.child.wait() => {
                     // A signal to the group can end the command before it is reported here.
                     if sentinel.wait().await?.code().is_none() {
-                        let _reported = tokio::time::timeout(REAP_INTERVAL, signals.recv()).await;
+                        let reported = tokio::time::timeout(REAP_INTERVAL, signals.recv()).await;
+                        self.signal = reported.ok().or(self.signal);
                         self.grace_end = Instant::now() + SIGNAL_GRACE;
                     }
                     return status;
@@ -154,6 +159,11 @@ impl Job {
                 }
             }
         }
+    }
+
+    /// Returns the latest signal that this process received during [`Self::wait`].
+    pub(super) fn received_signal(&self) -> Option<Signal> {
+        self.signal
     }
 
     /// Signals the command, and the descendants that a signal to the process group would reach.

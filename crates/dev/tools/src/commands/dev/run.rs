@@ -21,6 +21,7 @@ use tidegate_cli::{
 };
 use tidegate_files::{Access, OutputDir};
 use tidegate_gateway_protocol::access_log::{Effect, Outcome, Record};
+use tidegate_node::history::Direction;
 use tokio::process::Command;
 
 use super::{
@@ -28,14 +29,17 @@ use super::{
     job::{Job, Signals},
     server::{ClusterArgs, Server},
 };
-use crate::cluster::{
-    denials,
-    layout::{DevLayout, OPERATOR_ACCOUNT},
-    moto,
+use crate::{
+    cluster::{
+        denials,
+        layout::{DevLayout, OPERATOR_ACCOUNT},
+        moto,
+    },
+    races::{Watch, report::describe_pending},
 };
 
 /// A shell reports death by a signal as this number plus the signal's.
-const SIGNAL_EXIT_BASE: i32 = 128;
+pub(super) const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// Arguments of `tidegate dev run`.
 #[derive(Debug, clap::Args)]
@@ -74,13 +78,18 @@ pub(super) async fn run(mut args: RunArgs, at: &str, umask: Mode) -> Result<Exit
     }
     isolation::warn_about_terraform(&format!("{:?}", args.command));
     let exit_code = |code: i32| u8::try_from(code).map_or(ExitCode::FAILURE, ExitCode::from);
+    let watch = args.cluster.propagation.has_delay().then(|| Watch::new(Direction::Pending, None));
+    let start = Server::start(&args.cluster, &layout, &network, None, watch.clone());
     let mut server = tokio::select! {
-        server = Box::pin(Server::start(&args.cluster, &layout, &network, None)) => server?,
+        server = Box::pin(start) => server?,
         signal = signals.recv() => return Ok(exit_code(SIGNAL_EXIT_BASE + signal.as_raw())),
     };
     rustix::process::umask(umask);
     let result = supervise(&args, at, &layout, &mut server, &mut signals).await;
     server.stop().await;
+    if let Some(watch) = watch {
+        output::eprint(&describe_pending(&watch.detector.lock().pairs));
+    }
     result.map(exit_code)
 }
 
@@ -123,7 +132,8 @@ async fn supervise(
     }
 }
 
-async fn set_environment(
+/// Points the AWS clients and `tidegate` commands of `command` at the node `at`.
+pub(super) async fn set_environment(
     command: &mut Command,
     at: &str,
     layout: &DevLayout,

@@ -12,15 +12,18 @@ use tidegate_cluster::propagation_delay::PropagationModel;
 use tokio::sync::{Mutex, watch};
 
 use super::{gateway::DevGatewayArgs, isolation};
-use crate::cluster::{
-    DevCluster, DevError, StorageMode, admin,
-    gateway::{DevGateways, STACKS_FILE},
-    import::Imports,
-    layout::{DevLayout, NetworkOptions, Topology},
-    moto::Moto,
+use crate::{
+    cluster::{
+        DevCluster, DevError, StorageMode, admin,
+        gateway::{DevGateways, STACKS_FILE},
+        import::Imports,
+        layout::{DevLayout, NetworkOptions, Topology},
+        moto::Moto,
+    },
+    races::Watch,
 };
 
-/// The arguments that `tidegate dev` and `tidegate dev run` share.
+/// The arguments that `tidegate dev`, `dev run` and `dev races` share.
 #[derive(Debug, clap::Args)]
 pub(super) struct ClusterArgs {
     /// Number of nodes [default: 5, or 1 with --mock and no propagation delay]
@@ -82,6 +85,22 @@ impl ClusterArgs {
         self.in_memory || self.gateway.mock || self.seed.is_some() || self.import.is_some()
     }
 
+    /// Returns an option that conflicts with `dev races`. Each of its runs needs one node without
+    /// delays, an empty mock, and denials that reach the command.
+    pub(super) fn unsupported_for_races(&self) -> Option<&'static str> {
+        if self.propagation.has_delay() {
+            Some("a delay in --propagation: it hides writes itself")
+        } else if self.nodes.is_some_and(|nodes| nodes != Topology::SingleNode) {
+            Some("more than one node")
+        } else if self.gateway.upstream.is_some() {
+            Some("--upstream: it starts a new mock for each run")
+        } else if self.gateway.audit_only {
+            Some("--audit-only: the command must see its denials")
+        } else {
+            None
+        }
+    }
+
     /// Returns the nodes and addresses for the cluster in `layout`.
     pub(super) fn network(
         &self,
@@ -107,12 +126,14 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// Starts everything. `tidegate dev stop` sets `stop`, and fails if there is none.
+    /// Starts everything. `tidegate dev stop` sets `stop`, and fails if there is none. The nodes
+    /// compare their calls with the history of `races`, which needs a gateway.
     pub(super) async fn start(
         args: &ClusterArgs,
         layout: &DevLayout,
         network: &NetworkOptions,
         stop: Option<watch::Sender<bool>>,
+        races: Option<Watch>,
     ) -> Result<Self, BoxError> {
         let imports = Arc::new(args.imports()?);
         let import_summary = imports.summary.clone();
@@ -137,7 +158,7 @@ impl Server {
                 [layout.access_log_path(), layout.dir().join(STACKS_FILE)].map(fs::remove_file);
         }
         let started = match gateway {
-            Some(options) => cluster.start_gateways(options).await,
+            Some(options) => cluster.start_gateways(options, races).await,
             None => Ok(()),
         };
         let (model, model_seed) = (args.propagation, args.propagation_seed);
