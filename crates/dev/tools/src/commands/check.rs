@@ -63,7 +63,7 @@ pub struct CheckArgs {
     nemesis: Vec<FaultChoice>,
     /// Start a temporary three-region cluster with this many nodes
     ///
-    /// If the check fails or a node does not catch up, the nodes' logs and data are kept.
+    /// If the check does not pass, the nodes' logs and data are kept.
     #[arg(long, value_name = "NODES", value_parser = clap::value_parser!(u64).range(1..=30))]
     local: Option<u64>,
     /// Process IDs of the nodes, such as n1=4711
@@ -242,10 +242,10 @@ pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
         };
         let mut outcome = run_check(&args, globals, topology, &mut local).await?;
         if let Some(local) = local {
-            if outcome.result() == RunResult::Failed || !outcome.log.lagging.is_empty() {
-                outcome.kept_files = Some(local.keep());
-            } else {
+            if outcome.result() == RunResult::Passed {
                 local.discard();
+            } else {
+                outcome.kept_files = Some(local.keep());
             }
         }
         write_reports(&args, &outcome)?;
