@@ -206,7 +206,7 @@ def settled():
 
 
 def delayed():
-    """Makes calls that a long propagation delay refuses or allows, and prints their errors."""
+    """Makes calls that a long propagation delay rejects or allows, and prints their errors."""
     session = settled_user()
     for program in (trust_policy, bucket_policy, lambda: assume(session, create_role("other"))):
         try:

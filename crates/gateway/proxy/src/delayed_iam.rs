@@ -1,8 +1,8 @@
 //! The look-ups of IAM entities that other AWS services make, and that can miss a recent write.
 //!
 //! Tidegate reads instance profiles and the principals of a resource policy strongly. In
-//! development mode, a request is also refused if a delayed view lacks one of them, as on AWS. That
-//! view can only refuse: the role and the IDs that a request uses always come from the strong read.
+//! development mode, a request is also rejected if a delayed view lacks one of them, as on AWS.
+//! The role and the IDs that a request uses always come from the strong read.
 
 use std::{fmt::Debug, sync::Arc};
 

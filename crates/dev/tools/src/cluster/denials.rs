@@ -21,7 +21,7 @@ pub(super) fn list(log: &[u8]) -> Value {
         lost = lost.saturating_add(record.lost_records.unwrap_or(0));
         let Record { principal, outcome, service, operation, .. } = &record;
         let error = record.error.as_deref().unwrap_or_default();
-        // The client got only AWS's message for such a refusal, which does not name the cause.
+        // The client got only AWS's message for such an error, which does not name the cause.
         let hint = record.hint.as_ref().map(|hint| format!(" ({hint})")).unwrap_or_default();
         if !matches!(outcome, Outcome::Denied | Outcome::AuditOnly)
             && hint.is_empty()
