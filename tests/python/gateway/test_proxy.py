@@ -397,6 +397,7 @@ def test_the_log_names_the_principal_and_the_deciding_statement(gateway, tenant)
         ],
         "outcome": "denied",
         "status": 403,
+        "error_code": "AccessDenied",
         "error": message,
     }
 
