@@ -118,7 +118,7 @@ def test_a_missing_principal_is_rejected_before_anything_changes(gateway, bucket
         with fails("MalformedPolicy", "Invalid principal in policy"):
             bucket.put(principal, "Deny")
     kms, sqs = (gateway.client(service, tenant.root) for service in ("kms", "sqs"))
-    with fails("MalformedPolicyDocumentException", "principal"):
+    with fails("MalformedPolicyDocumentException", "one or more invalid principals"):
         kms.create_key(Policy=grant(nobody, "kms:*"), BypassPolicyLockoutSafetyCheck=True)
     assert not kms.list_keys()["Keys"]
     with fails("InvalidAttributeValue", "Invalid value for the parameter Policy"):
