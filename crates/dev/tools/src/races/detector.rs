@@ -164,7 +164,7 @@ impl Detector {
         if !request.is_stale {
             request.is_stale = self.observe_retry(&comparison);
         }
-        // Of several writes with one operation, the latest is the likeliest to be missed.
+        // If several writes have the same operation, the call is paired with the latest.
         for (write, stale, current) in dependencies(self.direction, &comparison).into_iter().rev() {
             if request.pair_with(&write, comparison.call.optional_action.is_some()) {
                 let id = self.next_id(&write.operation, &request.operation);
