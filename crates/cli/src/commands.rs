@@ -14,15 +14,18 @@ mod faults;
 mod health;
 pub mod human;
 pub mod init;
+mod invite;
+pub mod join;
+mod leave;
 mod login;
 mod metadata;
 mod new_user;
 pub mod output;
 mod plan;
 mod policy;
-mod promotion;
 mod quarantine;
 mod recover;
+mod refresh;
 pub mod report;
 mod rpc;
 mod service;
@@ -199,6 +202,17 @@ pub enum AdminCommand {
     /// Run it once, on that node's machine, after starting the node. Never run it to replace a disk
     /// or a machine: a node that lists no peers would create a second cluster.
     Bootstrap(bootstrap::BootstrapArgs),
+    /// Prepare this machine to become a node, or accept its invitation
+    ///
+    /// Without an invitation, generates the machine's keys in DIR, and prints the machine key to
+    /// pass to `tidegate invite`. With one, registers the node and writes its files to DIR. If DIR
+    /// already is a node's directory, the invitation updates its `peers`.
+    Join(join::JoinArgs),
+    /// Write the invitation with which a machine joins the cluster
+    ///
+    /// Only the machine that printed KEY can decrypt it. It works once, and expires. Requires the
+    /// `admin` and `safe` directories from `tidegate init`. Prints the file's name.
+    Invite(Box<invite::InviteArgs>),
     /// Create a new cluster from a backup
     ///
     /// The original cluster is not affected if it is still running.
@@ -223,6 +237,8 @@ pub fn run_admin(command: AdminCommand, globals: &GlobalOptions) -> CommandFutur
         AdminCommand::RecoverRoot(args) => Box::pin(login::recover_root(args, globals)),
         AdminCommand::Backup(command) => Box::pin(backup::run(command, globals)),
         AdminCommand::Bootstrap(args) => Box::pin(bootstrap::run(args, globals)),
+        AdminCommand::Join(args) => Box::pin(join::run(args, globals)),
+        AdminCommand::Invite(args) => Box::pin(invite::run(*args, globals)),
         AdminCommand::Restore(args) => Box::pin(backup::restore(args, globals)),
         AdminCommand::Metadata(command) => Box::pin(metadata::run(command, globals)),
         AdminCommand::Health(args) => Box::pin(health::run(args)),
@@ -245,17 +261,14 @@ pub fn run_generated<'a>(
     Some(match verbs::selected(matches) {
         Some((verb, args)) if faults::handles(verb) => Box::pin(faults::run(verb, args, globals)),
         Some((verb, args)) if recover::handles(verb) => Box::pin(recover::run(verb, args, globals)),
+        Some((verb, args)) if leave::handles(verb) => Box::pin(leave::run(verb, args, globals)),
         Some((verb, args)) => Box::pin(call::run(verb, args, globals)),
         None => Box::pin(policy::run(matches.subcommand_matches("policy")?, globals)),
     })
 }
 
 async fn connect(globals: &GlobalOptions) -> Result<tidegate_client::Client, BoxError> {
-    let mut profile = crate::profile::read(&globals.profile)?;
-    if crate::profile::selects_replica(&profile, &globals.at) {
-        profile = promotion::read_profile(&globals.profile).await?;
-    }
-    Ok(crate::profile::connect_with_retries(&profile, &globals.at, globals.retries()).await?)
+    refresh::connect(crate::profile::read(&globals.profile)?, globals).await
 }
 
 /// Waits for SIGINT or SIGTERM.

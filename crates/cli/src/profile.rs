@@ -2,6 +2,10 @@
 //!
 //! A read replica can act as the credentials that it has verified, so it receives them only if the
 //! user selects it. The profile says which nodes are read replicas, because a replica could lie.
+//! Changes of membership are learned from the other nodes, and kept in a [`Memory`].
+
+mod endpoint;
+mod memory;
 
 use std::{
     io::{self, Write as _},
@@ -12,8 +16,13 @@ use std::{
 
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use tidegate_client::{Client, ClientError, Credentials, Member, Members, Retries};
+use tidegate_client::{Client, ClientError, Credentials, Listing, Member, Members, Retries};
+use tokio::sync::watch;
 
+pub use self::{
+    endpoint::{Endpoint, Source},
+    memory::Memory,
+};
 use crate::redact;
 
 /// The name of a development cluster's gateway access log, which is next to its profile.
@@ -48,9 +57,33 @@ pub struct Profile {
     /// changes. Also listed in `endpoints`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delayed: Option<Endpoint>,
+    /// The remembered members, which [`read`] applies to `endpoints`. A development cluster has
+    /// none.
+    #[serde(skip)]
+    pub memory: Option<Memory>,
 }
 
 impl Profile {
+    /// Updates the endpoints from the listing of a trusted node, and saves the changes.
+    pub(crate) fn learn(&mut self, listing: &Listing) -> Result<(), ProfileError> {
+        let Some(memory) = &mut self.memory else { return Ok(()) };
+        let saved = memory.learn(listing);
+        self.endpoints = memory.endpoints();
+        saved.map_err(|source| ProfileError::Write { path: memory.path().to_owned(), source })
+    }
+
+    /// Returns the ID of the remembered cluster, or an empty string if there is none.
+    pub(crate) fn cluster_id(&self) -> &str {
+        self.memory.as_ref().map_or("", Memory::cluster_id)
+    }
+
+    /// Returns the endpoints for a new profile. A mark in a file is permanent, so the nodes that
+    /// only the cluster reports as untrusted are left out.
+    pub(crate) fn endpoints_to_save(&self) -> Vec<Endpoint> {
+        let is_saved = |e: &&Endpoint| !e.untrusted || e.source == Source::Configured;
+        self.endpoints.iter().filter(is_saved).cloned().collect()
+    }
+
     /// Returns the access key, or `None` if the profile has none.
     pub fn access_key(&self) -> Option<Credentials> {
         (!self.access_key_id.is_empty()).then(|| Credentials {
@@ -74,31 +107,6 @@ pub struct AdminEndpoint {
     pub token: String,
 }
 
-/// The client-facing addresses of one node.
-#[derive(Clone, Debug, Default, Deserialize, Serialize)]
-pub struct Endpoint {
-    pub region: String,
-    /// The node's name, such as `n1`.
-    pub node: String,
-    /// The gRPC URL, `https://host:port`.
-    pub address: String,
-    /// True for a read replica, which receives credentials only if `--at` selects it.
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
-    pub untrusted: bool,
-    /// The AWS-compatible API's URL, or empty if the node does not serve it.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub aws: String,
-    /// The console's URL, or empty if the node does not serve it.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub console: String,
-    /// The HTTPS URL of the node's gateway. `tidegate dev` and `tidegate serve` set it.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub gateway: String,
-    /// The plain HTTP URL of the same gateway, in a development cluster.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub gateway_http: String,
-}
-
 /// Failure to load, save or connect with a profile.
 #[derive(Debug, thiserror::Error)]
 pub enum ProfileError {
@@ -118,7 +126,7 @@ pub enum ProfileError {
     Client(#[from] ClientError),
 }
 
-/// Reads a profile. Relative paths in it start at its directory.
+/// Reads a profile and its remembered members. Relative paths start at the profile's directory.
 pub fn read(path: &Path) -> Result<Profile, ProfileError> {
     let read_error = |source| ProfileError::Read { path: path.into(), source };
     let text = tidegate_files::read_text(path).map_err(read_error)?;
@@ -143,6 +151,12 @@ pub fn read(path: &Path) -> Result<Profile, ProfileError> {
         }
         *file = directory.join(&*file);
     }
+    if profile.admin.is_none()
+        && let Some(memory) = Memory::load(path, &profile.endpoints)
+    {
+        profile.endpoints = memory.endpoints();
+        profile.memory = Some(memory);
+    }
     Ok(profile)
 }
 
@@ -164,7 +178,10 @@ pub(crate) fn write_new(path: &Path, profile: &Profile) -> Result<(), ProfileErr
 fn matching<'a>(profile: &'a Profile, targets: &str) -> Result<Vec<&'a Endpoint>, ProfileError> {
     let mut all = Vec::new();
     for target in targets.split(',') {
-        let is_match = |e: &&Endpoint| target.is_empty() || e.node == target || e.region == target;
+        let is_match = |e: &&Endpoint| {
+            let is_member = e.source != Source::Departed;
+            e.node == target || is_member && (target.is_empty() || e.region == target)
+        };
         let known = all.len();
         all.extend(profile.endpoints.iter().filter(is_match));
         if all.len() == known {
@@ -200,25 +217,59 @@ pub fn endpoints<'a>(
 
 /// Returns the nodes of a gateway or an agent. If `targets` names only nodes, it is pinned to them.
 /// Otherwise it prefers the [`endpoints`] of `targets`, and falls back on any voter or standby.
+///
+/// A task on the current runtime saves the nodes that the list learns.
 pub fn members(profile: &Profile, targets: &str) -> Result<Members, ProfileError> {
     let selected = endpoints(profile, targets)?;
     let is_pinned = targets.split(',').all(|name| selected.iter().any(|e| e.node == name));
     let others = profile.endpoints.iter().filter(|e| !is_pinned && !e.untrusted);
     let mut list: Vec<Member> = Vec::new();
+    let mut learned: Vec<Member> = Vec::new();
     for endpoint in selected.into_iter().chain(others) {
-        if list.iter().all(|member| member.address != endpoint.address) {
-            let Endpoint { node, region, address, aws, untrusted, .. } = endpoint.clone();
-            list.push(Member { name: node, region, address, aws, is_trusted: !untrusted });
+        if list.iter().chain(&learned).any(|member| member.address == endpoint.address) {
+            continue;
+        }
+        if endpoint.source == Source::Learned && !endpoint.untrusted && !is_pinned {
+            learned.push(endpoint.to_member());
+        } else {
+            list.push(endpoint.to_member());
         }
     }
+    if is_pinned {
+        return Ok(Members::pinned(list));
+    }
+    let configured = profile.memory.as_ref().map_or(&profile.endpoints[..], Memory::configured);
+    let excluded = configured.iter().filter(|e| e.untrusted).map(Endpoint::to_member);
     let preferences = targets.split_terminator(',').map(str::to_owned).collect();
-    Ok(if is_pinned { Members::pinned(list) } else { Members::new(list, preferences) })
+    let members = Members::new(list, preferences)
+        .excluding(excluded.collect())
+        .resuming(profile.cluster_id().to_owned(), learned);
+    if let Some(memory) = profile.memory.clone() {
+        tokio::spawn(save_listings(memory, members.subscribe()));
+    }
+    Ok(members)
 }
 
-/// Returns whether a name in `targets` selects only untrusted endpoints.
-pub(crate) fn selects_replica(profile: &Profile, targets: &str) -> bool {
-    let mut selections = targets.split(',').filter_map(|target| matching(profile, target).ok());
-    selections.any(|found| found.iter().all(|e| e.untrusted))
+/// Saves each listing that a gateway or an agent accepts, until it stops.
+async fn save_listings(mut memory: Memory, mut listings: watch::Receiver<Option<Listing>>) {
+    while listings.changed().await.is_ok() {
+        let Some(listing) = listings.borrow_and_update().clone() else { continue };
+        let save = tokio::task::spawn_blocking(move || {
+            if let Err(error) = memory.learn(&listing) {
+                let file = memory.path().display();
+                tracing::warn!(%error, %file, "failed to save the cluster's members for a restart");
+            }
+            memory
+        });
+        let Ok(saved) = save.await else { return };
+        memory = saved;
+    }
+}
+
+/// Returns whether each name in `targets` selects a trusted endpoint.
+pub(crate) fn selects_trusted(profile: &Profile, targets: &str) -> bool {
+    let has_trusted = |found: Vec<&Endpoint>| found.iter().any(|e| !e.untrusted);
+    targets.split(',').all(|target| matching(profile, target).is_ok_and(has_trusted))
 }
 
 /// Like [`endpoints`], for [`connect_for_status`]. With an access key, read replicas are included.
@@ -300,7 +351,7 @@ pub(crate) fn connect_with_retries<'a>(
 ) -> BoxFuture<'a, Result<Client, ProfileError>> {
     Box::pin(async move {
         let credentials = credentials(profile).await?;
-        let replicas = replicas(&profile.endpoints);
+        let replicas = replicas(profile.endpoints.iter().filter(|e| e.source != Source::Departed));
         match connect_with(profile, &endpoints(profile, targets)?, credentials, retries).await {
             Err(ProfileError::Client(source)) if targets.is_empty() && !replicas.is_empty() => {
                 Err(ProfileError::NoTrustedNode { replicas, source: Some(source) })

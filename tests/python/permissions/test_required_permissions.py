@@ -32,6 +32,8 @@ NO_PERMISSION_REQUIRED = {
     "sts GetCallerIdentity",
     "StsService/GetCallerIdentity",
     "sts GetSessionToken",
+    # Every profile has to follow the cluster's membership.
+    "MembershipService/ListEndpoints",
     # Only the root user may call these. Their rows show the denial.
     "SignInService/SetRootPassword",
     "SignInService/CancelRootRecovery",

@@ -4,6 +4,7 @@ import secrets
 
 import pytest
 
+from support.callers import Connection
 from support.production import ONE_VOTER, production_cluster
 from support.wait import wait_until
 
@@ -45,7 +46,7 @@ def test_a_node_that_could_never_vote_is_rejected(cluster):
         return cluster.tidegate("cluster", *command, code=None).stderr
 
     node = cluster.add_node("voter", "eu-central-1")
-    cluster.tidegate("cluster", "revoke-node", node, "--yes")
+    Connection(cluster).operator.call_ok("ClusterService/SetIssuing", id=node, revoke=True)
     assert "permanently revoked" in error("change-voters", node)
     for address in ("host", ":1", "host:65536", "https://host:1", "a b:1", "user@host:1"):
         assert "is not `host:port`" in error("register-node", 9, "eu-central-1", address, "host:1")

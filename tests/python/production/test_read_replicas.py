@@ -1,7 +1,6 @@
 """Commands do not hand credentials to a read replica, which could act as them."""
 
 import json
-import shutil
 import tomllib
 
 import pytest
@@ -114,10 +113,6 @@ def test_doctor_keeps_a_session_from_replicas(cluster):
     assert "could reuse this session" in findings["directory", REPLICA]["message"]
 
 
-def marked(path) -> list[str]:
-    return [e["node"] for e in tomllib.loads(path.read_text())["endpoints"] if e.get("untrusted")]
-
-
 def mark(cluster, name: str, *nodes: str):
     """Returns a copy of the profile from the time when `nodes` were read replicas."""
     path, text = cluster.profile_path.with_name(name), cluster.profile_path.read_text()
@@ -130,50 +125,14 @@ def mark(cluster, name: str, *nodes: str):
 @pytest.mark.parametrize(
     "command", ["doctor", "cluster members", "--at n1 whoami", "backup create"]
 )
-def test_a_trusted_node_can_unmark_a_voter(cluster, command):
-    profile = mark(cluster, "promoted.toml", VOTER)
-    profile.chmod(0o640)
-    expected = profile.read_text().replace("true  # n1", "false  # n1")
+def test_no_node_can_unmark_a_voter(cluster, command):
+    profile = mark(cluster, "wary.toml", VOTER)
+    expected = profile.read_text()
     target = ("--to", cluster.folder / "backups") if "backup" in command else ()
-
-    def is_unmarked() -> bool:
-        cluster.tidegate("--profile", profile, *command.split(), *target, code=None)
-        return marked(profile) == [REPLICA]
-
-    wait_until(is_unmarked, "the voter is unmarked")
-    assert (profile.read_text(), profile.stat().st_mode & 0o777) == (expected, 0o640)
-
-
-def test_an_untrusted_node_cannot_unmark_any(cluster):
-    profile = mark(cluster, "wary.toml", VOTER, STANDBY)
-    result = cluster.tidegate("--profile", profile, "--at", VOTER, "cluster", "members")
+    cluster.tidegate("--profile", profile, *command.split(), *target, code=None)
+    assert profile.read_text() == expected
+    result = cluster.tidegate("--profile", profile, "--at", VOTER, "whoami")
     assert "using read replica n1" in result.stderr
-    doctor(cluster, "--profile", profile)
-    assert marked(profile) == [VOTER, STANDBY, REPLICA]
-
-
-def test_a_promoted_replica_is_used_once_the_other_nodes_are_down(tidegate):
-    with production_cluster(tidegate, TOPOLOGY) as cluster:
-        cluster.stop(REPLICA)
-        shutil.copy(cluster.node_dir(VOTER) / "sealing.key", cluster.node_dir(REPLICA))
-        config = cluster.config_path(REPLICA)
-        config.write_text('sealing_key = "sealing.key"\nstandby = true\n' + config.read_text())
-        cluster.start(REPLICA)
-
-        def is_unmarked() -> bool:
-            cluster.tidegate("cluster", "members")
-            return not marked(cluster.profile_path)
-
-        wait_until(is_unmarked, "the new standby is unmarked")
-
-        # A revoked node is not trusted again, although it still has its role.
-        cluster.tidegate("cluster", "revoke-node", "2", "--yes")
-        profile = mark(cluster, "revoked.toml", STANDBY)
-        cluster.tidegate("--profile", profile, "cluster", "members")
-        assert marked(profile) == [STANDBY]
-
-        cluster.kill(VOTER, STANDBY)
-        assert not cluster.tidegate("whoami").stderr
 
 
 def test_doctor_reports_an_unmarked_replica(cluster):

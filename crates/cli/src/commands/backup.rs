@@ -134,7 +134,7 @@ async fn create(
     let temp_file =
         tempfile::Builder::new().prefix(".").suffix(SUFFIX).tempfile_in(location.staging_dir()?)?;
     // The list of voters comes from a node, and must not lead the credentials to a read replica.
-    let profile = super::promotion::read_profile(&globals.profile).await?;
+    let profile = super::refresh::read_profile(&globals.profile).await?;
     let profile = profile::restrict(&profile, &globals.at)?;
     let client = profile::connect_with_retries(&profile, &globals.at, globals.retries()).await?;
     let cluster = client.send(&DescribeClusterRequest {}).await?;

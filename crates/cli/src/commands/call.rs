@@ -19,7 +19,7 @@ use super::{
     client::wait,
     connect, credentials, human, new_user,
     output::{self, message_to_json, notice, print_structured, string_field},
-    promotion,
+    refresh,
     report::{UsageError, exit_code, usage_error, with_name_hint},
     rpc, verb_names,
     verbs::{ArgKind, Verb},
@@ -338,7 +338,17 @@ pub(crate) async fn run(
     matches: &ArgMatches,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let client = &connect(globals).await?;
+    Box::pin(run_on(&connect(globals).await?, verb, matches, globals)).await
+}
+
+/// Like [`run`], with the given client.
+pub(super) async fn run_on(
+    client: &Client,
+    verb: &Verb,
+    matches: &ArgMatches,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    verb.warn_if_deprecated();
     if let Some(path) = &globals.save_profile {
         credentials::check_can_save(verb, path)?;
     }
@@ -387,8 +397,7 @@ pub(crate) async fn run(
         }
     }
     if verb.noun == "cluster" {
-        // The command may have changed the voters. It has succeeded even if this fails.
-        let _ = promotion::read_profile(&globals.profile).await;
+        refresh::after_change(client, &globals.profile).await;
     }
     Ok(code)
 }

@@ -66,6 +66,7 @@ pub(crate) fn save(
     // The new profile must not inherit operator privileges.
     profile.recovery_key = None;
     profile.login = None;
+    profile.endpoints = profile.endpoints_to_save();
     profile::write_new(path, &profile)?;
     for secret in [secret, session] {
         redact(response, secret, &format!("saved to {}", path.display()));

@@ -18,12 +18,12 @@ use super::{
     BoxError, GlobalOptions,
     human::{new_table, render_table},
     output::print_result,
-    promotion,
+    refresh,
     report::exit_code,
 };
 use crate::{
     clock,
-    profile::{self, Endpoint, Profile},
+    profile::{self, Endpoint, Profile, Source},
 };
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -154,12 +154,16 @@ fn explain_skipped(findings: &mut [Finding], profile: &Profile) {
 
 /// Runs the checks. Exits with 5 if any check fails.
 pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    let profile = promotion::read_profile(&globals.profile).await?;
+    let profile = refresh::read_profile(&globals.profile).await?;
     let (mut samples, mut unreachable, mut descriptions) = (Vec::new(), Vec::new(), Vec::new());
     let mut clients = Vec::new();
     // Query concurrently so that the timeouts of unreachable nodes do not add up.
     let profile = &profile;
     let mut endpoints = profile::status_endpoints(profile, &globals.at)?;
+    // Voters that a recovery has evicted may still be running, and accepting writes.
+    if globals.at.is_empty() && profile.login.is_none() && profile.session_token.is_none() {
+        endpoints.extend(profile.endpoints.iter().filter(|e| e.source == Source::Departed));
+    }
     endpoints.sort_by_key(|endpoint| endpoint.untrusted);
     let query = endpoints.into_iter().map(|endpoint| async move {
         let query = async {
@@ -170,6 +174,7 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
         let timed_out = |_| Err(format!("no response within {RESPONSE_TIMEOUT:?}").into());
         (endpoint, tokio::time::timeout(RESPONSE_TIMEOUT, query).await.unwrap_or_else(timed_out))
     });
+    let has_load_balancer = profile.endpoints.iter().any(|endpoint| endpoint.id().is_none());
     for (endpoint, result) in futures::future::join_all(query).await {
         match result {
             Ok((client, sample, description)) => {
@@ -177,6 +182,9 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
                 descriptions.push(((endpoint.untrusted, sample.directory_age()), description));
                 samples.push(sample);
             }
+            Err(_) if endpoint.source == Source::Departed && globals.at.is_empty() => {}
+            // Behind a load balancer, this machine may have no route to the nodes themselves.
+            Err(_) if endpoint.source == Source::Learned && has_load_balancer => {}
             Err(error) => unreachable.push((endpoint.node.clone(), error.to_string())),
         }
     }

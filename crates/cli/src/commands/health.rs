@@ -1,7 +1,7 @@
 //! `tidegate health`: runs a node's health checks, for scripts and for containers that contain only
 //! the `tidegate` binary.
 
-use std::{io::ErrorKind, process::ExitCode, time::Duration};
+use std::{io::ErrorKind, path::Path, process::ExitCode, time::Duration};
 
 use http::{Request, StatusCode};
 use tidegate_net::http_client;
@@ -11,6 +11,7 @@ use super::{
     BoxError,
     call::{WaitScope, parse_wait_scope},
     output::print,
+    settings,
 };
 
 /// Exceeds the time that a node may wait for the other voters.
@@ -21,7 +22,7 @@ const MAX_RESPONSE_BYTES: usize = 16_384;
 /// Arguments of `tidegate health`.
 #[derive(Debug, clap::Args)]
 pub struct HealthArgs {
-    /// The node's `listen.metrics` address (host:port)
+    /// The node's `listen.metrics` address (host:port), or its node.toml
     address: String,
     /// The check to run
     #[arg(long, value_enum, default_value_t = Check::Ready)]
@@ -79,11 +80,25 @@ pub(super) async fn is_ready(address: &str) -> bool {
     matches!(probe(address, Check::Ready).await, Ok((true, _)))
 }
 
+/// Returns `argument`, or the metrics address in the settings that it names.
+fn metrics_address(argument: String) -> Result<String, BoxError> {
+    let path = Path::new(&argument);
+    if path.extension().is_none_or(|extension| extension != "toml") {
+        return Ok(argument);
+    }
+    let address = settings::load(Some(path), &[])?.listen.metrics;
+    if address.is_empty() {
+        return Err(format!("`{argument}` does not set `listen.metrics`").into());
+    }
+    Ok(address)
+}
+
 /// Runs the check. Exits with 0 if it passes.
 pub(crate) async fn run(args: HealthArgs) -> Result<ExitCode, BoxError> {
     let (started, wait) = (Instant::now(), args.wait_for.map_or(Duration::ZERO, Duration::from));
+    let address = metrics_address(args.address)?;
     loop {
-        let result = probe(&args.address, args.check).await;
+        let result = probe(&address, args.check).await;
         if matches!(result, Ok((true, _))) || started.elapsed() >= wait {
             let (has_passed, body) = result?;
             print(&format!("{body}\n"))?;

@@ -11,7 +11,7 @@ use tidegate_base::shell::{self, Command};
 use super::{
     BoxError, GlobalOptions,
     human::{new_table, render_table},
-    output::print_result,
+    output::{notice, print_result},
     report::UsageError,
 };
 use crate::{
@@ -90,16 +90,16 @@ struct NewCluster {
 #[group(id = "change", multiple = false)]
 struct Change {
     /// Write the files of one more voter
-    #[arg(long, value_name = "REGION[=HOST]")]
+    #[arg(long, value_name = "REGION[=HOST]", hide = true)]
     add_voter: Option<NodeSpec>,
     /// Write the files of one more standby
-    #[arg(long, value_name = "REGION[=HOST]")]
+    #[arg(long, value_name = "REGION[=HOST]", hide = true)]
     add_standby: Option<NodeSpec>,
-    /// Write the files of one more read replica
+    /// Write the files of one more read replica, for Kubernetes
     #[arg(long, value_name = "REGION[=HOST]")]
     add_replica: Option<NodeSpec>,
     /// Drop a node that has left the cluster from the admin profile
-    #[arg(long, value_name = "NODE")]
+    #[arg(long, value_name = "NODE", hide = true)]
     remove_node: Option<u64>,
     /// Give a cluster's only node a host that other nodes can reach
     #[arg(long, value_name = "HOST")]
@@ -145,6 +145,12 @@ pub fn run(args: InitArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError
     let layout = Layout::new(dir);
     let ca = ca_cert.zip(ca_key).map(|(certificate, key)| Ca::load(&certificate, &key));
     let ca = ca.transpose()?;
+    if change.add_voter.is_some() || change.add_standby.is_some() {
+        notice!("warning: --add-voter and --add-standby are deprecated; use `tidegate invite`");
+    }
+    if change.remove_node.is_some() {
+        notice!("warning: --remove-node is deprecated; use `tidegate cluster decommission`");
+    }
     let added = (change.add_voter.map(|spec| (Role::Voter, spec)))
         .or(change.add_standby.map(|spec| (Role::Standby, spec)))
         .or(change.add_replica.map(|spec| (Role::Replica, spec)));
@@ -157,13 +163,12 @@ pub fn run(args: InitArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError
         format!("Removed n{id} from the admin profile. Delete {dir}, which contains keys.\n")
     } else if let Some(host) = &change.set_host {
         let node = layout.set_host(host, &ca.map_or_else(|| layout.ca(), Ok)?)?;
-        let register = register_command(&node);
-        format!("Moved n{} to {}. Restart it, and then run:\n  {register}\n", node.id, node.host)
+        format!("Moved n{} to {}. Restart it, and then invite other nodes.\n", node.id, node.host)
     } else if change.renew {
         let count = layout.renew(&ca.map_or_else(|| layout.ca(), Ok)?)?.nodes.len();
         format!(
-            "Reissued {count} certificates for {NODE_DAYS} days. Copy node.pem and node.key from \
-             each node's directory\nto its machine. Running nodes reload them.\n"
+            "Reissued {count} certificates for {NODE_DAYS} days. Copy node.pem from each node's \
+             directory to its\nmachine, with node.key if it is there. Running nodes reload them.\n"
         )
     } else {
         let resolved = new.describe(base_port)?.resolve(&name, &mut free_ports);

@@ -180,7 +180,7 @@ pub(crate) async fn run(args: LoginArgs, globals: &GlobalOptions) -> Result<Exit
     let (key, tokens) =
         (hex::encode(rcgen::KeyPair::generate()?.serialize_der()), path.with_extension("tokens"));
     let endpoints = template
-        .endpoints
+        .endpoints_to_save()
         .into_iter()
         .map(|e| Endpoint { console: console.url.clone(), ..e })
         .collect();

@@ -8,7 +8,7 @@ use std::{
 use rand::Rng;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, SanType, SerialNumber, string::Ia5String,
+    KeyUsagePurpose, PublicKeyData, SanType, SerialNumber, string::Ia5String,
 };
 use x509_parser::{parse_x509_certificate, pem::Pem};
 
@@ -100,7 +100,7 @@ impl Ca {
         &self,
         topology: &Topology,
         node: &Node,
-        key: &KeyPair,
+        key: &impl PublicKeyData,
     ) -> Result<String, BoxError> {
         let (cluster, id, region) = (&topology.cluster, node.id, &node.region);
         let mut params = params(&format!("n{id}"), topology.certificate_names(node), NODE_DAYS)?;

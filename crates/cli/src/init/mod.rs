@@ -6,6 +6,8 @@
 pub(crate) mod ca;
 mod files;
 mod homes;
+pub(crate) mod invitation;
+pub(crate) mod members;
 mod render;
 pub mod standalone;
 pub(crate) mod topology;
@@ -192,13 +194,18 @@ impl Layout {
     }
 
     /// Replaces the certificate of every node. A node keeps its key, so that only one file changes;
-    /// a node whose key is not here gets a new one.
+    /// a node whose key is neither here nor known from its invitation gets a new one.
     pub(crate) fn renew(&self, ca: &Ca) -> Result<Topology, BoxError> {
         let topology = self.topology()?;
         let (mut new_keys, mut certificates) = (NewFiles::new(&self.dir), Vec::new());
         for node in &topology.nodes {
             let name = format!("n{}/node.key", node.id);
             let path = self.path(&name);
+            if let Some(text) = &node.machine_key {
+                let key = invitation::MachineKey::parse(text)?.certificate_key()?;
+                certificates.push((node.id, ca.issue(&topology, node, &key)?));
+                continue;
+            }
             let key = if fs::exists(&path)? {
                 KeyPair::from_pem(&read_in(&self.dir, &path)?)
                     .map_err(|_| format!("`{}` is not a PEM private key", path.display()))?
@@ -224,9 +231,14 @@ impl Layout {
     }
 
     fn save(&self, topology: &Topology, profile: &Profile) -> Result<(), BoxError> {
-        replace(&self.dir, TOPOLOGY, &toml::to_string(topology)?)?;
-        replace(&self.dir, TARGETS, &render::prometheus_targets(topology))?;
+        self.save_topology(topology)?;
         replace(&self.dir, PROFILE, &toml::to_string(profile)?)
+    }
+
+    /// Writes the topology last, so that a command that was interrupted writes both files again.
+    fn save_topology(&self, topology: &Topology) -> Result<(), BoxError> {
+        replace(&self.dir, TARGETS, &render::prometheus_targets(topology))?;
+        replace(&self.dir, TOPOLOGY, &toml::to_string(topology)?)
     }
 }
 

@@ -31,6 +31,7 @@ fn invalid<T>(reason: impl Into<String>) -> Result<T, TopologyError> {
 pub(crate) enum Role {
     Voter,
     Standby,
+    Spare,
     Replica,
 }
 
@@ -45,6 +46,7 @@ impl fmt::Display for Role {
         f.write_str(match self {
             Self::Voter => "voter",
             Self::Standby => "standby",
+            Self::Spare => "spare",
             Self::Replica => "read replica",
         })
     }
@@ -56,6 +58,12 @@ impl fmt::Display for Role {
 pub(crate) struct NodeSpec {
     region: String,
     host: String,
+}
+
+impl NodeSpec {
+    pub(crate) fn region(&self) -> &str {
+        &self.region
+    }
 }
 
 fn is_dns_label(label: &str) -> bool {
@@ -138,6 +146,9 @@ pub(crate) struct Node {
     pub(crate) region: String,
     pub(crate) host: String,
     pub(crate) ports: Ports,
+    /// The key that the node's machine printed, if the node was invited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) machine_key: Option<String>,
 }
 
 impl Node {
@@ -147,13 +158,17 @@ impl Node {
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 
+    pub(crate) fn is_at(&self, spec: &NodeSpec) -> bool {
+        self.region == spec.region && self.host == spec.host
+    }
+
     pub(crate) fn is_loopback(&self) -> bool {
         self.host == "localhost" || self.host.parse::<IpAddr>().is_ok_and(|a| a.is_loopback())
     }
 }
 
 /// A validated cluster description. It is stored with the layout, for later changes.
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Topology {
     pub(crate) cluster: String,
@@ -293,8 +308,25 @@ impl Topology {
             return invalid(format!("no ports are left for n{id} above {}", self.base_port));
         };
         let ports = Ports { grpc, peer, metrics, aws, console };
-        let node = Node { id, role, region, host, ports };
+        let node = Node { id, role, region, host, ports, machine_key: None };
         self.nodes.push(node.clone());
+        Ok(node)
+    }
+
+    /// Adds an invited node. Its ID is above `highest_id`, the highest that the cluster has used.
+    pub(super) fn add_invited(
+        &mut self,
+        role: Role,
+        spec: NodeSpec,
+        machine_key: &str,
+        highest_id: u64,
+    ) -> Result<Node, TopologyError> {
+        let mut node = self.add(role, spec, &mut crate::ports::free_ports)?;
+        node.id = node.id.max(highest_id.saturating_add(1));
+        node.machine_key = Some(machine_key.to_owned());
+        self.nodes.pop();
+        self.nodes.push(node.clone());
+        self.check()?;
         Ok(node)
     }
 
@@ -324,7 +356,11 @@ impl Topology {
         Ok(())
     }
 
+    /// Removes a node, unless it was removed before.
     pub(super) fn remove(&mut self, id: u64) -> Result<(), TopologyError> {
+        if self.removed.iter().any(|node| node.id == id) {
+            return Ok(());
+        }
         let Some(index) = self.nodes.iter().position(|node| node.id == id) else {
             return invalid(format!("there is no node n{id}"));
         };

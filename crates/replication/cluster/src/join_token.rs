@@ -1,7 +1,8 @@
 //! Tokens with which a node registers itself.
 //!
 //! A token is a session of the operator's account that may only register one new node id in one
-//! region. It is therefore single-use, expires, and can be quarantined like any other session.
+//! region, and give it the role that the operator chose. It is therefore single-use, expires, and
+//! can be quarantined like any other session.
 
 use std::fmt;
 
@@ -41,6 +42,11 @@ impl fmt::Debug for JoinToken {
 pub struct InvalidJoinToken;
 
 impl JoinToken {
+    /// Returns whether `text` is meant as a token.
+    pub fn has_prefix(text: &str) -> bool {
+        text.trim_start().starts_with(PREFIX)
+    }
+
     /// Encodes the token as text.
     pub fn to_text(&self) -> String {
         let payload = serde_json::to_vec(self).unwrap_or_default();
@@ -65,20 +71,42 @@ pub fn new_node_arn(id: u64, region: &str) -> String {
     format!("arn:aws:tidegate:{region}::new-node/{id}")
 }
 
+/// Returns the resource ARN against which the replacement of `voter` by `replacement` is
+/// authorized.
+pub fn replacement_arn(voter: u64, replacement: u64) -> String {
+    format!("arn:aws:tidegate:::replacement/{voter}/{replacement}")
+}
+
+/// The role that a new node takes once it is registered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Assignment {
+    /// The node only joins.
+    Member,
+    /// The node becomes a spare.
+    Spare,
+    /// The node takes the place of this voter.
+    Replace(u64),
+}
+
 /// Returns the session policy of a join token.
-pub fn policy(id: u64, region: &str) -> String {
-    let resource = new_node_arn(id, region);
-    let register = serde_json::json!({
-        "Effect": "Allow",
-        "Action": "tidegate:RegisterNode",
-        "Resource": resource,
-    });
-    let describe = serde_json::json!({
-        "Effect": "Allow",
-        "Action": "tidegate:DescribeCluster",
-        "Resource": "*",
-    });
-    serde_json::json!({"Version": "2012-10-17", "Statement": [register, describe]}).to_string()
+pub fn policy(id: u64, region: &str, assignment: Assignment) -> String {
+    fn allow(action: &str, resource: &str) -> serde_json::Value {
+        serde_json::json!({ "Effect": "Allow", "Action": action, "Resource": resource })
+    }
+    let node = new_node_arn(id, region);
+    let mut statements =
+        vec![allow("tidegate:RegisterNode", &node), allow("tidegate:DescribeCluster", "*")];
+    match assignment {
+        Assignment::Member => {}
+        Assignment::Spare => statements.push(allow("tidegate:SetSpare", &node)),
+        Assignment::Replace(voter) => {
+            let replacement = replacement_arn(voter, id);
+            statements.push(allow("tidegate:RetireNode", &replacement));
+            statements.push(allow("tidegate:ChangeVoters", &replacement));
+        }
+    }
+    serde_json::json!({ "Version": "2012-10-17", "Statement": statements }).to_string()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 //! `docs/adr/0053-trust-a-store-or-set-it-aside.md`.
 
 mod salvage;
+pub mod stale_peers;
 pub mod voters_file;
 
 use std::{

@@ -112,7 +112,7 @@ pub(super) fn check_standbys(
             "no standby outside {home}: if that region is lost, other regions cannot verify \
              access keys"
         );
-        let advice = "add one with `tidegate init DIR --add-standby REGION=HOST`; see \
+        let advice = "add one with `tidegate invite KEY --standby REGION=HOST`; see \
              docs/guides/recovery.md";
         findings.add(Level::Warn, CHECK, "cluster", message, advice);
     }

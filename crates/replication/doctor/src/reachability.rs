@@ -32,7 +32,7 @@ const WRONG_CLOCK: &str = "synchronize the clocks of the node and of this machin
 const WRONG_CLUSTER: &str =
     "another cluster is listening on this address; stop it or use different ports";
 const NOT_A_MEMBER: &str = "it is not a member of the cluster; unless it is about to join, \
-    remove it from the profile with `tidegate init DIR --remove-node N`";
+    remove it with `tidegate cluster decommission N`";
 
 /// Checks that a majority of voters respond. Voters that have lost their store do not count.
 fn check_quorum(group: &Group, responses: &Responses<'_>, findings: &mut Findings) {
@@ -44,7 +44,9 @@ fn check_quorum(group: &Group, responses: &Responses<'_>, findings: &mut Finding
     let (up, lost_store) = (select(VoterState::Up), select(VoterState::Lost));
     let (total, lacks_quorum) = (voters.len(), responses.lacks_quorum(group, voters));
     if lacks_quorum && !lost_store.is_empty() {
-        let intact = if up.is_empty() { "none".to_owned() } else { names(&up) };
+        let mut intact = voters.to_vec();
+        intact.retain(|id| responses.is_intact(group, *id));
+        let intact = if intact.is_empty() { "none".to_owned() } else { names(&intact) };
         let message = format!(
             "{} of {total} voters have lost their stores ({}); reachable and intact: {intact}. \
              Writes and strong reads are unavailable",
@@ -181,7 +183,7 @@ pub(super) fn check_reachability(
                 &name,
                 message,
                 "add it to the profile, with `untrusted = true` if it is a read replica, or \
-                 remove it with `tidegate cluster remove-node`",
+                 remove it with `tidegate cluster decommission N`",
             );
         }
     }

@@ -214,7 +214,7 @@ fn does_not_suggest_restarting_an_evicted_node() {
     let findings = diagnose(Some(&cluster()), &[sample(1)], &[], &unreachable, NOW);
     let advice = |name: &str| findings.iter().find(|f| f.subject == name).unwrap().advice;
     assert!(advice("n2").contains("restart it"), "{findings:?}");
-    assert!(advice("n3").contains("--remove-node"), "{findings:?}");
+    assert!(advice("n3").contains("decommission"), "{findings:?}");
 }
 
 #[test]
@@ -233,6 +233,17 @@ fn distinguishes_lost_stores_from_stopped_voters() {
     assert!(quorum.message.contains("1 of 2 voters have lost their stores (n2)"), "{quorum:?}");
     assert!(quorum.message.contains("reachable and intact: n1"), "{quorum:?}");
     assert!(quorum.advice.contains("cluster recover"), "{quorum:?}");
+}
+
+#[test]
+fn a_voter_that_waits_for_a_leader_after_a_crash_is_intact() {
+    let unreachable = [
+        ("n1".to_owned(), format!("n1 {}", tidegate_service::LOG_REPLAY)),
+        ("n2".to_owned(), format!("n2 {}", tidegate_service::STORE_CATCHING_UP)),
+    ];
+    let findings = diagnose(Some(&cluster()), &[], &[], &unreachable, NOW);
+    let quorum = findings.iter().find(|f| f.check == "quorum").unwrap();
+    assert!(quorum.message.contains("reachable and intact: n1"), "{quorum:?}");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Determines which voters a Raft group depends on, and reports unfinished membership changes.
 
 use tidegate_proto::cluster::v1::Group;
-use tidegate_service::{STORE_CATCHING_UP, UNTRUSTED_STORE};
+use tidegate_service::{LOG_REPLAY, STORE_CATCHING_UP, UNTRUSTED_STORE};
 
 use super::{Findings, Level, Sample, duration, replication::STALENESS_WARN};
 
@@ -97,6 +97,15 @@ impl Responses<'_> {
         }
     }
 
+    /// Returns whether a voter runs and has its log, even if it serves nothing until it has heard
+    /// from a leader.
+    pub(super) fn is_intact(&self, group: &Group, id: u64) -> bool {
+        let name = format!("n{id}");
+        let is_replaying =
+            |(node, error): &(String, String)| *node == name && error.contains(LOG_REPLAY);
+        self.state(group, id) == VoterState::Up || self.unreachable.iter().any(is_replaying)
+    }
+
     pub(super) fn is_unavailable(&self, group: &Group, id: u64) -> bool {
         matches!(self.state(group, id), VoterState::Down | VoterState::Lost)
     }
@@ -140,6 +149,10 @@ pub(super) fn check_change(group: &Group, responses: &Responses<'_>, findings: &
 /// Reports the Raft groups in which a node does not take part as it should.
 pub(super) fn check_participation(sample: &Sample, findings: &mut Findings) {
     let node = &sample.info.node;
+    if !node.stale_peers.is_empty() {
+        let advice = "send it an invitation; see docs/guides/operations.md#update-a-nodes-peers";
+        findings.add(Level::Warn, "peers", &sample.name, node.stale_peers.clone(), advice);
+    }
     let mut learning = node.learning.clone();
     learning.retain(|group| !node.lost_logs.contains(group));
     let is_disk_full = node.disk_available.is_some_and(|bytes| bytes < node.disk_reserve);

@@ -45,7 +45,7 @@ pub use call::request_id;
 pub use connect::with_deadlines;
 pub use decision::{EvaluationError, into_result};
 pub use error::{CallError, ClientError, reason};
-pub use members::{Member, Members};
+pub use members::{Listing, Member, Members};
 // Only for the gateway: `Multiplex` is an internal method.
 #[doc(hidden)]
 pub use multiplex::Multiplexer;

@@ -1,7 +1,8 @@
 //! The nodes that a long-running client uses, which follow the cluster's membership.
 //!
 //! Only a voter or standby can change the list, and only voters and standbys are added to it. A
-//! stale node is ignored, so that a survivor of a lost region cannot undo a recovery.
+//! stale node is ignored, so that a survivor of a lost region cannot undo a recovery. So is a node of
+//! another cluster, such as a restored copy, for as long as this cluster responds.
 
 use std::{
     sync::{Arc, atomic::AtomicUsize},
@@ -11,6 +12,7 @@ use std::{
 use http::uri::Authority;
 use tidegate_base::Timeout;
 use tidegate_proto::membership::v1::{Endpoint, ListEndpointsRequest, ListEndpointsResponse};
+use tokio::sync::watch;
 use tonic::transport::Channel;
 
 use crate::{Client, Node, Retries};
@@ -42,7 +44,8 @@ impl Member {
         self.name.strip_prefix('n')?.parse().ok()
     }
 
-    fn from_endpoint(endpoint: &Endpoint) -> Option<Self> {
+    /// Converts an entry of a node's list. Returns `None` if it has no usable address.
+    pub fn from_endpoint(endpoint: &Endpoint) -> Option<Self> {
         let authority: Authority = endpoint.client_address.parse().ok()?;
         let aws_port = u16::try_from(endpoint.aws_port).ok().filter(|port| *port != 0);
         let aws = aws_port.map(|port| format!("https://{}:{port}", authority.host()));
@@ -63,6 +66,40 @@ pub struct Members {
     /// The names of the preferred nodes and regions, or `None` if the list is pinned.
     preferences: Option<Vec<String>>,
     list: Vec<Member>,
+    /// The nodes that are never learned.
+    excluded: Vec<Member>,
+    /// The ID of the cluster that the list describes, or empty if it is unknown.
+    cluster_id: String,
+    updates: watch::Sender<Option<Listing>>,
+}
+
+/// A list of members from a node that is up to date.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Listing {
+    /// The address that responded.
+    pub source: String,
+    /// The response, without its staleness bound.
+    pub response: ListEndpointsResponse,
+}
+
+impl Listing {
+    /// Asks the client's current node, once. Returns `None` if it fails or is stale.
+    pub async fn fetch(client: &Client) -> Option<Self> {
+        let retries =
+            Retries { max_attempts: 1, total_timeout: TIMEOUT.get(), ..Retries::default() };
+        let source = client.address(client.current()).to_owned();
+        let client = client.with_nodes([source.as_str()], |_| None)?;
+        let client = client.empty_session().with_retries(retries);
+        let mut response = client.send(&ListEndpointsRequest {}).await.ok()?;
+        let staleness = Duration::try_from(response.staleness_bound.take()?).ok()?;
+        (staleness <= STALENESS_MAX).then_some(Self { source, response })
+    }
+
+    /// Returns whether this comes from the cluster with this ID. An unknown, empty ID matches any.
+    pub fn is_from(&self, cluster_id: &str) -> bool {
+        let own = &self.response.cluster_id;
+        own.is_empty() || cluster_id.is_empty() || own == cluster_id
+    }
 }
 
 impl Members {
@@ -71,15 +108,40 @@ impl Members {
 
     /// Returns a list that never changes.
     pub fn pinned(list: Vec<Member>) -> Self {
-        Self { configured: Vec::new(), preferences: None, list }
+        Self { preferences: None, list, ..Self::new(Vec::new(), Vec::new()) }
     }
 
     /// Returns a list that starts as `configured`. The nodes and regions that `preferences` names
     /// come first, in that order.
     pub fn new(configured: Vec<Member>, preferences: Vec<String>) -> Self {
-        let mut members = Self { configured, preferences: Some(preferences), list: Vec::new() };
+        let mut members = Self {
+            configured,
+            preferences: Some(preferences),
+            list: Vec::new(),
+            excluded: Vec::new(),
+            cluster_id: String::new(),
+            updates: watch::Sender::new(None),
+        };
         members.set(members.configured.clone());
         members
+    }
+
+    /// Never learns a node that has the name or the address of one of `excluded`.
+    #[must_use]
+    pub fn excluding(self, excluded: Vec<Member>) -> Self {
+        Self { excluded, ..self }
+    }
+
+    /// Starts with the nodes that an earlier process learned from the cluster `cluster_id`.
+    #[must_use]
+    pub fn resuming(mut self, cluster_id: String, learned: Vec<Member>) -> Self {
+        self.set([self.configured.clone(), learned].concat());
+        Self { cluster_id, ..self }
+    }
+
+    /// Returns a receiver of each new listing that is accepted, so that it can be saved.
+    pub fn subscribe(&self) -> watch::Receiver<Option<Listing>> {
+        self.updates.subscribe()
     }
 
     /// Returns the nodes in order of preference.
@@ -100,19 +162,41 @@ impl Members {
         let mut order = self.list.clone();
         order.sort_by_key(|member| (self.rank(member), member.address != current));
         let mut best = None;
+        let mut other_cluster = None;
         for member in order {
             if best.is_some() && !member.is_trusted {
                 continue;
             }
             let Some(client) = client(&member.address) else { continue };
-            let Some(response) = ask(client).await else { continue };
-            let is_accepted = self.accept(&member, &response.endpoints);
-            best.get_or_insert(member.address);
-            if is_accepted {
+            let Some(listing) = Listing::fetch(&client).await else { continue };
+            if !listing.is_from(&self.cluster_id) {
+                if self.configured.iter().any(|known| known.address == member.address) {
+                    other_cluster.get_or_insert((member, listing));
+                }
+                continue;
+            }
+            best.get_or_insert_with(|| member.address.clone());
+            if self.accept_listing(&member, listing) {
                 break;
             }
         }
+        // The cluster is gone, and a restored one has taken over a configured address.
+        if let (None, Some((member, listing))) = (&best, other_cluster) {
+            self.accept_listing(&member, listing);
+            return Some(member.address);
+        }
         best
+    }
+
+    fn accept_listing(&mut self, source: &Member, listing: Listing) -> bool {
+        if !self.accept(source, &listing.response.endpoints) {
+            return false;
+        }
+        self.cluster_id.clone_from(&listing.response.cluster_id);
+        if self.updates.borrow().as_ref() != Some(&listing) {
+            self.updates.send_replace(Some(listing));
+        }
+        true
     }
 
     fn rank(&self, member: &Member) -> usize {
@@ -125,20 +209,30 @@ impl Members {
         self.list = list;
     }
 
-    /// Replaces the list, if `source` may do so. A configured node keeps its configured addresses.
+    /// Replaces the list, if `source` may do so. A configured node keeps its configured addresses,
+    /// and never gains trust.
     fn accept(&mut self, source: &Member, endpoints: &[Endpoint]) -> bool {
         if !source.is_trusted {
             return false;
         }
         let kept = self.configured.iter().filter_map(|member| {
             let Some(id) = member.id() else { return Some(member.clone()) };
+            // A load balancer can outlive the node that it is named after.
+            if member.address == source.address {
+                return Some(member.clone());
+            }
             let endpoint = endpoints.iter().find(|endpoint| endpoint.id == id)?;
             // A node that has become a read replica is used only if it is preferred.
             let is_used = endpoint.trusted || self.rank(member) != usize::MAX;
-            is_used.then(|| Member { is_trusted: endpoint.trusted, ..member.clone() })
+            let is_trusted = member.is_trusted && endpoint.trusted;
+            is_used.then(|| Member { is_trusted, ..member.clone() })
         });
         let is_new = |new: &Member| {
-            !self.configured.iter().any(|old| old.name == new.name || old.address == new.address)
+            !self
+                .configured
+                .iter()
+                .chain(&self.excluded)
+                .any(|old| old.name == new.name || old.address == new.address)
         };
         let trusted = endpoints.iter().filter(|endpoint| endpoint.trusted);
         let learned = trusted.filter_map(Member::from_endpoint).filter(is_new).take(LEARNED_MAX);
@@ -149,15 +243,6 @@ impl Members {
         }
         is_usable
     }
-}
-
-/// Returns the response of a node, unless it fails or is stale.
-async fn ask(client: Client) -> Option<ListEndpointsResponse> {
-    let retries = Retries { max_attempts: 1, total_timeout: TIMEOUT.get(), ..Retries::default() };
-    let client = client.empty_session().with_retries(retries);
-    let response = client.send(&ListEndpointsRequest {}).await.ok()?;
-    let staleness = Duration::try_from(response.staleness_bound?).ok()?;
-    (staleness <= STALENESS_MAX).then_some(response)
 }
 
 impl Client {
@@ -244,6 +329,26 @@ mod tests {
             assert!(members.accept(&voter, &[endpoint(1, "eu", true), endpoint(4, "us", false)]));
             assert_eq!(names(&members), expected);
         }
+    }
+
+    #[test]
+    fn untrusted_nodes_stay_untrusted_when_they_vote() {
+        let (voter, preferred) = (member(1, "eu", true), member(5, "ap", false));
+        let mut members = Members::new(vec![voter.clone(), preferred.clone()], vec!["ap".into()])
+            .excluding(vec![member(6, "eu", false)]);
+        let now = [endpoint(1, "eu", true), endpoint(5, "ap", true), endpoint(6, "eu", true)];
+        assert!(members.accept(&voter, &now));
+        assert_eq!(members.list(), [preferred, voter]);
+    }
+
+    #[test]
+    fn remembered_nodes_are_used_until_they_leave() {
+        let balancer = Member { address: "https://lb.test".into(), ..member(1, "eu", true) };
+        let mut members = Members::new(vec![balancer.clone()], Vec::new())
+            .resuming("a".into(), vec![member(6, "eu", true)]);
+        assert_eq!(names(&members), ["n1", "n6"]);
+        assert!(members.accept(&balancer, &[endpoint(7, "eu", true)]));
+        assert_eq!(members.list(), [balancer, member(7, "eu", true)]);
     }
 
     #[test]

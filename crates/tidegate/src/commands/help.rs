@@ -31,6 +31,8 @@ const GROUPS: &[(&str, &[&str])] = &[
         &[
             "node",
             "bootstrap",
+            "join",
+            "invite",
             "gateway",
             "agent",
             "cluster",

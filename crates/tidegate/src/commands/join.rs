@@ -1,20 +1,20 @@
-//! `tidegate node --join`: registers a node using a join token created by an operator.
+//! `tidegate node --join TOKEN`: registers a node using a join token created by an operator.
 
-use std::{net::SocketAddr, path::Path, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
-use tidegate_client::{CallError, Client, Credentials};
 use tidegate_cluster::config::{NodeConfig, PeerConfig};
 use tidegate_cluster::join_token::JoinToken;
-use tidegate_net::tls::{GrpcConnector, NodeTls};
+use tidegate_net::tls::NodeTls;
 use tidegate_proto::cluster::v1::{DescribeClusterRequest, Node, RegisterNodeRequest};
 use tidegate_replica::NodeId;
 
-use tidegate_cli::BoxError;
+use tidegate_cli::{
+    BoxError,
+    commands::join::{connect, join_error},
+};
 
 /// How long a node that has already joined tries to discover peers before starting without them.
 const PEER_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for a connection to one voter.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn advertised_address(
     key: &str,
@@ -37,7 +37,7 @@ fn advertised_address(
 ///
 /// A node that has a store is already a member, and its token may have expired, so it always
 /// starts. It only tries to discover peers, in case it was stopped before it had stored any.
-pub(super) async fn join(config: &mut NodeConfig, token: &str) -> Result<(), BoxError> {
+pub(super) async fn join_with_token(config: &mut NodeConfig, token: &str) -> Result<(), BoxError> {
     let token = JoinToken::from_text(token)?;
     // Any of these shows that the node has run, even if its store is damaged or being replaced.
     let traces = ["db", "MANIFEST", "VOTERS", "set-aside"];
@@ -58,33 +58,6 @@ pub(super) async fn join(config: &mut NodeConfig, token: &str) -> Result<(), Box
     Ok(())
 }
 
-/// Connects to the first reachable voter. Only the cluster's CAs are trusted, even if the voters
-/// also have public certificates, because the node learns its peers from the response.
-async fn connect(
-    addresses: &[String],
-    ca: &Path,
-    credentials: Credentials,
-) -> Result<Client, BoxError> {
-    let connector = GrpcConnector::for_node_certificates(ca)?;
-    let urls = addresses.iter().map(|address| format!("https://{address}").parse());
-    let mut urls = urls.collect::<Result<Vec<http::Uri>, _>>()?;
-    let mut failure = "the join token lists no voter".to_owned();
-    for _ in 0..urls.len() {
-        let Some(url) = urls.first() else { break };
-        let result = tokio::time::timeout(CONNECT_TIMEOUT, connector.connect(url)).await;
-        if let Err(error) = result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-            failure = format!("failed to reach `{url}`: {error}");
-            urls.rotate_left(1);
-            continue;
-        }
-        let channel = |url: &http::Uri| {
-            (url.to_string(), connector.channel(url, tidegate_client::with_deadlines))
-        };
-        return Ok(Client::from_channels(urls.iter().map(channel).collect(), credentials)?);
-    }
-    Err(failure.into())
-}
-
 async fn register(config: &mut NodeConfig, token: JoinToken) -> Result<(), BoxError> {
     let listen = &config.listen;
     let this_node = Node {
@@ -95,12 +68,7 @@ async fn register(config: &mut NodeConfig, token: JoinToken) -> Result<(), BoxEr
     };
     // A node with the wrong certificate must not become a member.
     NodeTls::load(&config.tls, &config.cluster, NodeId(config.node))?;
-    let credentials = Credentials {
-        access_key_id: token.access_key_id,
-        secret_access_key: token.secret_access_key,
-        session_token: Some(token.session_token),
-    };
-    let client = connect(&token.addresses, &config.tls.ca, credentials).await?;
+    let client = connect(&token, &config.tls.ca).await?;
     let cluster = client.send(&DescribeClusterRequest {}).await.map_err(join_error)?;
     if cluster.name != config.cluster {
         let message = format!(
@@ -143,9 +111,4 @@ async fn register(config: &mut NodeConfig, token: JoinToken) -> Result<(), BoxEr
             .collect();
     }
     Ok(())
-}
-
-#[expect(clippy::needless_pass_by_value, reason = "used with `map_err`")]
-fn join_error(error: CallError) -> BoxError {
-    format!("failed to join the cluster: {error}").into()
 }

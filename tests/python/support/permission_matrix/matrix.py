@@ -56,12 +56,6 @@ def golden_rows() -> dict[str, str]:
     return dict(rows)
 
 
-def deny_alternative(operation: str) -> list[dict]:
-    """Returns a deny of the action that an operation accepts in place of the one in its row."""
-    action = {"MembershipService/ListEndpoints": "tidegate:AuthorizeSignedRequest"}.get(operation)
-    return [{"Effect": "Deny", "Action": action}] if action else []
-
-
 def is_read(operation: str) -> bool:
     """Whether an operation is read-only, based on its name."""
     return bool(READ.match(re.split("[ /]", operation)[1]))
@@ -123,7 +117,7 @@ class Matrix:
     ) -> None:
         """Asserts that a deny overrides a full allow, however the request spells its target."""
         deny = {"Effect": "Deny", "Action": action, "Resource": resource}
-        self.grant(user, {"Action": "*"}, deny, *deny_alternative(operation))
+        self.grant(user, {"Action": "*"}, deny)
         variants = {"original": parameters} | spelling_variants(parameters)
         method = grpc_methods().get(operation)
         # A gateway validates a policy before it has a client's request to present.
@@ -155,7 +149,7 @@ class Matrix:
             )
         similar = {"Action": action, "Resource": similar_resources(resource)}
         allowed = {"NotAction": action}, {"Action": others}, similar
-        self.grant(user, *allowed, *deny_alternative(operation))
+        self.grant(user, *allowed)
         response = user.call(operation, parameters)
         denied = response.denied_permission and response.denied_permission[0] == action
         assert denied, f"{operation}: not denied without {action}: {response}"

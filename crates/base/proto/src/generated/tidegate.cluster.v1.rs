@@ -444,6 +444,9 @@ pub struct DescribeNodeResponse {
     /// and the directory have a quorum.
     #[prost(uint32, repeated, tag = "422")]
     pub lost_logs: ::prost::alloc::vec::Vec<u32>,
+    /// Why the configured `peers` would not do if the node lost its disk. Empty if they would.
+    #[prost(string, tag = "440")]
+    pub stale_peers: ::prost::alloc::string::String,
 }
 /// The size of a node's audit log.
 #[derive(Clone, PartialEq, ::prost::Message)]

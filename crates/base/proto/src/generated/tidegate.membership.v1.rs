@@ -49,6 +49,18 @@ pub struct ListEndpointsResponse {
     /// The node's staleness bound for the directory. Unset until it has synced with the home region.
     #[prost(message, optional, tag = "2")]
     pub staleness_bound: ::core::option::Option<::prost_types::Duration>,
+    /// Unique cluster ID. Empty if the node runs version 0.1, which also leaves out the lists below.
+    #[prost(string, tag = "3")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// The nodes that have left permanently.
+    #[prost(uint64, repeated, tag = "4")]
+    pub removed: ::prost::alloc::vec::Vec<u64>,
+    /// The nodes that were evicted, and can rejoin as read replicas.
+    #[prost(uint64, repeated, tag = "5")]
+    pub evicted: ::prost::alloc::vec::Vec<u64>,
+    /// The members that are revoked, or that have become read replicas after they voted.
+    #[prost(uint64, repeated, tag = "6")]
+    pub distrusted: ::prost::alloc::vec::Vec<u64>,
 }
 /// A member's client addresses.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -140,6 +152,12 @@ pub struct CreateJoinTokenRequest {
     /// Token lifetime. The default and minimum is 15 minutes. The maximum for a root user is one hour.
     #[prost(message, optional, tag = "3")]
     pub lifetime: ::core::option::Option<::prost_types::Duration>,
+    /// If not 0, the token also lets the new node replace this voter, with `RetireNode`.
+    #[prost(uint64, tag = "4")]
+    pub replaces: u64,
+    /// If true, the token also lets the new node make itself a spare, with `SetSpare`.
+    #[prost(bool, tag = "5")]
+    pub spare: bool,
 }
 /// Response message for `CreateJoinToken`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -510,8 +528,8 @@ pub mod membership_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Returns the members' client addresses, for gateways and agents. Requires `tidegate:Follow` or
-        /// `tidegate:AuthorizeSignedRequest`, and is not audited.
+        /// Returns the members' client addresses, so that clients can follow the cluster's membership.
+        /// Any principal may call it, and it is not audited.
         pub async fn list_endpoints(
             &mut self,
             request: impl tonic::IntoRequest<super::ListEndpointsRequest>,

@@ -15,9 +15,9 @@ verbs! {
         Cluster/DescribeCluster []
         ("groups", &["id", "region", "voters", "leaving", "changing", "not_joined",
             "catching_up", "apply_version"]);
-    "cluster" "register-node" "Register a node before starting it"
+    "cluster" "register-node" "Register a node's addresses"
         Cluster/RegisterNode [
-            f("node.id", "NODE", ArgKind::Required, "Node ID; must never have been used"),
+            f("node.id", "NODE", ArgKind::Required, "Node ID"),
             f("node.region", "REGION", ArgKind::Required, "Node region"),
             f("node.peer_address", "PEER_ADDRESS", ArgKind::Required,
                 "Address for other nodes (host:port)"),
@@ -49,15 +49,16 @@ verbs! {
     "cluster" "migrations" "List account migrations in progress"
         Membership/DescribeMembership []
         ("migrations", &["account_id", "from", "to", "arrived", "moved"]);
-    "cluster" "drain" "Move leadership and clients away from a node"
+    "cluster" "drain" "Take a node out of service for maintenance"
         Membership/DrainNode [
             NODE,
             f("end", "undo", ArgKind::Flag, "Return the node to service"),
         ] NO_LIST;
     "cluster" "decommission"
-        "Gracefully remove a node\n\nThe node first transfers its voter roles and local records. \
-         Check progress with `tidegate cluster members`. With --replacement, waits like \
-         `change-voters`."
+        "Retire a node, whether it is running or lost\n\nWaits until it has handed over its votes \
+         and local records and has left the cluster, and then removes it from the `admin` \
+         directory. Exits with 3 if it is still leaving after --timeout; repeat the command to \
+         keep waiting."
         Membership/RetireNode [
             NODE,
             f("replacement", "replacement", ArgKind::Option, "Node that replaces it as a voter"),
@@ -117,7 +118,8 @@ verbs! {
         ] NO_LIST;
     "cluster" "revoke-node"
         "Permanently revoke a compromised node\n\nIts sessions and quarantines become invalid, \
-         and other nodes reject its messages."
+         and other nodes reject its messages. The node is also removed, unless it must first be \
+         replaced as a voter."
         Cluster/SetIssuing [
             NODE,
             f("revoke", "yes", ArgKind::RequiredFlag, "Confirm; this cannot be undone"),

@@ -374,6 +374,7 @@ impl DevLayout {
             recovery_key: Some(recovery),
             admin: Some(new_admin_endpoint(network).map_err(io_error(&dir))?),
             delayed,
+            memory: None,
         };
         write(&dir, PROFILE_FILE, &toml::to_string(&profile)?)?;
         Ok(claim.finish()?)

@@ -39,6 +39,9 @@ pub const APPLY_VERSION: u32 = 2;
 /// replicas contact only hubs.
 pub const SPANNING_VERSION: u32 = 2;
 
+/// The apply version from which a node that is evicted during its decommissioning cannot rejoin.
+pub const RETIREMENT_VERSION: u32 = 2;
+
 /// A version that exists only to test upgrades. It prefixes [`record::User::created_by`] of new
 /// users with [`TEST_VERSION_PREFIX`], and is otherwise the same as [`APPLY_VERSION`].
 ///

@@ -64,12 +64,10 @@ impl KnownVoters {
         files.replace(FILE, &encode_row(self))
     }
 
-    /// Adds the voters to the configured `peers`, whose addresses take precedence.
+    /// Adds the voters to the configured `peers`, whose settings take precedence.
     pub(crate) fn add_to(self, peers: &mut Vec<PeerConfig>) {
         for KnownVoter { node, region, address } in self.voters {
-            if let Some(configured) = peers.iter_mut().find(|peer| peer.node == node) {
-                configured.untrusted = false;
-            } else {
+            if peers.iter().all(|peer| peer.node != node) {
                 let grpc = String::new();
                 peers.push(PeerConfig { node, region, address, grpc, untrusted: false });
             }

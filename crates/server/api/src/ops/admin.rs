@@ -60,6 +60,12 @@ async fn check_new_voters(
     promotion: Promotion,
 ) -> Result<Caller, ServiceError> {
     let caller = confirm_operator(cx, "tidegate:ChangeVoters", "*").await?;
+    check_can_vote(cx, nodes, promotion)?;
+    Ok(caller)
+}
+
+/// Checks that `nodes` can serve as voters.
+fn check_can_vote(cx: &Context, nodes: &[u64], promotion: Promotion) -> Result<(), ServiceError> {
     let view = cx.current_view()?;
     let directory = &view.directory;
     // A change can always be canceled by naming the old voters.
@@ -79,7 +85,7 @@ async fn check_new_voters(
         let message = format!("n{} cannot become a voter, because {problem}", node.id);
         return Err(ServiceError::new(Reason::ValidationError, message));
     }
-    Ok(caller)
+    Ok(())
 }
 
 /// Rejects a chosen home region while voters of version 0.1, which would ignore it, may remain.

@@ -3,7 +3,8 @@
 //! A drained node transfers every group that it leads, and its health check sends clients
 //! elsewhere. A leaving node does the same while another node takes over its votes. Once it has
 //! none, it rejects all requests so that its node-local log ends. The directory's leader removes it
-//! when that log has been replicated.
+//! when that log has been replicated. A node that stays silent is evicted instead, so that it can
+//! still hand over its log if it ever returns.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,7 +15,9 @@ use tidegate_consensus::Group;
 use tidegate_model::{
     Command,
     command::RemoveNode,
+    membership::{EvictNode, MembershipChange},
     record::{Placement, node_state},
+    version::RETIREMENT_VERSION,
 };
 use tidegate_proto::peer::v1::TransferLeaderRequest;
 use tidegate_replica::{Clock, GroupId, NodeId, Origin};
@@ -36,10 +39,20 @@ const TRANSFER_TIMEOUT: Timeout = Timeout::from_secs(3);
 const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The minimum interval between transfers caused by a full disk.
 const FULL_DISK_TRANSFER_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a node without votes has to hand over its log before it is evicted.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// For each leaving node: the directory position at which it first had no votes, and the last
-/// observed position of its node-local log.
-type LeavingNodes = BTreeMap<u64, (u64, Clock)>;
+/// The progress of a leaving node that has no votes.
+struct Handover {
+    /// The monotonic time at which this leader first saw it without votes.
+    started: Duration,
+    /// The directory's position at that time.
+    position: u64,
+    /// The last observed position of its node-local log.
+    written: Clock,
+}
+
+type LeavingNodes = BTreeMap<u64, Handover>;
 
 /// Drains this node when the directory requires it, and removes nodes that have finished leaving.
 #[derive(Default)]
@@ -66,6 +79,9 @@ impl Controller for Decommission {
             NodeStatus::Serving
         });
         let departing = view.directory.nodes().any(|n| n.state == node_state::LEAVING);
+        if !(is_leader && departing) {
+            self.leaving.clear();
+        }
         // A leader that cannot write blocks every write. Transfers are rate-limited because the
         // other voters' disks may be full too.
         let now = cluster.platform.monotonic();
@@ -175,7 +191,7 @@ async fn transfer_all(cluster: &Cluster, view: &View, status: &GossipStatus) {
     join_all(transfers).await;
 }
 
-/// Removes leaving nodes that have no votes, know it, and whose node-local log is replicated.
+/// Removes the leaving nodes that have no votes, once they have handed over or are overdue.
 async fn remove_departed(
     cluster: &Cluster,
     view: &View,
@@ -186,25 +202,42 @@ async fn remove_departed(
     let candidates = view.directory.nodes().filter(|n| n.state == node_state::LEAVING);
     let candidates: Vec<u64> = candidates.map(|n| n.id).filter(|n| !is_member(view, *n)).collect();
     leaving.retain(|node, _| candidates.contains(node));
+    let now = cluster.platform.monotonic();
     for node in candidates {
-        let Some(peer) = status.peers.iter().find(|peer| peer.node.0 == node) else { continue };
-        let is_own_origin =
-            |(o, _): &(Origin, u64)| matches!(o, Origin::Node { node: n, .. } if n.0 == node);
-        let written: Clock = peer.published.iter().filter(is_own_origin).collect();
-        let (known_at, before) =
-            leaving.entry(node).or_insert_with(|| (directory, Clock::default()));
-        let has_seen = peer.published.get(cluster.origin(GroupId::DIRECTORY)) >= *known_at;
-        // Writes that were in flight when it learned this have finished by the next pass.
-        let is_log_idle = core::mem::replace(before, written.clone()) == written;
-        if !(has_seen && is_log_idle && view.positions.covers_clock(&written)) {
+        let new = || Handover { started: now, position: directory, written: Clock::default() };
+        let handover = leaving.entry(node).or_insert_with(new);
+        let is_overdue = now.saturating_sub(handover.started) >= HANDOVER_TIMEOUT;
+        let command = if is_handed_over(cluster, view, status, node, handover) {
+            Command::RemoveNode(RemoveNode { node })
+        } else if is_overdue && view.directory.version() >= RETIREMENT_VERSION {
+            MembershipChange::Evict(EvictNode { node }).into()
+        } else {
             continue;
-        }
-        let envelope = system_envelope(0, Command::RemoveNode(RemoveNode { node }));
+        };
+        let envelope = system_envelope(0, command);
         match cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT.get()).await {
             Ok(_) => tracing::info!(node, "node left the cluster"),
             Err(error) => tracing::info!(node, %error, "failed to remove leaving node; will retry"),
         }
     }
+}
+
+/// Returns whether a leaving node knows that it has no votes, and this node has its whole log.
+fn is_handed_over(
+    cluster: &Cluster,
+    view: &View,
+    status: &GossipStatus,
+    node: u64,
+    handover: &mut Handover,
+) -> bool {
+    let Some(peer) = status.peers.iter().find(|peer| peer.node.0 == node) else { return false };
+    let is_own_origin =
+        |(o, _): &(Origin, u64)| matches!(o, Origin::Node { node: n, .. } if n.0 == node);
+    let written: Clock = peer.published.iter().filter(is_own_origin).collect();
+    let has_seen = peer.published.get(cluster.origin(GroupId::DIRECTORY)) >= handover.position;
+    // Writes that were in flight when it learned this have finished by the next pass.
+    let is_log_idle = core::mem::replace(&mut handover.written, written.clone()) == written;
+    has_seen && is_log_idle && view.positions.covers_clock(&written)
 }
 
 /// Transfers a Raft group's leadership if this node has it. Returns the leader afterwards.

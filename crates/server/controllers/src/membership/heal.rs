@@ -15,7 +15,7 @@ use tidegate_audit_log::AuditLog;
 use tidegate_base::Timeout;
 use tidegate_cluster::{
     Cluster, NodeStatus, StopReason, health,
-    trust::{self, run_blocking, voters_file::KnownVoters},
+    trust::{self, run_blocking, stale_peers, voters_file::KnownVoters},
 };
 use tidegate_model::record::Placement;
 use tidegate_proto::peer::v1::ReadVoterStatusRequest;
@@ -243,6 +243,9 @@ impl Controller for RememberVoters {
             let write = move || disk.files().map_or(Ok(()), |files| contents.write(files));
             run_blocking(cluster.platform.as_ref(), write).await?;
             self.written = Some(voters);
+            if let Some(problem) = stale_peers::describe(&cluster.config, &view) {
+                tracing::warn!("{problem}; see docs/guides/operations.md#update-a-nodes-peers");
+            }
         }
         Ok(Requeue::Every(POLL_INTERVAL))
     }

@@ -74,10 +74,6 @@ impl Controller for Rejoin {
     }
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
-        // A decommissioned node already rejects all requests, and expects its removal.
-        if cluster.status() == NodeStatus::Leaving {
-            return Ok(Requeue::After(CHECK_INTERVAL));
-        }
         let result = step(cluster, cluster.store()).await;
         if matches!(
             cluster.status(),
@@ -145,6 +141,8 @@ async fn step(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
                 Ok(())
             }
             MembershipStatus::Member => Ok(()),
+            // A decommissioned node already rejects all requests, and expects its removal.
+            MembershipStatus::Removed if cluster.status() == NodeStatus::Leaving => Ok(()),
             MembershipStatus::Removed => {
                 cluster.set_status(NodeStatus::Excluded(StopReason::Removed));
                 return Err(RejoinError::Removed);

@@ -8,6 +8,7 @@ use crate::{
     command::account::ApplyResult,
     record::{AccountPlacement, DepartedNode, Node, Placement, node_state},
     state::{directory::no_such_node, resources::SEALING_KEYS_MAX},
+    version::RETIREMENT_VERSION,
 };
 
 /// Maximum number of account Raft groups. Each one uses memory on every node and CPU time on its
@@ -232,6 +233,14 @@ impl ApplyToDirectory for RemoveNode {
     fn clear_generated(&mut self) {}
 }
 
+impl DepartedNode {
+    /// Returns true if the node was evicted while it was being decommissioned. It may return only
+    /// to hand over its node-local records.
+    pub fn is_retired(&self) -> bool {
+        self.node.as_ref().is_some_and(|node| node.state == node_state::LEAVING)
+    }
+}
+
 impl DirectoryContext<'_> {
     fn is_group_member(&self, node: u64) -> bool {
         self.directory.placements.values().any(|p| p.members().any(|n| n == node))
@@ -246,7 +255,11 @@ impl DirectoryContext<'_> {
         let departure = match (self.directory.nodes.get(&node), self.directory.departed.get(&node))
         {
             (Some(known), _) => {
-                let node = Node { state: node_state::ACTIVE, ..(**known).clone() };
+                let is_retired = can_rejoin
+                    && known.state == node_state::LEAVING
+                    && self.directory.version() >= RETIREMENT_VERSION;
+                let state = if is_retired { node_state::LEAVING } else { node_state::ACTIVE };
+                let node = Node { state, ..(**known).clone() };
                 DepartedNode { node: Some(node), removed_at: self.time, can_rejoin }
             }
             (None, Some(departed)) if departed.can_rejoin => {
@@ -266,6 +279,10 @@ impl DirectoryContext<'_> {
             // A retry: the node has already been readmitted.
             return Ok(Reply::Done(false));
         };
+        // It has handed over its records, which was all that its decommissioning still needed.
+        if departure.is_some_and(DepartedNode::is_retired) {
+            return self.remove_node(c.node, false);
+        }
         // The sealing key may have changed since, so a standby has to prove again that it has it.
         self.changes.put(Key::Node(c.node), &Node { standby: false, ..node.clone() });
         self.changes.delete(Key::Departed(c.node));

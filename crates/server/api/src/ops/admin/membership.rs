@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidegate_base::{AccountId, UnixMillis};
-use tidegate_cluster::join_token::{self, JoinToken};
+use tidegate_cluster::join_token::{self, Assignment, JoinToken};
 use tidegate_controllers::membership::decommission;
 use tidegate_model::{
     Reply,
@@ -20,8 +20,8 @@ use tidegate_service::{
 };
 
 use super::{
-    Promotion, accounts::parse_account_id, check_new_voters, commit_as_operator, confirm_operator,
-    disconnects,
+    Promotion, accounts::parse_account_id, check_can_vote, check_new_voters, commit_as_operator,
+    confirm_operator, disconnects,
 };
 use crate::{
     consistency::ReadView,
@@ -83,26 +83,47 @@ pub(crate) async fn list_endpoints(
     cx: &ClusterContext,
     _request: pb::ListEndpointsRequest,
 ) -> Result<pb::ListEndpointsResponse, ApiError> {
-    if cx.authorize_operator("tidegate:AuthorizeSignedRequest", "*").is_err() {
-        cx.authorize("tidegate:Follow", "*")?;
-    }
+    // Every profile has to follow the membership, so the caller needs no permission.
+    cx.caller()?;
     let cluster = cx.cluster()?;
     let view = ReadView::current(cluster);
     let directory = &view.directory;
+    let is_trusted = |node: &record::Node| {
+        node.standby || directory.placements().any(|p| p.members().any(|n| n == node.id))
+    };
     let to_endpoint = |node: &record::Node| pb::Endpoint {
         id: node.id,
         region: node.region.clone(),
         client_address: node.client_address.clone(),
         aws_port: node.aws_port,
-        trusted: node.standby || directory.placements().any(|p| p.members().any(|n| n == node.id)),
+        trusted: is_trusted(node),
     };
     let members = directory.nodes().filter(|node| !directory.is_revoked(node.id));
     let mut endpoints: Vec<_> = members.map(to_endpoint).collect();
     if !endpoints.iter().any(|endpoint| endpoint.id == cluster.me.0 && endpoint.trusted) {
         endpoints.clear();
     }
-    let staleness_bound = view.staleness(cluster, &[GroupId::DIRECTORY]).map(wire::duration);
-    Ok(pb::ListEndpointsResponse { endpoints, staleness_bound })
+    let mut response = pb::ListEndpointsResponse {
+        endpoints,
+        staleness_bound: view.staleness(cluster, &[GroupId::DIRECTORY]).map(wire::duration),
+        cluster_id: directory.cluster().map(|cluster| cluster.id.clone()).unwrap_or_default(),
+        ..pb::ListEndpointsResponse::default()
+    };
+    for (id, departed) in directory.departed_nodes() {
+        if departed.can_rejoin && !departed.is_retired() && !directory.is_revoked(id) {
+            response.evicted.push(id);
+        } else {
+            response.removed.push(id);
+        }
+    }
+    for node in directory.nodes() {
+        let mut former_voters = directory.placements().flat_map(|p| &p.former_voters);
+        let is_demoted = !is_trusted(node) && former_voters.any(|former| former.node == node.id);
+        if is_demoted || directory.is_revoked(node.id) {
+            response.distrusted.push(node.id);
+        }
+    }
+    Ok(response)
 }
 
 fn to_migration(view: &View, placement: &record::AccountPlacement) -> pb::AccountMigration {
@@ -117,13 +138,19 @@ fn to_migration(view: &View, placement: &record::AccountPlacement) -> pb::Accoun
     }
 }
 
-/// Issues a federation token that allows nothing but registering one new node.
+/// Issues a federation token that allows nothing but registering one new node in its role.
 pub(crate) async fn create_join_token(
     cx: &ClusterContext,
     request: pb::CreateJoinTokenRequest,
 ) -> Result<pb::CreateJoinTokenResponse, ApiError> {
     let caller = confirm_operator(cx, "tidegate:CreateJoinToken", "*").await?;
-    let pb::CreateJoinTokenRequest { id, region, lifetime } = request;
+    let pb::CreateJoinTokenRequest { id, region, lifetime, replaces, spare } = request;
+    let assignment = match (replaces, spare) {
+        (0, false) => Assignment::Member,
+        (0, true) => Assignment::Spare,
+        (voter, false) => Assignment::Replace(voter),
+        (_, true) => return Err(ApiError::invalid("a spare cannot replace a voter as it joins")),
+    };
     let region = RegionName::new(&region).map_err(|error| ApiError::invalid(error.to_string()))?;
     let cluster = cx.cluster()?;
     let view = cluster.views.load();
@@ -138,7 +165,7 @@ pub(crate) async fn create_join_token(
     let input = GetFederationToken {
         name: format!("join-n{id}"),
         duration_seconds: u32::try_from(seconds.max(1)).unwrap_or(u32::MAX),
-        policies: vec![join_token::policy(id, region.as_str())],
+        policies: vec![join_token::policy(id, region.as_str(), assignment)],
         tags: Vec::new(),
     };
     let mut entropy = |bytes: &mut [u8]| cx.fill_random(bytes);
@@ -184,14 +211,32 @@ pub(crate) async fn retire_node(
     cx: &Context,
     request: pb::RetireNodeRequest,
 ) -> Result<pb::RetireNodeResponse, ApiError> {
+    let mut command = RetireNode { node: request.id, replacement: request.replacement };
+    let mut resource = "*".to_owned();
     if request.replacement != 0 {
-        check_new_voters(cx, &[request.replacement], Promotion::AfterCatchUp).await?;
+        resource = join_token::replacement_arn(request.id, request.replacement);
+        confirm_operator(cx, "tidegate:ChangeVoters", &resource).await?;
+        check_can_vote(cx, &[request.replacement], Promotion::AfterCatchUp)?;
+    }
+    let caller = confirm_operator(cx, "tidegate:RetireNode", &resource).await?;
+    // A repeated request succeeds, so that an interrupted command can be run again.
+    if request.replacement != 0
+        && is_replaced(&*cx.strong_view(&[GroupId::DIRECTORY]).await?, &command)
+    {
+        command.replacement = 0;
     }
     disconnects(cx, request.id);
-    let change =
-        MembershipChange::Retire(RetireNode { node: request.id, replacement: request.replacement });
-    let metadata = commit_as_operator(cx, "tidegate:RetireNode", change.into()).await?;
-    Ok(pb::RetireNodeResponse { metadata })
+    let result = cx.commit_to_directory(&caller, MembershipChange::Retire(command).into()).await?;
+    Ok(pb::RetireNodeResponse { metadata: wire::write_metadata(cx, &result)? })
+}
+
+/// Returns whether the directory has already accepted this replacement.
+fn is_replaced(view: &View, command: &RetireNode) -> bool {
+    let votes = |node: u64| view.directory.placements().any(|p| p.voters.contains(&node));
+    let node = view.directory.node(command.node);
+    node.is_some_and(|node| node.state == node_state::LEAVING)
+        && !votes(command.node)
+        && votes(command.replacement)
 }
 
 pub(crate) async fn evict_node(

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidegate_cluster::trust::stale_peers;
 use tidegate_cluster::{
     Cluster, ClusterHandle, clock_status, config::audit::Keep, forks, health,
     propagation_delay::PropagationModel,
@@ -61,6 +62,8 @@ pub(crate) async fn describe(
         },
         recovery_key: cluster.recovery_key().map(hex::encode).unwrap_or_default(),
         roles_trusting_names: roles_trusting_names(cluster),
+        stale_peers: stale_peers::describe(&cluster.config, &cluster.views.load())
+            .unwrap_or_default(),
         lost_logs: admission::lost_logs(cluster).map_err(ServiceError::internal)?,
         forks: forks::describe(cluster),
         clocks: clocks(cluster)?,
