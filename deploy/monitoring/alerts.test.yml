@@ -348,6 +348,18 @@ tests:
         exp_samples:
           - { labels: '{alertname="TidegateAuditAlarm"}', value: 1 }
 
+  - name: a spare replaces a voter
+    interval: 30s
+    input_series:
+      - series: tidegate_audit_alarms_total{instance="n1", rule="VoterReplaced"}
+        values: 0x9 1x10
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="TidegateVoterReplaced"}', value: 1 }
+
   - name: a clock that the voters confirm jumps ahead
     interval: 30s
     input_series:

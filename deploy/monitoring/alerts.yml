@@ -290,6 +290,14 @@ groups:
           summary: "Audit alarm {{ $labels.rule }} in {{ $labels.cluster }}"
           runbook_url: docs/guides/monitoring.md#tidegateauditalarm
 
+      - alert: TidegateVoterReplaced
+        expr: |
+          sum by (cluster) (increase(tidegate_audit_alarms_total{rule="VoterReplaced"}[1h])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A spare is replacing a dead voter in {{ $labels.cluster }}"
+          runbook_url: docs/guides/monitoring.md#tidegatevoterreplaced
+
       # Comparing with Prometheus's clock finds an error that all voters share.
       - alert: TidegateClockWrong
         expr: |

@@ -42,6 +42,7 @@ pub mod run;
 pub mod scenario;
 pub mod settings;
 pub mod shrink;
+mod spares;
 pub mod timeline;
 pub mod workload;
 pub mod world;

@@ -35,7 +35,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Retries until `node` has created a user. Returns how long that took.
-async fn write(node: u64, written: AckedWrites) -> Result<Duration, BoxError> {
+pub(crate) async fn write(node: u64, written: AckedWrites) -> Result<Duration, BoxError> {
     let started = elapsed();
     while elapsed() < started + RETURN_TIMEOUT {
         let user_name = format!("user-{}", elapsed().as_millis());
@@ -50,7 +50,7 @@ async fn write(node: u64, written: AckedWrites) -> Result<Duration, BoxError> {
 }
 
 /// Retries a strong read on `node`, and checks that it has every acknowledged user.
-async fn check_users(node: u64, written: AckedWrites) -> Result<(), BoxError> {
+pub(crate) async fn check_users(node: u64, written: AckedWrites) -> Result<(), BoxError> {
     let end = elapsed() + PAUSE_MAX;
     loop {
         match list_users(node, Some(Mode::Strong(true))).await {

@@ -20,6 +20,7 @@ use crate::{
     power_loss, region_loss,
     scenario::{ScenarioError, Script},
     settings::Settings,
+    spares,
     workload::{self, Observations, SharedObservations},
     world::{CLIENTS_HOST, KeyFiles, SimCluster},
     wrong_clocks,
@@ -81,7 +82,7 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
     }
     let layout = match settings.scenario.script {
         None => Layout::of_seed(seed),
-        Some(Script::RegionLoss) => Layout::Spanning,
+        Some(Script::RegionLoss | Script::Spares) => Layout::Spanning,
         Some(_) => Layout::OneHome,
     };
     let roster = SharedRoster::new(Roster::new(layout).into());
@@ -98,6 +99,7 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
         Some(Script::Inactivity) => return inactivity::run(&mut sim, &mut cluster, seed),
         Some(Script::Organizations) => return organizations::run(&mut sim, &mut cluster, seed),
         Some(Script::RegionLoss) => return Ok(region_loss::run(&mut sim, &mut cluster, seed)),
+        Some(Script::Spares) => return Ok(spares::run(&mut sim, &mut cluster, seed)),
         Some(Script::Membership) | None => {}
     }
     let min_writes = (WRITES_MIN * length.as_secs()).div_ceil(300);

@@ -43,6 +43,8 @@ pub enum Script {
     Membership,
     /// Each of three distant regions is lost in turn, while the voters span them.
     RegionLoss,
+    /// A voter dies, and the spare in its region replaces it.
+    Spares,
 }
 
 /// A parsed scenario file.

@@ -87,6 +87,7 @@ impl KeyFiles {
         fs::write(dir.path().join("cluster.key"), CLUSTER_KEY.repeat(32))?;
         fs::write(dir.path().join("recovery.pem"), RECOVERY_KEY)?;
         fs::write(dir.path().join("wrong.key"), "a5".repeat(32))?;
+        fs::write(dir.path().join("sealing.key"), "c3".repeat(32))?;
         fs::write(dir.path().join("operator.secret"), SECRET)?;
         Ok(Self { dir })
     }
@@ -371,6 +372,14 @@ impl SimCluster {
         let (region, serving) = (roster.region(node), roster.serving.iter());
         let peers: Vec<_> = serving.map(|n| (*n, roster.region(*n))).collect();
         *machine.config.lock() = config(&self.dir, &self.initial_voters, node, &region, &peers);
+    }
+
+    /// Restarts a node with or without a sealing key.
+    pub(crate) fn set_sealing_key(&self, sim: &mut Sim<'_>, node: u64, has_key: bool) {
+        if let Some(machine) = self.machines.get(&node) {
+            machine.config.lock().sealing_key = has_key.then(|| self.dir.join("sealing.key"));
+            sim.bounce(host(node));
+        }
     }
 
     /// Sets a host's wall clock wrong by `error_ms`, or corrects it with 0.

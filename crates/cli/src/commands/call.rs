@@ -173,7 +173,7 @@ fn build_request(
     let mut message = DynamicMessage::new(descriptor.clone());
     for field in verb.fields.iter().filter(|field| verb.name_use(field).is_none()) {
         match field.kind {
-            ArgKind::Flag | ArgKind::RequiredFlag => {
+            ArgKind::Flag | ArgKind::NegatedFlag | ArgKind::RequiredFlag => {
                 if matches.get_flag(field.name) {
                     set_field(&mut message, field.path, field.name, "true")?;
                 }

@@ -25,6 +25,8 @@ pub(crate) enum ArgKind {
     OptionalFileOption,
     /// `--name`.
     Flag,
+    /// `--name`, for a field that is true unless the flag is given.
+    NegatedFlag,
     /// A required `--name`, used to confirm an irreversible action.
     RequiredFlag,
     /// A repeatable `--name KEY=VALUE`.
@@ -206,6 +208,7 @@ fn argument(field: &VerbField) -> Arg {
         ArgKind::Option | ArgKind::LocalOption => arg.long(field.name).value_name("VALUE"),
         ArgKind::RequiredOption => arg.long(field.name).value_name("VALUE").required(true),
         ArgKind::FileOption => arg.long(field.name).value_name("FILE").required(true),
+        ArgKind::NegatedFlag => arg.long(field.name).action(ArgAction::SetFalse),
         ArgKind::Flag => arg.long(field.name).action(ArgAction::SetTrue),
         ArgKind::RequiredFlag => arg.long(field.name).action(ArgAction::SetTrue).required(true),
         ArgKind::LocalFile | ArgKind::OptionalFileOption => arg.long(field.name).value_name("FILE"),

@@ -40,7 +40,7 @@ pub use self::{
     content::*,
     directory::{
         access_keys::*, accounts::*, cluster::*, membership::*, organizations::messages::*,
-        recovery::*, registry::*, voters::*,
+        recovery::*, registry::*, spares::*, voters::*,
     },
     effect::*,
     envelope::*,

@@ -116,6 +116,10 @@ pub mod membership {
         EvictNode, MembershipChange, MigrateAccount, ReadmitNode, RegisterNode, ResumeMigration,
         RetireNode, SetIssuing, group::migration::*,
     };
+    pub use crate::{
+        command::{BeginSwap, EndSwap, SetSpare},
+        state::directory::spares::SwapObstacle,
+    };
 }
 
 /// MFA devices, and the MFA and password commands.

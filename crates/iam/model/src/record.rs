@@ -400,6 +400,17 @@ messages! {
         standby: bool = (bool, tag = "184");
         /// Port of the AWS endpoint on the host of `client_address`, or 0 if none was announced.
         aws_port: u32 = (uint32, tag = "5");
+        /// Set if an operator has named the node as a spare.
+        spare: Option<Spare> = (message, optional, tag = "185");
+    }
+
+    /// The role of a read replica that takes over from a dead voter.
+    #[derive(Copy)]
+    Spare {
+        /// For how long a voter must be dead, in milliseconds.
+        replace_after: u64 = (uint64, tag = "1");
+        /// The voter that the node is replacing, or 0.
+        replaces: u64 = (uint64, tag = "2");
     }
 }
 

@@ -118,4 +118,5 @@
     tidegate:PutResourcePolicy tidegate:RecoverCluster tidegate:RegisterNode
     tidegate:ReleaseResource tidegate:RemoveNode tidegate:RemoveOrganizationMember
     tidegate:ResetGroupTime tidegate:ResumeSinks tidegate:RetireNode tidegate:SetClock
-    tidegate:SetControlMinimum tidegate:SetIssuing tidegate:SetQuota tidegate:TransferLeader
+    tidegate:SetControlMinimum tidegate:SetIssuing tidegate:SetQuota tidegate:SetSpare
+    tidegate:TransferLeader

@@ -92,6 +92,8 @@ pub enum Rule {
     AuditShareLow,
     /// A node's clock or a Raft group's time disagrees with the voters' clocks.
     WrongClock,
+    /// A spare is replacing a dead voter, or has failed to.
+    VoterReplaced,
     /// The policies of a principal that may escalate changed.
     AdministratorChanged,
     /// The credentials of a root user, or of a principal that may escalate, changed.
@@ -124,13 +126,14 @@ pub enum Rule {
 
 impl Rule {
     /// All rules.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::RootUsed,
         Self::SinkFailed,
         Self::SinkChanged,
         Self::RecordsLost,
         Self::AuditShareLow,
         Self::WrongClock,
+        Self::VoterReplaced,
         Self::AdministratorChanged,
         Self::AdministratorCredentialsChanged,
         Self::ControlWeakened,

@@ -4,6 +4,7 @@
 //! they stop deciding. [`StopCheck`] queries the other voters.
 
 mod quorum;
+mod status;
 
 use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
@@ -12,7 +13,10 @@ use tidegate_model::record::{Placement, node_state};
 use tidegate_replica::GroupId;
 use tidegate_service::{LOG_REPLAY, Reason, View};
 
-pub use self::quorum::{StopCheck, available_groups};
+pub use self::{
+    quorum::{StopCheck, available_groups},
+    status::voter_status,
+};
 use crate::{clock_status, cluster::Cluster, forks};
 
 /// Returns the reasons why this node should not receive client traffic, if any.

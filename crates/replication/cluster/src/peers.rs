@@ -9,6 +9,7 @@ pub mod dial;
 mod gossip_stream;
 mod raft_stream;
 mod rpc_channel;
+mod silences;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,6 +37,7 @@ use tokio::{
 };
 use tonic::transport;
 
+pub use self::silences::Silences;
 use crate::{
     peers::{
         backoff::Backoff,
@@ -118,6 +120,7 @@ pub struct Peers {
     link: Arc<LinkModel>,
     known: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
     hub_count: AtomicUsize,
+    silences: Silences,
     task_panicked: Arc<Notify>,
 }
 
@@ -152,6 +155,7 @@ impl Peers {
             link,
             known: RwLock::default(),
             hub_count: AtomicUsize::new(0),
+            silences: Silences::default(),
             task_panicked: Arc::default(),
         }
     }
@@ -179,6 +183,11 @@ impl Peers {
     /// Triggers a membership check, as if a peer had reported an eviction.
     pub fn report_eviction(&self) {
         self.me.eviction_reported.notify_one();
+    }
+
+    /// Returns the record of the voters that do not respond to this node.
+    pub fn silences(&self) -> &Silences {
+        &self.silences
     }
 
     /// Returns the IDs of all peers.

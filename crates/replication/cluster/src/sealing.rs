@@ -52,6 +52,13 @@ pub(crate) fn is_standby_proof(view: &View, keys: &ClusterKey, node: u64, proof:
     standby_key(view).is_some_and(|key| keys.verify_possession(key, node, proof))
 }
 
+/// Returns true if `proof` shows that the spare `node` has the key in use, or if no voter has a
+/// sealing key. The proof is the same as a standby's.
+pub fn is_spare_proof(view: &View, keys: &ClusterKey, node: u64, proof: &[u8]) -> bool {
+    voters(view).into_iter().all(|voter| announced_keys(view, voter).is_empty())
+        || is_standby_proof(view, keys, node, proof)
+}
+
 impl Cluster {
     /// Returns the id of the key that seals new secrets, or `None` if the voters and standbys share
     /// none.
@@ -136,6 +143,15 @@ mod tests {
         assert_eq!(standby_proof(&view, &old, 4), None);
         let outdated = old.prove_possession(old.sealing_keys().next().unwrap(), 4).unwrap();
         assert!(!is_standby_proof(&view, &both, 4, &outdated));
+    }
+
+    #[test]
+    fn announcing_a_key_does_not_prove_that_a_spare_has_it() {
+        let (key, none) = (keys(&["a"]), ClusterKey::new(&[7; 32]).unwrap());
+        let sealed = view(&key, &key, false);
+        assert!(is_spare_proof(&sealed, &key, 4, &standby_proof(&sealed, &key, 4).unwrap()));
+        assert!(!is_spare_proof(&sealed, &key, 4, &[]));
+        assert!(is_spare_proof(&view(&none, &none, false), &none, 4, &[]), "there is no key");
     }
 
     #[test]

@@ -51,20 +51,22 @@ pub(super) fn check_exposed_secrets(
     findings: &mut Findings,
 ) {
     let voters = names(voter_ids(cluster));
+    let spares = names(cluster.spares.iter().map(|spare| spare.node));
     let nodes = || samples.iter().map(|sample| &sample.info.node);
     // Only voters count their secrets.
     let uses_cluster_key =
         nodes().any(|node| node.sealing_keys.is_empty() && !node.sealed_secrets.is_empty());
     for sample in samples.iter().filter(|_| !cluster.development) {
         let node = &sample.info.node;
-        if voters.contains(&node.node) || node.standby {
+        let is_spare = spares.contains(&node.node) && !node.sealing_keys.is_empty();
+        if voters.contains(&node.node) || node.standby || is_spare {
             continue;
         }
         let (problem, advice) = if !node.sealing_keys.is_empty() {
             (
                 "has a sealing key, but is neither a voter nor a standby",
-                "make it a voter, set `standby = true` and protect it like one, or remove the \
-                 key from it and change the sealing key",
+                "make it a voter or a spare, set `standby = true` and protect it like one, or \
+                 remove the key from it and change the sealing key",
             )
         } else if uses_cluster_key {
             (

@@ -374,6 +374,7 @@ pub fn diagnose(
         regions::check(cluster, unreachable, &mut findings);
         keys::check_exposed_secrets(cluster, samples, &mut findings);
         keys::check_standbys(cluster, samples, &mut findings);
+        spares::check(cluster, samples, unreachable, &mut findings);
     }
     keys::check_recovery_keys(samples, development, &mut findings);
     trust_policies::check_trust_policies(samples, &mut findings);
@@ -391,6 +392,7 @@ mod outage;
 mod reachability;
 mod regions;
 mod replication;
+mod spares;
 mod trust_policies;
 mod voters;
 

@@ -129,6 +129,7 @@ impl ClockMonitor {
         voters.extend(groups.iter().flat_map(|clock| &clock.voters));
         voters.retain(|node| *node != cluster.me && !view.directory.is_revoked(node.0));
         cluster.clock().set_measured_peers(|peer| voters.contains(&peer));
+        cluster.peers().silences().retain(|peer| voters.contains(&peer));
         self.probes.retain(|peer, _| voters.contains(peer));
         let interval = match (is_confirmed, cluster.is_read_replica()) {
             (false, _) => RETRY_INTERVAL,
@@ -233,8 +234,12 @@ fn spawn_read(cluster: &Cluster, peer: NodeId) -> JoinHandle<()> {
             Ok(response) => {
                 let (time, received) = (UnixMillis(response.time), platform.monotonic());
                 clock.record(peer, Reading { time, sent, received });
+                peers.silences().record_response(peer);
             }
-            Err(error) => tracing::debug!(%peer, %error, "failed to read a peer's clock"),
+            Err(error) => {
+                tracing::debug!(%peer, %error, "failed to read a peer's clock");
+                peers.silences().record_failure(peer, platform.monotonic());
+            }
         }
     })
 }

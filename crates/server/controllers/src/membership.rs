@@ -8,5 +8,6 @@ pub(crate) mod home_leader;
 pub mod node_revocation;
 pub mod rejoin;
 pub(crate) mod roster_exchange;
+pub(crate) mod spares;
 pub mod startup_checks;
 pub(crate) mod voters;

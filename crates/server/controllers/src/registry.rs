@@ -26,6 +26,7 @@ use crate::{
         node_revocation::NodeRevocation,
         rejoin::Rejoin,
         roster_exchange::RosterExchange,
+        spares::Spares,
         voters::Voters,
     },
     quarantine_import::QuarantineImport,
@@ -129,6 +130,7 @@ impl Controllers {
             task(cluster, ReviewSchedule::default()),
             task(cluster, QuarantineImport::default()),
             task(cluster, Inactivity::new(Arc::clone(audit_log))),
+            task(cluster, Spares::new(Arc::clone(audit_log))),
             task(cluster, StatusMetrics::default()),
         ]
     }

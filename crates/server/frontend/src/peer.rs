@@ -331,12 +331,9 @@ impl PeerHandler {
 
     async fn read_voter_status(
         &self,
-        _: Call<ReadVoterStatusRequest>,
+        call: Call<ReadVoterStatusRequest>,
     ) -> Reply<ReadVoterStatusResponse> {
-        let available = health::available_groups(&self.cluster).iter().map(|g| g.0).collect();
-        let writable = Some(self.cluster.is_writable());
-        let healing = self.cluster.trust().is_healing();
-        Ok(ReadVoterStatusResponse { available, writable, healing })
+        Ok(health::voter_status(&self.cluster, call.peer))
     }
 
     async fn read_followers(

@@ -55,6 +55,7 @@ mod recover;
 mod resync;
 mod secrets;
 mod smoke;
+mod spares;
 mod stopping;
 mod store_copies;
 mod store_counters;

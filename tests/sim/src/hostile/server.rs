@@ -177,7 +177,7 @@ impl PeerService for Adversary {
         Ok(Response::new(pb::ReadVoterStatusResponse {
             available: vec![0, 1, 2, u32::MAX],
             writable: Some(true),
-            healing: false,
+            ..Default::default()
         }))
     }
 

@@ -94,6 +94,7 @@ pub enum DeclaredMethod {
     ListEndpoints,
     CreateJoinToken,
     DrainNode,
+    SetSpare,
     RetireNode,
     EvictNode,
     TransferLeader,
@@ -406,6 +407,9 @@ macro_rules! with_declaration {
     };
     (DrainNode, $callback:ident, $handler:path) => {
         $callback!("/tidegate.membership.v1.MembershipService/DrainNode", "membership", unary $handler, Tidegate, DrainNode, Write)
+    };
+    (SetSpare, $callback:ident, $handler:path) => {
+        $callback!("/tidegate.membership.v1.MembershipService/SetSpare", "membership", unary $handler, Tidegate, SetSpare, Write)
     };
     (RetireNode, $callback:ident, $handler:path) => {
         $callback!("/tidegate.membership.v1.MembershipService/RetireNode", "membership", unary $handler, Tidegate, RetireNode, Write)
@@ -1808,6 +1812,17 @@ impl Operation for crate::membership::v1::CreateJoinTokenRequest {
 impl Operation for crate::membership::v1::DrainNodeRequest {
     const PATH: &str = "/tidegate.membership.v1.MembershipService/DrainNode";
     type Response = crate::membership::v1::DrainNodeResponse;
+    fn request_id(&mut self) -> Option<&mut String> {
+        Some(&mut self.request_id)
+    }
+    fn token(response: &Self::Response) -> Option<&str> {
+        Some(response.metadata.as_ref()?.token.as_str())
+    }
+}
+
+impl Operation for crate::membership::v1::SetSpareRequest {
+    const PATH: &str = "/tidegate.membership.v1.MembershipService/SetSpare";
+    type Response = crate::membership::v1::SetSpareResponse;
     fn request_id(&mut self) -> Option<&mut String> {
         Some(&mut self.request_id)
     }

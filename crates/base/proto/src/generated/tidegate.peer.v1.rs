@@ -704,7 +704,7 @@ pub struct AuditAllowance {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadVoterStatusRequest {}
 /// Response message for `ReadVoterStatus`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadVoterStatusResponse {
     /// Raft groups in which this node is a caught-up voter that can acknowledge writes.
     #[prost(uint32, repeated, tag = "1")]
@@ -717,6 +717,29 @@ pub struct ReadVoterStatusResponse {
     /// wait with their own replacement.
     #[prost(bool, tag = "3")]
     pub healing: bool,
+    /// The voters of this node's Raft groups that do not respond to it. This and the following fields
+    /// are set only for a voter of the directory, and only if the cluster has a spare.
+    #[prost(message, repeated, tag = "10")]
+    pub silences: ::prost::alloc::vec::Vec<Silence>,
+    /// Software version.
+    #[prost(string, tag = "11")]
+    pub version: ::prost::alloc::string::String,
+    /// True if this node is a spare that is ready, up to date and able to write.
+    #[prost(bool, tag = "12")]
+    pub ready_spare: bool,
+    /// A spare's proof that it has the sealing key in use.
+    #[prost(bytes = "bytes", tag = "13")]
+    pub sealing_proof: ::prost::bytes::Bytes,
+}
+/// A voter that does not respond to a node's own requests.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Silence {
+    /// Node ID.
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// For how long every request has failed, in milliseconds.
+    #[prost(uint64, tag = "2")]
+    pub millis: u64,
 }
 /// Request message for `ReadClock`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -46,6 +46,15 @@ verbs! {
     "cluster" "members" "List nodes and their membership state"
         Membership/DescribeMembership []
         ("nodes", &["id", "region", "state", "voter_of", "role"]);
+    "cluster" "set-spare"
+        "Let a node replace a dead voter automatically\n\nThe node must be a read replica in the \
+         voter's region, and have the sealing key. `tidegate doctor` checks that it can be used."
+        Membership/SetSpare [
+            f("node", "NODE", ArgKind::Required, "Node ID"),
+            f("replace_after", "after", ArgKind::Option,
+                "How long a voter must be dead, such as 1h [default: 10m]"),
+            f("spare", "undo", ArgKind::NegatedFlag, "Make it an ordinary read replica again"),
+        ] NO_LIST;
     "cluster" "migrations" "List account migrations in progress"
         Membership/DescribeMembership []
         ("migrations", &["account_id", "from", "to", "arrived", "moved"]);

@@ -8,6 +8,7 @@ pub(crate) mod membership;
 pub(crate) mod organizations;
 pub(crate) mod recovery;
 pub(crate) mod registry;
+pub(crate) mod spares;
 pub(crate) mod voters;
 
 use std::collections::BTreeSet;

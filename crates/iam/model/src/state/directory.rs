@@ -3,6 +3,7 @@
 
 pub(crate) mod organizations;
 pub(crate) mod registry;
+pub(crate) mod spares;
 mod trust;
 
 use std::sync::Arc;

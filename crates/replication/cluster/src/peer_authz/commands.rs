@@ -5,7 +5,7 @@ use tidegate_base::AccountId;
 use tidegate_model::{
     Command, Envelope,
     command::{AddSigningKey, ClaimLogs, caller_kind},
-    membership::{MembershipChange, MigrationStep, ResumeMigration},
+    membership::{ChangeMembership, MembershipChange, MigrationStep, ResumeMigration},
     recovery::RecoverGroups,
 };
 use tidegate_replica::{GroupId, NodeId};
@@ -62,6 +62,13 @@ pub(super) fn check_forwarded_command(
         {
             check_small()
         }
+        // Only the directory's leader decides that a voter is dead, whatever caller is named.
+        Some(Command::ChangeMembership(ChangeMembership {
+            change: Some(MembershipChange::BeginSwap(_) | MembershipChange::EndSwap(_)),
+        })) => require(
+            is_voter(cluster, peer, GroupId::DIRECTORY),
+            "only directory voters may swap a spare for a voter",
+        ),
         Some(Command::RecoverGroups(command)) if is_agreed_recovery(cluster, peer, command) => {
             Ok(())
         }

@@ -14,6 +14,7 @@ pub(crate) mod node;
 pub(crate) mod organization_members;
 pub(crate) mod quotas;
 pub(crate) mod recovery;
+pub(crate) mod spares;
 
 use tidegate_controllers::sealing_keys::can_decrypt_secrets;
 use tidegate_model::{Command, version::SPANNING_VERSION};

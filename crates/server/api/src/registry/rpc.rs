@@ -27,7 +27,7 @@ use crate::{
     ops::{
         admin::{
             access_keys, accounts, backup, cluster, development, group_time, membership, node,
-            organization_members, quotas, recovery,
+            organization_members, quotas, recovery, spares,
         },
         audit, compliance, decision, escalation, follower, gateway, hardware_tokens, propagation,
         quarantine, resources, service_definitions, sign_in, workload,
@@ -316,6 +316,7 @@ handlers! {
     ListEndpoints => membership::list_endpoints;
     CreateJoinToken => membership::create_join_token;
     DrainNode => membership::drain_node;
+    SetSpare => spares::set_spare;
     RetireNode => membership::retire_node;
     EvictNode => membership::evict_node;
     TransferLeader => membership::transfer_leader;

@@ -24,7 +24,7 @@ use crate::{
 const RESAMPLE_DELAY: Duration = Duration::from_secs(1);
 
 /// The recommended first response to each audit alarm.
-const ADVICE: [(&str, &str); 20] = [
+const ADVICE: [(&str, &str); 21] = [
     ("TokenReused", "A token cache may have been copied. Inspect its owner’s device."),
     (
         "RootRecovery",
@@ -34,6 +34,7 @@ const ADVICE: [(&str, &str); 20] = [
     ("SinkFailed", "Run tidegate sink list to see the error."),
     ("SinkChanged", "Run tidegate sink list, and confirm that the change was intended."),
     ("WrongClock", "Run tidegate doctor, and check the nodes’ time synchronization."),
+    ("VoterReplaced", "Run tidegate doctor, find out why the voter failed, and add a new spare."),
     ("RecordsLost", "Check the node’s disk and logs."),
     ("AuditShareLow", "Find the busy caller on the Audit page, and ask the operator for room."),
     ("AdministratorChanged", "Confirm that the change was intended."),

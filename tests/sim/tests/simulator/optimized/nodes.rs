@@ -71,6 +71,15 @@ fn writes_resume_after_the_loss_of_each_region() {
 
 #[test]
 #[ignore = "integration tier"]
+fn spares_replace_only_dead_voters() {
+    let args_for = |seed| ["--in-process", "--scenario", "scenarios/spares.toml", "--seed", seed];
+    for output in run_parallel([&args_for("0"), &args_for("1")]) {
+        assert!(output.status.success(), "{}", stdout_text(&output));
+    }
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn operator_errors_are_harmless_or_reported() {
     let args_for = |scenario, seeds| ["--shrink", "0", "--scenario", scenario, "--seeds", seeds];
     // Seed 3 forks. In seed 6, a partitioned leader meets followers that have lost data.

@@ -60,6 +60,9 @@ fn migration_step(step: &MigrationStep) -> Declaration<'_> {
 fn membership_change(change: &MembershipChange) -> Declaration<'_> {
     match change {
         MembershipChange::Drain(_) => since(1, []),
+        MembershipChange::SetSpare(_) => since(2, []),
+        MembershipChange::BeginSwap(_) => since(2, []),
+        MembershipChange::EndSwap(_) => since(2, []),
         MembershipChange::Retire(_) => since(1, []),
         MembershipChange::Evict(_) => since(1, []),
         MembershipChange::Readmit(_) => since(1, []),

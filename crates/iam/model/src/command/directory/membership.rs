@@ -2,11 +2,15 @@
 
 use prost::Message;
 
-use super::{ApplyToDirectory, DirectoryContext, check_voters, voters::updated_former_voters};
+use super::{
+    ApplyToDirectory, DirectoryContext, check_voters,
+    spares::{BeginSwap, EndSwap, SetSpare},
+    voters::updated_former_voters,
+};
 use crate::{
     Command, Key, Rejection, RejectionKind, Reply,
     command::account::ApplyResult,
-    record::{AccountPlacement, DepartedNode, Node, Placement, node_state},
+    record::{AccountPlacement, DepartedNode, Node, Placement, Spare, node_state},
     state::{directory::no_such_node, resources::SEALING_KEYS_MAX},
     version::RETIREMENT_VERSION,
 };
@@ -23,6 +27,9 @@ impl ApplyToDirectory for ChangeMembership {
     fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
         match &self.change {
             Some(MembershipChange::Drain(c)) => cx.drain_node(c),
+            Some(MembershipChange::SetSpare(c)) => cx.set_spare(c),
+            Some(MembershipChange::BeginSwap(c)) => cx.begin_swap(c),
+            Some(MembershipChange::EndSwap(c)) => cx.end_swap(c),
             Some(MembershipChange::Retire(c)) => cx.retire_node(c),
             Some(MembershipChange::Evict(c)) => cx.remove_node(c.node, true),
             Some(MembershipChange::Readmit(c)) => cx.readmit_node(c),
@@ -65,8 +72,16 @@ impl ApplyToDirectory for RegisterNode {
         let sealing_keys = known.map(|n| n.sealing_keys.clone()).unwrap_or_default();
         let standby = known.is_some_and(|n| n.standby);
         let aws_port = known.map_or(0, |n| n.aws_port);
-        let node =
-            Node { state, apply_version_max, sealing_keys, standby, aws_port, ..node.clone() };
+        let spare = known.and_then(|n| n.spare);
+        let node = Node {
+            state,
+            apply_version_max,
+            sealing_keys,
+            standby,
+            aws_port,
+            spare,
+            ..node.clone()
+        };
         cx.changes.put(Key::Node(node.id), &node);
         Ok(Reply::Node(node))
     }
@@ -192,7 +207,7 @@ messages! {
 /// A directory command that changes cluster membership or account placement.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct ChangeMembership {
-    #[prost(oneof = "MembershipChange", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "MembershipChange", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 22")]
     pub change: Option<MembershipChange>,
 }
 
@@ -217,6 +232,12 @@ pub enum MembershipChange {
     Released(AccountReleased),
     #[prost(message, tag = "9")]
     Resume(ResumeMigration),
+    #[prost(message, tag = "20")]
+    SetSpare(SetSpare),
+    #[prost(message, tag = "21")]
+    BeginSwap(BeginSwap),
+    #[prost(message, tag = "22")]
+    EndSwap(EndSwap),
 }
 
 impl From<MembershipChange> for Command {
@@ -248,7 +269,7 @@ impl DirectoryContext<'_> {
 
     /// Removes a node that is not a member of any Raft group. The removal is permanent unless
     /// `can_rejoin` is set.
-    fn remove_node(&mut self, node: u64, can_rejoin: bool) -> ApplyResult {
+    pub(super) fn remove_node(&mut self, node: u64, can_rejoin: bool) -> ApplyResult {
         if self.is_group_member(node) {
             return Err(Rejection::conflict("must remove the node from its Raft groups first"));
         }
@@ -284,7 +305,9 @@ impl DirectoryContext<'_> {
             return self.remove_node(c.node, false);
         }
         // The sealing key may have changed since, so a standby has to prove again that it has it.
-        self.changes.put(Key::Node(c.node), &Node { standby: false, ..node.clone() });
+        // A swap that the node was part of is over.
+        let spare = node.spare.map(|spare| Spare { replaces: 0, ..spare });
+        self.changes.put(Key::Node(c.node), &Node { standby: false, spare, ..node.clone() });
         self.changes.delete(Key::Departed(c.node));
         Ok(Reply::Done(true))
     }

@@ -3,6 +3,7 @@
 mod announcements;
 mod homes;
 mod recoveries;
+mod spares;
 mod trust;
 
 use prost::Message;

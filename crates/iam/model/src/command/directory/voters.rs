@@ -129,6 +129,7 @@ impl ApplyToDirectory for VotersChanged {
                 ..(**placement).clone()
             };
             cx.changes.put(Key::Placement(self.group), &settled);
+            cx.release_spares(placement);
         }
         Ok(Reply::Done(true))
     }

@@ -57,6 +57,7 @@ pub(crate) async fn describe(
         groups: view.directory.placements().map(group).collect(),
         consistency_metadata: wire::read_metadata_for(cx, &view, &[GroupId::DIRECTORY])?,
         standbys: view.directory.standbys().collect(),
+        spares: super::spares::describe(&view),
         clock: development::clock(cluster),
         sinks_paused: settings.sinks_paused,
     })

@@ -67,6 +67,7 @@ fn to_member(view: &View, node: &record::Node) -> pb::Member {
     let role = match (voter_of.is_empty(), node.standby) {
         (false, _) => "voter",
         _ if groups().next().is_some() => "learner",
+        _ if node.spare.is_some() => "spare",
         (true, true) => "standby",
         (true, false) => "replica",
     };
