@@ -19,6 +19,7 @@ pub mod join;
 mod leave;
 mod login;
 mod metadata;
+mod migration;
 mod new_user;
 pub mod output;
 mod plan;

@@ -17,7 +17,7 @@ use tidegate_proto::{
 use super::{
     BoxError, GlobalOptions,
     client::wait,
-    connect, credentials, human, new_user,
+    connect, credentials, human, migration, new_user,
     output::{self, message_to_json, notice, print_structured, string_field},
     refresh,
     report::{UsageError, exit_code, usage_error, with_name_hint},
@@ -389,6 +389,12 @@ pub(super) async fn run_on(
     }
     let token = string_field(&response, "metadata.token");
     let mut code = wait(client, token.clone(), globals).await?;
+    if verb.method == migration::METHOD {
+        client.observe_token(token.as_deref().unwrap_or_default());
+        if !Box::pin(migration::wait(client, verb, matches, globals)).await? {
+            code = ExitCode::from(exit_code::NOT_PROPAGATED);
+        }
+    }
     if let Some(change) = VoterChange::of_command(verb, matches, globals)? {
         // A view from before the change would look as if another command had replaced it.
         client.observe_token(&token.unwrap_or_default());

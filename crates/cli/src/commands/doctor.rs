@@ -7,10 +7,12 @@ use std::{
 
 use tidegate_client::Client;
 use tidegate_doctor::{
-    Finding, Level, NodeInfo, Outage, REGION_LOSS, Sample, check_profile, diagnose, explain_outage,
+    Description, Finding, Level, NodeInfo, Outage, REGION_LOSS, Sample, check_identity,
+    check_migration, check_profile, diagnose, explain_outage, find_causes,
 };
 use tidegate_proto::{
     cluster::v1::{DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest},
+    membership::v1::DescribeMembershipRequest,
     propagation::v1::GetReplicationStatusRequest,
 };
 
@@ -35,7 +37,7 @@ const SUBJECTS_MAX: usize = 5;
 /// Arguments of `tidegate doctor`.
 #[derive(Debug, clap::Args)]
 pub struct DoctorArgs {
-    /// Show every check on its own row, including those that passed
+    /// Show every check on its own row, including those that passed or follow from another
     #[arg(long)]
     all: bool,
 }
@@ -75,23 +77,35 @@ async fn sample_node(
     Ok((sample, cluster))
 }
 
-fn to_json(outage: Option<&Outage>, findings: &[Finding]) -> serde_json::Value {
+/// The result of all checks.
+struct Report<'a> {
+    /// Set if the nodes form two clusters or generations.
+    split: Option<Outage>,
+    outage: Option<Outage>,
+    findings: &'a [Finding],
+    /// For each finding, the one that it follows from.
+    causes: Vec<Option<&'a Finding>>,
+}
+
+fn to_json(Report { split, outage, findings, causes }: &Report<'_>) -> serde_json::Value {
     let worst = findings.iter().map(|f| f.level).max().unwrap_or(Level::Ok);
-    let finding = |f: &Finding| {
+    let reference = |f: &Finding| serde_json::json!({ "check": f.check, "subject": f.subject });
+    let finding = |(f, cause): (&Finding, &Option<&Finding>)| {
         serde_json::json!({
             "level": f.level.as_str(),
             "check": f.check,
             "subject": f.subject,
             "message": f.message,
             "advice": f.advice,
+            "caused_by": cause.map(reference),
         })
     };
-    let outage = outage
-        .map(|o| serde_json::json!({ "cause": o.cause, "advice": o.advice, "command": o.command }));
+    let summary = |o: &Outage| serde_json::json!({ "cause": o.cause, "advice": o.advice, "command": o.command });
     serde_json::json!({
         "health": worst.as_str(),
-        "outage": outage,
-        "findings": findings.iter().map(finding).collect::<Vec<_>>(),
+        "split": split.as_ref().map(summary),
+        "outage": outage.as_ref().map(summary),
+        "findings": findings.iter().zip(causes).map(finding).collect::<Vec<_>>(),
     })
 }
 
@@ -114,16 +128,23 @@ fn merge_subjects<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<(&'a F
     rows.into_iter().map(|(finding, subjects)| (finding, describe(&subjects))).collect()
 }
 
-/// Formats the outage, the findings and their totals. `all` lists every finding on its own row.
-fn render(outage: Option<&Outage>, findings: &[Finding], all: bool) -> String {
-    let lead = outage.map_or_else(String::new, |Outage { cause, advice, command }| {
+/// Formats the cause, the findings and their totals. `all` lists every finding on its own row.
+fn render(Report { split, outage, findings, causes }: &Report<'_>, all: bool) -> String {
+    // A recovery is the wrong step while another side accepts writes.
+    let lead = split.as_ref().or(outage.as_ref());
+    let lead = lead.map_or_else(String::new, |Outage { cause, advice, command }| {
         let command = command.as_ref().map_or_else(String::new, |line| format!("    {line}\n\n"));
         format!("{cause}\n{advice}\n\n{command}")
     });
     let rows = if all {
         findings.iter().map(|f| (f, f.subject.clone())).collect()
     } else {
-        merge_subjects(findings.iter().filter(|f| f.level != Level::Ok))
+        let independent = findings.iter().zip(causes).filter(|(_, cause)| cause.is_none());
+        merge_subjects(independent.map(|(f, _)| f).filter(|f| f.level != Level::Ok))
+    };
+    let hidden = match causes.iter().flatten().count() {
+        count if count == 0 || all => String::new(),
+        count => format!("Consequences that are not shown: {count}. Use --all to see them.\n"),
     };
     let mut table = new_table(&["", "check", "subject", "details", "suggested fix"]);
     for (f, subjects) in &rows {
@@ -132,13 +153,14 @@ fn render(outage: Option<&Outage>, findings: &[Finding], all: bool) -> String {
     let table = if rows.is_empty() { String::new() } else { render_table(&table) };
     let count = |level| findings.iter().filter(|f| f.level == level).count();
     let (ok, warn, failed) = (count(Level::Ok), count(Level::Warn), count(Level::Fail));
-    let is_summarized = |f: &&Finding| !all && f.check == REGION_LOSS && f.level == Level::Ok;
+    let is_summarized =
+        |f: &&Finding| !all && split.is_none() && f.check == REGION_LOSS && f.level == Level::Ok;
     let regions = merge_subjects(findings.iter().filter(is_summarized));
     let describe = |(f, regions): &(&Finding, String)| {
         format!("After the loss of {}, {}.\n", regions.replace(", ", " or "), f.message)
     };
     let regions: String = regions.iter().map(describe).collect();
-    format!("{lead}{table}{regions}{ok} passed, {warn} warnings, {failed} failed\n")
+    format!("{lead}{table}{hidden}{regions}{ok} passed, {warn} warnings, {failed} failed\n")
 }
 
 /// Explains why read replicas were left out, in place of the finding that the profile lacks them.
@@ -149,6 +171,21 @@ fn explain_skipped(findings: &mut [Finding], profile: &Profile) {
         "not checked, because a read replica could reuse this session"
             .clone_into(&mut finding.message);
         finding.advice = "use a profile with an access key, which signs only for reading status";
+    }
+}
+
+/// Returns the findings for the unfinished migrations that a node knows of.
+async fn check_migrations(client: &Client) -> Vec<Finding> {
+    let request = DescribeMembershipRequest {};
+    match tokio::time::timeout(RESPONSE_TIMEOUT, client.send(&request)).await {
+        Ok(Ok(membership)) => membership.migrations.iter().map(check_migration).collect(),
+        Ok(Err(_)) | Err(_) => vec![Finding {
+            level: Level::Warn,
+            check: "migration",
+            subject: "cluster".to_owned(),
+            message: "not checked, because the node did not list the migrations".to_owned(),
+            advice: "run `tidegate cluster migrations` to see the error",
+        }],
     }
 }
 
@@ -179,7 +216,7 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
         match result {
             Ok((client, sample, description)) => {
                 clients.push((endpoint, client));
-                descriptions.push(((endpoint.untrusted, sample.directory_age()), description));
+                descriptions.push(description);
                 samples.push(sample);
             }
             Err(_) if endpoint.source == Source::Departed && globals.at.is_empty() => {}
@@ -188,8 +225,14 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
             Err(error) => unreachable.push((endpoint.node.clone(), error.to_string())),
         }
     }
+    let mut nodes = Vec::new();
+    for ((sample, cluster), (endpoint, _)) in samples.iter().zip(&descriptions).zip(&clients) {
+        nodes.push(Description { sample, cluster, is_trusted: !endpoint.untrusted });
+    }
     // A node that was removed or cut off still describes the cluster as it last knew it.
-    let cluster = descriptions.into_iter().min_by_key(|(rank, _)| *rank).map(|(_, found)| found);
+    let rank = |node: &Description<'_>| (!node.is_trusted, node.sample.directory_age());
+    let best = nodes.iter().zip(&clients).min_by_key(|(node, _)| rank(node));
+    let cluster = best.map(|(node, _)| node.cluster.clone());
     // Sample the positions again to distinguish a lagging node from a stalled one.
     tokio::time::sleep(SAMPLE_INTERVAL).await;
     let mut later_samples = Vec::new();
@@ -198,20 +241,36 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
             later_samples.push((endpoint.node.clone(), status));
         }
     }
-    let mut findings =
-        diagnose(cluster.as_ref(), &samples, &later_samples, &unreachable, now_millis());
+    let (mut findings, split) = check_identity(&nodes);
+    findings.extend(diagnose(
+        cluster.as_ref(),
+        &samples,
+        &later_samples,
+        &unreachable,
+        now_millis(),
+    ));
+    if let Some((_, (_, client))) = best {
+        findings.extend(check_migrations(client).await);
+    }
     if globals.at.is_empty() {
         explain_skipped(&mut findings, profile);
     }
-    let trusted = samples.iter().zip(&clients).filter(|(_, (endpoint, _))| !endpoint.untrusted);
-    let trusted: Vec<&Sample> = trusted.map(|(sample, _)| sample).collect();
+    let trusted: Vec<&Sample> = nodes.iter().filter(|n| n.is_trusted).map(|n| n.sample).collect();
     let outage = cluster.as_ref().and_then(|c| explain_outage(c, &trusted, &unreachable));
     if let Some(cluster) = &cluster {
         findings.extend(trusted.iter().filter_map(|sample| check_profile(cluster, sample)));
         findings.sort_by_key(|finding| core::cmp::Reverse(finding.level));
     }
-    let failed = findings.iter().any(|f| f.level == Level::Fail);
-    let json = to_json(outage.as_ref(), &findings);
-    print_result(globals.output, &json, || render(outage.as_ref(), &findings, args.all))?;
+    let causes = find_causes(&findings, cluster.as_ref());
+    print_report(&Report { split, outage, findings: &findings, causes }, args.all, globals)
+}
+
+fn print_report(
+    report: &Report<'_>,
+    all: bool,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    print_result(globals.output, &to_json(report), || render(report, all))?;
+    let failed = report.findings.iter().any(|f| f.level == Level::Fail);
     Ok(if failed { ExitCode::from(exit_code::CHECK_FAILED) } else { ExitCode::SUCCESS })
 }

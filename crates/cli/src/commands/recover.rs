@@ -11,6 +11,7 @@ use bytes::Bytes;
 use clap::ArgMatches;
 use prost::Message;
 use tidegate_authn::{RECOVERY_PURPOSE, RECOVERY_REQUEST_PURPOSE, RecoveryKey};
+use tidegate_base::units;
 use tidegate_client::{Client, Credentials, Retries};
 use tidegate_proto::membership::v1::{
     GroupRecovery, PlannedGroup, RecoverClusterRequest, RecoverClusterResponse,
@@ -43,6 +44,18 @@ pub(crate) fn handles(verb: &Verb) -> bool {
     verb.method.ends_with("/RecoverCluster")
 }
 
+/// Describes the age of the oldest Raft group's surviving state.
+fn describe_age(groups: &[GroupRecovery]) -> String {
+    let ages: Option<Vec<Duration>> = groups.iter().map(|g| g.age?.try_into().ok()).collect();
+    match ages.and_then(|ages| ages.into_iter().max()) {
+        Some(age) => format!(
+            "The surviving state is at most {} old. Later changes may be missing.\n",
+            units::duration_rounded_up(age)
+        ),
+        None => "The age of the surviving state is unknown. Compare it with a backup.\n".to_owned(),
+    }
+}
+
 /// Renders a recovery plan or result. The flag is `true` if a recovery key was given.
 fn to_text(response: &RecoverClusterResponse, has_recovery_key: bool) -> String {
     let mut groups = new_table(&["group", "generation", "base", "seed", "source", "lost_voters"]);
@@ -56,6 +69,7 @@ fn to_text(response: &RecoverClusterResponse, has_recovery_key: bool) -> String 
     let heading =
         if executed { "These Raft groups continue" } else { "These Raft groups would continue" };
     let mut text = format!("{heading} from their base position:\n{}", render_table(&groups));
+    text += &describe_age(&response.groups);
     let lost: Vec<String> = response.lost.iter().map(|id| format!("n{id}")).collect();
     if !lost.is_empty() {
         let evicted = if executed { "Evicted" } else { "To be evicted" };
@@ -207,6 +221,9 @@ mod tests {
             assert!(text.contains(part), "{part} in {text}");
         }
         assert!(!text.contains("--recovery-key"), "{text}");
+        assert!(text.contains("age of the surviving state is unknown"), "{text}");
+        response.groups[0].age = Duration::from_hours(3).try_into().ok();
+        assert!(to_text(&response, false).contains("state is at most 3 hours old"));
         response.requires_signed_plan = true;
         assert!(to_text(&response, false).contains("--yes and --recovery-key FILE."));
         assert!(to_text(&response, true).contains("then rerun with --yes.\n"));

@@ -114,7 +114,7 @@ pub mod membership {
     pub use crate::command::{
         AccountMoved, AccountReleased, AddGroup, AddSigningKey, ChangeMembership, DrainNode,
         EvictNode, MembershipChange, MigrateAccount, ReadmitNode, RegisterNode, ResumeMigration,
-        RetireNode, SetIssuing, group::migration::*,
+        RetireNode, SetIssuing, StartMigration, group::migration::*,
     };
     pub use crate::{
         command::{BeginSwap, EndSwap, SetSpare},

@@ -469,10 +469,18 @@ messages! {
         closed: u64 = (uint64, tag = "190");
         /// Voters of the account's former Raft groups whose sessions may still be valid.
         former_voters: Vec<FormerVoter> = (message, repeated, tag = "200");
+        /// The destination of a migration that has not started, or 0. That Raft group has no part
+        /// in the account yet, so the request can be canceled.
+        requested_group: u32 = (uint32, tag = "210");
     }
 }
 
 impl AccountPlacement {
+    /// Returns `true` if a migration has started, and the destination may lack some of the account.
+    pub fn is_in_transit(&self) -> bool {
+        self.previous != 0 && !self.moved
+    }
+
     /// Returns the AWS partition as it appears in ARNs.
     pub fn partition_name(&self) -> &str {
         if self.partition.is_empty() { "aws" } else { &self.partition }

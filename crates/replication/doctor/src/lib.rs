@@ -3,7 +3,8 @@
 //! The caller collects a [`Sample`] from each node, and [`diagnose`] turns the samples into
 //! [`Finding`]s. This crate does no I/O, so every check can be unit tested.
 //!
-//! Every finding that is not [`Level::Ok`] includes advice on how to fix it.
+//! Every finding that is not [`Level::Ok`] includes advice on how to fix it. One problem often
+//! fails many checks, and [`find_causes`] tells which findings only follow from another.
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
@@ -15,6 +16,9 @@ use tidegate_proto::{
 
 use self::replication::STALENESS_WARN;
 pub use self::{
+    causes::find_causes,
+    identity::{Description, check_identity},
+    migrations::{check_migration, describe_migration, migration_advice},
     outage::{Outage, explain_outage},
     reachability::check_profile,
     regions::REGION_LOSS,
@@ -383,11 +387,14 @@ pub fn diagnose(
 }
 
 mod authorities;
+mod causes;
 mod clocks;
 mod cluster_keys;
 mod durability;
 mod forks;
+mod identity;
 mod keys;
+mod migrations;
 mod outage;
 mod reachability;
 mod regions;

@@ -7,7 +7,7 @@ use tidegate_proto::cluster::v1::{DescribeClusterResponse, Group};
 
 use super::{Sample, serving_voters, voters::Responses};
 
-/// The cause of a loss of quorum, and what to do about it.
+/// The cause of a loss of quorum or of a split, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outage {
     /// Which nodes are missing, and the consequence.

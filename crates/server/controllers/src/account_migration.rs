@@ -3,7 +3,10 @@
 //! Each step follows from this node's view of both groups and is idempotent, so a new leader
 //! resumes where the previous one stopped. `tidegate_model::membership` describes the steps.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use tidegate_base::{AccountId, Timeout};
 use tidegate_cluster::Cluster;
@@ -11,7 +14,7 @@ use tidegate_model::{
     Command, GroupState, Key, LocalPlacement,
     membership::{
         AccountMoved, AccountReleased, AdoptAccount, FenceAccount, MembershipChange, MigratedRow,
-        MigrationAction, MigrationStep, ReleaseAccount, ResumeMigration,
+        MigrationAction, MigrationStep, ReleaseAccount, ResumeMigration, StartMigration,
     },
     record::AccountPlacement,
 };
@@ -33,6 +36,8 @@ const DEBOUNCE: Duration = Duration::from_millis(20);
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of one step.
 const STEP_TIMEOUT: Timeout = Timeout::from_secs(10);
+/// How long the destination has to confirm its quorum before a migration starts.
+const QUORUM_TIMEOUT: Timeout = Timeout::from_secs(2);
 /// Row bytes per part, so that a part fits a log entry. A larger row is sent alone.
 const PART_BYTES: usize = 40 << 10;
 /// Rows per store read.
@@ -60,6 +65,7 @@ impl Controller for AccountMigration {
             self.next_scan = now + SCAN_INTERVAL;
             migrator.resume_lost().await;
         }
+        migrator.start_requested().await;
         migrator.advance_all().await;
         Ok(Requeue::OnViewChange { max_wait: POLL_INTERVAL, debounce: DEBOUNCE })
     }
@@ -80,6 +86,21 @@ fn account_not_found(account: AccountId) -> ServiceError {
         Reason::AccountNotFound,
         format!("this node has no complete copy of account {account} in either Raft group"),
     )
+}
+
+/// Fails if this node must not copy accounts from `old` to `new`.
+fn check_can_copy(view: &View, old: GroupId, new: GroupId) -> Result<(), ServiceError> {
+    // Otherwise all voters of the new group would agree on rows that may be damaged.
+    if view.has_fences(old) {
+        let message = format!("this node's state of {old} differs from a voter's");
+        return Err(ServiceError::new(Reason::NotReady, message));
+    }
+    // Otherwise older nodes would accept the account's records as those of their version.
+    if view.apply_version(new) < view.apply_version(old) {
+        let message = format!("{new} has an older apply version: upgrade its voters");
+        return Err(ServiceError::new(Reason::NotReady, message));
+    }
+    Ok(())
 }
 
 /// A batch of an account's rows and idempotency records.
@@ -221,6 +242,43 @@ impl Migrator<'_> {
         }
     }
 
+    /// Starts the requested migrations that can finish. Until then, they block nothing.
+    async fn start_requested(&self) {
+        let view = self.cluster.views.load();
+        // Otherwise each account would wait for the same timeout.
+        let mut blocked = BTreeSet::new();
+        for placement in view.directory.migrations().filter(|p| p.requested_group != 0) {
+            let Ok(account) = AccountId::from_u64(placement.account) else { continue };
+            let (old, new) = (GroupId(placement.group), GroupId(placement.requested_group));
+            if !self.cluster.leads(old) || blocked.contains(&(old, new)) {
+                continue;
+            }
+            if let Err(error) = self.start(account, placement).await {
+                tracing::debug!(%account, from = %old, to = %new, %error, "migration cannot start");
+                blocked.insert((old, new));
+            }
+        }
+    }
+
+    async fn start(
+        &self,
+        account: AccountId,
+        placement: &AccountPlacement,
+    ) -> Result<(), ServiceError> {
+        let (old, new) = (GroupId(placement.group), GroupId(placement.requested_group));
+        let positions = self.cluster.read_indexes(&[old, new], QUORUM_TIMEOUT.get()).await?;
+        self.wait_for_view(&positions).await?;
+        let view = self.cluster.views.load();
+        check_can_copy(&view, old, new)?;
+        let source = view.groups.get(&old.0);
+        match source.and_then(|source| StartMigration::next(&view.directory, placement, source)) {
+            Some(start) => {
+                self.propose(GroupId::DIRECTORY, account, MembershipChange::Start(start)).await
+            }
+            None => Ok(()),
+        }
+    }
+
     async fn advance_all(&mut self) {
         let view = self.cluster.views.load();
         self.completed_at.retain(|(account, epoch), positions| {
@@ -291,16 +349,7 @@ impl Migrator<'_> {
         let report = loop {
             let view = self.cluster.views.load();
             let source = view.groups.get(&old.0).ok_or_else(missing)?;
-            // Otherwise all voters of the new group would agree on rows that may be damaged.
-            if view.has_fences(*old) {
-                let message = format!("this node's state of {old} differs from a voter's");
-                return Err(ServiceError::new(Reason::NotReady, message));
-            }
-            // Otherwise older nodes would accept the account's records as those of their version.
-            if view.apply_version(*new) < source.version() {
-                let message = format!("{new} has an older apply version: upgrade its voters");
-                return Err(ServiceError::new(Reason::NotReady, message));
-            }
+            check_can_copy(&view, *old, *new)?;
             match MigrationAction::next(placement, source, arrived.as_ref()).ok_or_else(missing)? {
                 MigrationAction::Fence => {
                     let fence = FenceAccount { epoch, to: new.0 };

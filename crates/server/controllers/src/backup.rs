@@ -9,20 +9,22 @@
 //! account that it lists is in its group's snapshot. The audit log has a part of its own, which is
 //! written last so that it has the events of all changes in the snapshots.
 
+mod placements;
 mod read;
 mod restore;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::Stream;
 use prost::Message;
 use tidegate_audit_log::{AuditLog, backup::Export};
-use tidegate_cluster::{Cluster, ClusterHandle};
+use tidegate_cluster::Cluster;
 use tidegate_consensus::Group;
 use tidegate_net::blocking;
 use tidegate_service::{Reason, ServiceError};
 
+pub use placements::{ACCOUNT_MOVED, Placements};
 pub use read::{Backup, BackupAccessKey, BackupContents, BackupError};
 pub use restore::{RestoreError, restore};
 
@@ -161,32 +163,17 @@ impl Writer {
     }
 }
 
-/// Returns each account's group and epoch, or fails during a migration. Groups are read in turn, so
-/// a migrating account could end up in neither or both.
-fn account_placements(cluster: &ClusterHandle) -> Result<BTreeMap<u64, (u32, u64)>, ServiceError> {
-    let view = cluster.views.load();
-    if let Some(account) = view.directory.migrating().next() {
-        let message = format!(
-            "account {:012} is being migrated between Raft groups; retry when the migration has \
-             finished",
-            account.account
-        );
-        return Err(ServiceError::new(Reason::NotReady, message));
-    }
-    Ok(view.directory.accounts().map(|a| (a.account, (a.group, a.epoch))).collect())
-}
-
 /// Streams one part with the snapshots of `groups`, the directory first. `unconfirmed` is stored
-/// in the [`BackupHeader`].
+/// in the [`BackupHeader`]. The groups must have caught up after `placements` was read.
 pub fn write(
     cluster: Arc<Cluster>,
     mut groups: Vec<Group>,
+    placements: Placements,
     backup_id: String,
     unconfirmed: bool,
 ) -> impl Stream<Item = Result<Bytes, ServiceError>> + Send {
     groups.sort_by_key(Group::id);
     async_stream::try_stream! {
-        let before = account_placements(&cluster)?;
         let (mut writer, start) = Writer::start(&cluster, backup_id, unconfirmed)?;
         yield start;
         for group in groups {
@@ -219,13 +206,7 @@ pub fn write(
                 yield writer.frame(&Frame { chunk, ..Frame::default() })?;
             }
         }
-        let after = account_placements(&cluster)?;
-        if before.iter().any(|(account, placement)| {
-            after.get(account).is_some_and(|current| current != placement)
-        }) {
-            let message = "an account was migrated between Raft groups during the backup; retry";
-            Err(ServiceError::new(Reason::NotReady, message))?;
-        }
+        placements.check_unchanged(&cluster, unconfirmed).await?;
         yield writer.frame(&Frame { end: Some(End {}), ..Frame::default() })?;
     }
 }

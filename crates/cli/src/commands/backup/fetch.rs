@@ -4,10 +4,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,
     io::{self, Seek as _, SeekFrom, Write as _},
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use tidegate_client::{CallError, Client};
+use tidegate_controllers::backup::ACCOUNT_MOVED;
 use tidegate_doctor::serving_voters;
 use tidegate_proto::cluster::v1::{
     CreateBackupRequest, CreateBackupResponse, DescribeClusterResponse,
@@ -21,6 +22,14 @@ use crate::{
 };
 
 const CREATE_BACKUP_RPC: &str = "/tidegate.cluster.v1.ClusterService/CreateBackup";
+/// How often the Raft groups are fetched again because an account has moved between them.
+const RETRIES: u32 = 5;
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// An account has moved, so the parts that were fetched can lack it.
+#[derive(Debug, thiserror::Error)]
+#[error("{ACCOUNT_MOVED}; see `tidegate cluster migrations`, and try again")]
+struct AccountMoved;
 
 /// Why a part could not be fetched.
 enum FetchError {
@@ -64,13 +73,15 @@ impl Fetcher<'_> {
         cluster: &DescribeClusterResponse,
         audit_since: SystemTime,
     ) -> Result<(), BoxError> {
-        let mut remaining: BTreeMap<u32, &[u64]> =
-            cluster.groups.iter().map(|group| (group.id, serving_voters(group))).collect();
-        while let Some((&first, &voters)) = remaining.first_key_value() {
-            let groups = remaining.keys().copied().collect();
-            let request = CreateBackupRequest { groups, ..CreateBackupRequest::default() };
-            let fetched = self.fetch_part(&format!("Raft group g{first}"), voters, request).await?;
-            remaining.retain(|group, _| !fetched.contains(group));
+        let start = self.out.stream_position()?;
+        for attempt in 0.. {
+            match self.fetch_groups(cluster).await {
+                Ok(()) => break,
+                Err(error) if attempt < RETRIES && error.is::<AccountMoved>() => {}
+                Err(error) => return Err(error),
+            }
+            self.truncate(start)?;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         // A read replica is not trusted to report the other nodes' events.
         let directory = cluster.groups.iter().filter(|group| group.id == 0);
@@ -80,26 +91,51 @@ impl Fetcher<'_> {
         self.fetch_part("the audit log", &Vec::from_iter(voters), request).await.map(drop)
     }
 
-    /// Appends a part from one of `voters`. Returns the Raft groups in it, which include the first
-    /// requested one.
+    async fn fetch_groups(&mut self, cluster: &DescribeClusterResponse) -> Result<(), BoxError> {
+        let mut remaining: BTreeMap<u32, &[u64]> =
+            cluster.groups.iter().map(|group| (group.id, serving_voters(group))).collect();
+        let mut hashes = BTreeSet::new();
+        while let Some((&first, &voters)) = remaining.first_key_value() {
+            let groups = remaining.keys().copied().collect();
+            let request = CreateBackupRequest { groups, ..CreateBackupRequest::default() };
+            let part = self.fetch_part(&format!("Raft group g{first}"), voters, request).await?;
+            remaining.retain(|group, _| !part.groups.contains(group));
+            // A node of version 0.1 sends no hash, and one without a quorum can stay behind.
+            if self.is_complete && !part.placements_hash.is_empty() {
+                hashes.insert(part.placements_hash);
+            }
+        }
+        if hashes.len() > 1 { Err(AccountMoved.into()) } else { Ok(()) }
+    }
+
+    fn truncate(&mut self, end: u64) -> io::Result<()> {
+        self.out.seek(SeekFrom::Start(end))?;
+        self.out.set_len(end)
+    }
+
+    /// Appends a part from one of `voters`, and returns its first message. The part includes the
+    /// first requested Raft group.
     async fn fetch_part(
         &mut self,
         subject: &str,
         voters: &[u64],
         request: CreateBackupRequest,
-    ) -> Result<Vec<u32>, BoxError> {
-        let mut last_error =
-            "none of its voters is both trusted in the profile and reachable".to_owned();
+    ) -> Result<CreateBackupResponse, BoxError> {
+        let mut errors = BTreeMap::new();
         // Fall back to an unconfirmed copy only if no voter can confirm that it is up to date.
         let attempts =
             [false, true].map(|unconfirmed| voters.iter().map(move |v| (v, unconfirmed)));
         for (voter, unconfirmed) in attempts.into_iter().flatten() {
-            let Ok(client) = profile::connect(self.profile, &format!("n{voter}")).await else {
-                continue;
+            let client = match profile::connect(self.profile, &format!("n{voter}")).await {
+                Ok(client) => client,
+                Err(error) => {
+                    errors.insert(voter, error.to_string());
+                    continue;
+                }
             };
             let (end, backup_id) = (self.out.stream_position()?, self.backup_id.to_owned());
             let attempt = CreateBackupRequest { backup_id, unconfirmed, ..request.clone() };
-            match stream_part(&client, attempt, self.out).await {
+            let error = match stream_part(&client, attempt, self.out).await {
                 Ok(part) if request.groups.first().is_none_or(|g| part.groups.contains(g)) => {
                     if unconfirmed && !part.groups.is_empty() {
                         notice!(
@@ -113,18 +149,22 @@ impl Fetcher<'_> {
                         notice!("warning: {warning}");
                     }
                     self.is_complete &= !unconfirmed;
-                    return Ok(part.groups);
+                    return Ok(part);
                 }
-                Ok(_) => last_error = format!("n{voter} is not a voter yet"),
-                Err(FetchError::Node(error)) => last_error = error,
+                Ok(_) => "it is not a voter yet".to_owned(),
+                Err(FetchError::Node(error)) if error.contains(ACCOUNT_MOVED) => {
+                    return Err(AccountMoved.into());
+                }
+                Err(FetchError::Node(error)) => error,
                 Err(FetchError::File(error)) => {
                     return Err(format!("failed to write the backup: {error}").into());
                 }
-            }
+            };
+            errors.insert(voter, error);
             // Discard the partial write, which would corrupt the file.
-            self.out.seek(SeekFrom::Start(end))?;
-            self.out.set_len(end)?;
+            self.truncate(end)?;
         }
-        Err(format!("failed to back up {subject}: {last_error}").into())
+        let errors: Vec<_> = errors.iter().map(|(id, error)| format!("n{id}: {error}")).collect();
+        Err(format!("failed to back up {subject} from its voters: {}", errors.join("; ")).into())
     }
 }

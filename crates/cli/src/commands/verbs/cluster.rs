@@ -55,9 +55,9 @@ verbs! {
                 "How long a voter must be dead, such as 1h [default: 10m]"),
             f("spare", "undo", ArgKind::NegatedFlag, "Make it an ordinary read replica again"),
         ] NO_LIST;
-    "cluster" "migrations" "List account migrations in progress"
+    "cluster" "migrations" "List account migrations and what they are waiting for"
         Membership/DescribeMembership []
-        ("migrations", &["account_id", "from", "to", "arrived", "moved"]);
+        ("migrations", &["account_id", "from", "to", "moved", "cancelable", "waiting_for"]);
     "cluster" "drain" "Take a node out of service for maintenance"
         Membership/DrainNode [
             NODE,
@@ -97,8 +97,9 @@ verbs! {
                 "Node IDs, such as 4,5,6; the region of the first is the home region"),
         ] NO_LIST;
     "cluster" "migrate-account"
-        "Migrate an account to another Raft group\n\nCheck progress with `tidegate cluster \
-         migrations`."
+        "Migrate an account to another Raft group\n\nWaits until the account has moved. Exits \
+         with 3 if it has not after --timeout. To cancel a migration that has not started, name \
+         the old group."
         Membership/MigrateAccount [
             f("account_id", "ACCOUNT", ArgKind::Required, "12-digit account ID"),
             f("group", "GROUP", ArgKind::Required, "Destination Raft group ID"),

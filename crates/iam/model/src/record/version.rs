@@ -42,6 +42,10 @@ pub const SPANNING_VERSION: u32 = 2;
 /// The apply version from which a node that is evicted during its decommissioning cannot rejoin.
 pub const RETIREMENT_VERSION: u32 = 2;
 
+/// The version from which an account migration is first a request that can be canceled, and a
+/// backup can contain a migration.
+pub const MIGRATION_REQUEST_VERSION: u32 = 2;
+
 /// A version that exists only to test upgrades. It prefixes [`record::User::created_by`] of new
 /// users with [`TEST_VERSION_PREFIX`], and is otherwise the same as [`APPLY_VERSION`].
 ///

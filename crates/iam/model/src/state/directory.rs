@@ -33,7 +33,7 @@ pub struct DirectoryState {
     pub(crate) departed: OrdMap<u64, Arc<DepartedNode>>,
     pub(crate) placements: OrdMap<u32, Arc<Placement>>,
     pub(crate) accounts: OrdMap<u64, Arc<AccountPlacement>>,
-    /// Accounts with a migration in progress.
+    /// Accounts with a migration that is requested or in progress.
     migrating: OrdSet<u64>,
     /// IDs of closed accounts, which are never reused.
     pub(crate) closed: OrdSet<u64>,
@@ -106,6 +106,11 @@ impl DirectoryState {
 
     /// Returns the accounts that are migrating to another Raft group, ordered by ID.
     pub fn migrating(&self) -> impl Iterator<Item = &AccountPlacement> {
+        self.migrations().filter(|account| account.previous != 0)
+    }
+
+    /// Like [`Self::migrating`], and includes the migrations that have not started.
+    pub fn migrations(&self) -> impl Iterator<Item = &AccountPlacement> {
         self.migrating.iter().filter_map(|a| self.accounts.get(a)).map(|a| &**a)
     }
 
@@ -189,7 +194,7 @@ impl DirectoryState {
                     self.closed.remove(&a);
                 }
                 let account = account.filter(|account| account.closed == 0);
-                if account.as_ref().is_some_and(|account| account.previous != 0) {
+                if account.as_ref().is_some_and(|a| a.previous != 0 || a.requested_group != 0) {
                     self.migrating.insert(a);
                 } else {
                     self.migrating.remove(&a);

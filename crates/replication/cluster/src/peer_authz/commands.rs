@@ -117,6 +117,11 @@ fn authoritative_group(
         _ if to != GroupId::DIRECTORY => None,
         Command::VotersChanged(c) => Some(GroupId(c.group)),
         Command::ChangeMembership(c) => match c.change.as_ref()? {
+            // The directory ignores it unless an operator has requested this migration.
+            MembershipChange::Start(c) => {
+                let placement = view.directory.account(AccountId::from_u64(c.account).ok()?)?;
+                (placement.requested_group == c.to).then_some(GroupId(placement.group))
+            }
             MembershipChange::Moved(c) => source_group(c.account, c.epoch),
             MembershipChange::Released(c) => source_group(c.account, c.epoch),
             // Only a recovered source can have lost its fence. It may not replace a complete copy.

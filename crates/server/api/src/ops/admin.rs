@@ -10,6 +10,7 @@ pub(crate) mod cluster;
 pub(crate) mod development;
 pub(crate) mod group_time;
 pub(crate) mod membership;
+pub(crate) mod migration;
 pub(crate) mod node;
 pub(crate) mod organization_members;
 pub(crate) mod quotas;

@@ -26,8 +26,8 @@ use crate::{
     operation::{Flag, Kind, Operation},
     ops::{
         admin::{
-            access_keys, accounts, backup, cluster, development, group_time, membership, node,
-            organization_members, quotas, recovery, spares,
+            access_keys, accounts, backup, cluster, development, group_time, membership, migration,
+            node, organization_members, quotas, recovery, spares,
         },
         audit, compliance, decision, escalation, follower, gateway, hardware_tokens, propagation,
         quarantine, resources, service_definitions, sign_in, workload,
@@ -322,7 +322,7 @@ handlers! {
     TransferLeader => membership::transfer_leader;
     ResetGroupTime => group_time::reset;
     AddGroup => membership::add_group;
-    MigrateAccount => membership::migrate_account;
+    MigrateAccount => migration::migrate_account;
     RecoverCluster => recovery::recover_cluster;
     RecoverClusterWithKey => recovery::recover_cluster_with_key;
 

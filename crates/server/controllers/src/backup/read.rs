@@ -268,9 +268,16 @@ impl Backup {
     pub fn contents(&self, key: &ClusterKey) -> Result<BackupContents, BackupError> {
         let mut contents =
             BackupContents { audit_events: self.audit_events, ..BackupContents::default() };
+        let directory = self.directory()?;
         for (group, image) in &self.images {
             let mut state = AnyGroupState::new(GroupId(*group));
-            let (records, _) = read_chunks(image.chunks.clone())?;
+            let (mut records, _) = read_chunks(image.chunks.clone())?;
+            // A migrating account is in two Raft groups. Count only the copy that is complete.
+            for moving in directory.migrating() {
+                if *group == if moving.moved { moving.previous } else { moving.group } {
+                    records.retain(|record| Key::account(&record.key) != Some(moving.account));
+                }
+            }
             let errors: Vec<_> =
                 records.iter().filter_map(|r| state.apply_record(r).err()).collect();
             if state.version() > APPLY_VERSION {

@@ -57,9 +57,6 @@ pub enum RestoreError {
          directory"
     )]
     StoreExists(PathBuf),
-    /// The backup was created during an account migration.
-    #[error("account {0:012} was being migrated when the backup was created; use another backup")]
-    MigrationInProgress(u64),
     /// The configured sealing keys are not those of the backup.
     #[error(
         "{unreadable} of the backup's {total} secrets cannot be decrypted: set sealing_key to a \
@@ -282,9 +279,6 @@ pub async fn restore(
         return Err(RestoreError::UnreadableSecrets { unreadable, total });
     }
     let directory = backup.directory()?;
-    if let Some(account) = directory.migrating().next() {
-        return Err(RestoreError::MigrationInProgress(account.account));
-    }
     let cluster = new_cluster(&backup, &directory, config, &platform)?;
     // Otherwise the restore would succeed, and the node would then fail to start.
     if let Some(audit) = config.audit.directory_of(config.node) {

@@ -178,8 +178,11 @@ fn inspect(cluster: &Cluster, target: &RecoverGroup) -> Result<RecoveryState, St
     let key = (group == GroupId::DIRECTORY).then(|| cluster.attestation().key().public().to_vec());
     // An old copy of a store cannot tell whether the original went on to open the generation.
     let is_reliable = !cluster.store_incomplete().load(Ordering::Acquire);
+    let age = cluster.gossip().staleness(cluster.platform.monotonic(), &[group]);
+    let age = age.or_else(|| cluster.staleness_since_previous_run());
     Ok(RecoveryState {
         group: group.0,
+        age_ms: age.and_then(|age| u64::try_from(age.as_millis()).ok()),
         ended: cluster.recoveries().ended(&view, group),
         seed: row.as_ref().map_or(0, |row| row.seed),
         can_resume: row.as_ref().is_some_and(|row| {

@@ -71,6 +71,7 @@ fn membership_change(change: &MembershipChange) -> Declaration<'_> {
         MembershipChange::Moved(_) => since(1, []),
         MembershipChange::Released(_) => since(1, []),
         MembershipChange::Resume(_) => since(1, []),
+        MembershipChange::Start(_) => since(2, []),
     }
 }
 

@@ -163,7 +163,7 @@ impl ApplyToDirectory for CloseAccount {
                  create accounts.";
             return Err(Rejection::invalid(message));
         }
-        if placement.previous != 0 {
+        if placement.previous != 0 || placement.requested_group != 0 {
             return Err(Rejection::conflict("must wait until the account migration has finished"));
         }
         if !placement.active {

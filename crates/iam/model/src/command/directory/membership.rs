@@ -12,7 +12,7 @@ use crate::{
     command::account::ApplyResult,
     record::{AccountPlacement, DepartedNode, Node, Placement, Spare, node_state},
     state::{directory::no_such_node, resources::SEALING_KEYS_MAX},
-    version::RETIREMENT_VERSION,
+    version::{MIGRATION_REQUEST_VERSION, RETIREMENT_VERSION},
 };
 
 /// Maximum number of account Raft groups. Each one uses memory on every node and CPU time on its
@@ -38,6 +38,7 @@ impl ApplyToDirectory for ChangeMembership {
             Some(MembershipChange::Moved(c)) => cx.account_moved(c),
             Some(MembershipChange::Released(c)) => cx.account_released(c),
             Some(MembershipChange::Resume(c)) => cx.resume_migration(c),
+            Some(MembershipChange::Start(c)) => cx.start_migration(c),
             None => Err(Rejection::invalid("Unknown membership change.")),
         }
     }
@@ -148,11 +149,21 @@ messages! {
         voters: Vec<u64> = (uint64, repeated, tag = "1");
     }
 
-    /// Starts migrating an account to another Raft group.
+    /// Requests the migration of an account to another Raft group. Naming the account's own group
+    /// cancels a request. At apply version 1, the migration starts at once.
     MigrateAccount {
         account: u64 = (uint64, tag = "1");
         /// The destination Raft group.
         group: u32 = (uint32, tag = "2");
+    }
+
+    /// Starts a requested migration. It has no effect if the request was canceled or replaced.
+    StartMigration {
+        account: u64 = (uint64, tag = "1");
+        /// The destination Raft group.
+        to: u32 = (uint32, tag = "2");
+        /// The new placement epoch.
+        epoch: u64 = (uint64, tag = "3");
     }
 
     /// Records a migration again after a recovery has discarded one of its steps. It has no effect
@@ -207,7 +218,7 @@ messages! {
 /// A directory command that changes cluster membership or account placement.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct ChangeMembership {
-    #[prost(oneof = "MembershipChange", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 22")]
+    #[prost(oneof = "MembershipChange", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 22, 23")]
     pub change: Option<MembershipChange>,
 }
 
@@ -238,6 +249,8 @@ pub enum MembershipChange {
     BeginSwap(BeginSwap),
     #[prost(message, tag = "22")]
     EndSwap(EndSwap),
+    #[prost(message, tag = "23")]
+    Start(StartMigration),
 }
 
 impl From<MembershipChange> for Command {
@@ -397,24 +410,66 @@ impl DirectoryContext<'_> {
         if c.group == 0 || !self.directory.placements.contains_key(&c.group) {
             return Err(Rejection::no_such("group", &format!("g{}", c.group)));
         }
-        if placement.previous != 0 || !placement.active || placement.closing {
+        let is_usable = placement.active && !placement.closing;
+        if is_usable && self.directory.version() >= MIGRATION_REQUEST_VERSION {
+            return self.request_migration(placement, c.group);
+        }
+        if placement.previous != 0 || !is_usable {
             return Err(conflict("The account is being created, migrated or deleted."));
         }
         if placement.group == c.group {
             let message = format!("The account is already in g{}.", c.group);
             return Err(Rejection::invalid(message));
         }
-        let first_epoch = self.directory.first_placement_epoch();
+        Ok(Reply::AccountPlacement(self.begin_transfer(placement, c.group)))
+    }
+
+    /// Records, replaces or cancels the request for a migration. Repeating it has no effect.
+    fn request_migration(&mut self, placement: &AccountPlacement, to: u32) -> ApplyResult {
+        let AccountPlacement { group, previous, .. } = *placement;
+        if previous != 0 && to != group {
+            return Err(conflict(if placement.moved {
+                format!(
+                    "The account has moved to g{group}, and can move again once g{previous} has \
+                     deleted its copy. See `tidegate cluster migrations`."
+                )
+            } else {
+                format!(
+                    "The migration can no longer be canceled, because g{group} may have activated \
+                     the account. It finishes once g{previous} and g{group} have a quorum. If \
+                     their voters are lost, run `tidegate cluster recover`."
+                )
+            }));
+        }
+        let requested_group = if to == group { 0 } else { to };
+        let requested = AccountPlacement { requested_group, ..placement.clone() };
+        if requested != *placement {
+            self.changes.put(Key::AccountPlacement(placement.account), &requested);
+        }
+        Ok(Reply::AccountPlacement(requested))
+    }
+
+    fn start_migration(&mut self, c: &StartMigration) -> ApplyResult {
+        let placement = self.directory.require_account(c.account)?;
+        let is_requested = StartMigration::of(self.directory, placement).as_ref() == Some(c);
+        if is_requested {
+            self.begin_transfer(placement, c.to);
+        }
+        Ok(Reply::Done(is_requested))
+    }
+
+    fn begin_transfer(&mut self, placement: &AccountPlacement, to: u32) -> AccountPlacement {
         let migrating = AccountPlacement {
-            group: c.group,
+            group: to,
             previous: placement.group,
-            epoch: placement.epoch.max(first_epoch).saturating_add(1),
+            epoch: self.directory.next_placement_epoch(placement),
             previous_epoch: placement.epoch,
             moved: false,
+            requested_group: 0,
             ..placement.clone()
         };
-        self.changes.put(Key::AccountPlacement(c.account), &migrating);
-        Ok(Reply::AccountPlacement(migrating))
+        self.changes.put(Key::AccountPlacement(placement.account), &migrating);
+        migrating
     }
 
     fn resume_migration(&mut self, c: &ResumeMigration) -> ApplyResult {
@@ -428,6 +483,7 @@ impl DirectoryContext<'_> {
             epoch: c.epoch,
             previous_epoch: c.from_epoch,
             moved: false,
+            requested_group: 0,
             ..placement.clone()
         };
         self.changes.put(Key::AccountPlacement(c.account), &migrating);

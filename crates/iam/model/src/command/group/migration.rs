@@ -4,9 +4,13 @@
 //! the fence, exports the same rows. The destination accepts chunks strictly in order. A duplicate
 //! chunk, such as one resent by a new source leader, has no effect.
 //!
+//! `MigrateAccount` only records a request in the directory. The request can be canceled until the
+//! first step, because no Raft group acts on it, and the directory's log orders the two. A fence is
+//! never lifted, so a migration that has started can only finish.
+//!
 //! A migration has five idempotent steps, driven by the leader of the source Raft group:
 //!
-//! 1. `MigrateAccount`: the directory records the destination under a new placement epoch and
+//! 1. `StartMigration`: the directory records the destination under a new placement epoch and
 //!    keeps the source as the previous group.
 //! 2. [`FenceAccount`]: the source stops accepting writes for the account.
 //! 3. [`AdoptAccount`]: the destination receives all rows and idempotency records in chunks. The

@@ -115,6 +115,7 @@ async fn raft_groups(
             cx.node()
         )));
     }
+    let placements = backup::Placements::read(&cluster.views.load().directory)?;
     let is_unconfirmed = catch_up(&cluster, &groups).await.is_none();
     if is_unconfirmed && !request.unconfirmed {
         let node = cx.node();
@@ -122,9 +123,13 @@ async fn raft_groups(
             "no quorum could confirm that {node} has all acknowledged writes"
         )));
     }
-    let group_ids = groups.iter().map(|group| group.id().0).collect();
-    let chunks = backup::write(cluster, groups, request.backup_id, is_unconfirmed).boxed();
-    Ok((pb::CreateBackupResponse { groups: group_ids, ..Default::default() }, chunks))
+    let first = pb::CreateBackupResponse {
+        groups: groups.iter().map(|group| group.id().0).collect(),
+        placements_hash: Bytes::copy_from_slice(&placements.hash()),
+        ..Default::default()
+    };
+    let chunks = backup::write(cluster, groups, placements, request.backup_id, is_unconfirmed);
+    Ok((first, chunks.boxed()))
 }
 
 /// Waits until this node has every acknowledged write. `None` if no quorum confirms that in time.

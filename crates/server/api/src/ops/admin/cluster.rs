@@ -47,6 +47,7 @@ pub(crate) async fn describe(
         settled_voters: placement.settled_voters.clone(),
         not_joined: placement.not_joined().collect(),
         catching_up: placement.catching_up().collect(),
+        generation: Some(placement.generation()),
         apply_version: view.apply_version(GroupId(placement.group)),
     };
     Ok(pb::DescribeClusterResponse {

@@ -1,27 +1,21 @@
-//! The lifecycle of nodes and Raft groups: joining, draining, leaving and migration.
+//! The lifecycle of nodes and Raft groups: joining, draining and leaving.
 
 use std::time::Duration;
 
-use tidegate_base::{AccountId, UnixMillis};
+use tidegate_base::UnixMillis;
 use tidegate_cluster::join_token::{self, Assignment, JoinToken};
 use tidegate_controllers::membership::decommission;
 use tidegate_model::{
     Reply,
-    membership::{
-        AddGroup, DrainNode, EvictNode, MembershipChange, MigrateAccount, ResumeMigration,
-        RetireNode,
-    },
+    membership::{AddGroup, DrainNode, EvictNode, MembershipChange, RetireNode},
     record::{self, node_state},
 };
 use tidegate_proto::membership::v1 as pb;
 use tidegate_replica::{GroupId, NodeId, RegionName};
-use tidegate_service::{
-    GetFederationToken, Reason, ServiceError, View, get_federation_token, is_operator,
-};
+use tidegate_service::{GetFederationToken, View, get_federation_token};
 
 use super::{
-    Promotion, accounts::parse_account_id, check_can_vote, check_new_voters, commit_as_operator,
-    confirm_operator, disconnects,
+    Promotion, check_can_vote, check_new_voters, commit_as_operator, confirm_operator, disconnects, migration,
 };
 use crate::{
     consistency::ReadView,
@@ -41,15 +35,10 @@ pub(crate) async fn describe(
     _request: pb::DescribeMembershipRequest,
 ) -> Result<pb::DescribeMembershipResponse, ApiError> {
     cx.authorize("tidegate:DescribeCluster", "*")?;
-    let (caller, view) = (cx.caller()?, ReadView::current(cx.cluster()?));
-    // Only operators see the placement of other accounts.
-    let is_visible = |placement: &&record::AccountPlacement| {
-        is_operator(&view, caller) || placement.account == caller.account.as_u64()
-    };
-    let migrations = view.directory.migrating().filter(is_visible);
+    let view = ReadView::current(cx.cluster()?);
     Ok(pb::DescribeMembershipResponse {
         nodes: view.directory.nodes().map(|node| to_member(&view, node)).collect(),
-        migrations: migrations.map(|placement| to_migration(&view, placement)).collect(),
+        migrations: migration::describe(cx, &view).await?,
         consistency_metadata: wire::read_metadata_for(cx, &view, &[GroupId::DIRECTORY])?,
     })
 }
@@ -125,18 +114,6 @@ pub(crate) async fn list_endpoints(
         }
     }
     Ok(response)
-}
-
-fn to_migration(view: &View, placement: &record::AccountPlacement) -> pb::AccountMigration {
-    let account = AccountId::from_u64(placement.account).ok();
-    let group = account.and_then(|account| view.group_of(account).ok());
-    pb::AccountMigration {
-        account_id: format!("{:012}", placement.account),
-        from: placement.previous,
-        to: placement.group,
-        arrived: group == Some(GroupId(placement.group)),
-        moved: placement.moved,
-    }
 }
 
 /// Issues a federation token that allows nothing but registering one new node in its role.
@@ -291,39 +268,4 @@ pub(crate) async fn add_group(
     let metadata = wire::write_metadata(cx, &result)?;
     let placement = reply!(result, Placement)?;
     Ok(pb::AddGroupResponse { group: placement.group, region: placement.region, metadata })
-}
-
-/// Fails if the directory has yet to resume a migration that a recovery discarded. Another one
-/// would start from the source's copy, and lose the writes at the destination.
-async fn check_no_lost_migration(cx: &Context, account: AccountId) -> Result<(), ServiceError> {
-    let view = cx.current_view()?;
-    if view.generation_ends(GroupId::DIRECTORY).is_empty() {
-        return Ok(());
-    }
-    let view = cx.strong_view(&view.groups_of(account)).await?;
-    let find = |placement| ResumeMigration::find(&view.directory, &view.groups, placement);
-    let Some(lost) = view.directory.account(account).and_then(find) else { return Ok(()) };
-    let message = format!(
-        "the migration of account {account} to g{} is about to resume after a recovery; retry when \
-         it has finished",
-        lost.to
-    );
-    Err(ServiceError::new(Reason::NotReady, message))
-}
-
-pub(crate) async fn migrate_account(
-    cx: &Context,
-    request: pb::MigrateAccountRequest,
-) -> Result<pb::MigrateAccountResponse, ApiError> {
-    let account = parse_account_id(&request.account_id)?;
-    let caller = confirm_operator(cx, "tidegate:MigrateAccount", &cx.account_arn(account)).await?;
-    check_no_lost_migration(cx, account).await?;
-    let change =
-        MembershipChange::Move(MigrateAccount { account: account.as_u64(), group: request.group });
-    let result = cx.commit_to_directory(&caller, change.into()).await?;
-    let from = match &result.reply.reply {
-        Some(Reply::AccountPlacement(placement)) => placement.previous,
-        _ => 0,
-    };
-    Ok(pb::MigrateAccountResponse { from, metadata: wire::write_metadata(cx, &result)? })
 }

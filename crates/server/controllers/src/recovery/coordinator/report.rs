@@ -1,6 +1,6 @@
 //! Describes a planned or completed recovery to the operator.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use tidegate_cluster::{Cluster, forks};
 use tidegate_proto::membership::v1::{GroupRecovery, RecoverClusterResponse};
@@ -79,6 +79,14 @@ fn losses(cluster: &Cluster, plans: &[GroupPlan], survey: &Survey) -> Vec<String
     losses
 }
 
+/// Returns how long ago a state that the plan keeps was last known to be current.
+fn age(plan: &GroupPlan, survey: &Survey) -> Option<Duration> {
+    let states = survey.states.get(&plan.group)?.values();
+    let kept = states
+        .filter(|state| state.ended.len() >= plan.ended.len() && state.published <= plan.base);
+    kept.filter_map(|state| state.age_ms).min().map(Duration::from_millis)
+}
+
 pub(super) fn response(
     cluster: &Cluster,
     plans: &[GroupPlan],
@@ -105,6 +113,7 @@ pub(super) fn response(
         fallback_seed: plan.fallback.0,
         resumes: plan.resumes,
         seed_keys: seed_keys(plan),
+        age: age(plan, survey).and_then(|age| age.try_into().ok()),
     };
     let view = cluster.views.load();
     RecoverClusterResponse {

@@ -8,7 +8,7 @@ use tidegate_base::AccountId;
 
 use crate::{
     DirectoryState, GroupState, LocalPlacement,
-    command::ResumeMigration,
+    command::{ResumeMigration, StartMigration},
     record::{AccountPlacement, Fence},
 };
 
@@ -64,6 +64,45 @@ impl DirectoryState {
     /// destination can have a copy from a discarded migration, which a later one must not reuse.
     pub(crate) fn first_placement_epoch(&self) -> u64 {
         self.placements.get(&0).map_or(0, |directory| u64::from(directory.generation()) << 32)
+    }
+
+    /// Returns the placement epoch of an account's next migration.
+    pub(crate) fn next_placement_epoch(&self, placement: &AccountPlacement) -> u64 {
+        placement.epoch.max(self.first_placement_epoch()).saturating_add(1)
+    }
+}
+
+impl GroupState {
+    /// Returns `true` if this Raft group has fenced the copy that `placement` still considers
+    /// active. The directory has then lost the start of a migration, or has yet to arrive.
+    pub fn has_fenced(&self, placement: &AccountPlacement) -> bool {
+        let local = AccountId::from_u64(placement.account).ok().and_then(|id| self.placement(id));
+        local.is_some_and(|local| local.epoch == placement.epoch && local.fence.is_some())
+    }
+}
+
+impl StartMigration {
+    /// Returns the command that starts an account's requested migration, if it has one.
+    pub fn of(directory: &DirectoryState, placement: &AccountPlacement) -> Option<Self> {
+        (placement.requested_group != 0).then(|| Self {
+            account: placement.account,
+            to: placement.requested_group,
+            epoch: directory.next_placement_epoch(placement),
+        })
+    }
+
+    /// Like [`Self::of`], if `source` has the active copy. A migration that a recovery discarded
+    /// must be resumed instead, because its destination can have later writes.
+    pub fn next(
+        directory: &DirectoryState,
+        placement: &AccountPlacement,
+        source: &GroupState,
+    ) -> Option<Self> {
+        let copy = source.account(AccountId::from_u64(placement.account).ok()?)?.placement();
+        if copy.epoch != placement.epoch || copy.fence.is_some() {
+            return None;
+        }
+        Self::of(directory, placement)
     }
 }
 

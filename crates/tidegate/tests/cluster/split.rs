@@ -1,0 +1,50 @@
+//! `doctor` leads with the cause if a restore or a recovery leaves the old voters running.
+
+use crate::{
+    harness::{Cluster, eventually, tidegate},
+    migrate_command::{back_up, json, run, succeed},
+};
+
+/// Waits until the report starts with `lead`, and leaves its consequences to `--all` and JSON.
+async fn check_report(cluster: &Cluster, lead: &str, check: &str) {
+    eventually("the peer checks fail", async || {
+        let report = json(cluster, "doctor").await;
+        let mut findings = report["findings"].as_array().into_iter().flatten();
+        findings.any(|f| f["check"] == "peer" && f["caused_by"]["check"] == check)
+    })
+    .await;
+    eventually("doctor leads with the cause", async || {
+        let (code, text) = run(cluster, "doctor").await;
+        code == 5 && text.starts_with(lead) && !text.contains("peer ports")
+    })
+    .await;
+    assert!(run(cluster, "doctor --all").await.1.contains("peer ports"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
+async fn doctor_reports_a_restore_beside_the_old_disks() {
+    let mut cluster = Cluster::running().await;
+    let file = back_up(&cluster).await;
+    cluster.kill_nine(1);
+    cluster.configure(1, |settings| {
+        settings["data"] = cluster.path().join("restored").to_str().unwrap().into();
+    });
+    let mut restore = tidegate();
+    restore.arg("restore").arg(file).arg("--config").arg(cluster.config(1));
+    assert!(restore.status().unwrap().success());
+    cluster.start(1);
+    check_report(&cluster, "The profile reaches 2 different clusters.", "cluster id").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
+async fn doctor_reports_a_recovery_beside_a_partitioned_majority() {
+    let cluster = Cluster::running().await;
+    succeed(&cluster, "user create ada --wait").await;
+    succeed(&cluster, "cluster partition us-east-1").await;
+    let preview = succeed(&cluster, "--at n4 cluster recover 4").await;
+    assert!(preview.contains("The surviving state is at most"), "{preview}");
+    succeed(&cluster, "--at n4 cluster recover 4 --yes").await;
+    check_report(&cluster, "The old voters kept their quorum", "generation").await;
+}
