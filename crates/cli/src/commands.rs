@@ -216,7 +216,8 @@ pub enum AdminCommand {
     Invite(Box<invite::InviteArgs>),
     /// Create a new cluster from a backup
     ///
-    /// The original cluster is not affected if it is still running.
+    /// Writes the settings, keys, certificates, profiles and data. Then start the nodes, or run
+    /// `tidegate serve DIR`. Never overwrites a cluster's files.
     Restore(backup::RestoreArgs),
     /// Serve instance role credentials to local applications
     #[command(subcommand)]

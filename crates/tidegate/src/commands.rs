@@ -6,6 +6,7 @@ mod help;
 mod join;
 mod node;
 mod serve;
+mod serve_settings;
 mod sim;
 
 use std::{ffi::OsString, io::Write, process::ExitCode};
@@ -55,7 +56,8 @@ enum Command {
     /// Protect an S3 store with a node, a console and a gateway in one process
     ///
     /// The first start creates a production cluster of one node, and an account for the buckets.
-    /// The console uses the same certificate and proxies as S3.
+    /// The console uses the same certificate and proxies as S3. A directory from `tidegate restore`
+    /// needs no flags.
     Serve(Box<serve::ServeArgs>),
     /// Run a local development cluster
     ///
@@ -114,7 +116,14 @@ pub(crate) async fn run(args: impl Iterator<Item = OsString>) -> Outcome {
     let (matches, globals) =
         match parsed.and_then(|m| GlobalOptions::from_arg_matches(&m).map(|g| (m, g))) {
             Ok(parsed) => parsed,
-            Err(error) => return Outcome::Exit(print_usage(&error)),
+            Err(error) => {
+                if error.kind() == clap::error::ErrorKind::MissingRequiredArgument
+                    && let Err(error) = serve_settings::restart_with_saved(command())
+                {
+                    return Outcome::Exit(report::report(&error));
+                }
+                return Outcome::Exit(print_usage(&error));
+            }
         };
     if is_server(&matches) {
         stderr::start_queue();
@@ -217,7 +226,9 @@ async fn dispatch(
         Command::Init(args) => init::run(*args, globals),
         Command::Env(args) => environment::print(&args, globals).await,
         Command::Node(args) => node::run(args, globals).await,
-        Command::Serve(args) => Box::pin(serve::run(*args, globals)).await,
+        Command::Serve(args) => {
+            Box::pin(serve::run(*args, serve_settings::capture(matches), globals)).await
+        }
         Command::Dev(args) => dev::run(*args, globals).await,
         Command::Gateway(args) => gateway::run(*args, globals).await,
         Command::Agent(args) => agent::run(args, globals).await,

@@ -154,6 +154,7 @@ fn config(
         federation: FederationConfig::default(),
         links: Vec::new(),
         audit: tidegate_cluster::config::audit::AuditConfig::default(),
+        serve: None,
         resync: false,
         revoke_node: None,
     }

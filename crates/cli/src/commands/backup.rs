@@ -2,6 +2,8 @@
 
 mod fetch;
 pub(crate) mod location;
+mod newest;
+mod restore;
 mod revoked;
 
 use std::{
@@ -14,10 +16,10 @@ use std::{
 
 use tidegate_authn::ClusterKey;
 use tidegate_base::UnixMillis;
-use tidegate_cluster::config::NodeConfig;
-use tidegate_controllers::backup::{self, Backup, RestoreError};
+use tidegate_controllers::backup::{Backup, BackupHeader};
 use tidegate_proto::cluster::v1::{DescribeClusterRequest, RecordBackupRequest};
 
+pub(super) use self::restore::{RestoreArgs, restore};
 use self::{
     fetch::Fetcher,
     location::{BackupEntry, StorageLocation},
@@ -54,11 +56,15 @@ pub enum BackupCommand {
     ///
     /// Does not need a running cluster.
     Verify {
-        /// Backup file or `s3://BUCKET/PREFIX/FILE`
-        file: String,
+        /// Backup files, directories or `s3://BUCKET/PREFIX`; the newest backup is used
+        #[arg(required = true, value_name = "BACKUP")]
+        backups: Vec<String>,
+        /// Check with the cluster key and the sealing keys in this `safe` directory
+        #[arg(long, value_name = "DIR", conflicts_with_all = ["cluster_key", "sealing_key"])]
+        safe: Option<PathBuf>,
         /// Cluster key that the backup was encrypted with
-        #[arg(long, value_name = "FILE")]
-        cluster_key: PathBuf,
+        #[arg(long, value_name = "FILE", required_unless_present = "safe")]
+        cluster_key: Option<PathBuf>,
         /// Also check that these sealing keys decrypt every secret
         #[arg(long, value_name = "FILE")]
         sealing_key: Option<PathBuf>,
@@ -72,29 +78,6 @@ pub enum BackupCommand {
         #[arg(value_name = "LOCATION")]
         location: StorageLocation,
     },
-}
-
-/// Arguments of `tidegate restore`.
-#[derive(Debug, clap::Args)]
-pub struct RestoreArgs {
-    /// Backup file or `s3://BUCKET/PREFIX/FILE`
-    file: String,
-    /// Config file of the new cluster's first node
-    ///
-    /// Its `data` directory must be empty or not exist.
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
-    /// Restore even if the sealing keys don't decrypt every secret
-    ///
-    /// The affected access keys, MFA devices and sinks won't work.
-    #[arg(long)]
-    allow_unreadable_secrets: bool,
-    /// List the access keys that were revoked since the backup, from an audit sink's files
-    ///
-    /// The directory or `s3://BUCKET/PREFIX` of an operator's sink. The restore does not revoke the
-    /// keys again.
-    #[arg(long, value_name = "LOCATION")]
-    audit_log: Option<StorageLocation>,
 }
 
 fn io_error(verb: &str, path: &Path) -> impl Fn(std::io::Error) -> BoxError {
@@ -192,30 +175,31 @@ fn created_at(backup: &Backup) -> String {
 }
 
 /// Warns if the backup was taken without a quorum.
-fn warn_if_unconfirmed(backup: &Backup) {
-    if backup.header().unconfirmed {
+fn warn_if_unconfirmed(header: &BackupHeader) {
+    if header.unconfirmed {
         notice!("warning: no quorum confirmed this backup, so acknowledged writes may be missing");
     }
 }
 
+fn read_keys(key: &Path, sealing_key: Option<&Path>) -> Result<ClusterKey, BoxError> {
+    let text = files::read(key)?;
+    let key = ClusterKey::from_hex(&text).map_err(|e| format!("`{}`: {e}", key.display()))?;
+    let Some(path) = sealing_key else { return Ok(key) };
+    let key = key.with_sealing_keys(&files::read(path)?);
+    Ok(key.map_err(|e| format!("`{}`: {e}", path.display()))?)
+}
+
 async fn verify(
-    file: &str,
+    backups: &[String],
     key: &Path,
     sealing_key: Option<&Path>,
     audit_log: Option<StorageLocation>,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let text = files::read(key)?;
-    let key = ClusterKey::from_hex(&text).map_err(|e| format!("`{}`: {e}", key.display()))?;
-    let key = match sealing_key {
-        Some(path) => key
-            .with_sealing_keys(&files::read(path)?)
-            .map_err(|e| format!("`{}`: {e}", path.display()))?,
-        None => key,
-    };
+    let key = read_keys(key, sealing_key)?;
     let log_files = LogFiles::list(audit_log).await?;
-    let source = location::open(file).await?;
-    let backup = Backup::read(BufReader::new(source), &key)?;
+    let file = newest::find(backups).await?;
+    let backup = Backup::read(BufReader::new(location::open(&file).await?), &key)?;
     let contents = backup.contents(&key)?;
     if let Some(path) = sealing_key.filter(|_| contents.unreadable_secrets > 0) {
         let (unreadable, total) = (contents.unreadable_secrets, contents.secrets);
@@ -225,7 +209,14 @@ async fn verify(
         )
         .into());
     }
-    warn_if_unconfirmed(&backup);
+    if sealing_key.is_some() {
+        backup.settings(&key)?;
+    }
+    let has_settings = !backup.header().sealed_settings.is_empty();
+    if !has_settings {
+        notice!("this backup has no settings, so a restore uses the defaults");
+    }
+    warn_if_unconfirmed(backup.header());
     if contents.unreadable_secrets > 0 {
         notice!("{} secrets were not checked: pass --sealing-key", contents.unreadable_secrets);
     }
@@ -235,6 +226,8 @@ async fn verify(
     let head = backup.header();
     let json = serde_json::json!({
         "cluster": head.cluster_name, "cluster_id": head.cluster_id, "taken": created_at(&backup),
+        "file": file,
+        "has_settings": has_settings,
         "unconfirmed": head.unconfirmed,
         "unchecked_secrets": contents.unreadable_secrets,
         "accounts": contents.accounts,
@@ -302,64 +295,14 @@ pub(crate) async fn run(
         BackupCommand::Create { to, keep, audit_since } => {
             create(&to, keep, audit_since.unwrap_or(SystemTime::UNIX_EPOCH), globals).await
         }
-        BackupCommand::Verify { file, cluster_key, sealing_key, audit_log } => {
-            verify(&file, &cluster_key, sealing_key.as_deref(), audit_log, globals).await
+        BackupCommand::Verify { backups, safe, cluster_key, sealing_key, audit_log } => {
+            let in_safe = |name| safe.as_ref().map(|safe| safe.join(name));
+            let cluster_key = cluster_key.or(in_safe("cluster.key")).ok_or("pass --safe")?;
+            let sealing_key = sealing_key.or(in_safe("sealing.key"));
+            verify(&backups, &cluster_key, sealing_key.as_deref(), audit_log, globals).await
         }
         BackupCommand::List { location } => list(&location, globals).await,
     }
-}
-
-/// Adds advice for a node that was started before the restore, and so has created a store.
-fn restore_error(error: RestoreError) -> BoxError {
-    if matches!(error, RestoreError::StoreExists(_)) {
-        let advice = "If this node was only waiting for a cluster, empty that directory and its \
-                      `audit.directory`, if any, and try again. If its store is damaged, move \
-                      them away instead";
-        return format!("{error}. {advice}").into();
-    }
-    error.into()
-}
-
-/// Initializes the first node of a new cluster from a backup.
-pub(crate) async fn restore(
-    args: RestoreArgs,
-    globals: &GlobalOptions,
-) -> Result<ExitCode, BoxError> {
-    let config: NodeConfig = super::settings::load(Some(&args.config), &[])?;
-    // The node must not create an empty cluster if it is started after a failed restore.
-    super::bootstrap::remove_permit(&config)?;
-    // A wrong location fails before anything is written.
-    let log_files = LogFiles::list(args.audit_log).await?;
-    let source = location::open(&args.file).await?;
-    let (backup, contents) =
-        backup::restore(&config, BufReader::new(source), args.allow_unreadable_secrets)
-            .await
-            .map_err(restore_error)?;
-    warn_if_unconfirmed(&backup);
-    let revoked = RevokedKeys::find(log_files, backup.header(), &contents.access_keys).await;
-    if revoked.is_none() {
-        notice!(
-            "warning: access keys that were deleted or deactivated since the backup work again; \
-             list them with `tidegate backup verify --audit-log`"
-        );
-    }
-    let json = serde_json::json!({
-        "from": backup.header().cluster_id,
-        "taken": created_at(&backup),
-        "data": config.data,
-        "revoked_since": revoked,
-    });
-    if !print_structured(globals.output, &json)? {
-        print(&format!(
-            "restored `{}` as of {} into a new cluster. Start n{} now; the other nodes will \
-             replicate from it.\nAudit sinks are paused until you run `tidegate sink resume`.\n",
-            backup.header().cluster_name,
-            created_at(&backup),
-            config.node
-        ))?;
-        print(&revoked.as_ref().map(RevokedKeys::describe).unwrap_or_default())?;
-    }
-    Ok(ExitCode::SUCCESS)
 }
 
 #[cfg(test)]

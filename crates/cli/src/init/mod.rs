@@ -9,6 +9,7 @@ mod homes;
 pub(crate) mod invitation;
 pub(crate) mod members;
 mod render;
+pub(crate) mod restored;
 pub mod standalone;
 pub(crate) mod topology;
 

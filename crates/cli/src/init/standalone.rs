@@ -7,6 +7,7 @@
 
 mod credentials;
 mod origins;
+pub mod saved;
 
 use std::{
     fs::{self, File, TryLockError},
@@ -35,9 +36,13 @@ use crate::{
 const STAGING: &str = ".first-start.part";
 /// A resumed first start can delete the storage account, so no user's file may have this name.
 const SETUP: &str = ".first-start";
+/// The files of an unfinished restore, and those of one that only has to move them into place.
+pub(super) const RESTORE_STAGING: &str = ".restore.part";
+pub(super) const RESTORE_READY: &str = ".restore";
 const LAYOUT_DIRECTORIES: [&str; 3] = ["safe", "admin", "n1"];
-const GATEWAY_PROFILE: &str = "gateway.toml";
-const STORAGE_PROFILE: &str = "storage.toml";
+pub(super) const GATEWAY_USER: &str = "gateway";
+pub(super) const GATEWAY_PROFILE: &str = "gateway.toml";
+pub(super) const STORAGE_PROFILE: &str = "storage.toml";
 const PASSWORD: &str = "storage.password";
 const CREDENTIALS: [&str; 3] = [GATEWAY_PROFILE, STORAGE_PROFILE, PASSWORD];
 const CERTIFICATE: &str = "n1/node.pem";
@@ -54,6 +59,11 @@ pub struct Standalone {
     _lock: File,
 }
 
+/// Returns the names in the directory that belong to a cluster.
+pub(super) fn own_names() -> impl Iterator<Item = &'static str> {
+    CREDENTIALS.into_iter().chain(LAYOUT_DIRECTORIES).chain([SETUP, saved::SETTINGS, saved::FILES])
+}
+
 /// Fails if another user could have supplied the cluster's keys, or can read or replace them.
 fn check_permissions(dir: &Path) -> Result<(), String> {
     let user = rustix::process::geteuid().as_raw();
@@ -62,7 +72,10 @@ fn check_permissions(dir: &Path) -> Result<(), String> {
         return Err(format!("`{name}` must belong to this user, and nobody else may write to it"));
     }
     // The directory may have been writable earlier, and it can be swapped through a parent.
-    let names = CREDENTIALS.into_iter().chain(LAYOUT_DIRECTORIES).chain([SETUP]);
+    // Only a restore reserves the name of the settings' files.
+    let is_restored = exists(&dir.join(saved::SETTINGS));
+    let names = own_names().filter(|name| is_restored || *name != saved::FILES);
+    let names = names.chain([RESTORE_READY]);
     let entries: Vec<_> = names.map(|name| dir.join(name)).collect();
     let paths = entries.iter().map(PathBuf::as_path).chain([dir]);
     let paths: Vec<_> =
@@ -92,14 +105,14 @@ fn check_permissions(dir: &Path) -> Result<(), String> {
 }
 
 /// Creates the directory if necessary, and locks it.
-fn lock(dir: &Path) -> Result<File, BoxError> {
+pub(super) fn lock(dir: &Path) -> Result<File, BoxError> {
     OutputDir::open(dir, Access::Private).map_err(write_error(dir))?;
     check_permissions(dir)?;
     let (file, name) = (File::open(dir)?, dir.display());
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {
-            Err(format!("another `tidegate serve` is using `{name}`").into())
+            Err(format!("another `tidegate serve` is using `{name}`, or a restore is").into())
         }
         Err(TryLockError::Error(error)) => Err(write_error(dir)(error).into()),
     }
@@ -133,7 +146,7 @@ fn stage(layout: &Layout, origins: &Origins, base_port: Option<u16>) -> Result<(
 }
 
 /// Durably moves `from` to `name` in `dir`.
-fn move_into(dir: &Path, from: &Path, name: &str) -> Result<(), BoxError> {
+pub(super) fn move_into(dir: &Path, from: &Path, name: &str) -> Result<(), BoxError> {
     let to = dir.join(name);
     Ok(fs::rename(from, &to)
         .and_then(|()| File::open(dir)?.sync_all())
@@ -149,6 +162,10 @@ impl Standalone {
     /// Opens a data directory, and creates the cluster's files if it has none.
     pub fn open(dir: &Path, origins: Origins, base_port: Option<u16>) -> Result<Self, BoxError> {
         let this = Self { _lock: lock(dir)?, layout: Layout::new(dir.to_owned()), origins };
+        if [RESTORE_STAGING, RESTORE_READY].iter().any(|name| exists(&this.layout.path(name))) {
+            let name = dir.display();
+            return Err(format!("a restore into `{name}` was interrupted: repeat it").into());
+        }
         if !this.is_new() && !exists(&this.node_config()) {
             stage(&this.layout, &this.origins, base_port)?;
         }

@@ -1,11 +1,14 @@
 //! The description of a cluster: its nodes, their roles and their addresses.
 
+mod existing;
+
 use std::{collections::BTreeSet, fmt, io, net::IpAddr, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 use tidegate_replica::RegionName;
 use url::Url;
 
+pub(super) use self::existing::is_node_name;
 use super::homes::VoterLayout;
 
 const DEFAULT_HOST: &str = "127.0.0.1";
@@ -203,6 +206,11 @@ fn origin_host(setting: &str, text: &str) -> Result<String, TopologyError> {
 }
 
 impl Description {
+    /// Returns true if it names any node.
+    pub(crate) fn has_nodes(&self) -> bool {
+        !(self.voters.is_empty() && self.standbys.is_empty() && self.replicas.is_empty())
+    }
+
     /// Makes a read replica the standby if all voters are in one region and no standby is given.
     /// Returns whether it did.
     fn promote_standby(&mut self) -> Result<bool, TopologyError> {

@@ -1,6 +1,7 @@
 //! A node's TOML configuration. Unknown keys are errors.
 
 pub mod audit;
+mod backup;
 mod bootstrap;
 pub mod console;
 mod sink_target;
@@ -14,7 +15,10 @@ use tidegate_model::version::{APPLY_VERSION, TEST_VERSION};
 use tidegate_replica::RegionName;
 use tidegate_store::{SledOptions, SyncMode};
 
-pub use self::telemetry::TelemetryConfig;
+pub use self::{
+    backup::{BackupSettings, ServeSettings},
+    telemetry::TelemetryConfig,
+};
 pub use tidegate_net::tls::TlsFiles as Tls;
 use tidegate_net::{
     fault_injection::{self, Delay},
@@ -96,6 +100,9 @@ pub struct NodeConfig {
     /// ignored and an error is logged.
     #[serde(default)]
     pub links: Vec<LinkConfig>,
+    /// The settings of the `tidegate serve` that runs this node, for its backups.
+    #[serde(skip)]
+    pub serve: Option<ServeSettings>,
     /// Fetches the directory from the configured peers, as a new node does, until it is fresh.
     ///
     /// Set it for one start if the node cannot verify the rosters that lead to the current voters.

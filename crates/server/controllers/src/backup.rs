@@ -8,10 +8,14 @@
 //! A group's snapshot is what it would send to a new voter. The directory is read first, so every
 //! account that it lists is in its group's snapshot. The audit log has a part of its own, which is
 //! written last so that it has the events of all changes in the snapshots.
+//!
+//! The header of the directory's part has its writer's settings, sealed with the sealing key.
 
 mod placements;
+mod credentials;
 mod read;
 mod restore;
+mod settings;
 
 use std::sync::Arc;
 
@@ -22,11 +26,13 @@ use tidegate_audit_log::{AuditLog, backup::Export};
 use tidegate_cluster::Cluster;
 use tidegate_consensus::Group;
 use tidegate_net::blocking;
+use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 
 pub use placements::{ACCOUNT_MOVED, Placements};
+pub use credentials::{NewKey, WorkingKey};
 pub use read::{Backup, BackupAccessKey, BackupContents, BackupError};
-pub use restore::{RestoreError, restore};
+pub use restore::{GroupVoters, RestoreError, RestoreOptions, restore};
 
 /// The first line of each part. It ends with the format number; only unreleased builds wrote 1.
 const MAGIC: &[u8] = b"tidegate backup 2\n";
@@ -58,6 +64,9 @@ pub struct BackupHeader {
     /// True if no quorum confirmed that the part has all acknowledged writes.
     #[prost(bool, tag = "6")]
     pub unconfirmed: bool,
+    /// See [`Backup::settings`]. Empty unless the part has the directory.
+    #[prost(bytes = "vec", tag = "7")]
+    pub sealed_settings: Vec<u8>,
 }
 
 /// A chunk of a Raft group's state.
@@ -130,6 +139,7 @@ impl Writer {
         cluster: &Arc<Cluster>,
         backup_id: String,
         unconfirmed: bool,
+        sealed_settings: Vec<u8>,
     ) -> Result<(Self, Bytes), ServiceError> {
         let mut id = [0; ID_BYTES];
         cluster.platform.entropy(&mut id);
@@ -145,6 +155,7 @@ impl Writer {
             node,
             backup_id,
             unconfirmed,
+            sealed_settings,
         });
         let mut writer = Self { cluster: Arc::clone(cluster), id, frames: 0 };
         let header = writer.frame(&Frame { header, ..Frame::default() })?;
@@ -174,7 +185,9 @@ pub fn write(
 ) -> impl Stream<Item = Result<Bytes, ServiceError>> + Send {
     groups.sort_by_key(Group::id);
     async_stream::try_stream! {
-        let (mut writer, start) = Writer::start(&cluster, backup_id, unconfirmed)?;
+        let has_directory = groups.iter().any(|group| group.id() == GroupId::DIRECTORY);
+        let settings = if has_directory { settings::seal(&cluster).await? } else { Vec::new() };
+        let (mut writer, start) = Writer::start(&cluster, backup_id, unconfirmed, settings)?;
         yield start;
         for group in groups {
             let number = group.id().0;
@@ -219,7 +232,7 @@ pub fn write_audit_log(
     backup_id: String,
 ) -> impl Stream<Item = Result<Bytes, ServiceError>> + Send {
     async_stream::try_stream! {
-        let (mut writer, start) = Writer::start(&cluster, backup_id, false)?;
+        let (mut writer, start) = Writer::start(&cluster, backup_id, false, Vec::new())?;
         yield start;
         while let Some(blocks) = export.next_batch(&log).await? {
             let blocks = blocks.iter().map(|block| block.encode_to_vec().into()).collect();

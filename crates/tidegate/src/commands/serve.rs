@@ -18,7 +18,7 @@ use tidegate_cli::{
     },
     standalone::{Origins, Standalone},
 };
-use tidegate_cluster::config::NodeConfig;
+use tidegate_cluster::config::{NodeConfig, ServeSettings};
 use tidegate_gateway::StartError;
 use tidegate_net::tls::is_valid_for_host;
 use tidegate_node::Node;
@@ -114,7 +114,11 @@ impl ServeArgs {
 }
 
 /// Serves until SIGINT or SIGTERM.
-pub(crate) async fn run(args: ServeArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+pub(crate) async fn run(
+    args: ServeArgs,
+    for_backups: ServeSettings,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
     // Registered first, because SIGHUP would otherwise terminate the process while it starts.
     let (node_hangups, hangups) = (signal(SignalKind::hangup())?, signal(SignalKind::hangup())?);
     rustix::process::umask(Mode::from_raw_mode(0o077));
@@ -124,6 +128,7 @@ pub(crate) async fn run(args: ServeArgs, globals: &GlobalOptions) -> Result<Exit
     let delay = renew(&dir);
     let source = SettingsArgs { config: Some(dir.node_config()), set: Vec::new() };
     let mut config = settings::load(source.config.as_deref(), &source.set)?;
+    config.serve = Some(for_backups);
     args.configure_console(&mut config, origins)?;
     let _telemetry = init_telemetry(&globals.log, false, &config.telemetry);
     let console_url: Uri = config.console.url.parse()?;

@@ -14,7 +14,7 @@ use tidegate_proto::{
     iam::v1 as pb,
 };
 
-use super::{GATEWAY_PROFILE, PASSWORD, SETUP, STORAGE_PROFILE, Standalone};
+use super::{GATEWAY_PROFILE, GATEWAY_USER, PASSWORD, SETUP, STORAGE_PROFILE, Standalone};
 use crate::{
     BoxError,
     files::{exists, read_in},
@@ -22,7 +22,6 @@ use crate::{
     profile::{self, Profile},
 };
 
-const GATEWAY_USER: &str = "gateway";
 const PASSWORD_CHARS: usize = 24;
 /// After a restart, the node's view can lack writes that are already in its log.
 const STRONG: Option<Consistency> = Some(Consistency { mode: Some(Mode::Strong(true)) });

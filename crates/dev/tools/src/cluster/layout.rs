@@ -493,6 +493,7 @@ fn node_config(
             url: format!("http://localhost:{console}"),
             ..ConsoleConfig::default()
         },
+        serve: None,
         resync: false,
         revoke_node: None,
     }

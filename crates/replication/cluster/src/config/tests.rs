@@ -47,6 +47,7 @@ fn example() -> NodeConfig {
         federation: FederationConfig::default(),
         links: Vec::new(),
         audit: audit::AuditConfig::default(),
+        serve: None,
         resync: false,
         revoke_node: None,
     }

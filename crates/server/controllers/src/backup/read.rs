@@ -46,6 +46,9 @@ pub enum BackupError {
     /// The cluster key is wrong, or the file was modified.
     #[error("failed to decrypt the backup: the cluster key is wrong, or the file was modified")]
     Decrypt(#[source] SealError),
+    /// None of the sealing keys has sealed the settings.
+    #[error("the sealing keys do not decrypt the backup's settings")]
+    UnreadableSettings,
     /// The backup contains a frame or record that this build cannot decode.
     #[error("the backup contains data that this build does not support: {0}")]
     Unsupported(String),

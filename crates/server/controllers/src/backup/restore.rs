@@ -34,7 +34,7 @@ use tidegate_store::{
     init_data_directory,
 };
 
-use super::{AuditCoverage, Backup, BackupContents, BackupError, read::GroupImage};
+use super::{AuditCoverage, Backup, BackupContents, BackupError, NewKey, read::GroupImage};
 use crate::bootstrap::nodes;
 
 /// Records per write batch.
@@ -82,9 +82,28 @@ pub enum RestoreError {
     Io(#[from] std::io::Error),
 }
 
+/// The home region and the voters of a restored Raft group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupVoters {
+    pub region: String,
+    pub voters: Vec<u64>,
+}
+
+/// The choices for a restore.
+#[derive(Debug, Default)]
+pub struct RestoreOptions {
+    /// If set, secrets that the sealing keys do not decrypt are not an error.
+    pub allow_unreadable: bool,
+    /// The voters to which each Raft group changes once they run. Any other group keeps the first
+    /// node as its only voter.
+    pub groups: BTreeMap<u32, GroupVoters>,
+    /// The access keys to add. Each raises an alarm.
+    pub new_keys: Vec<NewKey>,
+}
+
 impl Backup {
     /// Decodes the directory from the backup.
-    pub(super) fn directory(&self) -> Result<DirectoryState, BackupError> {
+    pub fn directory(&self) -> Result<DirectoryState, BackupError> {
         let image = self.images.get(&GroupId::DIRECTORY.0).ok_or(BackupError::MissingGroup(0))?;
         let mut directory = DirectoryState::default();
         for record in read_chunks(image.chunks.clone())?.0 {
@@ -139,10 +158,22 @@ fn new_cluster(
     })
 }
 
-/// Rewrites the directory for a cluster of `config`'s nodes, with this one as the only voter.
+/// Returns a Raft group's placement, with `config`'s node as the only voter so far.
+fn new_placement(old: Placement, config: &NodeConfig, options: &RestoreOptions) -> Placement {
+    let target = options.groups.get(&old.group);
+    let region = target.map_or(&config.region, |target| &target.region).clone();
+    let seeded = Placement { region, former_voters: Vec::new(), ..old }.seeded_by(config.node);
+    match target {
+        Some(target) if target.voters != seeded.voters => seeded.changing_to(target.voters.clone()),
+        _ => seeded,
+    }
+}
+
+/// Rewrites the directory for a cluster of `config`'s nodes.
 fn rewrite_directory(
     records: Vec<Record>,
     config: &NodeConfig,
+    options: &RestoreOptions,
     cluster: &Cluster,
     dot: Dot,
 ) -> Result<Vec<Record>, BackupError> {
@@ -157,9 +188,7 @@ fn rewrite_directory(
             Some(Key::Cluster) => Some(cluster.encode_to_vec().into()),
             Some(Key::Placement(_)) => {
                 let old = Placement::decode(value).map_err(unsupported)?;
-                let (region, former_voters) = (config.region.clone(), Vec::new());
-                let new = Placement { region, former_voters, ..old }.seeded_by(config.node);
-                Some(new.encode_to_vec().into())
+                Some(new_placement(old, config, options).encode_to_vec().into())
             }
             Some(Key::AccountPlacement(_)) => {
                 let old = AccountPlacement::decode(value).map_err(unsupported)?;
@@ -187,6 +216,7 @@ fn rewrite_directory(
 async fn write_group(
     store: &NodeStore,
     config: &NodeConfig,
+    options: &RestoreOptions,
     placement: &Placement,
     image: GroupImage,
     cluster: &Cluster,
@@ -194,14 +224,17 @@ async fn write_group(
     let group = GroupId(placement.group);
     let (past, origin) = generations(group, &placement.generation_ends);
     let (mut records, local) = read_chunks(image.chunks).map_err(BackupError::from)?;
+    let dot = Dot { origin, sequence: image.index };
     if group == GroupId::DIRECTORY {
-        let dot = Dot { origin, sequence: image.index };
-        records = rewrite_directory(records, config, cluster, dot)?;
+        records = rewrite_directory(records, config, options, cluster, dot)?;
     }
     // Sessions do not carry over to the new cluster.
     let is_session =
         |key| matches!(key, Some((_, Key::Resource(_, ResourceKind::SignInSession, _))));
     records.retain(|record| record.value.is_some() && !is_session(Key::decode_at(&record.key)));
+    for key in &options.new_keys {
+        key.insert(&mut records, dot);
+    }
     let is_known =
         |candidate| candidate == origin || past.iter().any(|(past, _)| *past == candidate);
     if let Some(record) = records.iter().find(|record| !is_known(record.dot.origin)) {
@@ -256,25 +289,25 @@ fn open_blank_store(
 /// Creates the store of the first node of a new cluster. The other nodes in `config` become members
 /// too, and sync once they start.
 ///
-/// The backup is read twice. The first pass checks it and the keys, and writes nothing. With
-/// `allow_unreadable`, secrets that the sealing keys do not decrypt are not an error.
+/// `backup` was read from `reader`, which is read again for the audit log. Nothing is written until
+/// the backup and the keys have been checked.
 ///
 /// # Errors
 ///
 /// Fails if the backup is incomplete or the store already exists. See [`RestoreError`].
 pub async fn restore(
     config: &NodeConfig,
+    mut backup: Backup,
     mut reader: impl Read + Seek,
-    allow_unreadable: bool,
+    options: &RestoreOptions,
 ) -> Result<(Backup, BackupContents), RestoreError> {
     let platform = TokioPlatform::new();
     let key = read_keys(config)?;
     if config.audit.keep == Keep::Window {
         return Err(RestoreError::AuditWindow);
     }
-    let mut backup = Backup::read(&mut reader, &key)?;
     let contents = backup.contents(&key)?;
-    if contents.unreadable_secrets > 0 && !allow_unreadable {
+    if contents.unreadable_secrets > 0 && !options.allow_unreadable {
         let (unreadable, total) = (contents.unreadable_secrets, contents.secrets);
         return Err(RestoreError::UnreadableSecrets { unreadable, total });
     }
@@ -298,9 +331,12 @@ pub async fn restore(
         let image =
             images.remove(&placement.group).ok_or(BackupError::MissingGroup(placement.group))?;
         let index = image.index;
-        write_group(&store, config, placement, image, &cluster).await?;
+        write_group(&store, config, options, placement, image, &cluster).await?;
         // The caller reports each group's index.
         backup.images.insert(placement.group, GroupImage { index, ..GroupImage::default() });
+    }
+    for key in &options.new_keys {
+        store.engine().apply(&key.alarm(config, &platform))?;
     }
     reader.rewind().map_err(BackupError::from)?;
     let now = platform.real_wall().0;
@@ -352,7 +388,13 @@ mod tests {
             let rewrite = |value: &'static [u8]| {
                 let (key, value) = (key.encode(), Some(value.into()));
                 let records = vec![Record { key, value, stamp: Stamp::default(), dot }];
-                rewrite_directory(records, &config, &Cluster::default(), dot)
+                rewrite_directory(
+                    records,
+                    &config,
+                    &RestoreOptions::default(),
+                    &Cluster::default(),
+                    dot,
+                )
             };
             assert!(rewrite(&[0x08, 1]).is_ok(), "{key:?}");
             assert!(matches!(rewrite(&[0x08]), Err(BackupError::Unsupported(_))), "{key:?}");

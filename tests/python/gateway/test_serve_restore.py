@@ -1,0 +1,58 @@
+"""A backup and the safe are enough to run `tidegate serve` again."""
+
+import shutil
+import subprocess
+
+from support.serve import prepared
+
+PROFILES = {"gateway.toml": ["gateway"], "storage.toml": [], "admin/profile.toml": []}
+
+
+def replace_key(serve, profile: str) -> None:
+    user = PROFILES[profile]
+    caller, old = "admin/profile.toml" if user else profile, serve.identity(profile).key_id
+    serve.tidegate("key", "create", *user, "--save-profile", "new.toml", "--wait", profile=caller)
+    (serve.dir / "new.toml").replace(serve.dir / profile)
+    serve.tidegate("key", "delete", old, *(f"--user={name}" for name in user), profile=caller)
+
+
+def test_serves_without_flags_after_all_keys_were_replaced(tidegate, stores):
+    with prepared(tidegate, stores("garage")) as serve:
+        serve.start()
+        safe, backups = shutil.copytree(serve.dir / "safe", serve.folder / "safe"), "../backups"
+        bucket, password = serve.create_bucket(serve.identity()), serve.password()
+        serve.request(serve.identity(), "PUT", f"/{bucket}/x", body=b"kept")
+        serve.tidegate("backup", "create", "--to", backups)
+        for profile in PROFILES:
+            replace_key(serve, profile)
+        root = serve.identity()
+        serve.tidegate("backup", "create", "--to", backups)
+        serve.stop()
+        shutil.rmtree(serve.dir)
+        (serve.folder / "tls.key").unlink()
+
+        def run(*args) -> subprocess.CompletedProcess:
+            options = {"cwd": serve.folder, "capture_output": True, "text": True}
+            return subprocess.run([tidegate, *args], **options)
+
+        # An interrupted restore must not turn into a first start.
+        (serve.dir / ".restore.part").mkdir(parents=True)
+        serve.dir.chmod(0o700)
+        serve.launch()
+        assert serve.process.wait(90) == 1 and "was interrupted" in serve.log_tail()
+
+        result = run("restore", "backups", "--safe", safe, "--to", "prod")
+        assert result.returncode == 0 and "tidegate serve prod" in result.stdout, result
+        assert serve.store.admin.secret not in result.stdout + result.stderr
+        assert not [path for path in serve.dir.rglob("*") if path.stat().st_mode & 0o077]
+        serve.spawn(tidegate, "serve", "prod")
+        serve.wait_for(serve.is_ready, "the gateway is ready")
+        assert serve.identity().keys == root.keys
+        assert serve.request(root, "GET", f"/{bucket}/x").body == b"kept"
+        assert serve.can_sign_in(password)
+
+        # The restored server's backups have the settings too.
+        serve.tidegate("backup", "create", "--to", "../later")
+        assert run("restore", "later", "--safe", safe, "--to", "again").returncode == 0
+        for name in ("serve.toml", "serve/tidegate_gateway_tls_key"):
+            assert (serve.folder / "again" / name).read_text() == (serve.dir / name).read_text()
