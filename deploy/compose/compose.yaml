@@ -1,12 +1,13 @@
 # Tidegate in front of Garage. Only Tidegate publishes ports.
 #
 # 1. Put the certificate for your host name in tls/tls.crt and tls/tls.key. User 10001 must be able
-#    to read both.
+#    to read both, and to write to a directory for backups, which should be on another disk.
 # 2. Write the settings:
 #
 #      (umask 077; cat >.env) <<END
 #      TIDEGATE_IMAGE=registry.example.org/tidegate:0.1.0
 #      S3_HOST=s3.example.org
+#      BACKUP_DIR=/mnt/backups/tidegate
 #      RPC_SECRET=$(openssl rand -hex 32)
 #      STORE_KEY_ID=GK$(openssl rand -hex 12)
 #      STORE_SECRET=$(openssl rand -hex 32)
@@ -49,12 +50,14 @@ services:
       TIDEGATE_GATEWAY_URL: https://${S3_HOST:?}
       TIDEGATE_GATEWAY_TLS_CERT: /etc/tidegate/tls.crt
       TIDEGATE_GATEWAY_TLS_KEY: /etc/tidegate/tls.key
+      TIDEGATE_SERVE_BACKUP_TO: /backups
       # For `docker compose exec tidegate tidegate ...`.
       TIDEGATE_PROFILE: /var/lib/tidegate/prod/storage.toml
     ports: ["443:7480", "7481:7481"]
     volumes:
       - ./tls:/etc/tidegate:ro
       - tidegate:/var/lib/tidegate
+      - ${BACKUP_DIR:?}:/backups
       # Large form uploads are spooled here.
       - /tmp
     read_only: true

@@ -43,6 +43,7 @@ use clap::{ArgMatches, Subcommand};
 use futures::future::LocalBoxFuture;
 use serde_json::{Value, json};
 
+pub use self::backup::scheduled as scheduled_backup;
 use self::report::UsageError;
 use crate::BoxError;
 

@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import json
 import pathlib
 import subprocess
 import tempfile
@@ -88,6 +89,13 @@ class Serve(Server):
         result = subprocess.run(command, cwd=self.dir, capture_output=True, text=True, **options)
         assert result.returncode == 0, result.stdout + result.stderr
         return result.stdout
+
+    def doctor(self, profile="admin/profile.toml") -> dict[str, dict]:
+        """Returns the findings that did not pass, by check."""
+        command = [self.program, "--profile", profile, "doctor", "-o", "json"]
+        result = subprocess.run(command, cwd=self.dir, capture_output=True, text=True)
+        findings = json.loads(result.stdout)["findings"]
+        return {finding["check"]: finding for finding in findings if finding["level"] != "ok"}
 
 
 @contextlib.contextmanager

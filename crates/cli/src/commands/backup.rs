@@ -5,6 +5,7 @@ pub(crate) mod location;
 mod newest;
 mod restore;
 mod revoked;
+pub mod scheduled;
 
 use std::{
     io::BufReader,
@@ -14,10 +15,11 @@ use std::{
     time::SystemTime,
 };
 
+use tempfile::NamedTempFile;
 use tidegate_authn::ClusterKey;
 use tidegate_base::UnixMillis;
 use tidegate_controllers::backup::{Backup, BackupHeader};
-use tidegate_proto::cluster::v1::{DescribeClusterRequest, RecordBackupRequest};
+use tidegate_proto::cluster::v1::{DescribeClusterRequest, DescribeClusterResponse, RecordBackupRequest};
 
 pub(super) use self::restore::{RestoreArgs, restore};
 use self::{
@@ -30,7 +32,10 @@ use super::{
     human::{new_table, render_table},
     output::{notice, print, print_structured},
 };
-use crate::{clock, files, profile};
+use crate::{
+    clock, files,
+    profile::{self, Profile},
+};
 
 /// File extension of backups.
 const SUFFIX: &str = "tidegate-backup";
@@ -85,16 +90,18 @@ fn io_error(verb: &str, path: &Path) -> impl Fn(std::io::Error) -> BoxError {
     move |error| format!("failed to {verb} `{path}`: {error}").into()
 }
 
-/// Deletes all but the newest `keep` backups of cluster `name`. Returns the number deleted.
+/// Deletes all but the newest `keep` backups of cluster `name` that end with `extension`. Returns
+/// the number deleted.
 async fn prune(
     location: &StorageLocation,
     name: &str,
+    extension: &str,
     keep: NonZeroUsize,
 ) -> Result<usize, BoxError> {
     // The name is followed by a timestamp, whose only letters are `T` and `Z`.
     let is_cluster_backup = |file: &str| {
         let time = file.strip_prefix(name).and_then(|f| f.strip_prefix('-'));
-        let time = time.and_then(|f| f.strip_suffix(SUFFIX)).and_then(|f| f.strip_suffix('.'));
+        let time = time.and_then(|f| f.strip_suffix(extension)).and_then(|f| f.strip_suffix('.'));
         time.is_some_and(|t| {
             !t.is_empty() && t.chars().all(|c| c.is_ascii_digit() || "-TZ".contains(c))
         })
@@ -105,6 +112,42 @@ async fn prune(
         location.delete(&backup.name).await?;
     }
     Ok(backups.len().saturating_sub(keep.get()))
+}
+
+/// A backup in a temporary file.
+struct Download {
+    backup_id: String,
+    bytes: u64,
+    /// False if a part may lack acknowledged writes.
+    is_complete: bool,
+}
+
+/// Writes a backup of `cluster` to `file`, and syncs it.
+async fn download(
+    profile: &Profile,
+    cluster: &DescribeClusterResponse,
+    audit_since: SystemTime,
+    file: &NamedTempFile,
+) -> Result<Download, BoxError> {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_nanos();
+    let backup_id = format!("{now:x}-{}", std::process::id());
+    let mut out = file.reopen()?;
+    let mut fetcher = Fetcher { profile, backup_id: &backup_id, out: &mut out, is_complete: true };
+    fetcher.fetch_all(cluster, audit_since).await?;
+    let is_complete = fetcher.is_complete;
+    out.sync_all().map_err(io_error("write", file.path()))?;
+    Ok(Download { backup_id, bytes: out.metadata()?.len(), is_complete })
+}
+
+/// Returns the cluster's name for use in a file name. It comes from a node, so it is sanitized.
+fn sanitized_name(cluster: &DescribeClusterResponse) -> String {
+    let sanitize = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
+    cluster.name.chars().take(64).map(sanitize).collect()
+}
+
+/// Returns the file name of a new backup of cluster `name`.
+fn file_name(name: &str, extension: &str) -> String {
+    format!("{name}-{}.{extension}", clock::now().to_string().replace(':', "-"))
 }
 
 async fn create(
@@ -121,20 +164,10 @@ async fn create(
     let profile = profile::restrict(&profile, &globals.at)?;
     let client = profile::connect_with_retries(&profile, &globals.at, globals.retries()).await?;
     let cluster = client.send(&DescribeClusterRequest {}).await?;
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_nanos();
-    let backup_id = format!("{now:x}-{}", std::process::id());
-    let mut out = temp_file.reopen()?;
-    let mut fetcher =
-        Fetcher { profile: &profile, backup_id: &backup_id, out: &mut out, is_complete: true };
-    fetcher.fetch_all(&cluster, audit_since).await?;
-    let is_complete = fetcher.is_complete;
-    out.sync_all().map_err(io_error("write", temp_file.path()))?;
-    let bytes = out.metadata()?.len();
-    // The name comes from a node and ends up in a file name, so sanitize it.
-    let sanitize = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
-    let name: String = cluster.name.chars().take(64).map(sanitize).collect();
-    let now = clock::now().to_string();
-    let file = format!("{name}-{}.{SUFFIX}", now.replace(':', "-"));
+    let Download { backup_id, bytes, is_complete } =
+        download(&profile, &cluster, audit_since, &temp_file).await?;
+    let name = sanitized_name(&cluster);
+    let file = file_name(&name, SUFFIX);
     location.persist(temp_file, &file).await?;
     if is_complete {
         let request = RecordBackupRequest { backup_id, ..RecordBackupRequest::default() };
@@ -148,7 +181,7 @@ async fn create(
         );
     }
     let deleted = match keep.filter(|_| is_complete) {
-        Some(keep) => prune(location, &name, keep).await?,
+        Some(keep) => prune(location, &name, SUFFIX, keep).await?,
         None => 0,
     };
     let address = location.address(&file);
@@ -328,10 +361,10 @@ mod tests {
         }
         let keep = NonZeroUsize::new(2).unwrap();
         let location = StorageLocation::Directory(dir.path().to_owned());
-        assert_eq!(prune(&location, "dev", keep).await.unwrap(), 1);
+        assert_eq!(prune(&location, "dev", SUFFIX, keep).await.unwrap(), 1);
         let exists = |name: &&&str| dir.path().join(name).exists();
         assert_eq!(names.iter().filter(exists).count(), 4);
         assert!(!dir.path().join(names[0]).exists());
-        assert_eq!(prune(&location, "dev", keep).await.unwrap(), 0);
+        assert_eq!(prune(&location, "dev", SUFFIX, keep).await.unwrap(), 0);
     }
 }

@@ -6,6 +6,7 @@
 //! credentials exist. Without it, nothing here creates or changes a credential.
 
 mod credentials;
+mod gateway_key;
 mod origins;
 pub mod saved;
 
@@ -18,7 +19,7 @@ use std::{
 
 use tidegate_files::{Access, OutputDir};
 
-pub use self::origins::Origins;
+pub use self::{gateway_key::replace_gateway_key, origins::Origins};
 use super::{
     Layout,
     ca::{self, Ca},
@@ -197,6 +198,17 @@ impl Standalone {
         }
         let ca = Some(self.layout.path("n1/ca.pem"));
         Ok(Profile { endpoints: self.endpoints()?, ca, ..profile::read(&path)? })
+    }
+
+    /// Returns the ID of the key in the gateway's profile, or `None` if that cannot be read.
+    pub fn gateway_key_id(&self) -> Option<String> {
+        gateway_key::current(&self.layout)
+    }
+
+    /// Returns a profile with the cluster's current nodes, and without credentials.
+    pub fn anonymous_profile(&self) -> Result<Profile, BoxError> {
+        let ca = Some(self.layout.path("n1/ca.pem"));
+        Ok(Profile { endpoints: self.endpoints()?, ca, ..Profile::default() })
     }
 
     fn endpoints(&self) -> Result<Vec<Endpoint>, BoxError> {

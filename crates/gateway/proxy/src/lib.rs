@@ -66,4 +66,5 @@ pub use delayed_iam::{AccountLookup, DelayedIam, IamLookup};
 pub use import::{ImportError, Importer};
 pub use mock::{DevAccounts, StackCopier};
 pub use probe::{Probe, ProbeFailure, ProbeReport};
-pub use server::Server;
+pub use server::{KeyCheck, Server};
+pub use upstream::UpstreamCheck;

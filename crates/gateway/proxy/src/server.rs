@@ -33,6 +33,7 @@ use crate::{
     telemetry::{AccessLog, Metrics, admin},
     upstream::Upstream,
 };
+pub use health::KeyCheck;
 use health::Startup;
 
 /// Time that the access log gets to write its last records.
@@ -222,6 +223,11 @@ impl Server {
             Ok(Startup::Rejected(reason)) => Err(StartError::Credentials(reason.clone())),
             _ => Err(StartError::Credentials("it could not be checked".into())),
         }
+    }
+
+    /// Returns a check of the gateway's key and permissions.
+    pub fn key_check(&self) -> KeyCheck {
+        KeyCheck(Arc::clone(&self.gateway))
     }
 
     /// Reopens the access log, and loads changed TLS files without waiting for the next check.

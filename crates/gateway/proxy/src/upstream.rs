@@ -1,5 +1,6 @@
 //! The HTTP client for the upstream. It signs requests and never follows a redirect.
 
+mod check;
 mod connection;
 mod probe;
 mod profile_file;
@@ -42,6 +43,7 @@ use crate::{
     clock::now,
     telemetry::Metrics,
 };
+pub use check::UpstreamCheck;
 use connection::{Connector, TimedConnector};
 pub(crate) use response::element;
 
@@ -123,13 +125,26 @@ impl Upstream {
         metrics: Arc<Metrics>,
         reloader: &Reloader,
     ) -> Result<Self, StartError> {
+        let mut upstream = Self::new(config, metrics, reloader)?;
+        upstream.probe(config).await?;
+        if let Some(path) = &config.profile {
+            Box::pin(upstream.apply_profile(path)).await?;
+        }
+        Ok(upstream)
+    }
+
+    fn new(
+        config: &UpstreamConfig,
+        metrics: Arc<Metrics>,
+        reloader: &Reloader,
+    ) -> Result<Self, StartError> {
         let (scheme, authority) = crate::config::split_url(&config.url, "the upstream")?;
         let placeholder = || UpstreamKey {
             access_key_id: "tidegate-gateway".into(),
             secret: Secret::new("unused".into()),
             session_token: None,
         };
-        let mut upstream = Self {
+        Ok(Self {
             profile: config.kind.unwrap_or(Profile::UNPROBED),
             region: config.region.clone().unwrap_or_else(|| DEFAULT_REGION.into()),
             scheme,
@@ -140,12 +155,7 @@ impl Upstream {
             client: http_client(config.ca.as_deref(), CONNECT_TIMEOUT.get(), reloader)?,
             metrics,
             failure_log: LogThrottle::default(),
-        };
-        upstream.probe(config).await?;
-        if let Some(path) = &config.profile {
-            Box::pin(upstream.apply_profile(path)).await?;
-        }
-        Ok(upstream)
+        })
     }
 
     /// Returns the destination of S3 requests.

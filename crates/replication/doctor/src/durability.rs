@@ -3,7 +3,7 @@
 use tidegate_base::units;
 use tidegate_proto::cluster::v1::DescribeClusterResponse;
 
-use super::{Findings, Level, Sample, level, serving_voters};
+use super::{Findings, Level, Sample, level, serve::is_single_machine, serving_voters};
 
 /// Warn when an audit log has reached this percentage of its limit. A window stays below it.
 const AUDIT_LOG_WARN_PERCENT: u64 = 85;
@@ -15,7 +15,7 @@ pub(super) fn check(
 ) {
     let single = cluster.groups.iter().filter(|group| serving_voters(group).len() == 1);
     let single: Vec<String> = single.map(|group| format!("g{}", group.id)).collect();
-    if !single.is_empty() && !cluster.development {
+    if !single.is_empty() && !cluster.development && !is_single_machine(cluster, samples) {
         let message = format!(
             "a single voter in {}: losing it stops all writes, and can lose acknowledged ones",
             single.join(", ")

@@ -22,6 +22,7 @@ pub use self::{
     outage::{Outage, explain_outage},
     reachability::check_profile,
     regions::REGION_LOSS,
+    serve::diagnose_serve,
     voters::{describe_pending_change, serving_voters},
 };
 
@@ -382,6 +383,7 @@ pub fn diagnose(
     }
     keys::check_recovery_keys(samples, development, &mut findings);
     trust_policies::check_trust_policies(samples, &mut findings);
+    serve::check(cluster, samples, now_ms, &mut findings);
     findings.0.sort_by_key(|f| Reverse(f.level));
     findings.0
 }
@@ -399,6 +401,7 @@ mod outage;
 mod reachability;
 mod regions;
 mod replication;
+mod serve;
 mod spares;
 mod trust_policies;
 mod voters;

@@ -33,6 +33,7 @@ pub mod pipeline;
 pub mod registry;
 pub mod relay;
 pub mod request;
+pub mod serve_status;
 pub mod sign_in;
 mod state;
 mod text;

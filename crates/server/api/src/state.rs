@@ -14,7 +14,8 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use crate::{
     challenge::Challenge, condition_keys::GlobalKeys, followers::Followers, history::History,
-    jwks_cache::JwksCache, limits::Limits, observer::Observer, request::Source, usage::Usage,
+    jwks_cache::JwksCache, limits::Limits, observer::Observer, request::Source,
+    serve_status::ServeStatus, usage::Usage,
 };
 
 /// The limits and caches for client requests, and handles to the layers below.
@@ -46,6 +47,8 @@ pub struct Api {
     pub observer: OnceLock<Observer>,
     /// Set only by a development cluster that looks for races.
     pub history: OnceLock<Arc<History>>,
+    /// Set only by `tidegate serve`.
+    pub serve_status: OnceLock<Arc<ServeStatus>>,
     /// The bearer tokens whose signatures have been verified.
     pub(crate) bearer_signatures: Mutex<VerifiedSignatures>,
     pub(crate) recovery_challenge: Challenge,
@@ -78,6 +81,7 @@ impl Api {
             usage: Arc::default(),
             observer: OnceLock::new(),
             history: OnceLock::new(),
+            serve_status: OnceLock::new(),
             bearer_signatures: Mutex::default(),
             recovery_challenge: Challenge::default(),
             is_draining: watch::Sender::new(false),

@@ -13,6 +13,7 @@ pub(crate) mod entity;
 mod inherited;
 pub(crate) mod list;
 mod listing;
+mod machine;
 pub(crate) mod quarantine;
 pub(crate) mod suggestions;
 pub(crate) mod switch_link;

@@ -7,18 +7,20 @@ use tidegate_api::{
     consistency::{Consistency, ReadView},
     history::{Answer, Call},
 };
-use tidegate_authn::{Secret, Session, SessionAttributes, SessionKind};
 use tidegate_base::{AccountId, Timeout};
 use tidegate_cluster::{Cluster, attestation::wait_until_registered};
 use tidegate_controllers::bootstrap::system_envelope;
-use tidegate_model::{AccountState, Command, EntityKind, ids, node_local::ROOT_ENTITY};
+use tidegate_model::{AccountState, Command, EntityKind, ids};
 use tidegate_net::platform::random_id;
 use tidegate_replica::GroupId;
 use tidegate_service::{
     AssumeRoleAsService, AssumedRole, Impersonation, Reason, ServiceError, View,
 };
 
-use crate::seed::{self, SeedKey};
+use crate::{
+    seed::{self, SeedKey},
+    service_session::{self, ServiceSession},
+};
 
 /// The start of the year 9999, in milliseconds since the Unix epoch. A test can advance the clock,
 /// so no realistic lifetime would be long enough.
@@ -26,24 +28,6 @@ const EXPIRES: u64 = 253_370_764_800_000;
 
 /// How long [`latest_view`] waits for the leaders, which a test may have partitioned.
 const STRONG_READ_TIMEOUT: Timeout = Timeout::from_secs(2);
-
-/// The credentials of a service in the process of a development cluster.
-pub struct ServiceSession {
-    /// The access key ID.
-    pub access_key_id: String,
-    /// The secret access key.
-    pub secret_access_key: String,
-    /// The session token.
-    pub session_token: String,
-    /// A consistency token. A node that covers it accepts the session.
-    pub consistency_token: String,
-}
-
-impl core::fmt::Debug for ServiceSession {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("ServiceSession").field("id", &self.access_key_id).finish_non_exhaustive()
-    }
-}
 
 pub(crate) fn require_development_mode(cluster: &Cluster) -> Result<(), ServiceError> {
     if Cluster::is_development(&cluster.views.load()) {
@@ -143,46 +127,8 @@ pub(crate) async fn service_session(
     policy: &str,
 ) -> Result<ServiceSession, ServiceError> {
     wait_until_registered(cluster, cluster.wait_max()).await;
-    if !cluster.cluster_key().can_issue() {
-        let message = "the node's signing key is not registered with the cluster";
-        return Err(ServiceError::new(Reason::NotReady, message));
-    }
-    let view = cluster.views.load();
-    let development = view.directory.cluster().filter(|cluster| cluster.development);
-    let Some(operator) = development.and_then(|c| AccountId::from_u64(c.operator).ok()) else {
-        let message = "the cluster was not created in development mode";
-        return Err(ServiceError::new(Reason::DevelopmentOnly, message));
-    };
-    let owner = root.unwrap_or(operator);
-    let account = view.account(owner)?;
-    let platform = cluster.platform.as_ref();
-    let secret = hex::encode(random_id(platform));
-    let session = Session {
-        kind: if root.is_some() { SessionKind::Role } else { SessionKind::Federated },
-        account: owner.as_u64(),
-        role_id: root.map(|_| ROOT_ENTITY.to_owned()).unwrap_or_default(),
-        name: name.to_owned(),
-        access_key_id: ids::session_key_id(owner.as_u64(), &random_id(platform)),
-        secret: Secret::new(secret.clone()),
-        issued: platform.wall().0.max(account.created()),
-        expires: EXPIRES,
-        policies: Some(vec![policy.to_owned()]),
-        lineage: Vec::new(),
-        federation: None,
-        attributes: SessionAttributes {
-            time_resets: account.time_resets().len() as u64,
-            ..SessionAttributes::default()
-        },
-    };
-    let mut nonce = [0; 12];
-    platform.entropy(&mut nonce);
-    let sealed = session.seal(cluster.cluster_key(), nonce);
-    Ok(ServiceSession {
-        session_token: sealed.map_err(ServiceError::internal)?,
-        access_key_id: session.access_key_id,
-        secret_access_key: secret,
-        consistency_token: cluster.token(&view, view.positions_of(&[GroupId::DIRECTORY]))?,
-    })
+    require_development_mode(cluster)?;
+    service_session::issue(cluster, root, name, policy, EXPIRES)
 }
 
 /// Returns a view with the writes that any node has acknowledged, or else the current one.

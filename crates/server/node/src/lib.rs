@@ -15,15 +15,16 @@ mod health;
 mod listeners;
 mod node;
 mod seed;
+mod serve;
+mod service_session;
 mod startup;
 mod supervisor;
 
-pub use development::{
-    AccountLookup, DelayedViews, PrincipalCredentials, ServiceSession, SessionIssuer,
-};
+pub use development::{AccountLookup, DelayedViews, PrincipalCredentials, SessionIssuer};
 pub use error::{NodeFailure, StartError};
 pub use node::Node;
 pub use seed::{SeedAccount, SeedKey};
+pub use service_session::ServiceSession;
 pub use supervisor::TaskFailure;
-pub use tidegate_api::{history, observer::ObservedRequest};
+pub use tidegate_api::{history, observer::ObservedRequest, serve_status};
 pub use tidegate_service::AssumeRoleAsService;

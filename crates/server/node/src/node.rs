@@ -24,10 +24,11 @@ use tidegate_service::{AssumeRoleAsService, AssumedRole, ServiceError, Token, Vi
 use tidegate_store::StoreError;
 
 use crate::{
-    development::{self, PrincipalCredentials, ServiceSession},
+    development::{self, PrincipalCredentials},
     error::NodeFailure,
     listeners::Listeners,
     seed::{self, SeedAccount},
+    service_session::ServiceSession,
     supervisor::{Supervisor, TaskFailure},
 };
 

@@ -23,6 +23,7 @@ use tidegate_cli::{
         upstream::{IgnoredHeader, KEY_ID_VARIABLE, SECRET_VARIABLE, UpstreamKind, upstream_key},
     },
     profile::{self, Profile},
+    standalone::replace_gateway_key,
 };
 use tidegate_gateway::{
     AccessLogTarget, ClusterConfig, Config, ListenerConfig, Server, TlsIdentity, UpstreamConfig,
@@ -170,6 +171,13 @@ pub(super) struct SharedArgs {
     print_ready: bool,
 }
 
+impl SharedArgs {
+    /// Returns the connection to the upstream.
+    pub(super) fn upstream_config(&self) -> Result<UpstreamConfig, BoxError> {
+        self.upstream.config()
+    }
+}
+
 /// The arguments that locate the upstream.
 #[derive(Debug, clap::Args)]
 struct UpstreamArgs {
@@ -224,6 +232,14 @@ enum GatewayCommand {
         #[arg(long)]
         audit_only: bool,
     },
+    /// Replace the key of the gateway in a running `tidegate serve`
+    ///
+    /// Creates a key, waits until the gateway has restarted with it, and deletes the old one. Run
+    /// it as the user who runs `serve`, with an operator's profile.
+    ReplaceKey {
+        /// Data directory of `tidegate serve`
+        dir: PathBuf,
+    },
     /// Test which features an unrecognized store has, and write its profile
     Probe(Box<probe::ProbeArgs>),
     /// Assign buckets that already exist in the upstream to an account
@@ -243,6 +259,11 @@ pub(crate) async fn run(args: GatewayArgs, globals: &GlobalOptions) -> Result<Ex
             output::print(&format!("{policy}\n"))?;
             Ok(ExitCode::SUCCESS)
         }
+        Some(GatewayCommand::ReplaceKey { ref dir }) => {
+            let id = replace_gateway_key(dir, profile::read(&globals.profile)?).await?;
+            output::print(&format!("the gateway's key is now {id}\n"))?;
+            Ok(ExitCode::SUCCESS)
+        }
         Some(GatewayCommand::Probe(ref args)) => Box::pin(probe::run(args)).await,
         Some(GatewayCommand::Adopt(ref args)) => Box::pin(adopt::run(args, globals)).await,
         Some(GatewayCommand::Delete(ref args)) => Box::pin(delete::run(args, globals)).await,
@@ -251,7 +272,7 @@ pub(crate) async fn run(args: GatewayArgs, globals: &GlobalOptions) -> Result<Ex
             // Registered first, because SIGHUP would terminate a gateway that is starting.
             let mut hangups = signal(SignalKind::hangup())?;
             let (config, stop) = (config(&args, globals)?, pin!(shutdown_signal()));
-            Box::pin(serve(config, &args.shared, &mut hangups, stop)).await?;
+            Box::pin(serve(config, &args.shared, &mut hangups, stop, |_| {})).await?;
             Ok(ExitCode::SUCCESS)
         }
     }
@@ -347,12 +368,13 @@ fn config(args: &GatewayArgs, globals: &GlobalOptions) -> Result<Config, BoxErro
     Ok(config)
 }
 
-/// Serves until `stop` completes.
+/// Serves until `stop` completes. Calls `on_start` once the gateway listens.
 pub(super) async fn serve(
     config: Config,
     args: &SharedArgs,
     hangups: &mut Signal,
     mut stop: Pin<&mut impl Future<Output = Result<(), BoxError>>>,
+    on_start: impl FnOnce(&Server),
 ) -> Result<(), BoxError> {
     let for_clients = FILES_PER_CONNECTION.saturating_mul(config.connections_max as u64);
     let open_files = for_clients.saturating_add(OTHER_FILES);
@@ -364,6 +386,7 @@ pub(super) async fn serve(
         result = &mut stop => return result,
         server = Server::start(config) => server?,
     };
+    on_start(&server);
     let url = server.urls().join(" ");
     output::eprint(&format!("Listening on {url}\n"));
     if let Some(url) = server.admin_url() {

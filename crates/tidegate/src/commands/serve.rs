@@ -1,7 +1,10 @@
 //! `tidegate serve`: runs a node, its console and a gateway in one process (ADR 51).
 
+mod backups;
+mod monitor;
+
 use std::{
-    convert::Infallible, net::SocketAddr, path::PathBuf, pin::pin, process::ExitCode,
+    cell::Cell, convert::Infallible, net::SocketAddr, path::PathBuf, pin::pin, process::ExitCode,
     time::Duration,
 };
 
@@ -19,7 +22,7 @@ use tidegate_cli::{
     standalone::{Origins, Standalone},
 };
 use tidegate_cluster::config::{NodeConfig, ServeSettings};
-use tidegate_gateway::StartError;
+use tidegate_gateway::{Server, StartError};
 use tidegate_net::tls::is_valid_for_host;
 use tidegate_node::Node;
 use tokio::{
@@ -27,6 +30,7 @@ use tokio::{
     time::sleep,
 };
 
+use self::{backups::BackupArgs, monitor::Monitor};
 use super::{
     gateway::{self, SharedArgs},
     init_telemetry,
@@ -41,6 +45,7 @@ const RENEWAL_RETRY: Duration = Duration::from_secs(3_600);
 /// The remaining lifetime of the gateway's key at which the warnings start.
 const KEY_WARNING_MARGIN: Duration = Duration::from_secs(30 * 86_400);
 const KEY_WARNING_INTERVAL: Duration = Duration::from_secs(86_400);
+const KEY_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The delay before a gateway that failed to start is started again. It doubles up to the maximum.
 const GATEWAY_RETRY: Duration = Duration::from_millis(250);
 const GATEWAY_RETRY_MAX: Duration = Duration::from_secs(30);
@@ -64,6 +69,8 @@ pub(crate) struct ServeArgs {
     /// (AWS API); 0 picks free ports [default: 7400]
     #[arg(long, value_name = "PORT", env = "TIDEGATE_BASE_PORT")]
     base_port: Option<u16>,
+    #[command(flatten)]
+    backups: BackupArgs,
 }
 
 impl ServeArgs {
@@ -83,6 +90,7 @@ impl ServeArgs {
                            front terminates TLS";
             return Err(UsageError(message.to_owned()));
         }
+        self.backups.check()?;
         let url = args.url.as_ref().map(ToString::to_string).unwrap_or_default();
         let port = self.console_address().port();
         Origins::new(&url, self.console_url.as_deref(), port, &args.domain).map_err(UsageError)
@@ -132,9 +140,13 @@ pub(crate) async fn run(
     args.configure_console(&mut config, origins)?;
     let _telemetry = init_telemetry(&globals.log, false, &config.telemetry);
     let console_url: Uri = config.console.url.parse()?;
+    let upstream = args.gateway.upstream_config()?;
     let work = async |node: &Node| {
+        let monitor = Monitor::attach(node, args.backups.interval());
         tokio::select! {
-            result = serve(node, &dir, &args.gateway, console_url, hangups) => result,
+            result = serve(node, &dir, &args.gateway, console_url, hangups, &monitor) => result,
+            never = monitor.run(node, upstream) => match never {},
+            never = backups::run(node, &dir, &args.backups, &monitor.status) => match never {},
             never = keep_renewing(&dir, delay) => match never {},
         }
     };
@@ -168,14 +180,25 @@ async fn warn_of_expiration(node: &Node, key: &str) -> Infallible {
         if let Some(end) = end {
             output::eprint(&format!(
                 "warning: the gateway's key {key} reaches the maximum key age on {end}, which \
-                 stops S3. Before then, replace it and the operator's key, and restart.\n"
+                 stops S3. Before then, run `tidegate gateway replace-key`, and replace the \
+                 operator's key.\n"
             ));
         }
         sleep(if end.is_some() { KEY_WARNING_INTERVAL } else { RENEWAL_INTERVAL }).await;
     }
 }
 
-/// Completes the first start, and runs the gateway.
+/// Waits until the gateway's profile has another key than `loaded`.
+async fn key_replaced(dir: &Standalone, loaded: Option<&str>) {
+    loop {
+        sleep(KEY_POLL_INTERVAL).await;
+        if dir.gateway_key_id().is_some_and(|id| Some(id.as_str()) != loaded) {
+            return;
+        }
+    }
+}
+
+/// Completes the first start, and runs the gateway. A new key in its profile restarts the gateway.
 ///
 /// The node keeps running if the store is down or the gateway's key is unusable. Other nodes may
 /// depend on it, and an operator needs it to replace the key.
@@ -185,6 +208,7 @@ async fn serve(
     args: &SharedArgs,
     console_url: Uri,
     mut hangups: Signal,
+    monitor: &Monitor,
 ) -> Result<(), BoxError> {
     let mut stop = pin!(shutdown_signal());
     let prepare = async {
@@ -202,23 +226,41 @@ async fn serve(
     }
     let mut delay = GATEWAY_RETRY;
     loop {
+        let key = dir.gateway_key_id();
+        monitor.key_loaded(key.as_deref());
         let profile = dir.gateway_profile();
         let error = match profile.and_then(|p| Ok((gateway::profile_config(&p, "")?, p))) {
             Ok((cluster, profile)) => {
                 let mut config = gateway::shared_config(args, cluster)?;
                 config.console_url = Some(console_url.clone());
                 config.list_accessible_buckets = true;
+                let is_replaced = Cell::new(false);
+                let end = pin!(async {
+                    tokio::select! {
+                        biased;
+                        result = &mut stop => return result,
+                        () = key_replaced(dir, key.as_deref()) => is_replaced.set(true),
+                    }
+                    Ok(())
+                });
+                let on_start = |server: &Server| monitor.gateway_started(server);
                 let result = tokio::select! {
-                    result = gateway::serve(config, args, &mut hangups, stop.as_mut()) => result,
+                    result = gateway::serve(config, args, &mut hangups, end, on_start) => result,
                     never = warn_of_expiration(node, &profile.access_key_id) => match never {},
                 };
                 match result {
+                    Ok(()) if is_replaced.get() => {
+                        output::eprint("Restarting the gateway with its new key.\n");
+                        monitor.gateway_stopped(None);
+                        continue;
+                    }
                     Err(error) if can_be_fixed_while_running(&error) => error,
                     result => return result,
                 }
             }
             Err(error) => error,
         };
+        monitor.gateway_stopped(Some(&error));
         let hint = match error.downcast_ref() {
             Some(StartError::Upstream(_)) => ". If you change the store's address or key, restart.",
             _ => "",
@@ -226,6 +268,7 @@ async fn serve(
         output::eprint(&format!("warning: S3 is unavailable, retrying: {error}{hint}\n"));
         tokio::select! {
             result = &mut stop => return result,
+            () = key_replaced(dir, key.as_deref()) => delay = GATEWAY_RETRY,
             () = sleep(delay) => delay = GATEWAY_RETRY_MAX.min(delay * 2),
         }
     }

@@ -24,7 +24,7 @@ use crate::{
 
 const PASSWORD_CHARS: usize = 24;
 /// After a restart, the node's view can lack writes that are already in its log.
-const STRONG: Option<Consistency> = Some(Consistency { mode: Some(Mode::Strong(true)) });
+pub(super) const STRONG: Option<Consistency> = Some(Consistency { mode: Some(Mode::Strong(true)) });
 
 /// Returns the email address of the storage account's root user.
 pub(super) fn email(topology: &Topology) -> String {

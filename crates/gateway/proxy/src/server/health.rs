@@ -1,7 +1,8 @@
 //! Checks the gateway's permissions at startup, and then whether a node can decide requests.
 
-use std::{sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use tidegate_base::Timeout;
 use tidegate_client::CallError;
 use tidegate_net::log_throttle::LogThrottle;
@@ -27,6 +28,30 @@ pub(super) enum Startup {
     Waiting,
     Ready,
     Rejected(String),
+}
+
+/// Checks that the cluster still accepts the key of a running gateway.
+#[derive(Clone)]
+pub struct KeyCheck(pub(super) Arc<Gateway>);
+
+impl fmt::Debug for KeyCheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KeyCheck").finish_non_exhaustive()
+    }
+}
+
+impl KeyCheck {
+    /// Repeats the startup check. Returns the reason if the gateway cannot serve requests.
+    pub fn run(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            match missing_actions(&self.0).await {
+                Ok(missing) if missing.is_empty() => Ok(()),
+                Ok(missing) => Err(format!("its user is not allowed {}", missing.join(", "))),
+                Err(error) if is_rejection(&error) => Err(format!("its key is rejected: {error}")),
+                Err(error) => Err(format!("no node decides its requests: {error}")),
+            }
+        })
+    }
 }
 
 /// Keeps the readiness up to date. A probe also fails over before a client has to wait for that.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, header::SERVER};
+use http::{Request, StatusCode, header::SERVER};
 use tidegate_base::Timeout;
 use tidegate_gateway_protocol::s3::Profile;
 use tokio::time::{Instant, sleep, timeout};
@@ -40,6 +40,19 @@ impl Upstream {
                     .into(),
             ));
         }
+        let status = self.check_key(config).await?;
+        if !status.is_success() {
+            tracing::warn!(%status, "the upstream failed to list buckets, so it may not serve S3");
+        }
+        Ok(())
+    }
+
+    /// Lists the buckets, and adopts the region that the upstream expects. Returns the response's
+    /// status, unless it rejects the key.
+    pub(super) async fn check_key(
+        &mut self,
+        config: &UpstreamConfig,
+    ) -> Result<StatusCode, StartError> {
         let mut response = self.list_buckets().await?;
         let expected = element(response.body(), "Region").filter(|region| !region.is_empty());
         if let Some(region) = expected.filter(|_| response.status().is_client_error())
@@ -64,10 +77,7 @@ impl Upstream {
                 self.region
             )));
         }
-        if !status.is_success() {
-            tracing::warn!(%status, "the upstream failed to list buckets, so it may not serve S3");
-        }
-        Ok(())
+        Ok(status)
     }
 
     /// Identifies the upstream by its response to an unsigned `GET /`.

@@ -15,6 +15,7 @@ pub(crate) mod node;
 pub(crate) mod organization_members;
 pub(crate) mod quotas;
 pub(crate) mod recovery;
+mod serve;
 pub(crate) mod spares;
 
 use tidegate_controllers::sealing_keys::can_decrypt_secrets;

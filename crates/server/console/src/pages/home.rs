@@ -3,7 +3,7 @@
 use askama::Template;
 use tidegate_policy::PrincipalKind;
 
-use super::{attention, credentials, user_security};
+use super::{attention, credentials, machine, user_security};
 use crate::{
     access, audit_log,
     command::Command,
@@ -53,7 +53,8 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     );
     identity.body = Html::render(&Command::new("aws sts get-caller-identity"));
     let tasks: Vec<_> = TASKS.into_iter().filter(|task| access::can_open(ctx, task.0)).collect();
-    let mut sections = vec![attention::section(ctx).await];
+    let mut sections = Vec::from_iter(machine::section(ctx).await);
+    sections.push(attention::section(ctx).await);
     if !tasks.is_empty() {
         sections.push(Html::render(&CommonTasks { tasks }));
     }

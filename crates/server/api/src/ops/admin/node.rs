@@ -28,8 +28,10 @@ pub(crate) async fn describe(
     cx.authorize("tidegate:DescribeNode", "*")?;
     let api = cx.api()?;
     let cluster = &api.cluster;
-    if !is_operator(&cluster.views.load(), cx.caller()?) {
-        return Ok(pb::DescribeNodeResponse { redacted: true, ..public_health(cluster) });
+    let is_operator = is_operator(&cluster.views.load(), cx.caller()?);
+    let serve = super::serve::describe(api, is_operator).await;
+    if !is_operator {
+        return Ok(pb::DescribeNodeResponse { redacted: true, serve, ..public_health(cluster) });
     }
     // These fields reveal other accounts, and how their secrets are stored.
     let (fenced, repaired) = api.controllers.fences.snapshot();
@@ -52,6 +54,7 @@ pub(crate) async fn describe(
         faulty_links: links.map(|(from, to, _)| format!("{from} to {to}")).collect(),
         last_backup: wire::optional_time(last_backup),
         audit_log: Some(audit_log),
+        serve,
         cluster_keys: cluster.cluster_key().ids().map(key_name).collect(),
         sealing_keys: cluster.cluster_key().sealing_keys().map(key_name).collect(),
         standby: cluster.config.standby,
