@@ -21,6 +21,7 @@ mod login;
 mod metadata;
 mod migration;
 mod new_user;
+mod offline_root;
 pub mod output;
 mod plan;
 mod policy;
@@ -194,7 +195,8 @@ pub enum AdminCommand {
     Login(login::LoginArgs),
     /// Reset a locked-out root user's password
     ///
-    /// Requires the recovery key. The reset takes effect after 24 hours.
+    /// Requires the recovery key. The reset takes effect after 24 hours or, with --offline, when
+    /// the node next starts.
     RecoverRoot(login::RecoverRootArgs),
     /// Create and manage backups of a running cluster
     #[command(subcommand)]

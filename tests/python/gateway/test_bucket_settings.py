@@ -100,7 +100,9 @@ def test_block_public_access(gateway, s3, bucket, other_tenant):
 
     public = {"Bucket": bucket, "Policy": policy(statement(bucket, "*", "s3:GetObject"))}
     assert settings() == dict.fromkeys(BLOCKS, True)
-    assert "BlockPublicPolicy" in assert_error("AccessDenied", 403, s3.put_bucket_policy, **public)
+    message = assert_error("AccessDenied", 403, s3.put_bucket_policy, **public)
+    assert "BlockPublicPolicy" in message
+    assert f"aws s3api delete-public-access-block --bucket {public['Bucket']}" in message
     assert reads() == [403, 403]
 
     block(s3, bucket, "RestrictPublicBuckets")

@@ -43,6 +43,31 @@ def test_first_start_keeps_its_secrets_private(serve):
         serve.tidegate("cluster", "set-clock", "--advance", "1s")
 
 
+def test_default_form_needs_no_account_and_accepts_the_root_users_email(serve):
+    def submit(account: str, user: str, password: str):
+        browser = Browser(serve)
+        browser.send("/signin")
+        return browser.send("/signin", {"account": account, "user": user, "password": password})
+
+    iam = serve.client("iam", serve.identity())
+    account = iam.create_user(UserName="grace")["User"]["Arn"].split(":")[4]
+    iam.create_login_profile(UserName="grace", Password=NEW_PASSWORD)
+    assert submit("", "grace", NEW_PASSWORD).status == 303
+    for fields in [("", EMAIL), (account, EMAIL), (EMAIL, "root")]:
+        assert submit(*fields, serve.password()).status == 303, fields
+    assert submit("", "root", serve.password()).status == 200
+
+    # A failure reveals neither the account, nor whether a name exists.
+    pages = [submit("", user, "wrong") for user in (EMAIL, "grace", "nobody@example.org")]
+    assert len({re.sub("<[^>]*>", "", page.text) for page in pages}) == 1
+    for page in (*pages, Browser(serve).send("/signin")):
+        assert account not in page.text + str(page.headers) and "as" not in page.hidden
+
+    serve.tidegate("account", "create", "second", "second@example.org", "--wait")
+    assert submit("", "grace", NEW_PASSWORD).status == 200
+    assert submit(account, "grace", NEW_PASSWORD).status == 303
+
+
 def test_one_command_creates_a_user_who_can_use_s3(serve):
     bucket = serve.create_bucket(serve.identity())
     create = "user", "create", "ada", "--attach", READ_ONLY, "--save-profile", "ada.toml", "--wait"

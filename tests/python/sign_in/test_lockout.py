@@ -234,6 +234,13 @@ def test_sign_ins_are_audited_in_cloudtrail_format(cluster):
         "HIDDEN_DUE_TO_SECURITY_REASONS",
         "No username found in supplied account",
     )
+    search = "audit", "search", "--at", "n1", "--event", "ConsoleLogin", "--limit", "1000"
+    rows = {row.split()[-1]: row for row in cluster.tidegate(*search).stdout.splitlines()}
+    failed = cluster.tidegate(*search, "--failed").stdout
+    assert " ok " in rows[good["eventID"]] and good["eventID"] not in failed
+    for record in (wrong, unknown):
+        assert record["errorMessage"] in rows[record["eventID"]] and record["eventID"] in failed
+    assert len(cluster.tidegate_json("audit", "search", "--failed", "--limit", "2")["Records"]) == 2
     for record, outcome in ((good, "Success"), (wrong, "Failure"), (unknown, "Failure")):
         expected = {
             "eventSource": "signin.amazonaws.com",

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_audit::{Block, Event, Identity};
+use tidegate_audit::{Block, Event, Identity, NOT_RECORDED_EVENT_NAME};
 
-/// The event name of the counts.
-const EVENT_NAME: &str = "RequestsNotRecorded";
 /// Maximum number of rows. Together with the overflow row, they fill one block.
 const ROWS_MAX: usize = Block::ITEMS_MAX - 1;
 /// Maximum number of rows of one account, not counting its overflow row.
@@ -76,7 +74,7 @@ fn overflow_row(name: &str, time: u64) -> Event {
 }
 
 fn summary(first: &Event, [caller, operation, error_code]: &Key) -> Event {
-    let mut event = overflow_row(EVENT_NAME, first.time);
+    let mut event = overflow_row(NOT_RECORDED_EVENT_NAME, first.time);
     if !operation.is_empty() {
         event.address.clone_from(&first.address);
         event.identity.access_key.clone_from(&first.identity.access_key);

@@ -11,6 +11,7 @@ use std::{
 
 use clap::Subcommand;
 use serde_json::{Value, json};
+use tidegate_audit::Outcome;
 use tidegate_base::text::escape;
 use tidegate_proto::audit::v1::{
     Event, FollowEventsRequest, FollowEventsResponse, Gap, LookupAttribute, LookupEventsRequest,
@@ -72,6 +73,7 @@ pub enum AuditCommand {
 /// Event filters. An event must match all of them.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::doc_markdown, reason = "doc comments are help text")]
+#[expect(clippy::struct_excessive_bools, reason = "each one is a flag")]
 pub struct EventFilters {
     /// Filter by caller
     ///
@@ -96,9 +98,12 @@ pub struct EventFilters {
     /// Filter by error code, such as NoSuchEntity
     #[arg(long, value_name = "CODE", conflicts_with = "denied")]
     error: Option<String>,
-    /// Show only denied requests
+    /// Show only requests that a policy or a quarantine denied
     #[arg(long)]
     denied: bool,
+    /// Show only failures of any kind, including sign-ins, which have no error code
+    #[arg(long)]
+    failed: bool,
     /// Show only write requests
     #[arg(long)]
     changes: bool,
@@ -177,32 +182,30 @@ fn caller(record: &Value) -> String {
     first_text(identity, &["/arn", "/principalId", "/accessKeyId", "/invokedBy"])
 }
 
+fn outcome_text(record: &Value) -> String {
+    escape(&Outcome::of(record).to_string()).into_owned()
+}
+
 fn row(record: &Value) -> [String; 7] {
     let short = |arn: String| short_arn(&arn).to_owned();
     let resources: Vec<String> = items_at(record, "/resources")
         .iter()
         .map(|resource| short(text_at(resource, "/ARN")))
         .collect();
-    let mut outcome = first_text(record, &["/errorCode", "/additionalEventData/rule"]);
-    if outcome.is_empty() && record.pointer("/additionalEventData/outcome").is_some() {
-        outcome.push_str("allowed (outcome unknown)");
-    }
-    if record.pointer("/requestParameters/auditOnly").is_some() {
-        outcome.push_str(" (audit only)");
-    }
     [
         text_at(record, "/eventTime"),
         short(caller(record)),
         text_at(record, "/eventName"),
         resources.join(" ") + &text_at(record, "/additionalEventData/message"),
         text_at(record, "/sourceIPAddress"),
-        if outcome.is_empty() { "ok".to_owned() } else { outcome },
+        outcome_text(record),
         text_at(record, "/eventID"),
     ]
 }
 
 fn describe_event(record: &Value) -> Result<String, BoxError> {
     let mut out = format!("{} by {}\n", text_at(record, "/eventName"), caller(record));
+    writeln!(out, "  {:8} {}", "outcome", outcome_text(record))?;
     let fields = [
         ("time", "/eventTime"),
         ("id", "/eventID"),
@@ -213,7 +216,6 @@ fn describe_event(record: &Value) -> Result<String, BoxError> {
         ("session", "/userIdentity/sessionContext/attributes"),
         ("request", "/requestParameters"),
         ("response", "/responseElements"),
-        ("error", "/errorCode"),
         ("message", "/errorMessage"),
         ("count", "/additionalEventData/count"),
         ("alarm", "/additionalEventData/message"),
@@ -300,15 +302,31 @@ fn warnings(request: &LookupEventsRequest, page: &LookupEventsResponse) -> Vec<S
     page.gaps.iter().map(describe_gap).chain(shortened).chain(caveats).collect()
 }
 
+/// Returns true unless `--failed` excludes the record. The search index has only error codes, so
+/// the client applies that filter.
+fn is_selected(record: &Value, only_failed: bool) -> bool {
+    !only_failed || Outcome::of(record).failure().is_some()
+}
+
 async fn search(
+    request: LookupEventsRequest,
+    limit: usize,
+    globals: &GlobalOptions,
+) -> Result<Found, BoxError> {
+    search_selected(request, limit, false, globals).await
+}
+
+async fn search_selected(
     mut request: LookupEventsRequest,
     limit: usize,
+    only_failed: bool,
     globals: &GlobalOptions,
 ) -> Result<Found, BoxError> {
     let (client, mut found) = (connect(globals).await?, Found::default());
     let mut printed = BTreeSet::new();
     loop {
-        request.page_size = u32::try_from((limit - found.records.len()).min(1_000))?;
+        let wanted = if only_failed { usize::MAX } else { limit - found.records.len() };
+        request.page_size = u32::try_from(wanted.min(1_000))?;
         let page = client.send(&request).await?;
         for warning in warnings(&request, &page) {
             found.is_incomplete = true;
@@ -318,12 +336,14 @@ async fn search(
         }
         let covered_since = page.covered_since.ok_or("the response has no search period")?;
         found.covered_since = whole_seconds(covered_since);
-        found.records.extend(page.events.iter().map(parse_record).collect::<Result<Vec<_>, _>>()?);
+        let records = page.events.iter().map(parse_record).collect::<Result<Vec<_>, _>>()?;
+        found.records.extend(records.into_iter().filter(|record| is_selected(record, only_failed)));
         request.page_token = page.next_page_token;
-        if request.page_token.is_empty() {
+        if request.page_token.is_empty() && found.records.len() <= limit {
             return Ok(found);
         }
         if found.records.len() >= limit {
+            found.records.truncate(limit);
             notice!("showing the newest {limit} events; use --limit to see more");
             return Ok(found);
         }
@@ -350,6 +370,7 @@ async fn follow(filters: EventFilters, globals: &GlobalOptions) -> Result<(), Bo
             notice!("{warning}");
         }
         if let Some(record) = response.event.as_ref().map(parse_record).transpose()?
+            && is_selected(&record, filters.failed)
             && !print_structured_item(globals.output, &record)?
         {
             print(&(row(&record).join("  ") + "\n"))?;
@@ -378,8 +399,8 @@ pub(crate) async fn run(
         AuditCommand::Search { filters, since, until, limit } => {
             let mut request = new_request(filters.account.clone(), filters.attributes(), since);
             request.end_time = until.map(Into::into);
-            let found =
-                search(request, globals.max_items.clamp(1, limit as usize), globals).await?;
+            let limit = globals.max_items.clamp(1, limit as usize);
+            let found = search_selected(request, limit, filters.failed, globals).await?;
             print_result(globals.output, &json!({ "Records": found.records }), || found.to_text())?;
         }
         AuditCommand::Show { event_id, account, since } => {

@@ -22,7 +22,7 @@ use tidegate_cluster::{
 use tidegate_net::tls::GrpcConnector;
 use tidegate_proto::{
     cluster::v1::{DescribeClusterRequest, Node, RegisterNodeRequest},
-    membership::v1::RetireNodeRequest,
+    membership::v1::{RetireNodeRequest, SetSpareRequest},
 };
 
 use self::directory::NodeDirectory;
@@ -267,7 +267,10 @@ pub(super) async fn register(
     }
     match registration.assignment {
         Assignment::Member => {}
-        Assignment::Spare => return Err("SPARE".into()),
+        Assignment::Spare => {
+            let request = SetSpareRequest { request_id: request_id(), node: id, spare: true, replace_after: None };
+            client.send(&request).await.map_err(join_error)?;
+        }
         Assignment::Replace(voter) => {
             let request =
                 RetireNodeRequest { request_id: request_id(), id: voter, replacement: id };

@@ -16,7 +16,9 @@ use tidegate_proto::sts::v1::GetCallerIdentityRequest;
 use tokio::{net::TcpListener, sync::mpsc};
 use url::{Url, form_urlencoded};
 
-use super::{BoxError, GlobalOptions, output, recover::read_key, report::usage_error};
+use super::{
+    BoxError, GlobalOptions, offline_root, output, recover::read_key, report::usage_error,
+};
 use crate::{
     clock,
     http::{self, HttpRequest, HttpResponse},
@@ -41,7 +43,7 @@ pub struct LoginArgs {
 /// Arguments of `tidegate recover-root`.
 #[derive(Debug, clap::Args)]
 pub struct RecoverRootArgs {
-    /// The 12-digit account ID
+    /// The 12-digit account ID; with --offline, also the root user's email address
     account: String,
     /// File containing the cluster's private recovery key
     #[arg(long, value_name = "FILE")]
@@ -49,6 +51,12 @@ pub struct RecoverRootArgs {
     /// Console URL [default: from the profile]
     #[arg(long, value_name = "URL")]
     console: Option<Url>,
+    /// Recover without a delay, through the stopped node that has this config file
+    ///
+    /// The node must be the cluster's only voter. Prints a new password, and saves a new access key
+    /// to --save-profile, which can be the root user's old profile.
+    #[arg(long, value_name = "CONFIG", conflicts_with = "console")]
+    offline: Option<PathBuf>,
 }
 
 /// Returns the console at `explicit_url`, or else the first one in the profile that responds.
@@ -213,6 +221,9 @@ pub(crate) async fn recover_root(
     args: RecoverRootArgs,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
+    if let Some(config) = &args.offline {
+        return offline_root::run(&args.account, &args.recovery_key, config, globals);
+    }
     let console = resolve_console(args.console, globals).await?;
     let (key, code) = (read_key(&args.recovery_key)?, random_hex());
     let (url, time, code_hash) =

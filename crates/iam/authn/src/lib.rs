@@ -53,8 +53,8 @@ pub use outbound::{SIGNING_ALGORITHMS, SigningError, TokenKey, verify_rsa};
 pub use password::{PasswordError, hash_password, normalize_password, verify_password};
 pub use qr_code::{QrCodeError, qr_code_png};
 pub use recovery_key::{
-    RECOVERY_PURPOSE, RECOVERY_REQUEST_PURPOSE, ROOT_RECOVERY_PURPOSE, RecoveryKey,
-    RecoveryKeyError, recovery_public_key,
+    OFFLINE_ROOT_RECOVERY_PURPOSE, RECOVERY_PURPOSE, RECOVERY_REQUEST_PURPOSE,
+    ROOT_RECOVERY_PURPOSE, RecoveryKey, RecoveryKeyError, recovery_public_key,
 };
 pub use saml::{
     SamlError, SamlExpected, SamlIdentity, SamlKey, SamlMetadata, SamlRejection, saml_recipients,

@@ -16,6 +16,9 @@ pub const RECOVERY_REQUEST_PURPOSE: &str = "recovery request";
 /// console's host name, the account, the time in milliseconds since the Unix epoch, and the
 /// hex-encoded SHA-256 of the recovery code.
 pub const ROOT_RECOVERY_PURPOSE: &str = "root recovery";
+/// The signature purpose for recovering a root user through a stopped node's data directory. The
+/// signature covers the encoded request.
+pub const OFFLINE_ROOT_RECOVERY_PURPOSE: &str = "offline root recovery";
 
 /// The DER that precedes the raw public key: a sequence, the Ed25519 OID (1.3.101.112), and the
 /// header of a 33-byte bit string.

@@ -55,6 +55,8 @@ pub const NAME_HASH: &str = "nameHash";
 /// The fact set on a root recovery request. Its value is the earliest time at which the recovery
 /// can be completed.
 pub const RECOVERY_DUE: &str = "recoveryDue";
+/// The fact that says where a root user recovery came from, if not from the network.
+pub const RECOVERY_SOURCE: &str = "recoverySource";
 /// Days without use after which a key is dormant (PCI DSS 8.2.6).
 pub const DORMANT_DAYS: u64 = 90;
 
@@ -227,9 +229,9 @@ fn hash(account: u64, text: &str) -> i64 {
 fn alarm_for_change(event: &Event, caller: &str) -> Option<(Rule, String)> {
     let recovery = |status: &str| {
         let Event { account, address, .. } = event;
-        let message = format!(
-            "the root user of {account:012} {status} (signed admin command from {address})"
-        );
+        let source = event.facts.get(RECOVERY_SOURCE).unwrap_or(address);
+        let message =
+            format!("the root user of {account:012} {status} (signed admin command from {source})");
         Some((Rule::RootRecovery, message))
     };
     // A gateway can give any name to an operation of another service.

@@ -32,6 +32,7 @@ mod filter;
 mod golden;
 mod issued;
 mod outbox;
+mod outcome;
 mod record;
 pub mod redaction;
 mod rejection;
@@ -47,6 +48,7 @@ pub use event::{
 pub use failures::{AuthenticationFailure, FailureCounts};
 pub use filter::{Attribute, BlockIndex, Filter, id_term};
 pub use outbox::{OutboxEvent, OutboxRow, OutboxRowBuilder};
+pub use outcome::{NOT_RECORDED_EVENT_NAME, Outcome};
 pub use record::LoggedEvent;
 pub use rejection::elide;
 

@@ -4,7 +4,7 @@
 //! first. The file is durable before any data is written: a directory with data but no such file
 //! is from an unreleased build, never from an interrupted first start.
 
-use std::{fs, io, path::Path};
+use std::{fs, io, os::unix::fs::MetadataExt as _, path::Path};
 
 use tidegate_files::{Access, InputDir, OutputDir};
 
@@ -85,6 +85,17 @@ fn is_initialized(directory: &Path) -> Result<bool, StoreError> {
 /// The directory has data in another format, or can't be read.
 pub fn check_data_directory(directory: &Path) -> Result<(), StoreError> {
     is_initialized(directory).map(drop)
+}
+
+/// Returns the user and group IDs that own the store in a data directory, or `None` if it has no
+/// store in the current format. Writes nothing.
+pub fn store_owner(directory: &Path) -> Result<Option<(u32, u32)>, StoreError> {
+    let manifest = directory.join(MANIFEST_FILE);
+    match manifest.symlink_metadata() {
+        Ok(found) => Ok(Some((found.uid(), found.gid()))),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(io_error(&manifest, &error)),
+    }
 }
 
 /// Checks a data directory, and creates it and its format file if they are missing.

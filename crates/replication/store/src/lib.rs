@@ -40,7 +40,7 @@ pub use engine::{Batch, Engine, Op, ROW_MAX, Rows};
 pub use error::StoreError;
 pub use faulty::{Faults, FaultyEngine};
 pub use files::{DataFile, Files};
-pub use format::{check_data_directory, init_data_directory};
+pub use format::{check_data_directory, init_data_directory, store_owner};
 pub use keys::Tree;
 pub use memory::MemoryEngine;
 pub use node_store::{NodeStore, RecordChange};

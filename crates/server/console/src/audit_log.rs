@@ -2,6 +2,7 @@
 
 use askama::Template;
 use serde_json::Value;
+use tidegate_audit::Outcome;
 use tidegate_base::{ArnRef, UnixMillis};
 use tidegate_policy::iam_arn;
 use tidegate_proto::audit::v1::{LookupAttribute, LookupEventsRequest, LookupEventsResponse};
@@ -159,12 +160,25 @@ impl Event {
         self.get("/eventName")
     }
 
-    pub(crate) fn error(&self) -> &str {
-        // As in AWS, a failed sign-in has an error message but no error code.
-        match self.get("/errorCode") {
-            "" => self.get("/errorMessage"),
-            code => code,
+    pub(crate) fn outcome(&self) -> Outcome<'_> {
+        Outcome::of(&self.record)
+    }
+
+    pub(crate) fn has_succeeded(&self) -> bool {
+        self.outcome() == Outcome::Succeeded
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.outcome().failure().is_some()
+    }
+
+    /// Returns the outcome of an event that did not succeed, with a capital letter.
+    pub(crate) fn outcome_label(&self) -> String {
+        let mut label = self.outcome().to_string();
+        if let Some(first) = label.get_mut(..1) {
+            first.make_ascii_uppercase();
         }
+        label
     }
 
     pub(crate) fn time(&self) -> UnixMillis {
@@ -188,7 +202,7 @@ impl Event {
     /// Returns the consistency token of the event's write, or an empty string if it wrote nothing.
     pub(crate) fn token(&self) -> &str {
         let is_change =
-            self.error().is_empty() && !self.get("/additionalEventData/position").is_empty();
+            self.has_succeeded() && !self.get("/additionalEventData/position").is_empty();
         if is_change { self.get("/additionalEventData/token") } else { "" }
     }
 
@@ -260,7 +274,10 @@ impl Event {
 
     pub(crate) fn summary(&self) -> String {
         let (caller, name, target) = (self.caller_name(), self.name(), self.target());
-        if !self.error().is_empty() {
+        if let Outcome::NotEnforced(_) = self.outcome() {
+            return format!("{caller} called {name}, which was denied in audit-only mode");
+        }
+        if self.has_failed() {
             return format!("{caller} called {name}, which failed");
         }
         let mut all = SUMMARY_TEMPLATES.iter().flat_map(|row| Kind::ALL.map(|kind| (row, kind)));
@@ -337,7 +354,7 @@ pub(crate) async fn changes(ctx: &PageContext<'_>, arn: &str) -> Result<Vec<Even
     let mut found =
         search(ctx, lookup_request(&[("ReadOnly", "false"), ("ResourceName", arn)], 50)).await?;
     let is_change = |event: &Event| {
-        event.error().is_empty()
+        !event.has_failed()
             && (event.get("/eventSource").starts_with("iam.")
                 || SUMMARY_TEMPLATES.iter().any(|(name, _)| *name == event.name()))
     };

@@ -9,7 +9,8 @@
 //! - A controller owns its state. State shared with request handlers is in [`Controllers`].
 //! - Controllers change replicated state only by proposing commands.
 //!
-//! [`backup`] and [`recovery`] are started by an operator rather than by the runner.
+//! [`backup`], [`recovery`] and [`root_recovery`] are started by an operator rather than by the
+//! runner.
 
 mod account_migration;
 pub mod backup;
@@ -31,6 +32,7 @@ pub mod recovery;
 mod registry;
 mod review_schedule;
 pub mod rollback_detection;
+pub mod root_recovery;
 pub mod runner;
 pub mod sealing_keys;
 mod status_log;

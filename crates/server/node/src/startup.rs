@@ -16,6 +16,7 @@ use tidegate_controllers::{
         node_revocation,
         startup_checks::{self, StartupError},
     },
+    root_recovery,
     topology::{self, TopologyController},
     upgrade,
 };
@@ -113,6 +114,8 @@ impl Node {
         consistency_check::restore_fences(&cluster, &controllers.fences)?;
         let lock = Arc::clone(&controllers.recovery_lock);
         let topology = TopologyController::start(Arc::clone(&cluster), lock, links).await?;
+        // No client is served until then, so the old credentials never work again.
+        root_recovery::apply_requests(&cluster, &audit_log).await;
         let listeners =
             Listeners::start(&cluster, &api, tls, console_handshake, &mut supervisor).await?;
 

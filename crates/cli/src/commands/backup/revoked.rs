@@ -7,7 +7,7 @@ use futures::future::join_all;
 use serde::Serialize;
 use serde_json::Value;
 use tidegate_audit::{
-    alarms,
+    Outcome, alarms,
     files::{format_minute, gunzip},
 };
 use tidegate_base::UnixMillis;
@@ -70,7 +70,7 @@ enum Change {
 struct Changes(BTreeMap<(u64, String), BTreeMap<Change, u64>>);
 
 fn is_successful_change(record: &Value) -> bool {
-    str_at(record, "/errorCode").is_empty() && str_at(record, "/eventCategory") == "Management"
+    Outcome::of(record) == Outcome::Succeeded && str_at(record, "/eventCategory") == "Management"
 }
 
 /// The deletion of an account, or a change to an organization that raises an alarm.

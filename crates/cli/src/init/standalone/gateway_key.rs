@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     GATEWAY_PROFILE, check_permissions,
-    credentials::{GATEWAY_USER, STRONG},
+    GATEWAY_USER, credentials::STRONG,
 };
 use crate::{
     BoxError,

@@ -6,7 +6,7 @@ use tidegate_policy::{Context, PrincipalKind};
 
 use super::{
     ChangeSignIn, CredentialChange, CredentialKind, Effect, ImportAccessKey, LiftQuarantine,
-    SetQuota, SignInChange, effect::credential_changes,
+    SetQuota, SignInChange, SignInStep, effect::credential_changes,
 };
 use crate::{
     AccountState, CallerRef, Command, Envelope, Rejection, RejectionKind, RequiredPermission,
@@ -115,8 +115,11 @@ pub(super) fn check_caller(
     let Some(caller) = &envelope.caller else {
         return Err(Rejection::denied("The request has no caller."));
     };
-    let is_sign_in_endpoint =
-        caller.kind == caller_kind::SIGN_IN_ENDPOINT && matches!(command, Command::SignIn(_));
+    let is_sign_in_endpoint = caller.kind == caller_kind::SIGN_IN_ENDPOINT
+        && matches!(
+            command,
+            Command::SignIn(c) if !matches!(c.step, Some(SignInStep::RecoverRootOffline(_)))
+        );
     if caller.kind == caller_kind::SYSTEM || is_sign_in_endpoint {
         return Ok(());
     }

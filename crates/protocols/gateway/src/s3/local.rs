@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header::CONTENT_TYPE};
+use tidegate_base::shell;
 
 use super::{
     bucket::{self, DEFAULT_REGION},
@@ -155,11 +156,16 @@ pub fn malformed_policy(message: &str) -> Error {
 }
 
 /// Returns S3's error for a policy that the `BlockPublicPolicy` setting rejects.
+///
+/// The remedy follows S3's text instead of being a hint, which the AWS CLI would not show.
 pub fn public_policy_blocked(principal: &str, bucket_arn: &str) -> Error {
+    let bucket = bucket_arn.rsplit(':').next().unwrap_or_default();
+    let remedy =
+        shell::Command::new("aws s3api delete-public-access-block").option("--bucket", bucket);
     let message = format!(
         "User: {principal} is not authorized to perform: s3:PutBucketPolicy on resource: \
         \"{bucket_arn}\" because public policies are blocked by the BlockPublicPolicy block public \
-        access setting."
+        access setting. To allow them, run: {remedy}"
     );
     Error::new(ErrorKind::AccessDenied, message)
 }

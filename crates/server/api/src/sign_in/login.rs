@@ -7,6 +7,7 @@ use std::{future::ready, time::Duration};
 
 use tidegate_console::sign_in::{MfaStep, PasswordStep, SignInName};
 use tidegate_model::{
+    AccountState, DirectoryState,
     resource::PasswordState,
     sign_in::{Factor, PendingSignIn, SIGN_IN_REASON_CHARS_MAX, SignInAttempt},
 };
@@ -84,14 +85,45 @@ fn start_over(req: &Request<'_>, error: ServiceError) -> HandlerResult {
     retry(error, |message| first_page(req, message))
 }
 
+/// Returns the only account besides the operator's, or the operator's if there is no other.
+fn only_account(directory: &DirectoryState) -> Option<u64> {
+    let operator = directory.cluster()?.operator;
+    let mut others = directory.accounts().map(|found| found.account).filter(|id| *id != operator);
+    let only = others.next().unwrap_or(operator);
+    others.next().is_none().then_some(only)
+}
+
 /// Returns the account identifier entered in the form, and the account ID if it resolves.
+///
+/// Pages must repeat only what was entered, because the result reveals which accounts exist.
 fn named_account<'r>(req: &'r Request<'_>) -> (&'r str, Option<u64>) {
     let name = submitted_name(req);
+    let view = req.cluster.views.load();
+    let directory = &view.directory;
     if name.is_root {
-        (name.email, req.cluster.views.load().directory.email(name.email))
+        (name.email, directory.email(name.email))
+    } else if name.account.is_empty() {
+        (name.user, directory.email(name.user).or_else(|| only_account(directory)))
     } else {
-        (name.account, req.resolve_account(name.account))
+        (name.account, req.resolve_account(name.account).or_else(|| directory.email(name.account)))
     }
+}
+
+/// Returns the unique ID of the user that the form names. The form for IAM users also accepts the
+/// root user's email address, in either field, unless an IAM user has the entered name.
+fn named_user<'a>(req: &Request<'_>, state: &'a AccountState) -> Option<&'a str> {
+    let name = submitted_name(req);
+    if name.is_root {
+        return state.user_id("");
+    }
+    if !name.user.is_empty()
+        && let Some(id) = state.user_id(name.user)
+    {
+        return Some(id);
+    }
+    let view = req.cluster.views.load();
+    let is_root_email = |text| view.directory.email(text) == Some(state.id().as_u64());
+    if is_root_email(name.user) || is_root_email(name.account) { state.user_id("") } else { None }
 }
 
 /// Returns the account and the user that the form names, if they exist. Forwards to a voter.
@@ -103,10 +135,7 @@ async fn look_up(req: &StepContext<'_>) -> Result<(Option<u64>, Option<Candidate
     let Some(state) = req.read_at_voter(routed).await?.filter(|_| account_id.is_some()) else {
         return Ok((None, None));
     };
-    let name = submitted_name(req);
-    let user =
-        if name.is_root { Some("") } else { Some(name.user).filter(|user| !user.is_empty()) };
-    Ok((account_id, user.and_then(|user| Candidate::find(req, &state, state.user_id(user)?))))
+    Ok((account_id, named_user(req, &state).and_then(|user| Candidate::find(req, &state, user))))
 }
 
 fn record_failure(

@@ -73,7 +73,7 @@ pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
             [toggle, delete].map(|form| form.hidden("AccessKeyId", id).into_html(ctx));
         let is_creation = |e: &&Event| {
             let is_import = e.get("/eventName") == "ImportAccessKey"
-                && e.get("/errorCode").is_empty()
+                && e.has_succeeded()
                 && e.get("/requestParameters/accessKeyId") == id;
             !e.is_from_revoked_node
                 && (is_import || e.get("/responseElements/accessKey/accessKeyId") == id)

@@ -369,7 +369,7 @@ impl<'a> Entity<'a> {
             section.rows.push(
                 Row::new(event.caller_name(), text)
                     .linked(event.page_url())
-                    .error_if(!event.error().is_empty(), "Failed."),
+                    .error_if(event.has_failed(), "Failed."),
             );
         }
         section.actions.push(quarantine::revoke_sessions_form(self));

@@ -12,6 +12,7 @@ use std::{
 
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tidegate_audit::Outcome;
 use tidegate_authn::payload_hash;
 use tidegate_proto::audit::v1::LookupEventsRequest;
 
@@ -69,7 +70,7 @@ impl Header {
 fn is_sign_off(record: &Value, header: &Header, digest: &str) -> bool {
     str_at(record, "/eventSource") == "tidegate.dev"
         && str_at(record, "/eventName") == EVENT_NAME
-        && str_at(record, "/errorCode").is_empty()
+        && Outcome::of(record) == Outcome::Succeeded
         && record.pointer("/requestParameters/validateOnly").is_none()
         && str_at(record, "/userIdentity/accountId") == header.account
         && str_at(record, "/requestParameters/reviewId") == header.review

@@ -8,6 +8,7 @@ use crate::{
     AccountState, Key, Rejection, Reply, RequiredPermission, ResourceKind,
     command::{ChangePassword, DeactivateMfaDevice, NewDevice, UseMfaCode},
     record::{
+        AccessKey,
         node_local::ROOT_ENTITY,
         resource::{Resource, ResourceBody, credentials::split_owned_name},
         sign_in::{
@@ -78,6 +79,7 @@ impl Apply for SignIn {
                 cx.put_body(ROOT_ENTITY, ResourceBody::SignInState(Box::new(root)));
             }
             SignInStep::RecoverRoot(c) => cx.recover(c)?,
+            SignInStep::RecoverRootOffline(c) => cx.recover_offline(c)?,
         }
         Ok(Reply::Done(true))
     }
@@ -88,7 +90,8 @@ impl Apply for SignIn {
 messages! {
     /// A sign-in step by an unauthenticated client. Only a voter's sign-in endpoint can propose it.
     SignIn {
-        step: Option<SignInStep> = (oneof = "SignInStep", tags = "16, 17, 18, 19, 20, 21, 22, 23");
+        step: Option<SignInStep> =
+            (oneof = "SignInStep", tags = "16, 17, 18, 19, 20, 21, 22, 23, 24");
     }
 
     /// One sign-in attempt. The voter has already checked the secrets, and applying the command
@@ -166,6 +169,18 @@ messages! {
         /// The hash of the new password.
         password: String = (string, tag = "2");
     }
+
+    /// Replaces the root user's credentials without a waiting period.
+    RecoverRootOffline {
+        /// See [`RootRecovery::requested_at`].
+        requested_at: u64 = (uint64, tag = "1");
+        /// The hash of the new password.
+        password: String = (string, tag = "2");
+        /// The ID of the new access key.
+        key_id: String = (string, tag = "3");
+        /// The sealed secret of the new access key.
+        sealed_secret: Vec<u8> = (bytes = "vec", tag = "4");
+    }
 }
 
 /// The payload of a [`SignIn`] command.
@@ -190,6 +205,10 @@ pub enum SignInStep {
     RecoverRoot(RecoverRoot),
     #[prost(message, tag = "23")]
     SetSessionRole(SetSessionRole),
+    /// Only the cluster itself can propose this step. The sole voter has verified a signed request
+    /// in its data directory.
+    #[prost(message, tag = "24")]
+    RecoverRootOffline(RecoverRootOffline),
 }
 
 /// A second authentication factor that the voter has verified.
@@ -440,12 +459,33 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    /// Sets a new root password and removes all of the root user's other credentials.
     fn recover(&mut self, c: &RecoverRoot) -> Result<(), Rejection> {
-        let account = self.account;
-        let plan = &account.sign_in_state("").ok_or_else(sign_in_failed)?.recovery;
+        let plan = &self.account.sign_in_state("").ok_or_else(sign_in_failed)?.recovery;
         require(plan.is_open(self.time) && plan.code == c.code && self.time >= plan.due)?;
-        let recovery = RootRecovery { code: Vec::new(), ..plan.clone() };
+        self.reset_root(RootRecovery { code: Vec::new(), ..plan.clone() }, &c.password)
+    }
+
+    /// Also cancels a recovery that is in its waiting period.
+    fn recover_offline(&mut self, c: &RecoverRootOffline) -> Result<(), Rejection> {
+        let latest = self.account.sign_in_state("").map_or(0, |root| root.recovery.requested_at);
+        require(c.requested_at > latest && self.account.access_key(&c.key_id).is_none())?;
+        let recovery =
+            RootRecovery { requested_at: c.requested_at, code: Vec::new(), due: self.time };
+        self.reset_root(recovery, &c.password)?;
+        let key = AccessKey {
+            id: c.key_id.clone(),
+            active: true,
+            sealed_secret: c.sealed_secret.clone(),
+            created: self.time,
+            ..AccessKey::default()
+        };
+        self.changes.put(Key::AccessKey(self.account_id, c.key_id.clone()), &key);
+        Ok(())
+    }
+
+    /// Sets a new root password and removes all of the root user's other credentials.
+    fn reset_root(&mut self, recovery: RootRecovery, password: &str) -> Result<(), Rejection> {
+        let account = self.account;
         let recovered_keys = account.access_keys("").map(|key| key.id.clone()).collect();
         let mut root = SignInState {
             recovery,
@@ -453,7 +493,7 @@ impl ApplyContext<'_> {
             recovered: self.time,
             ..SignInState::default()
         };
-        self.set_root_password(&mut root, &c.password);
+        self.set_root_password(&mut root, password);
         self.put_body(ROOT_ENTITY, ResourceBody::SignInState(Box::new(root)));
         self.end_sessions(|session| session.entity == ROOT_ENTITY);
         for key in account.access_keys("") {

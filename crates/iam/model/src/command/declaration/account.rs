@@ -174,6 +174,7 @@ fn sign_in_step(step: &SignInStep) -> Declaration<'_> {
         SignInStep::End(_) => since(1, []),
         SignInStep::StartRecovery(_) => since(1, [Effect::RootRecovery]),
         SignInStep::RecoverRoot(_) => since(1, [Effect::RootRecovery]),
+        SignInStep::RecoverRootOffline(_) => since(2, [Effect::RootRecovery]),
     }
 }
 

@@ -1,7 +1,7 @@
 //! The registry of resources behind a gateway. ADR 30 describes the protocol for claims.
 
 use prost::{Message, Oneof};
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, shell};
 use tidegate_policy::{ActionBlock, PolicyKind, ResourceBlock};
 
 use super::{ApplyToDirectory, DirectoryContext};
@@ -349,7 +349,13 @@ impl DirectoryContext<'_> {
         }
         check_resource_policy(arn, &policy.document)?;
         if policy.is_public && record.public_access_block.is_some_and(|b| b.block_public_policy) {
-            let message = "Public policies are blocked by the BlockPublicPolicy setting.";
+            let bucket = arn.as_str().rsplit(':').next().unwrap_or_default();
+            let message = format!(
+                "Public policies are blocked by the BlockPublicPolicy setting. To allow them, run: \
+                 {}",
+                shell::Command::new("aws s3api delete-public-access-block")
+                    .option("--bucket", bucket)
+            );
             return Err(Rejection::new(RejectionKind::UnmodifiableEntity, message));
         }
         let mut policy = policy.clone();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_audit::{LoggedEvent, SinkStatus, alarms, uuid};
+use tidegate_audit::{LoggedEvent, Outcome, SinkStatus, alarms, uuid};
 use tidegate_audit_log::{
     AuditLog, DAY_MILLIS,
     coverage::Caveat,
@@ -72,8 +72,10 @@ pub(super) async fn search(
         };
         let found = find(log, reader, attribute, start).await?;
         let view = log.cluster().views.load();
-        let is_evidence = |LoggedEvent { event, node, .. }: &&LoggedEvent| {
-            (event.error_code.is_empty() || event.is_report || evidence == Evidence::Denied)
+        let is_evidence = |logged: &&LoggedEvent| {
+            let LoggedEvent { event, node, .. } = logged;
+            let has_failed = Outcome::of(&logged.record()).failure().is_some();
+            (!has_failed || event.is_report || evidence == Evidence::Denied)
                 && !view.directory.is_signer_revoked(*node, event.time)
         };
         let sample = found.events.iter().filter(is_evidence).take(pci_dss::RECORDS_MAX);
@@ -118,7 +120,8 @@ async fn coverage(
     Ok((found.covered_since, gaps))
 }
 
-fn to_record(LoggedEvent { event, .. }: &LoggedEvent) -> FindingRecord {
+fn to_record(logged: &LoggedEvent) -> FindingRecord {
+    let event = &logged.event;
     let rule = event.facts.get(alarms::RULE).filter(|_| event.is_alarm());
     let caller = &event.identity;
     let principal =
@@ -128,7 +131,7 @@ fn to_record(LoggedEvent { event, .. }: &LoggedEvent) -> FindingRecord {
         event_time: Some(wire::timestamp(UnixMillis(event.time))),
         event_name: rule.unwrap_or(&event.name).clone(),
         principal: principal.map_or("unknown", String::as_str).to_owned(),
-        error_code: event.error_code.clone(),
+        error_code: Outcome::of(&logged.record()).failure().unwrap_or_default().to_owned(),
     }
 }
 
