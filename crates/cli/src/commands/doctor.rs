@@ -174,6 +174,11 @@ fn explain_skipped(findings: &mut [Finding], profile: &Profile) {
     }
 }
 
+/// Returns whether a recovery may have evicted this voter while it still runs and accepts writes.
+fn is_evicted_voter(profile: &Profile, endpoint: &Endpoint) -> bool {
+    profile.memory.as_ref().is_some_and(|memory| memory.is_evicted_voter(&endpoint.node))
+}
+
 /// Returns the findings for the unfinished migrations that a node knows of.
 async fn check_migrations(client: &Client) -> Vec<Finding> {
     let request = DescribeMembershipRequest {};
@@ -197,9 +202,8 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
     // Query concurrently so that the timeouts of unreachable nodes do not add up.
     let profile = &profile;
     let mut endpoints = profile::status_endpoints(profile, &globals.at)?;
-    // Voters that a recovery has evicted may still be running, and accepting writes.
     if globals.at.is_empty() && profile.login.is_none() && profile.session_token.is_none() {
-        endpoints.extend(profile.endpoints.iter().filter(|e| e.source == Source::Departed));
+        endpoints.extend(profile.endpoints.iter().filter(|e| is_evicted_voter(profile, e)));
     }
     endpoints.sort_by_key(|endpoint| endpoint.untrusted);
     let query = endpoints.into_iter().map(|endpoint| async move {
@@ -227,7 +231,8 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
     }
     let mut nodes = Vec::new();
     for ((sample, cluster), (endpoint, _)) in samples.iter().zip(&descriptions).zip(&clients) {
-        nodes.push(Description { sample, cluster, is_trusted: !endpoint.untrusted });
+        let is_trusted = !endpoint.untrusted || is_evicted_voter(profile, endpoint);
+        nodes.push(Description { sample, cluster, is_trusted });
     }
     // A node that was removed or cut off still describes the cluster as it last knew it.
     let rank = |node: &Description<'_>| (!node.is_trusted, node.sample.directory_age());

@@ -199,6 +199,7 @@ mod tests {
             ..Endpoint::default()
         };
         let profile = Profile {
+            memory: None,
             access_key_id: "AKIA1".into(),
             secret_access_key: "it's".into(),
             session_token: None,

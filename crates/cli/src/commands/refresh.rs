@@ -64,8 +64,10 @@ async fn ask(profile: &Profile, client: &Client) -> Option<Listing> {
     let address = client.address(client.current());
     profile.endpoints.iter().find(|e| e.address == address && !e.untrusted)?;
     let listing = Listing::fetch(client).await?;
-    let is_usable = listing.is_from(profile.cluster_id()) && !listing.response.endpoints.is_empty();
-    is_usable.then_some(listing)
+    if !listing.is_from(profile.cluster_id()) {
+        return Box::pin(ask_all(profile)).await;
+    }
+    (!listing.response.endpoints.is_empty()).then_some(listing)
 }
 
 /// Asks all trusted nodes at once, and returns the first listing of the remembered cluster.

@@ -100,6 +100,7 @@ mod tests {
         let node = |(id, region): (u64, char)| Node {
             id,
             role: Role::Voter,
+            machine_key: None,
             region: region.to_string(),
             host: String::new(),
             ports,

@@ -27,8 +27,10 @@ struct Changes {
     cluster_id: String,
     /// The profile's addresses. If they are edited, the changes no longer apply.
     addresses: Vec<String>,
-    /// The profile's nodes that were removed or evicted.
-    departed: Vec<String>,
+    /// The profile's nodes that have left permanently.
+    removed: Vec<String>,
+    /// The profile's nodes that were evicted.
+    evicted: Vec<String>,
     /// The profile's nodes that were revoked or demoted.
     distrusted: Vec<String>,
     /// The members that the profile lacks.
@@ -72,21 +74,25 @@ impl Changes {
         Self {
             cluster_id: response.cluster_id.clone(),
             addresses: addresses(configured),
-            departed: names_in(&[&response.removed[..], &response.evicted].concat()),
+            removed: names_in(&response.removed),
+            evicted: names_in(&response.evicted),
             distrusted: names_in(&response.distrusted),
             learned,
         }
     }
 
     fn is_empty(&self) -> bool {
-        self.departed.is_empty() && self.distrusted.is_empty() && self.learned.is_empty()
+        self.removed.is_empty()
+            && self.evicted.is_empty()
+            && self.distrusted.is_empty()
+            && self.learned.is_empty()
     }
 
     /// Returns the endpoints to use. The configured ones come first, and never gain trust.
     fn apply(&self, configured: &[Endpoint]) -> Vec<Endpoint> {
         let mut endpoints = configured.to_vec();
         for endpoint in &mut endpoints {
-            if self.departed.contains(&endpoint.node) {
+            if self.removed.contains(&endpoint.node) || self.evicted.contains(&endpoint.node) {
                 endpoint.source = Source::Departed;
             } else if self.distrusted.contains(&endpoint.node) && !endpoint.untrusted {
                 endpoint.source = Source::Distrusted;
@@ -150,6 +156,12 @@ impl Memory {
     /// Returns the endpoints as the profile lists them.
     pub(super) fn configured(&self) -> &[Endpoint] {
         &self.configured
+    }
+
+    /// Returns whether the profile trusted this node until it was evicted.
+    pub(crate) fn is_evicted_voter(&self, name: &str) -> bool {
+        self.changes.evicted.iter().any(|evicted| evicted == name)
+            && self.configured.iter().any(|e| e.node == name && !e.untrusted)
     }
 
     /// Returns the profile's endpoints with the remembered changes.

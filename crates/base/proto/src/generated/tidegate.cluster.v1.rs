@@ -29,6 +29,10 @@ pub struct CreateBackupResponse {
     /// Why audit events may be missing, as messages for people. Set only in the first message.
     #[prost(string, repeated, tag = "3")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A hash that changes when an account moves between Raft groups. Parts with different hashes can
+    /// lack that account, so the backup must be repeated. Set only in the first message.
+    #[prost(bytes = "bytes", tag = "10")]
+    pub placements_hash: ::prost::bytes::Bytes,
 }
 /// Request message for `RecordBackup`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -96,6 +100,9 @@ pub struct Group {
     /// Target voters whose log is new, and must catch up before the change completes.
     #[prost(uint64, repeated, tag = "8")]
     pub catching_up: ::prost::alloc::vec::Vec<u64>,
+    /// The number of times that the group has been recovered. Unset on a node of version 0.1.
+    #[prost(uint32, optional, tag = "9")]
+    pub generation: ::core::option::Option<u32>,
 }
 /// Request message for `ChangeVoters`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -149,12 +156,32 @@ pub struct DescribeClusterResponse {
     /// The nodes that are configured as standbys and have the sealing key in use.
     #[prost(uint64, repeated, tag = "31")]
     pub standbys: ::prost::alloc::vec::Vec<u64>,
+    /// The nodes that an operator has named as spares.
+    #[prost(message, repeated, tag = "32")]
+    pub spares: ::prost::alloc::vec::Vec<Spare>,
     /// The simulated clock. Unset if it has never been set.
     #[prost(message, optional, tag = "150")]
     pub clock: ::core::option::Option<Clock>,
     /// True if the cluster was restored from a backup and no operator has resumed its audit sinks.
     #[prost(bool, tag = "210")]
     pub sinks_paused: bool,
+}
+/// A read replica that replaces a dead voter in its region.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Spare {
+    /// Node ID.
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// For how long a voter must be dead.
+    #[prost(message, optional, tag = "2")]
+    pub replace_after: ::core::option::Option<::prost_types::Duration>,
+    /// The voter that it is replacing, or 0.
+    #[prost(uint64, tag = "3")]
+    pub replaces: u64,
+    /// A human-readable reason why it could not replace a voter now, even if it is running. Empty if
+    /// the directory has none.
+    #[prost(string, tag = "4")]
+    pub obstacle: ::prost::alloc::string::String,
 }
 /// The simulated cluster clock of development mode.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -428,6 +455,9 @@ pub struct DescribeNodeResponse {
     /// The node's copy of the audit log. Unset if the caller is not an operator.
     #[prost(message, optional, tag = "210")]
     pub audit_log: ::core::option::Option<AuditLogUsage>,
+    /// Set only if `tidegate serve` runs this node.
+    #[prost(message, optional, tag = "470")]
+    pub serve: ::core::option::Option<ServeStatus>,
     /// The links with injected faults, such as `eu-central-1 to us-east-1`. Only for operators.
     #[prost(string, repeated, tag = "320")]
     pub faulty_links: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -447,6 +477,91 @@ pub struct DescribeNodeResponse {
     /// Why the configured `peers` would not do if the node lost its disk. Empty if they would.
     #[prost(string, tag = "440")]
     pub stale_peers: ::prost::alloc::string::String,
+}
+/// The state of everything that `tidegate serve` runs or needs besides the node.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServeStatus {
+    /// Whether the store responds and accepts its key.
+    #[prost(message, optional, tag = "1")]
+    pub store: ::core::option::Option<ServeCheck>,
+    /// Whether the gateway runs, and the cluster accepts its key.
+    #[prost(message, optional, tag = "2")]
+    pub gateway: ::core::option::Option<ServeCheck>,
+    /// The access key that the gateway has loaded. Only for operators.
+    #[prost(string, tag = "3")]
+    pub gateway_key_id: ::prost::alloc::string::String,
+    /// When that key reaches the maximum key age. Unset if that is more than 30 days away.
+    #[prost(message, optional, tag = "4")]
+    pub gateway_key_expires: ::core::option::Option<::prost_types::Timestamp>,
+    /// The time between scheduled backups. Unset if they have no destination.
+    #[prost(message, optional, tag = "5")]
+    pub backup_interval: ::core::option::Option<::prost_types::Duration>,
+    /// The result of the last scheduled backup.
+    #[prost(message, optional, tag = "6")]
+    pub backup: ::core::option::Option<ServeCheck>,
+    /// Time of the cluster's last complete backup, scheduled or not. Unset if there was none.
+    #[prost(message, optional, tag = "7")]
+    pub last_backup: ::core::option::Option<::prost_types::Timestamp>,
+}
+/// The result of one check of `tidegate serve`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServeCheck {
+    /// The result.
+    #[prost(enumeration = "serve_check::State", tag = "1")]
+    pub state: i32,
+    /// The reason for a failure. Only for operators.
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `ServeCheck`.
+pub mod serve_check {
+    /// The possible results.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// The check has not finished.
+        Unspecified = 0,
+        /// The check passed.
+        Passed = 1,
+        /// The check failed.
+        Failed = 2,
+        /// The gateway could not start because of the store.
+        Blocked = 3,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Passed => "STATE_PASSED",
+                Self::Failed => "STATE_FAILED",
+                Self::Blocked => "STATE_BLOCKED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "STATE_PASSED" => Some(Self::Passed),
+                "STATE_FAILED" => Some(Self::Failed),
+                "STATE_BLOCKED" => Some(Self::Blocked),
+                _ => None,
+            }
+        }
+    }
 }
 /// The size of a node's audit log.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -32,7 +32,8 @@ pub struct Member {
     /// The Raft groups in which the node votes, as of their last completed change.
     #[prost(uint32, repeated, tag = "4")]
     pub voter_of: ::prost::alloc::vec::Vec<u32>,
-    /// `voter`, `learner` (named in a change of voters that is not complete), `standby` or `replica`.
+    /// `voter`, `learner` (named in a change of voters that is not complete), `spare`, `standby` or
+    /// `replica`.
     #[prost(string, tag = "5")]
     pub role: ::prost::alloc::string::String,
 }
@@ -99,6 +100,18 @@ pub struct AccountMigration {
     /// True if the copy is complete and only cleanup of the source group remains.
     #[prost(bool, tag = "5")]
     pub moved: bool,
+    /// True if the migration has not started. The source serves the account as usual.
+    #[prost(bool, tag = "6")]
+    pub cancelable: bool,
+    /// Human-readable description of the condition for the next step.
+    #[prost(string, tag = "7")]
+    pub waiting_for: ::prost::alloc::string::String,
+    /// The Raft groups that the next step needs, and that have not confirmed a quorum recently.
+    #[prost(uint32, repeated, tag = "8")]
+    pub groups_without_quorum: ::prost::alloc::vec::Vec<u32>,
+    /// The unreachable nodes that the cleanup waits for.
+    #[prost(uint64, repeated, tag = "9")]
+    pub unreachable_nodes: ::prost::alloc::vec::Vec<u64>,
 }
 /// Request message for `DrainNode`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -116,6 +129,29 @@ pub struct DrainNodeRequest {
 /// Response message for `DrainNode`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainNodeResponse {
+    /// Consistency token and revision of the write.
+    #[prost(message, optional, tag = "1")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Request message for `SetSpare`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetSpareRequest {
+    /// Idempotency key. Retries with the same key take effect only once.
+    #[prost(string, tag = "1")]
+    pub request_id: ::prost::alloc::string::String,
+    /// Node ID. The node must be registered, but need not have started.
+    #[prost(uint64, tag = "2")]
+    pub node: u64,
+    /// True to make the node a spare, and false to make it an ordinary read replica.
+    #[prost(bool, tag = "3")]
+    pub spare: bool,
+    /// For how long a voter must be dead, from 5 seconds to 7 days. The default is 10 minutes.
+    #[prost(message, optional, tag = "4")]
+    pub replace_after: ::core::option::Option<::prost_types::Duration>,
+}
+/// Response message for `SetSpare`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetSpareResponse {
     /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
@@ -259,7 +295,7 @@ pub struct MigrateAccountRequest {
 /// Response message for `MigrateAccount`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MigrateAccountResponse {
-    /// Source Raft group.
+    /// Source Raft group, or 0 if the account is in the destination and no migration remains.
     #[prost(uint32, tag = "1")]
     pub from: u32,
     /// Consistency token and revision of the write.
@@ -404,6 +440,9 @@ pub struct GroupRecovery {
     /// Public keys of the nodes that may start the next generation. Set only for the directory.
     #[prost(bytes = "bytes", repeated, tag = "9")]
     pub seed_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The time since the surviving state was last known to be current. Unset if it is unknown.
+    #[prost(message, optional, tag = "10")]
+    pub age: ::core::option::Option<::prost_types::Duration>,
 }
 /// Generated client implementations.
 pub mod membership_service_client {
@@ -619,6 +658,37 @@ pub mod membership_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Names a read replica as a spare, or ends that role. A spare replaces a voter in its region that
+        /// has been dead for a set time.
+        pub async fn set_spare(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetSpareRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetSpareResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.membership.v1.MembershipService/SetSpare",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.membership.v1.MembershipService",
+                        "SetSpare",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Decommissions a node. Its votes move to a replacement, and it is removed once its writes have
         /// propagated.
         pub async fn retire_node(
@@ -773,7 +843,8 @@ pub mod membership_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Migrates an account to another Raft group, possibly in another region. Callers see only a brief
-        /// pause.
+        /// pause. The destination must have a quorum. Naming the source cancels a migration that has not
+        /// started. Safe to repeat.
         pub async fn migrate_account(
             &mut self,
             request: impl tonic::IntoRequest<super::MigrateAccountRequest>,

@@ -557,6 +557,9 @@ pub struct RecoveryState {
     /// True if a recovery has halted the generation after `ended`, and has not closed it yet.
     #[prost(bool, tag = "20")]
     pub is_halted: bool,
+    /// Milliseconds since this node's state was last known to be current. Unset if it is unknown.
+    #[prost(uint64, optional, tag = "21")]
+    pub age_ms: ::core::option::Option<u64>,
 }
 /// The voters of one Raft configuration.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
