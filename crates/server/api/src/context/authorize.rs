@@ -154,6 +154,22 @@ impl Context {
         ReadView::for_groups(self.cluster()?, &Consistency::Strong, groups, self.remaining()).await
     }
 
+    /// Returns the ARN under which a node was registered. Returns `*` if there is no such node, or
+    /// if the caller is not an operator.
+    pub(crate) async fn registered_node_arn(&self, id: u64) -> Result<String, ServiceError> {
+        let cluster = &self.api.cluster;
+        if !is_operator(&cluster.views.load(), self.caller()?) {
+            return Ok("*".to_owned());
+        }
+        // The node may have been registered a moment ago, through another one.
+        let (groups, timeout) = ([GroupId::DIRECTORY], self.remaining());
+        let view = ReadView::for_groups(cluster, &Consistency::Strong, &groups, timeout).await?;
+        Ok(match view.directory.node(id) {
+            Some(node) => tidegate_cluster::join_token::new_node_arn(id, &node.region),
+            None => "*".to_owned(),
+        })
+    }
+
     /// Authorizes `action` on `resource`: `*`, or an ARN taken from the cluster's own records.
     pub fn authorize(&self, action: &str, resource: &str) -> Result<Authorized, ServiceError> {
         check_in(&self.head.load_view(&self.api.cluster), self.caller()?, action, resource)?;

@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use tidegate_base::units;
-use tidegate_cluster::join_token;
 use tidegate_model::membership::{MembershipChange, SetSpare};
 use tidegate_proto::{cluster::v1::Spare, membership::v1 as pb};
-use tidegate_replica::GroupId;
-use tidegate_service::{View, is_operator};
+use tidegate_service::View;
 
 use super::confirm_operator;
 use crate::{context::Context, error::ApiError, ops::wire};
@@ -24,16 +22,7 @@ pub(crate) async fn set_spare(
     request: pb::SetSpareRequest,
 ) -> Result<pb::SetSpareResponse, ApiError> {
     let pb::SetSpareRequest { node, spare, replace_after, .. } = request;
-    let region_in = |view: &View| view.directory.node(node).map(|node| node.region.clone());
-    let view = cx.current_view()?;
-    let mut region = region_in(&view);
-    // The node may have been registered a moment ago, through another one.
-    if region.is_none() && is_operator(&view, cx.caller()?) {
-        let view = cx.strong_view(&[GroupId::DIRECTORY]).await?;
-        region = region_in(&view);
-    }
-    let resource =
-        region.map_or_else(|| "*".to_owned(), |region| join_token::new_node_arn(node, &region));
+    let resource = cx.registered_node_arn(node).await?;
     let caller = confirm_operator(cx, "tidegate:SetSpare", &resource).await?;
 
     let requested = replace_after.as_ref().map(wire::parse_duration).transpose()?;
