@@ -12,6 +12,7 @@ use std::{
 };
 
 use rand::distr::{Alphanumeric, SampleString as _};
+use rustix::fs::Mode;
 use serde_json::json;
 use tidegate_authn::{RecoveryKey, hash_password, normalize_password, recovery_public_key};
 use tidegate_base::{AccountId, text::escape};
@@ -65,6 +66,8 @@ pub(super) fn run(
     let path = globals.save_profile.as_deref().ok_or_else(|| {
         usage_error("--offline replaces the root user's access keys: pass --save-profile FILE")
     })?;
+    // As in the node, because opening the store creates files.
+    rustix::process::umask(Mode::from_raw_mode(0o077));
     let key = read_key(recovery_key)?;
     let config = settings::load(Some(&path::absolute(config)?), &[])?;
     let node = NodeId(config.node);
