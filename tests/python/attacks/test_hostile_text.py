@@ -122,7 +122,7 @@ OTHERS = {
     "tested with hostile key names in gateway/test_import.py": "gateway import",
     "tested with a hostile target in gateway/test_workloads.py": "dev",
     "prints only what an operator chose": "backup, cluster, env, health, init, login, restore, "
-    "status, gateway policy, gateway replace-key, bootstrap",
+    "status, gateway policy, gateway replace-key, bootstrap, invite, join",
     "prints only valid bucket names": "gateway adopt, gateway delete",
     "is a server, whose log is escaped": "agent, metadata, node, serve",
     "does not read a tenant's data": "check, completions, demo, policy export-script, protocol, "
