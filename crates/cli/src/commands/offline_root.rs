@@ -17,7 +17,7 @@ use serde_json::json;
 use tidegate_authn::{RecoveryKey, hash_password, normalize_password, recovery_public_key};
 use tidegate_base::{AccountId, text::escape};
 use tidegate_cluster::{OpenError, Storage, config::NodeConfig, read_keys};
-use tidegate_controllers::root_recovery::{Request, file_name};
+use tidegate_controllers::root_recovery::{FIRST_VERSION, Request, file_name};
 use tidegate_files::Replacement;
 use tidegate_model::{
     AccountState, DirectoryState, ids, record::AccountPlacement, sign_in::RecoverRootOffline,
@@ -36,8 +36,6 @@ use crate::{
 
 const PASSWORD_CHARS: usize = 24;
 const SECRET_CHARS: usize = 40;
-/// The first apply version that has the command.
-const FIRST_VERSION: u32 = 2;
 
 /// The profile that is already at the path of `--save-profile`.
 struct OldProfile {
@@ -225,7 +223,7 @@ fn write_request(
     let node = NodeId(config.node);
     let id = Request::verify(&contents, &public_key)?.check(&view.directory, node, now)?;
     let state = view.account(id)?;
-    if view.groups.get(&placement.group).is_none_or(|group| group.version() < FIRST_VERSION) {
+    if view.directory.version() < FIRST_VERSION {
         return Err(
             format!("the upgrade from 0.1 is not complete: start {node} to finish it").into()
         );
