@@ -150,16 +150,15 @@ def test_profiles_outlive_all_of_their_nodes(tidegate):
         add(cluster, 2, "--voter", HOME)
         add(cluster, 3, "--replica", HOME)
         cluster.tidegate("cluster", "change-voters", 2, "--timeout", "2m")
-        # n1 is now a read replica, which lists nobody. Profiles that were in use knew n2 by then.
+        # n1 is now a read replica, and says so to a profile that knows no other node.
+        cluster.tidegate("--profile", job, "backup", "create", "--to", cluster.folder / "backups")
         assert "using read replica n1" in cluster.tidegate("--at", "n1", "whoami").stderr
-        cluster.tidegate("cluster", "change-voters", 1, "--timeout", "2m")
-        cluster.tidegate("cluster", "decommission", 2, "--timeout", "2m")
         add(cluster, 4, "--standby", "us-east-1")
         wait_until(lambda: roles(cluster)[4] == "standby", "the standby's announcement")
         for profile in ada, job:
             cluster.tidegate("--profile", profile, "whoami")
 
-        cluster.kill(1)
+        cluster.kill(1, 2)
         key = cluster.safe / "recovery.pem"
         cluster.tidegate("--at", "n4", "cluster", "recover", 4, "--recovery-key", key, "--yes")
         assert not cluster.tidegate("--profile", ada, "whoami").stderr
@@ -183,7 +182,7 @@ def test_a_lost_voter_is_replaced_and_cannot_come_back(tidegate):
         assert cluster.address(3, "metrics") not in (cluster.dir / "admin/targets.json").read_text()
 
         cluster.start(3, wait=False)
-        wait_until(lambda: "permanently removed" in cluster.logs(3), "n3 hands over and stops")
+        wait_until(lambda: "permanently removed" in cluster.get(3, "/readyz")[1], "n3's handover")
         assert roles(cluster) == voters
 
         # The certificate is renewed for the key that stayed on the machine.

@@ -259,16 +259,29 @@ pub(super) async fn register(
         peer_address: registration.peer_address.clone(),
         client_address: registration.client_address.clone(),
     };
-    let cluster = client.send(&DescribeClusterRequest {}).await.map_err(join_error)?;
-    if !cluster.nodes.contains(&node) {
-        // The same ID makes a retry succeed, even at a voter that has not seen the first attempt.
-        let request = RegisterNodeRequest { request_id: format!("join-n{id}"), node: Some(node) };
-        client.send(&request).await.map_err(join_error)?;
+    let is_registered = async || {
+        let cluster = client.send(&DescribeClusterRequest {}).await.map_err(join_error)?;
+        Ok::<_, BoxError>(cluster.nodes.contains(&node))
+    };
+    if !is_registered().await? {
+        // With a fixed request ID, a replay would succeed even after the node was removed.
+        let request = RegisterNodeRequest { request_id: request_id(), node: Some(node.clone()) };
+        // The request of an interrupted run can have been committed just before this one.
+        if let Err(error) = client.send(&request).await
+            && !is_registered().await?
+        {
+            return Err(join_error(error));
+        }
     }
     match registration.assignment {
         Assignment::Member => {}
         Assignment::Spare => {
-            let request = SetSpareRequest { request_id: request_id(), node: id, spare: true, replace_after: None };
+            let request = SetSpareRequest {
+                request_id: request_id(),
+                node: id,
+                spare: true,
+                replace_after: None,
+            };
             client.send(&request).await.map_err(join_error)?;
         }
         Assignment::Replace(voter) => {

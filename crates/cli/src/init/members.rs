@@ -90,8 +90,7 @@ impl Layout {
         Ok(lock)
     }
 
-    /// Drops the nodes that have left the cluster, and adds those that have joined to the admin
-    /// profile. Returns whether anything changed.
+    /// Drops the nodes that have left the cluster. Returns whether there were any.
     pub(crate) fn follow(&self, cluster: &ListEndpointsResponse) -> Result<bool, BoxError> {
         let _lock = self.lock()?;
         let mut topology = self.topology()?;
@@ -100,36 +99,32 @@ impl Layout {
             let address = node.address(node.ports.grpc);
             cluster.endpoints.iter().any(|e| e.id == node.id && e.client_address == address)
         };
-        if !topology.nodes.iter().any(is_listed) {
+        let mut removed: Vec<u64> = topology.nodes.iter().map(|node| node.id).collect();
+        removed.retain(|id| cluster.removed.contains(id));
+        if removed.is_empty() || !topology.nodes.iter().any(is_listed) {
             return Ok(false);
         }
-        // The operator may have moved the admin profile, which has the root user's key.
-        let mut profile = exists(&self.path(PROFILE)).then(|| self.profile(PROFILE)).transpose()?;
-        let mut has_changed = false;
-        for node in topology.nodes.clone() {
-            if cluster.removed.contains(&node.id) {
-                topology.remove(node.id)?;
-                has_changed = true;
-            }
+        for id in removed {
+            topology.remove(id)?;
         }
-        if let Some(profile) = &mut profile {
-            let before = profile.endpoints.clone();
-            profile.endpoints.retain(|e| e.id().is_none_or(|id| !cluster.removed.contains(&id)));
+        self.save_members(&topology)?;
+        Ok(true)
+    }
+
+    /// Writes the topology, and brings the admin profile in line with it.
+    fn save_members(&self, topology: &Topology) -> Result<(), BoxError> {
+        // The operator may have moved the admin profile, which has the root user's key.
+        if exists(&self.path(PROFILE)) {
+            let mut profile = self.profile(PROFILE)?;
+            profile.endpoints.retain(|e| e.id().is_none_or(|id| !topology.has_removed(id)));
             for node in topology.nodes.iter().filter(|node| node.machine_key.is_some()) {
-                let has_joined = cluster.endpoints.iter().any(|member| member.id == node.id);
-                if has_joined && profile.endpoints.iter().all(|e| e.id() != Some(node.id)) {
-                    profile.endpoints.push(render::endpoint(&topology, node));
+                if profile.endpoints.iter().all(|endpoint| endpoint.id() != Some(node.id)) {
+                    profile.endpoints.push(render::endpoint(topology, node));
                 }
             }
-            has_changed |= profile.endpoints != before;
+            super::replace(&self.dir, PROFILE, &toml::to_string(&profile)?)?;
         }
-        if has_changed {
-            self.save_topology(&topology)?;
-            if let Some(profile) = profile {
-                super::replace(&self.dir, PROFILE, &toml::to_string(&profile)?)?;
-            }
-        }
-        Ok(has_changed)
+        self.save_topology(topology)
     }
 
     /// Returns the node of an invited machine, and records it if it is new.
@@ -151,7 +146,10 @@ impl Layout {
         let earlier = topology.nodes.iter().find(|n| n.machine_key.as_ref() == Some(&key)).cloned();
         match earlier {
             Some(node) if cluster.removed.contains(&node.id) => topology.remove(node.id)?,
-            Some(node) if node.role == role && node.is_at(&spec) => return Ok((topology, node)),
+            Some(node) if node.role == role && node.is_at(&spec) => {
+                self.save_members(&topology)?;
+                return Ok((topology, node));
+            }
             Some(Node { id, role, region, host, .. }) if used.contains(&id) => {
                 return Err(format!(
                     "this machine has already joined as n{id}, a {role} at {region}={host}; to \
@@ -163,7 +161,9 @@ impl Layout {
             None => {}
         }
         let node = topology.add_invited(role, spec, &key, used.into_iter().max().unwrap_or(0))?;
+        // The topology comes first, so that an interrupted command does not leave the ID unclaimed.
         self.save_topology(&topology)?;
+        self.save_members(&topology)?;
         Ok((topology, node))
     }
 }

@@ -364,9 +364,13 @@ impl Topology {
         Ok(())
     }
 
+    pub(super) fn has_removed(&self, id: u64) -> bool {
+        self.removed.iter().any(|node| node.id == id)
+    }
+
     /// Removes a node, unless it was removed before.
     pub(super) fn remove(&mut self, id: u64) -> Result<(), TopologyError> {
-        if self.removed.iter().any(|node| node.id == id) {
+        if self.has_removed(id) {
             return Ok(());
         }
         let Some(index) = self.nodes.iter().position(|node| node.id == id) else {

@@ -47,7 +47,8 @@ impl Changes {
     fn between(configured: &[Endpoint], listing: &Listing) -> Self {
         let response = &listing.response;
         // A load balancer can outlive the node that it is named after.
-        let others = || configured.iter().filter(|endpoint| endpoint.address != listing.source);
+        let is_balancer = |e: &Endpoint| e.address == listing.source && !listing.is_direct();
+        let others = || configured.iter().filter(|endpoint| !is_balancer(endpoint));
         let names_in = |ids: &[u64]| {
             let listed = others().filter(|e| e.id().is_some_and(|id| ids.contains(&id)));
             listed.map(|endpoint| endpoint.node.clone()).collect()
@@ -250,6 +251,12 @@ mod tests {
     fn an_untrusted_node_stays_untrusted_when_it_votes() {
         let profile = [configured("n4", false), configured("n5", true)];
         assert_eq!(trusted(&profile, &listing("n4", &[(4, true), (5, true)])), ["n4"]);
+    }
+
+    #[test]
+    fn a_former_voter_names_its_successors_and_loses_its_trust() {
+        let profile = [configured("n3", false)];
+        assert_eq!(trusted(&profile, &listing("n3", &[(3, false), (6, true)])), ["n6"]);
     }
 
     #[test]

@@ -95,6 +95,11 @@ impl Listing {
         (staleness <= STALENESS_MAX).then_some(Self { source, response })
     }
 
+    /// Returns whether the source is a member's own address, and not that of a load balancer.
+    pub fn is_direct(&self) -> bool {
+        is_advertised(&self.source, &self.response.endpoints)
+    }
+
     /// Returns whether this comes from the cluster with this ID. An unknown, empty ID matches any.
     pub fn is_from(&self, cluster_id: &str) -> bool {
         let own = &self.response.cluster_id;
@@ -218,7 +223,7 @@ impl Members {
         let kept = self.configured.iter().filter_map(|member| {
             let Some(id) = member.id() else { return Some(member.clone()) };
             // A load balancer can outlive the node that it is named after.
-            if member.address == source.address {
+            if member.address == source.address && !is_advertised(&source.address, endpoints) {
                 return Some(member.clone());
             }
             let endpoint = endpoints.iter().find(|endpoint| endpoint.id == id)?;
@@ -243,6 +248,11 @@ impl Members {
         }
         is_usable
     }
+}
+
+/// Returns whether `address` is a member's own, and not that of a load balancer.
+fn is_advertised(address: &str, endpoints: &[Endpoint]) -> bool {
+    endpoints.iter().filter_map(Member::from_endpoint).any(|member| member.address == address)
 }
 
 impl Client {

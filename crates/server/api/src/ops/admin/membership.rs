@@ -6,7 +6,6 @@ use tidegate_base::UnixMillis;
 use tidegate_cluster::join_token::{self, Assignment, JoinToken};
 use tidegate_controllers::membership::decommission;
 use tidegate_model::{
-    Reply,
     membership::{AddGroup, DrainNode, EvictNode, MembershipChange, RetireNode},
     record::{self, node_state},
 };
@@ -15,7 +14,8 @@ use tidegate_replica::{GroupId, NodeId, RegionName};
 use tidegate_service::{GetFederationToken, View, get_federation_token};
 
 use super::{
-    Promotion, check_can_vote, check_new_voters, commit_as_operator, confirm_operator, disconnects, migration,
+    Promotion, check_can_vote, check_new_voters, commit_as_operator, confirm_operator, disconnects,
+    migration,
 };
 use crate::{
     consistency::ReadView,
@@ -81,6 +81,9 @@ pub(crate) async fn list_endpoints(
     let is_trusted = |node: &record::Node| {
         node.standby || directory.placements().any(|p| p.members().any(|n| n == node.id))
     };
+    let has_voted = |id: u64| {
+        directory.placements().flat_map(|p| &p.former_voters).any(|former| former.node == id)
+    };
     let to_endpoint = |node: &record::Node| pb::Endpoint {
         id: node.id,
         region: node.region.clone(),
@@ -90,7 +93,9 @@ pub(crate) async fn list_endpoints(
     };
     let members = directory.nodes().filter(|node| !directory.is_revoked(node.id));
     let mut endpoints: Vec<_> = members.map(to_endpoint).collect();
-    if !endpoints.iter().any(|endpoint| endpoint.id == cluster.me.0 && endpoint.trusted) {
+    // A former voter tells the clients that still trust it about its successors.
+    let is_listed = |e: &pb::Endpoint| e.id == cluster.me.0 && (e.trusted || has_voted(e.id));
+    if !endpoints.iter().any(is_listed) {
         endpoints.clear();
     }
     let mut response = pb::ListEndpointsResponse {
@@ -107,8 +112,7 @@ pub(crate) async fn list_endpoints(
         }
     }
     for node in directory.nodes() {
-        let mut former_voters = directory.placements().flat_map(|p| &p.former_voters);
-        let is_demoted = !is_trusted(node) && former_voters.any(|former| former.node == node.id);
+        let is_demoted = !is_trusted(node) && has_voted(node.id);
         if is_demoted || directory.is_revoked(node.id) {
             response.distrusted.push(node.id);
         }
