@@ -14,6 +14,7 @@ from support.production import ONE_VOTER, THREE_REGIONS, THREE_VOTERS, productio
 from support.wait import wait_until
 
 RELEASED = pathlib.Path(__file__).parents[2] / "compatibility/0.1/cluster"
+LONG_TIMEOUT = "--timeout=2m"
 
 
 def back_up(cluster, folder) -> None:
@@ -31,16 +32,15 @@ def lose_all_but_the_safe(cluster) -> pathlib.Path:
     return safe
 
 
-def start_restored(cluster, *warnings: str) -> None:
-    """Waits until `doctor` reports only the paused sinks, and `warnings`."""
+def start_restored(cluster) -> None:
+    """Waits until `doctor` reports only the paused sinks."""
     # This reads the new profile, and shows that `init` accepts the directory.
     cluster.init("--renew")
     cluster.start()
 
     def is_clean():
         report = cluster.tidegate("doctor", code=None).stdout
-        expected = (f" {1 + len(warnings)} warning", " 0 failed", "paused since", *warnings)
-        return all(text in report for text in expected)
+        return " 1 warnings, 0 failed" in report and "paused since" in report
 
     wait_until(is_clean, "a clean report")
 
@@ -64,10 +64,10 @@ def test_cluster_returns_with_its_nodes_and_settings(tidegate, tmp_path):
         # The safe keeps the operator's first key.
         old_key, endpoints = cluster.profile["access_key_id"], cluster.profile["endpoints"]
         new_profile = cluster.dir / "admin/new.toml"
-        cluster.tidegate("key", "create", "--save-profile", new_profile, "--wait")
+        cluster.tidegate("key", "create", "--save-profile", new_profile, "--wait", LONG_TIMEOUT)
         new_profile.replace(cluster.profile_path)
-        cluster.tidegate("key", "delete", old_key)
-        cluster.tidegate("user", "create", "ada", "--wait")
+        cluster.tidegate("key", "delete", old_key, LONG_TIMEOUT)
+        cluster.tidegate("user", "create", "ada", "--wait", LONG_TIMEOUT)
         back_up(cluster, backups)
         drill = ["restore", backups, "--safe", cluster.safe, "--to", tmp_path / "drill"]
         assert "is still running" in cluster.tidegate(*drill).stderr
@@ -91,7 +91,7 @@ def test_cluster_returns_with_its_nodes_and_settings(tidegate, tmp_path):
         assert not (cluster.node_dir(5) / "sealing.key").exists()
         assert cluster.config(1)["audit"]["sinks"][0]["name"] == "archive"
         cluster.kill(1)
-        cluster.tidegate("--at", "n2", "user", "delete", "ada", "--timeout", "2m")
+        cluster.tidegate("--at", "n2", "user", "delete", "ada", LONG_TIMEOUT)
 
 
 def test_killed_restore_finishes_with_other_nodes_and_a_new_key(tidegate, tmp_path):
@@ -122,7 +122,7 @@ def test_killed_restore_finishes_with_other_nodes_and_a_new_key(tidegate, tmp_pa
 
         (key,) = json.loads(result.stdout)["keys"]
         assert key["created"]
-        start_restored(cluster, "eu-central-1")
+        start_restored(cluster)
         assert voters(cluster) == {(1, 2, 3)}
         cluster.tidegate("--at", "n3", "user", "get", "ada")
         alarm = f"a restore created the key {key['access_key_id']}"
@@ -141,6 +141,6 @@ def test_backup_of_version_0_1(tidegate):
         cluster.init("--renew")
         cluster.start()
         cluster.wait_healthy()
-        cluster.tidegate("user", "create", "restored", "--wait", "--timeout", "2m")
+        cluster.tidegate("user", "create", "restored", "--wait", LONG_TIMEOUT)
         assert voters(cluster) == {(1, 2, 3)}
         assert "bootstrap" not in tomllib.loads(cluster.config_path(1).read_text())

@@ -290,6 +290,7 @@ async fn stage(layout: &Layout, mut request: Request) -> Result<(), BoxError> {
         options: RestoreOptions {
             allow_unreadable: request.allow_unreadable,
             groups: plan.groups.clone(),
+            spares: plan.spares.clone(),
             new_keys: Vec::new(),
         },
         report: Report {

@@ -20,6 +20,7 @@ const OPERATOR_GROUP: u32 = 1;
 pub(super) struct Plan {
     pub(super) topology: Topology,
     pub(super) groups: BTreeMap<u32, GroupVoters>,
+    pub(super) spares: BTreeMap<u64, record::Spare>,
     /// The directory voter that gets the restored store.
     pub(super) first_node: u64,
 }
@@ -62,6 +63,8 @@ fn existing_nodes(
         let id = node.id;
         let role = if directory.placements().any(|placement| placement.voters.contains(&id)) {
             Role::Voter
+        } else if node.spare.is_some() {
+            Role::Spare
         } else if node.standby {
             Role::Standby
         } else {
@@ -69,7 +72,7 @@ fn existing_nodes(
         };
         let location = split_address(&node.peer_address).zip(ports_of(node, settings));
         let ((host, _), ports) = location.ok_or(format!("the address of n{id} is unknown"))?;
-        nodes.push(Node { id, role, region: node.region.clone(), host, ports });
+        nodes.push(Node { id, role, region: node.region.clone(), host, ports, machine_key: None });
     }
     Ok(nodes)
 }
@@ -173,8 +176,15 @@ impl Plan {
                 topology.keep_issuer_url(&old.federation.issuer_url);
             }
         }
+        let mut spares = BTreeMap::new();
+        for (old, spare) in directory.spares() {
+            if topology.nodes.iter().any(|node| node.id == old.id && node.role == Role::Spare) {
+                spares.insert(old.id, record::Spare { replaces: 0, ..spare });
+            }
+        }
         let first_node = groups.get(&0).and_then(|group| group.voters.iter().min().copied());
-        Ok(Self { topology, groups, first_node: first_node.ok_or("the directory has no voter")? })
+        let first_node = first_node.ok_or("the directory has no voter")?;
+        Ok(Self { topology, groups, spares, first_node })
     }
 }
 

@@ -174,7 +174,7 @@ mod tests {
 
     fn plan() -> Plan {
         let (topology, _) = Description::default().resolve("prod", &mut |_| Ok(vec![])).unwrap();
-        Plan { topology, groups: BTreeMap::new(), first_node: 1 }
+        Plan { topology, groups: BTreeMap::new(), spares: BTreeMap::new(), first_node: 1 }
     }
 
     fn backup(plan: &Plan) -> BackupSettings {

@@ -98,9 +98,10 @@ impl Backup {
     /// Returns an account's state, or `None` if the backup has no such account.
     pub fn account(&self, id: u64) -> Result<Option<Arc<AccountState>>, BackupError> {
         let Ok(id) = AccountId::from_u64(id) else { return Ok(None) };
-        let Some(group) = self.directory()?.account(id).map(|found| found.group) else {
-            return Ok(None);
-        };
+        let directory = self.directory()?;
+        let Some(placement) = directory.account(id) else { return Ok(None) };
+        // Only the source of a migration is sure to have a complete copy.
+        let group = if placement.is_in_transit() { placement.previous } else { placement.group };
         Ok(self.group_state(group)?.account(id).cloned())
     }
 

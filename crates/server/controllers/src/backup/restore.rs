@@ -24,7 +24,7 @@ use tidegate_cluster::{
 use tidegate_consensus::{LogIdentity, initialize_log};
 use tidegate_model::{
     DirectoryState, Key, ResourceKind,
-    record::{AccountPlacement, AuditGap, Cluster, Placement},
+    record::{AccountPlacement, AuditGap, Cluster, Node, Placement, Spare},
     registered_resource::Registration,
 };
 use tidegate_net::platform::{Platform, TokioPlatform};
@@ -97,6 +97,8 @@ pub struct RestoreOptions {
     /// The voters to which each Raft group changes once they run. Any other group keeps the first
     /// node as its only voter.
     pub groups: BTreeMap<u32, GroupVoters>,
+    /// The nodes that are spares, by ID.
+    pub spares: BTreeMap<u64, Spare>,
     /// The access keys to add. Each raises an alarm.
     pub new_keys: Vec<NewKey>,
 }
@@ -203,7 +205,8 @@ fn rewrite_directory(
         rewritten.push(record);
     }
     let stamp = Stamp { epoch: 0, revision: dot.sequence };
-    rewritten.extend(nodes(config).into_iter().map(|node| Record {
+    let with_role = |node: Node| Node { spare: options.spares.get(&node.id).copied(), ..node };
+    rewritten.extend(nodes(config).into_iter().map(with_role).map(|node| Record {
         key: Key::Node(node.id).encode(),
         value: Some(node.encode_to_vec().into()),
         stamp,
