@@ -86,7 +86,7 @@ fn report_unfinished(account_id: &str, migration: Option<&AccountMigration>) -> 
     match migration {
         Some(AccountMigration { cancelable: true, from, .. }) => {
             let account_id = shell::quote(account_id);
-            notice!("The account works as usual in g{from} until the migration starts.");
+            notice!("The account stays in g{from} until the migration starts.");
             notice!("To cancel it, run: tidegate cluster migrate-account {account_id} {from}");
         }
         Some(migration) => notice!("Note: {}.", migration_advice(migration)),

@@ -14,7 +14,7 @@ pub(super) const CLUSTER_ID: &str = "cluster id";
 pub(super) const GENERATION: &str = "generation";
 
 const CHOOSE_CLUSTER: &str = "stop the nodes of the cluster that you do not want to keep, and move \
-    their data directories away; they then join the other one. Repeat the writes that only they had";
+    their data directories away; they then join the other one. Repeat any writes that you lose";
 const STOP_OLD_VOTERS: &str = "stop the nodes of the earlier generation now. Start them only when \
     they can reach the others; they then discard their writes since the recovery and resync";
 const WRONG_REPLICA: &str =
@@ -107,7 +107,9 @@ fn check_generations(
     for node in nodes.iter().filter(is_member) {
         let ended = node.ended_groups(trusted);
         if ended.is_empty() {
-            current.extend(node.is_trusted.then_some(node));
+            if node.is_trusted {
+                current.push(node);
+            }
             continue;
         }
         let responses = Responses { samples: &[node.sample], unreachable: &[] };

@@ -21,7 +21,7 @@ pub fn describe_migration(migration: &AccountMigration) -> String {
 /// Returns what an operator can do about a migration that does not advance.
 pub fn migration_advice(migration: &AccountMigration) -> &'static str {
     if migration.cancelable {
-        "the account works as usual; to cancel, run `tidegate cluster migrate-account` with the \
+        "it blocks nothing yet; to cancel it, run `tidegate cluster migrate-account` with the \
          old Raft group"
     } else if !migration.groups_without_quorum.is_empty() {
         "it can no longer be canceled; start the missing voters, or run `tidegate cluster recover` \

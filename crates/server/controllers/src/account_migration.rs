@@ -37,7 +37,7 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of one step.
 const STEP_TIMEOUT: Timeout = Timeout::from_secs(10);
 /// How long the destination has to confirm its quorum before a migration starts.
-const QUORUM_TIMEOUT: Timeout = Timeout::from_secs(2);
+const QUORUM_TIMEOUT: Timeout = Timeout::from_secs(3);
 /// Row bytes per part, so that a part fits a log entry. A larger row is sent alone.
 const PART_BYTES: usize = 40 << 10;
 /// Rows per store read.

@@ -10,9 +10,11 @@ use super::{
 use crate::{
     Command, Key, Rejection, RejectionKind, Reply,
     command::account::ApplyResult,
-    record::{AccountPlacement, DepartedNode, Node, Placement, Spare, node_state},
+    record::{
+        AccountPlacement, DepartedNode, Node, Placement, Spare, node_state,
+        version::{MIGRATION_REQUEST_VERSION, RETIREMENT_VERSION},
+    },
     state::{directory::no_such_node, resources::SEALING_KEYS_MAX},
-    version::{MIGRATION_REQUEST_VERSION, RETIREMENT_VERSION},
 };
 
 /// Maximum number of account Raft groups. Each one uses memory on every node and CPU time on its

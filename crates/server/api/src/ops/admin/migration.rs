@@ -141,7 +141,7 @@ async fn check_destination(
         if error.reason == Reason::NoQuorum {
             let voters: Vec<_> = destination.members().map(|id| format!("n{id}")).collect();
             error.message = format!(
-                "the destination {to} has no quorum among its voters ({}); nothing was changed",
+                "the destination {to} has no quorum among its voters ({})",
                 voters.join(", ")
             );
         }
