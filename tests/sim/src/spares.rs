@@ -73,6 +73,8 @@ struct Run<'a, 'b> {
     witness: u64,
     /// The third voter.
     other: u64,
+    /// True if the spare loses power during the swap. Otherwise, a voter does.
+    loses_spare: bool,
     /// True once nothing prevents the swap.
     may_swap: bool,
     written: AckedWrites,
@@ -193,8 +195,8 @@ impl Run<'_, '_> {
         self.may_swap = true;
         self.stage.cluster.set_sealing_key(self.stage.sim, spare, true);
         self.wait_for("the swap begins", is_swapping)?;
-        if random.random_bool(0.5) {
-            self.stage.advance(random.random_range(0..500))?;
+        if self.loses_spare {
+            self.stage.advance(random.random_range(0..200))?;
             self.stop(spare);
             let cluster = self.wait_for("the swap ends without its spare", |c| !is_swapping(c))?;
             let is_canceled = cluster.spares.iter().any(|named| named.node == spare);
@@ -251,6 +253,7 @@ pub(crate) fn run(sim: &mut Sim<'_>, cluster: &mut SimCluster, seed: u64) -> Out
         victim,
         witness,
         other,
+        loses_spare: seed % 2 == 1,
         may_swap: false,
         written: AckedWrites::default(),
         clients: 0,

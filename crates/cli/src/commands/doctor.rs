@@ -100,7 +100,10 @@ fn to_json(Report { split, outage, findings, causes }: &Report<'_>) -> serde_jso
             "caused_by": cause.map(reference),
         })
     };
-    let summary = |o: &Outage| serde_json::json!({ "cause": o.cause, "advice": o.advice, "command": o.command });
+    let summary = |outage: &Outage| {
+        let Outage { cause, advice, command } = outage;
+        serde_json::json!({ "cause": cause, "advice": advice, "command": command })
+    };
     serde_json::json!({
         "health": worst.as_str(),
         "split": split.as_ref().map(summary),

@@ -48,9 +48,10 @@ impl DirectoryContext<'_> {
         }
         let is_named = c.replace_after != 0;
         // Any other obstacle can go away, and the node may not even have started.
-        if let Err(obstacle @ (SwapObstacle::Revoked | SwapObstacle::Leaving | SwapObstacle::Voter)) =
-            self.directory.check_spare(node)
-            && is_named
+        let permanent = [SwapObstacle::Revoked, SwapObstacle::Leaving, SwapObstacle::Voter];
+        if is_named
+            && let Err(obstacle) = self.directory.check_spare(node)
+            && permanent.contains(&obstacle)
         {
             let message = format!("n{} cannot be a spare, because {obstacle}.", c.node);
             return Err(Rejection::invalid(message));
