@@ -19,7 +19,9 @@ use tempfile::NamedTempFile;
 use tidegate_authn::ClusterKey;
 use tidegate_base::UnixMillis;
 use tidegate_controllers::backup::{Backup, BackupHeader};
-use tidegate_proto::cluster::v1::{DescribeClusterRequest, DescribeClusterResponse, RecordBackupRequest};
+use tidegate_proto::cluster::v1::{
+    DescribeClusterRequest, DescribeClusterResponse, RecordBackupRequest,
+};
 
 pub(super) use self::restore::{RestoreArgs, restore};
 use self::{

@@ -90,7 +90,7 @@ struct Report<'a> {
 fn to_json(Report { split, outage, findings, causes }: &Report<'_>) -> serde_json::Value {
     let worst = findings.iter().map(|f| f.level).max().unwrap_or(Level::Ok);
     let reference = |f: &Finding| serde_json::json!({ "check": f.check, "subject": f.subject });
-    let finding = |(f, cause): (&Finding, &Option<&Finding>)| {
+    let finding = |(f, cause): (&Finding, Option<&Finding>)| {
         serde_json::json!({
             "level": f.level.as_str(),
             "check": f.check,
@@ -108,7 +108,7 @@ fn to_json(Report { split, outage, findings, causes }: &Report<'_>) -> serde_jso
         "health": worst.as_str(),
         "split": split.as_ref().map(summary),
         "outage": outage.as_ref().map(summary),
-        "findings": findings.iter().zip(causes).map(finding).collect::<Vec<_>>(),
+        "findings": findings.iter().zip(causes.iter().copied()).map(finding).collect::<Vec<_>>(),
     })
 }
 

@@ -1,4 +1,4 @@
-//! Takes a node out for good: `cluster decommission`, `cluster revoke-node` and
+//! Takes a node out permanently: `cluster decommission`, `cluster revoke-node` and
 //! `cluster remove-node`.
 //!
 //! Each command first reads how far the node has got, so repeating it finishes the job.
@@ -48,7 +48,7 @@ async fn standing(client: &Client, node: u64) -> Standing {
     } else if list.cluster_id.is_empty() {
         Standing::Unknown
     } else if list.endpoints.is_empty()
-        || list.distrusted.contains(&node)
+        || list.untrusted.contains(&node)
         || list.endpoints.iter().any(|endpoint| endpoint.id == node)
     {
         Standing::Member

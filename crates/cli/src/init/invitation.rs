@@ -1,7 +1,7 @@
 //! Invitations, and the machine keys that they are encrypted to (ADR 58).
 //!
 //! An invitation is sealed with HPKE (RFC 9180) to an X25519 key that the machine uses once. The
-//! file does not reveal that key, so whoever sees only the file can neither read nor forge one.
+//! file does not reveal that key, so an attacker with only the file can neither read nor forge one.
 
 use std::collections::BTreeMap;
 

@@ -142,7 +142,7 @@ impl Layout {
         let mut topology = self.topology()?;
         let key = key.to_text();
         let mut used: Vec<u64> = cluster.endpoints.iter().map(|member| member.id).collect();
-        used.extend(cluster.distrusted.iter().chain(&cluster.removed).chain(&cluster.evicted));
+        used.extend(cluster.untrusted.iter().chain(&cluster.removed).chain(&cluster.evicted));
         let earlier = topology.nodes.iter().find(|n| n.machine_key.as_ref() == Some(&key)).cloned();
         match earlier {
             Some(node) if cluster.removed.contains(&node.id) => topology.remove(node.id)?,

@@ -346,7 +346,7 @@ pub(crate) async fn restore(layout: &Layout, request: Request) -> Result<(Report
     if let Some(report) = stored_report(layout).filter(|report| report.backup_id == *backup_id) {
         return Ok((report, false));
     }
-    stage(layout, request).await?;
+    Box::pin(stage(layout, request)).await?;
     finish(layout)?;
     Ok((stored_report(layout).ok_or("the restored directory has been changed")?, true))
 }

@@ -40,7 +40,7 @@ pub enum Source {
     /// The profile lacks the node, and a trusted node has listed it.
     Learned,
     /// The profile trusts the node, but it was revoked or has become a read replica.
-    Distrusted,
+    Untrusted,
     /// The profile lists the node, but it was removed or evicted. Only its name selects it.
     Departed,
 }

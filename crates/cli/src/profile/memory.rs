@@ -4,13 +4,11 @@
 //! decides which nodes receive the credentials, so it is used only if nobody else could write it.
 
 use std::{
-    fs::File,
-    io::{self, Read as _},
-    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown},
+    io,
+    os::unix::fs::{MetadataExt as _, fchown},
     path::{Path, PathBuf},
 };
 
-use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 use tidegate_client::{Listing, Member};
 
@@ -32,7 +30,7 @@ struct Changes {
     /// The profile's nodes that were evicted.
     evicted: Vec<String>,
     /// The profile's nodes that were revoked or demoted.
-    distrusted: Vec<String>,
+    untrusted: Vec<String>,
     /// The members that the profile lacks.
     learned: Vec<Endpoint>,
 }
@@ -77,7 +75,7 @@ impl Changes {
             addresses: addresses(configured),
             removed: names_in(&response.removed),
             evicted: names_in(&response.evicted),
-            distrusted: names_in(&response.distrusted),
+            untrusted: names_in(&response.untrusted),
             learned,
         }
     }
@@ -85,7 +83,7 @@ impl Changes {
     fn is_empty(&self) -> bool {
         self.removed.is_empty()
             && self.evicted.is_empty()
-            && self.distrusted.is_empty()
+            && self.untrusted.is_empty()
             && self.learned.is_empty()
     }
 
@@ -95,8 +93,8 @@ impl Changes {
         for endpoint in &mut endpoints {
             if self.removed.contains(&endpoint.node) || self.evicted.contains(&endpoint.node) {
                 endpoint.source = Source::Departed;
-            } else if self.distrusted.contains(&endpoint.node) && !endpoint.untrusted {
-                endpoint.source = Source::Distrusted;
+            } else if self.untrusted.contains(&endpoint.node) && !endpoint.untrusted {
+                endpoint.source = Source::Untrusted;
             } else {
                 continue;
             }
@@ -195,16 +193,13 @@ impl Memory {
 
 /// Reads the file, unless a user other than this one or `owner` could have written it.
 fn read(path: &Path, owner: u32) -> Option<Changes> {
-    let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
-    let file = File::options().read(true).custom_flags(flags).open(path).ok()?;
-    let metadata = file.metadata().ok()?;
+    let metadata = path.symlink_metadata().ok()?;
     let is_own = [owner, rustix::process::geteuid().as_raw()].contains(&metadata.uid());
-    if !metadata.is_file() || !is_own || metadata.mode() & 0o022 != 0 {
+    let is_private = is_own && metadata.mode() & 0o022 == 0;
+    if !metadata.is_file() || !is_private || metadata.len() > FILE_BYTES {
         return None;
     }
-    let mut text = String::new();
-    file.take(FILE_BYTES).read_to_string(&mut text).ok()?;
-    toml::from_str(&text).ok()
+    toml::from_str(&tidegate_files::read_text(path).ok()?).ok()
 }
 
 #[cfg(test)]
@@ -229,7 +224,7 @@ mod tests {
             endpoints: members.iter().map(endpoint).collect(),
             removed: vec![1],
             evicted: vec![2],
-            distrusted: vec![3],
+            untrusted: vec![3],
             ..pb::ListEndpointsResponse::default()
         };
         Listing { source: format!("https://{source}.test:1"), response }

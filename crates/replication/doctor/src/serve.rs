@@ -105,7 +105,8 @@ fn check_gateway(name: &str, status: &ServeStatus, now_ms: i64, findings: &mut F
             Level::Fail,
             with_error("S3 is unavailable", check),
             "if the key is deleted, inactive or expired, run `tidegate gateway replace-key` with \
-             the directory of `serve`; otherwise see docs/guides/single-machine.md#leave-it-running",
+             the directory of `serve`; otherwise see \
+             docs/guides/single-machine.md#leave-it-running",
         ),
         (State::Unspecified, _) => {
             (Level::Warn, "not checked: the gateway is starting or slow".to_owned(), CHECK_AGAIN)

@@ -1,8 +1,8 @@
 //! The nodes that a long-running client uses, which follow the cluster's membership.
 //!
 //! Only a voter or standby can change the list, and only voters and standbys are added to it. A
-//! stale node is ignored, so that a survivor of a lost region cannot undo a recovery. So is a node of
-//! another cluster, such as a restored copy, for as long as this cluster responds.
+//! stale node is ignored, so that a survivor of a lost region cannot undo a recovery. A node that
+//! belongs to another cluster, such as a restored copy, is ignored while this cluster responds.
 
 use std::{
     sync::{Arc, atomic::AtomicUsize},

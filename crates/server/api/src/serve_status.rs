@@ -99,7 +99,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns what three callers see if the first two runs have these outcomes, and the next hangs.
+    /// Returns what three callers see if the first two runs have these outcomes, and the next
+    /// hangs.
     async fn observe(runs: [Outcome; 2]) -> Vec<Outcome> {
         let check = Check::default();
         let mut runs = runs.into_iter();

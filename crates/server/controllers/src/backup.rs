@@ -11,8 +11,8 @@
 //!
 //! The header of the directory's part has its writer's settings, sealed with the sealing key.
 
-mod placements;
 mod credentials;
+mod placements;
 mod read;
 mod restore;
 mod settings;
@@ -29,8 +29,8 @@ use tidegate_net::blocking;
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 
-pub use placements::{ACCOUNT_MOVED, Placements};
 pub use credentials::{NewKey, WorkingKey};
+pub use placements::{ACCOUNT_MOVED, Placements};
 pub use read::{Backup, BackupAccessKey, BackupContents, BackupError};
 pub use restore::{GroupVoters, RestoreError, RestoreOptions, restore};
 

@@ -61,7 +61,7 @@ pub struct ListEndpointsResponse {
     pub evicted: ::prost::alloc::vec::Vec<u64>,
     /// The members that are revoked, or that have become read replicas after they voted.
     #[prost(uint64, repeated, tag = "6")]
-    pub distrusted: ::prost::alloc::vec::Vec<u64>,
+    pub untrusted: ::prost::alloc::vec::Vec<u64>,
 }
 /// A member's client addresses.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

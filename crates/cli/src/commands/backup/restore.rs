@@ -266,7 +266,7 @@ async fn restore_directory(
     let header = backup.header().clone();
     let layout = Layout::new(dir);
     let request = Request { backup, file, safe, description, allow_unreadable };
-    let (report, is_new) = restored::restore(&layout, request).await?;
+    let (report, is_new) = Box::pin(restored::restore(&layout, request)).await?;
     let topology = layout.topology()?;
     if is_new {
         warn_of_running_nodes(&topology).await;
@@ -299,7 +299,7 @@ pub(crate) async fn restore(
         restore_store(config, &address, args.allow_unreadable_secrets).await?
     } else {
         let (safe, dir) = args.safe.take().zip(args.to.take()).ok_or("pass --safe and --to")?;
-        restore_directory(&address, &safe, dir, args).await?
+        Box::pin(restore_directory(&address, &safe, dir, args)).await?
     };
     warn_if_unconfirmed(&header);
     let revoked = RevokedKeys::find(log_files, &header, &contents.access_keys).await;

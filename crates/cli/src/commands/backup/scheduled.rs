@@ -8,7 +8,9 @@ use std::{fs, num::NonZeroUsize, path::Path, time::SystemTime};
 use futures::future::LocalBoxFuture;
 use tidegate_proto::cluster::v1::{DescribeClusterRequest, RecordBackupRequest};
 
-use super::{SUFFIX, download, file_name, io_error, location::StorageLocation, prune, sanitized_name};
+use super::{
+    SUFFIX, download, file_name, io_error, location::StorageLocation, prune, sanitized_name,
+};
 use crate::{
     BoxError,
     profile::{self, Profile},

@@ -15,10 +15,7 @@ use tidegate_client::Client;
 use tidegate_proto::{cluster::v1::DescribeNodeRequest, common::v1::ErrorReason, iam::v1 as pb};
 use tokio::time::{Instant, sleep};
 
-use super::{
-    GATEWAY_PROFILE, check_permissions,
-    GATEWAY_USER, credentials::STRONG,
-};
+use super::{GATEWAY_PROFILE, GATEWAY_USER, check_permissions, credentials::STRONG};
 use crate::{
     BoxError,
     files::{exists, read_in, write_error},

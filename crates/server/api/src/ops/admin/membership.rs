@@ -114,7 +114,7 @@ pub(crate) async fn list_endpoints(
     for node in directory.nodes() {
         let is_demoted = !is_trusted(node) && has_voted(node.id);
         if is_demoted || directory.is_revoked(node.id) {
-            response.distrusted.push(node.id);
+            response.untrusted.push(node.id);
         }
     }
     Ok(response)
