@@ -100,10 +100,10 @@ pub struct GlobalOptions {
     /// Idempotency key; retries of the change take effect once
     #[arg(long, global = true, value_name = "NAME")]
     request_id: Option<String>,
-    /// Print the change's consistency token, which JSON and YAML output always include
+    /// Print the change's consistency token; JSON and YAML always do
     #[arg(long, global = true, conflicts_with = "dry_run")]
     show_token: bool,
-    /// Save returned credentials to a new profile instead of printing them
+    /// Save returned credentials to a new profile, without printing
     #[arg(long, global = true, value_name = "FILE")]
     save_profile: Option<PathBuf>,
     /// Maximum number of items to list

@@ -75,6 +75,29 @@ def test_an_invitation_works_once_and_only_on_its_machine(cluster, tmp_path):
     assert "cluster.key" not in files(clone)
 
 
+@pytest.mark.parametrize("action", ["decommission", "revoke-node", "invite again"])
+def test_an_unused_invitation_can_be_withdrawn(cluster, tmp_path, action):
+    key = machine_key(cluster, tmp_path)
+    node, file = invite(cluster, key, "--spare", HOME)
+    assert f'"n{node}"' not in cluster.profile_path.read_text(), "it must not get credentials"
+    old = shutil.copy(file, cluster.folder / "withdrawn")
+    if action == "invite again":
+        assert invite(cluster, key, "--replica", HOME)[0] != node
+    else:
+        cluster.tidegate("cluster", action, node, *(["--yes"] if action == "revoke-node" else []))
+    assert "cannot be reused" in cluster.tidegate("join", tmp_path, old, code=1).stderr
+
+
+def test_a_replay_does_not_undo_what_an_operator_has_changed(cluster, tmp_path):
+    machine, clone = tmp_path / "machine", tmp_path / "clone"
+    node, file = invite(cluster, machine_key(cluster, machine), "--spare", HOME)
+    shutil.copytree(machine, clone)
+    cluster.tidegate("join", machine, file)
+    cluster.tidegate("cluster", "set-spare", node, "--undo")
+    cluster.tidegate("join", clone, file)
+    assert roles(cluster)[node] == "replica"
+
+
 def test_an_existing_node_cannot_ask_for_keys(cluster, tmp_path):
     (tmp_path / "node.toml").write_text('cluster = "prod"\nnode = 1\n')
     key = machine_key(cluster, tmp_path)
@@ -170,6 +193,14 @@ def test_profiles_outlive_all_of_their_nodes(tidegate):
         cluster.tidegate("--profile", ada, "--timeout", "2s", "whoami", code=1)
         cluster.kill(4)
         assert "--at n3" in cluster.tidegate("--profile", job, "whoami", code=1).stderr
+
+
+def test_a_sole_voter_is_replaced(tidegate):
+    with production_cluster(tidegate, ONE_VOTER) as cluster:
+        add(cluster, 2, "--voter", HOME, "--replace", 1)
+        wait_until(lambda: roles(cluster) == {2: "voter"}, "the replacement")
+        cluster.stop(1)
+        cluster.wait_healthy()
 
 
 def test_a_lost_voter_is_replaced_and_cannot_come_back(tidegate):

@@ -3,7 +3,7 @@
 use std::{
     path::{Path, PathBuf},
     process::ExitCode,
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use tidegate_base::{UnixMillis, shell};
@@ -16,13 +16,13 @@ use tidegate_proto::{
     cluster::v1::{
         DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest, RegisterNodeRequest,
     },
-    membership::v1::{CreateJoinTokenRequest, ListEndpointsRequest, ListEndpointsResponse},
+    membership::v1::{CreateJoinTokenRequest, CreateJoinTokenResponse, ListEndpointsRequest, ListEndpointsResponse},
 };
 
 use super::{
     BoxError, GlobalOptions,
     call::wire_duration,
-    join,
+    join, leave,
     output::{notice, print_result},
     refresh,
     report::usage_error,
@@ -37,7 +37,6 @@ use crate::{
         members::{SafeKeys, node_files, node_settings},
         topology::{NodeSpec, Role, Topology},
     },
-    profile,
 };
 
 /// Arguments of `tidegate invite`.
@@ -165,6 +164,30 @@ impl Live {
         Ok(())
     }
 
+    /// Withdraws the machine's unused invitation to another role or address. Returns whether there
+    /// was one.
+    async fn withdraw_earlier(
+        &self,
+        topology: &Topology,
+        key: &MachineKey,
+        role: Role,
+        spec: &NodeSpec,
+    ) -> Result<bool, BoxError> {
+        let key = Some(key.to_text());
+        let Some(node) = topology.nodes.iter().find(|node| node.machine_key == key) else {
+            return Ok(false);
+        };
+        let has_joined = self.description.nodes.iter().any(|member| member.id == node.id)
+            || self.members.evicted.contains(&node.id)
+            || self.members.removed.contains(&node.id);
+        if has_joined || (node.role == role && node.is_at(spec)) {
+            return Ok(false);
+        }
+        leave::claim_id(&self.client, node).await?;
+        leave::remove(&self.client, node.id).await?;
+        Ok(true)
+    }
+
     /// Registers the addresses that `init --set-host` gave the only node. Returns whether they
     /// were new.
     async fn register_new_host(&self, topology: &Topology) -> Result<bool, BoxError> {
@@ -191,7 +214,8 @@ impl Live {
 pub(super) async fn run(args: InviteArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     globals.allow_only(&[])?;
     let key = MachineKey::parse(&args.key).map_err(|error| usage_error(error.to_string()))?;
-    let profile = profile::read(&globals.profile)?;
+    key.check()?;
+    let profile = refresh::read_profile(&globals.profile).await?;
     let layout = Layout::of_profile(&globals.profile, &profile);
     let live = Live::read(refresh::connect(profile, globals).await?).await?;
     let invitation = match (&key.holder, args.role.selected()) {
@@ -278,39 +302,25 @@ async fn invite_new(
     if assignment != Assignment::Member && live.members.cluster_id.is_empty() {
         return Err("--replace and --spare need nodes of version 0.2; finish the upgrade".into());
     }
-    if live.register_new_host(&topology).await? {
+    let has_moved = live.register_new_host(&topology).await?;
+    let has_withdrawn = live.withdraw_earlier(&topology, key, role, &spec).await?;
+    if has_moved || has_withdrawn {
         live = Live::read(live.client).await?;
     }
 
     let (topology, node) = layout.record_invited(key, role, spec, &live.members)?;
+    // A sole voter stops responding once it is replaced, so nobody could name its successor.
+    if args.replace.is_some_and(|voter| live.description.groups.iter().all(|g| g.voters == [voter])) {
+        let _lock = layout.lock()?;
+        layout.update_profile(&topology, std::slice::from_ref(&node))?;
+    }
     let registration = Registration {
         region: node.region.clone(),
         peer_address: node.address(node.ports.peer),
         client_address: node.address(node.ports.grpc),
         assignment,
     };
-    // The machine can have been interrupted after it registered, and a used ID gets no token.
-    let token = if let Some(member) = live.description.nodes.iter().find(|n| n.id == node.id) {
-        if member.peer_address != registration.peer_address {
-            return Err(format!(
-                "another machine has joined as n{}, so run `tidegate join` again with an empty \
-                 directory",
-                node.id
-            )
-            .into());
-        }
-        join::register(&live.client, node.id, &registration).await?;
-        None
-    } else {
-        let request = CreateJoinTokenRequest {
-            id: node.id,
-            region: node.region.clone(),
-            lifetime: Some(wire_duration(*args.lifetime)),
-            replaces: args.replace.unwrap_or(0),
-            spare: assignment == Assignment::Spare,
-        };
-        Some(live.client.send(&request).await?)
-    };
+    let token = create_token(&live, node.id, &registration, *args.lifetime).await?;
     let expiration = token.as_ref().and_then(|token| token.expiration?.try_into().ok());
     let new_node = NewNode {
         settings: node_settings(&topology, &node),
@@ -325,4 +335,33 @@ async fn invite_new(
         peers: live.peers(node.id, args.replace),
         new_node: Some(new_node),
     })
+}
+
+/// Returns the token with which the node registers itself, or `None` if it is registered already.
+async fn create_token(
+    live: &Live,
+    id: u64,
+    registration: &Registration,
+    lifetime: Duration,
+) -> Result<Option<CreateJoinTokenResponse>, BoxError> {
+    // The machine can have been interrupted after it registered, and a used ID gets no token.
+    if let Some(member) = live.description.nodes.iter().find(|node| node.id == id) {
+        if (&member.peer_address, &member.client_address) != (&registration.peer_address, &registration.client_address) {
+            let advice = "run `tidegate join` again with an empty directory";
+            return Err(format!("n{id} is registered with other addresses; {advice}").into());
+        }
+        join::register(&live.client, id, registration).await?;
+        return Ok(None);
+    }
+    let request = CreateJoinTokenRequest {
+        id,
+        region: registration.region.clone(),
+        lifetime: Some(wire_duration(lifetime)),
+        replaces: match registration.assignment {
+            Assignment::Replace(voter) => voter,
+            Assignment::Member | Assignment::Spare => 0,
+        },
+        spare: registration.assignment == Assignment::Spare,
+    };
+    Ok(Some(live.client.send(&request).await?))
 }

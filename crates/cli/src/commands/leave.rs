@@ -8,7 +8,7 @@ use std::{process::ExitCode, time::Duration};
 use clap::ArgMatches;
 use tidegate_client::Client;
 use tidegate_proto::{
-    cluster::v1::{RemoveNodeRequest, SetIssuingRequest},
+    cluster::v1::{Node, RegisterNodeRequest, RemoveNodeRequest, SetIssuingRequest},
     membership::v1::{DescribeMembershipRequest, ListEndpointsRequest, RetireNodeRequest},
 };
 use tokio::time::{Instant, sleep, timeout_at};
@@ -20,7 +20,7 @@ use super::{
     report::exit_code,
     verbs::Verb,
 };
-use crate::{init::Layout, profile};
+use crate::{init::{Layout, topology}, profile};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -31,6 +31,8 @@ enum Standing {
     Evicted,
     Removed,
     NeverJoined,
+    /// The node never joined, and this command has just registered its ID.
+    Withdrawn,
     /// The responding node runs version 0.1, or cannot tell.
     Unknown,
 }
@@ -68,7 +70,7 @@ async fn connect_without(node: u64, globals: &GlobalOptions) -> Result<Client, B
     refresh::connect(profile, globals).await
 }
 
-async fn remove(client: &Client, node: u64) -> Result<(), BoxError> {
+pub(super) async fn remove(client: &Client, node: u64) -> Result<(), BoxError> {
     client.send(&RemoveNodeRequest { request_id: tidegate_client::request_id(), id: node }).await?;
     Ok(())
 }
@@ -85,7 +87,15 @@ pub(super) async fn run(
         _ => call::request::<RemoveNodeRequest>(verb, matches, globals)?.id,
     };
     let client = connect_without(node, globals).await?;
-    let standing = standing(&client, node).await;
+    let mut standing = standing(&client, node).await;
+    if standing == Standing::NeverJoined
+        && verb.name != "remove-node"
+        && let Some(invited) = find_invited(node, globals)?
+    {
+        claim_id(&client, &invited).await?;
+        notice!("n{node} never joined, and no longer can. Its invitation still has the cluster's keys.");
+        standing = Standing::Withdrawn;
+    }
     let send = || Box::pin(call::run_on(&client, verb, matches, globals));
     let finished = || print_result(globals.output, &serde_json::json!({}), String::new);
     let mut code = ExitCode::SUCCESS;
@@ -98,13 +108,9 @@ pub(super) async fn run(
             notice!("n{node} has already left the cluster.");
             finished()?;
         }
-        ("decommission", Standing::Evicted) => {
+        ("decommission", Standing::Evicted | Standing::Withdrawn) => {
             remove(&client, node).await?;
             notice!("n{node} has left the cluster.");
-            finished()?;
-        }
-        ("decommission", Standing::NeverJoined) if withdraw(node, globals)? => {
-            notice!("n{node} never joined. It is no longer listed in the `admin` directory.");
             finished()?;
         }
         ("decommission", _) => {
@@ -120,16 +126,25 @@ pub(super) async fn run(
     Ok(code)
 }
 
-/// Drops a node that never joined from the `admin` directory. Returns whether it was listed there.
-fn withdraw(node: u64, globals: &GlobalOptions) -> Result<bool, BoxError> {
+/// Registers an invited node in the operator's name, so that its invitation can no longer do so.
+pub(super) async fn claim_id(client: &Client, node: &topology::Node) -> Result<(), BoxError> {
+    // Without a client address, the machine does not mistake the entry for its own.
+    let node = Node {
+        id: node.id,
+        region: node.region.clone(),
+        peer_address: node.address(node.ports.peer),
+        client_address: String::new(),
+    };
+    let request = RegisterNodeRequest { request_id: tidegate_client::request_id(), node: Some(node) };
+    client.send(&request).await?;
+    Ok(())
+}
+
+/// Returns a node from the topology of the profile's `admin` directory.
+fn find_invited(node: u64, globals: &GlobalOptions) -> Result<Option<topology::Node>, BoxError> {
     let profile = profile::read(&globals.profile)?;
-    let Some(layout) = Layout::of_profile(&globals.profile, &profile) else { return Ok(false) };
-    let _lock = layout.lock()?;
-    let is_listed = layout.topology()?.nodes.iter().any(|listed| listed.id == node);
-    if is_listed {
-        layout.remove_node(node)?;
-    }
-    Ok(is_listed)
+    let Some(layout) = Layout::of_profile(&globals.profile, &profile) else { return Ok(None) };
+    Ok(layout.topology()?.nodes.into_iter().find(|listed| listed.id == node))
 }
 
 /// Removes a node that was just revoked, or says what that takes. The revocation stands either way.

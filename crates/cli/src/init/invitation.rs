@@ -68,6 +68,12 @@ impl MachineKey {
         Err("invalid machine key: pass the whole line that `tidegate join DIR` prints".into())
     }
 
+    /// Fails if nothing can be encrypted to this key.
+    pub(crate) fn check(&self) -> Result<(), BoxError> {
+        let sealed = HPKE.seal(&[], &[], &[], &HpkePublicKey(self.encryption.to_vec()));
+        Ok(sealed.map(drop).map_err(|_| "invalid machine key: it cannot be encrypted to")?)
+    }
+
     /// Returns the key that the node's certificate is issued for.
     pub(super) fn certificate_key(&self) -> Result<SubjectPublicKeyInfo, BoxError> {
         match &self.holder {

@@ -90,41 +90,52 @@ impl Layout {
         Ok(lock)
     }
 
-    /// Drops the nodes that have left the cluster. Returns whether there were any.
+    /// Drops the nodes that have left the cluster, and adds the invited nodes that have become
+    /// voters or standbys to the admin profile. Returns whether anything changed.
     pub(crate) fn follow(&self, cluster: &ListEndpointsResponse) -> Result<bool, BoxError> {
         let _lock = self.lock()?;
         let mut topology = self.topology()?;
-        // A restored copy of the cluster can have the same CA and credentials.
-        let is_listed = |node: &Node| {
+        let find = |node: &Node| {
             let address = node.address(node.ports.grpc);
-            cluster.endpoints.iter().any(|e| e.id == node.id && e.client_address == address)
+            cluster.endpoints.iter().find(|e| e.id == node.id && e.client_address == address)
         };
-        let mut removed: Vec<u64> = topology.nodes.iter().map(|node| node.id).collect();
-        removed.retain(|id| cluster.removed.contains(id));
-        if removed.is_empty() || !topology.nodes.iter().any(is_listed) {
+        // A restored copy of the cluster can have the same CA and credentials.
+        if topology.nodes.iter().all(|node| find(node).is_none()) {
             return Ok(false);
         }
-        for id in removed {
-            topology.remove(id)?;
+        let mut trusted = topology.nodes.clone();
+        trusted.retain(|node| node.machine_key.is_some() && find(node).is_some_and(|e| e.trusted));
+        let mut removed: Vec<u64> = topology.nodes.iter().map(|node| node.id).collect();
+        removed.retain(|id| cluster.removed.contains(id));
+        for id in &removed {
+            topology.remove(*id)?;
         }
-        self.save_members(&topology)?;
-        Ok(true)
+        let has_changed = self.update_profile(&topology, &trusted)?;
+        if !removed.is_empty() {
+            self.save_topology(&topology)?;
+        }
+        Ok(has_changed || !removed.is_empty())
     }
 
-    /// Writes the topology, and brings the admin profile in line with it.
-    fn save_members(&self, topology: &Topology) -> Result<(), BoxError> {
+    /// Adds `trusted` to the admin profile, and drops the removed nodes. Returns whether it changed.
+    pub(crate) fn update_profile(&self, topology: &Topology, trusted: &[Node]) -> Result<bool, BoxError> {
         // The operator may have moved the admin profile, which has the root user's key.
-        if exists(&self.path(PROFILE)) {
-            let mut profile = self.profile(PROFILE)?;
-            profile.endpoints.retain(|e| e.id().is_none_or(|id| !topology.has_removed(id)));
-            for node in topology.nodes.iter().filter(|node| node.machine_key.is_some()) {
-                if profile.endpoints.iter().all(|endpoint| endpoint.id() != Some(node.id)) {
-                    profile.endpoints.push(render::endpoint(topology, node));
-                }
-            }
-            super::replace(&self.dir, PROFILE, &toml::to_string(&profile)?)?;
+        if !exists(&self.path(PROFILE)) {
+            return Ok(false);
         }
-        self.save_topology(topology)
+        let mut profile = self.profile(PROFILE)?;
+        let before = profile.endpoints.clone();
+        profile.endpoints.retain(|e| e.id().is_none_or(|id| !topology.has_removed(id)));
+        for node in trusted {
+            if profile.endpoints.iter().all(|endpoint| endpoint.id() != Some(node.id)) {
+                profile.endpoints.push(render::endpoint(topology, node));
+            }
+        }
+        if profile.endpoints == before {
+            return Ok(false);
+        }
+        super::replace(&self.dir, PROFILE, &toml::to_string(&profile)?)?;
+        Ok(true)
     }
 
     /// Returns the node of an invited machine, and records it if it is new.
@@ -146,10 +157,7 @@ impl Layout {
         let earlier = topology.nodes.iter().find(|n| n.machine_key.as_ref() == Some(&key)).cloned();
         match earlier {
             Some(node) if cluster.removed.contains(&node.id) => topology.remove(node.id)?,
-            Some(node) if node.role == role && node.is_at(&spec) => {
-                self.save_members(&topology)?;
-                return Ok((topology, node));
-            }
+            Some(node) if node.role == role && node.is_at(&spec) => return Ok((topology, node)),
             Some(Node { id, role, region, host, .. }) if used.contains(&id) => {
                 return Err(format!(
                     "this machine has already joined as n{id}, a {role} at {region}={host}; to \
@@ -157,13 +165,12 @@ impl Layout {
                 )
                 .into());
             }
+            // The caller has withdrawn it.
             Some(node) => topology.remove(node.id)?,
             None => {}
         }
         let node = topology.add_invited(role, spec, &key, used.into_iter().max().unwrap_or(0))?;
-        // The topology comes first, so that an interrupted command does not leave the ID unclaimed.
         self.save_topology(&topology)?;
-        self.save_members(&topology)?;
         Ok((topology, node))
     }
 }

@@ -83,6 +83,7 @@ fn golden_peer_messages_round_trip() {
         Format::message::<peer::ReadClockResponse>(),
         Format::message::<peer::ReadVoterStatusRequest>(),
         Format::message::<peer::ReadVoterStatusResponse>(),
+        Format::message::<peer::Silence>(),
         Format::message::<peer::ReadFollowersRequest>(),
         Format::message::<peer::ReadFollowersResponse>(),
         Format::message::<peer::FollowerStream>(),

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tidegate_golden::{Format, check, unlisted_messages};
 
-use crate::{backup, rollback_detection::StoredCounters, store_status::StatusRow};
+use crate::{backup, root_recovery::request::{Request, SignedRequest}, rollback_detection::StoredCounters, store_status::StatusRow};
 
 #[test]
 fn golden_rows_and_backups_round_trip() {
@@ -17,6 +17,8 @@ fn golden_rows_and_backups_round_trip() {
         Format::message::<backup::AuditBlocks>(),
         Format::message::<backup::AuditCoverage>(),
         Format::message::<backup::End>(),
+        Format::message::<Request>(),
+        Format::message::<SignedRequest>(),
     ];
     let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     assert_eq!(unlisted_messages(&dir.join("src"), &forms), [""; 0]);

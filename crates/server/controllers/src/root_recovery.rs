@@ -7,7 +7,7 @@
 //! A request is deleted once it has been applied or rejected. After a crash before that, the next
 //! start finds that the account has already recorded its time.
 
-mod request;
+pub(crate) mod request;
 
 use std::{fs, io, path::Path};
 

@@ -491,6 +491,19 @@ impl Context {
             None => format!("random-{}", hex::encode(self.random_id())),
         })
     }
+
+    /// Lets a join token perform `action` only once, and returns whether the caller is one.
+    ///
+    /// A fixed idempotency key replaces the client's, so that a replay returns the first result. It
+    /// cannot undo what an operator has changed since.
+    pub(crate) fn limit_join_token(&self, caller: &Caller, action: &str) -> bool {
+        let is_join_token = caller.resolved.principal.kind == PrincipalKind::FederatedUser
+            && tidegate_service::check(caller, action, "*").is_err();
+        if is_join_token {
+            action.clone_into(&mut self.state.lock().options.idempotency_key);
+        }
+        is_join_token
+    }
 }
 
 /// Returns the envelope of a caller's command. It names the caller's account even for the

@@ -31,7 +31,7 @@ pub struct Request {
 
 /// The contents of a request's file.
 #[derive(Clone, PartialEq, Eq, Message)]
-struct SignedRequest {
+pub(crate) struct SignedRequest {
     /// An encoded [`Request`].
     #[prost(bytes = "vec", tag = "1")]
     request: Vec<u8>,

@@ -201,8 +201,10 @@ pub(crate) async fn retire_node(
         check_can_vote(cx, &[request.replacement], Promotion::AfterCatchUp)?;
     }
     let caller = confirm_operator(cx, "tidegate:RetireNode", &resource).await?;
+    let is_join_token = cx.limit_join_token(&caller, "tidegate:RetireNode");
     // A repeated request succeeds, so that an interrupted command can be run again.
     if request.replacement != 0
+        && !is_join_token
         && is_replaced(&*cx.strong_view(&[GroupId::DIRECTORY]).await?, &command)
     {
         command.replacement = 0;

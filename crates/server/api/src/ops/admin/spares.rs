@@ -24,6 +24,7 @@ pub(crate) async fn set_spare(
     let pb::SetSpareRequest { node, spare, replace_after, .. } = request;
     let resource = cx.registered_node_arn(node).await?;
     let caller = confirm_operator(cx, "tidegate:SetSpare", &resource).await?;
+    cx.limit_join_token(&caller, "tidegate:SetSpare");
 
     let requested = replace_after.as_ref().map(wire::parse_duration).transpose()?;
     if !spare && requested.is_some() {
