@@ -113,6 +113,6 @@ mod tests {
         assert_eq!(settings.values["TIDEGATE_GATEWAY_DOMAIN"], "a,b");
         assert_eq!(settings.values["TIDEGATE_GATEWAY_IGNORE_ACLS"], "true");
         assert!(!settings.values.contains_key("TIDEGATE_GATEWAY_LISTEN"));
-        assert_eq!(Vec::from_iter(settings.files.keys()), ["TIDEGATE_GATEWAY_UPSTREAM_CA"]);
+        assert_eq!(settings.files.keys().collect::<Vec<_>>(), ["TIDEGATE_GATEWAY_UPSTREAM_CA"]);
     }
 }
