@@ -146,6 +146,7 @@ def test_join_token_can_only_register_its_node(env):
     permitted = {
         "ClusterService/DescribeCluster",
         "MembershipService/DescribeMembership",
+        "MembershipService/ListEndpoints",
         "StsService/GetCallerIdentity",
         "ClusterService/RegisterNode",
     }
