@@ -34,6 +34,9 @@ def test_a_node_without_the_sealing_key_stays_a_learner(cluster, has_wrong_key):
     assert "sealing key" in cluster.tidegate("doctor", code=5).stdout
     assert "learner" in cluster.tidegate("cluster", "members").stdout
 
+    # Only the operator can lift the mark that the node got as a read replica.
+    profile = cluster.profile_path
+    profile.write_text(profile.read_text().replace("untrusted = true", ""))
     cluster.restart(node, args=["--set", f"sealing_key={cluster.safe / 'sealing.key'}"])
     wait_until(
         lambda: "learner" not in cluster.tidegate("cluster", "members").stdout, "the promotion"
