@@ -16,7 +16,10 @@ use tidegate_proto::{
     cluster::v1::{
         DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest, RegisterNodeRequest,
     },
-    membership::v1::{CreateJoinTokenRequest, CreateJoinTokenResponse, ListEndpointsRequest, ListEndpointsResponse},
+    membership::v1::{
+        CreateJoinTokenRequest, CreateJoinTokenResponse, ListEndpointsRequest,
+        ListEndpointsResponse,
+    },
 };
 
 use super::{
@@ -310,7 +313,8 @@ async fn invite_new(
 
     let (topology, node) = layout.record_invited(key, role, spec, &live.members)?;
     // A sole voter stops responding once it is replaced, so nobody could name its successor.
-    if args.replace.is_some_and(|voter| live.description.groups.iter().all(|g| g.voters == [voter])) {
+    if args.replace.is_some_and(|voter| live.description.groups.iter().all(|g| g.voters == [voter]))
+    {
         let _lock = layout.lock()?;
         layout.update_profile(&topology, std::slice::from_ref(&node))?;
     }
@@ -346,7 +350,9 @@ async fn create_token(
 ) -> Result<Option<CreateJoinTokenResponse>, BoxError> {
     // The machine can have been interrupted after it registered, and a used ID gets no token.
     if let Some(member) = live.description.nodes.iter().find(|node| node.id == id) {
-        if (&member.peer_address, &member.client_address) != (&registration.peer_address, &registration.client_address) {
+        if (&member.peer_address, &member.client_address)
+            != (&registration.peer_address, &registration.client_address)
+        {
             let advice = "run `tidegate join` again with an empty directory";
             return Err(format!("n{id} is registered with other addresses; {advice}").into());
         }

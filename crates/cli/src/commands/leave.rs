@@ -20,7 +20,10 @@ use super::{
     report::exit_code,
     verbs::Verb,
 };
-use crate::{init::{Layout, topology}, profile};
+use crate::{
+    init::{Layout, topology},
+    profile,
+};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -93,7 +96,7 @@ pub(super) async fn run(
         && let Some(invited) = find_invited(node, globals)?
     {
         claim_id(&client, &invited).await?;
-        notice!("n{node} never joined, and no longer can. Its invitation still has the cluster's keys.");
+        notice!("n{node} never joined, and no longer can. Its invitation still contains keys.");
         standing = Standing::Withdrawn;
     }
     let send = || Box::pin(call::run_on(&client, verb, matches, globals));
@@ -135,7 +138,8 @@ pub(super) async fn claim_id(client: &Client, node: &topology::Node) -> Result<(
         peer_address: node.address(node.ports.peer),
         client_address: String::new(),
     };
-    let request = RegisterNodeRequest { request_id: tidegate_client::request_id(), node: Some(node) };
+    let request =
+        RegisterNodeRequest { request_id: tidegate_client::request_id(), node: Some(node) };
     client.send(&request).await?;
     Ok(())
 }

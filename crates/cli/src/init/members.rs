@@ -117,8 +117,12 @@ impl Layout {
         Ok(has_changed || !removed.is_empty())
     }
 
-    /// Adds `trusted` to the admin profile, and drops the removed nodes. Returns whether it changed.
-    pub(crate) fn update_profile(&self, topology: &Topology, trusted: &[Node]) -> Result<bool, BoxError> {
+    /// Adds `trusted` to the admin profile, and drops removed nodes. Returns whether it changed.
+    pub(crate) fn update_profile(
+        &self,
+        topology: &Topology,
+        trusted: &[Node],
+    ) -> Result<bool, BoxError> {
         // The operator may have moved the admin profile, which has the root user's key.
         if !exists(&self.path(PROFILE)) {
             return Ok(false);

@@ -4,7 +4,12 @@ use std::path::Path;
 
 use tidegate_golden::{Format, check, unlisted_messages};
 
-use crate::{backup, root_recovery::request::{Request, SignedRequest}, rollback_detection::StoredCounters, store_status::StatusRow};
+use crate::{
+    backup,
+    rollback_detection::StoredCounters,
+    root_recovery::request::{Request, SignedRequest},
+    store_status::StatusRow,
+};
 
 #[test]
 fn golden_rows_and_backups_round_trip() {
