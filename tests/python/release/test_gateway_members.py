@@ -75,3 +75,22 @@ def test_clients_of_a_lost_region_use_a_standby_that_they_have_learned(tidegate,
         cluster.tidegate("--at", "n2", "cluster", "recover", 2, "--recovery-key", key, "--yes")
         wait_until(lambda: gateway.request(root, "PUT", f"/{bucket}-2").status == 200, "a write")
         wait_until(lambda: agent.metric("connected") == 1, "the agent follows the standby")
+
+
+def test_a_restarted_gateway_remembers_the_standby(tidegate, tmp_path, stores):
+    with production_cluster(tidegate, TOPOLOGY) as cluster, contextlib.ExitStack() as stack:
+        root = Tenant(cluster).root
+        gateway = Gateway(tmp_path, cluster, stores("moto"))
+        stack.callback(gateway.stop)
+        gateway.start(at="eu-central-1", nodes=["n1"])
+        bucket = gateway.create_bucket(root)
+        wait_until(lambda: 'nodes=["n1", "n2"]' in gateway.log.read_text(), "the standby is known")
+        wait_until(lambda: list(tmp_path.rglob("*.members")), "the members are saved")
+        wait_until(
+            lambda: bucket in cluster.tidegate("--at", "n2", "resource", "list").stdout, "n2"
+        )
+
+        gateway.stop()
+        cluster.kill(1)
+        gateway.launch(tidegate)
+        assert gateway.request(root, "PUT", f"/{bucket}/key", body=b"data").status == 200
