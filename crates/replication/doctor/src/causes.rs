@@ -22,8 +22,8 @@ enum Scope {
     Anywhere,
     /// Those about the whole cluster.
     Cluster,
-    /// The warnings about the Raft groups in which the cause's node votes. A lost quorum has a fix
-    /// of its own.
+    /// The warnings about the Raft groups in which the cause's node votes. A lost quorum is still
+    /// shown, because it needs a separate fix.
     GroupsOfVoter,
 }
 
