@@ -5,7 +5,9 @@
 
 mod address;
 mod fetch;
+mod proxy;
 mod trust;
 
 pub use address::is_loopback;
-pub use fetch::{FetchError, Fetcher, Post};
+pub use fetch::{Credentials, FetchError, Fetcher};
+pub use proxy::{HostPattern, ProxyConfig, ProxyUrl};

@@ -11,7 +11,7 @@ use std::{
 
 use clap::Subcommand;
 use serde_json::{Value, json};
-use tidegate_audit::Outcome;
+use tidegate_audit::{DISPLAY_NAME, Outcome, with_display_name};
 use tidegate_base::text::escape;
 use tidegate_proto::audit::v1::{
     Event, FollowEventsRequest, FollowEventsResponse, Gap, LookupAttribute, LookupEventsRequest,
@@ -182,6 +182,10 @@ fn caller(record: &Value) -> String {
     first_text(identity, &["/arn", "/principalId", "/accessKeyId", "/invokedBy"])
 }
 
+fn display_name(record: &Value) -> String {
+    text_at(record, &format!("/additionalEventData/{DISPLAY_NAME}"))
+}
+
 fn outcome_text(record: &Value) -> String {
     escape(&Outcome::of(record).to_string()).into_owned()
 }
@@ -194,7 +198,7 @@ fn row(record: &Value) -> [String; 7] {
         .collect();
     [
         text_at(record, "/eventTime"),
-        short(caller(record)),
+        with_display_name(&short(caller(record)), &display_name(record)),
         text_at(record, "/eventName"),
         resources.join(" ") + &text_at(record, "/additionalEventData/message"),
         text_at(record, "/sourceIPAddress"),
@@ -204,7 +208,8 @@ fn row(record: &Value) -> [String; 7] {
 }
 
 fn describe_event(record: &Value) -> Result<String, BoxError> {
-    let mut out = format!("{} by {}\n", text_at(record, "/eventName"), caller(record));
+    let caller = with_display_name(&caller(record), &display_name(record));
+    let mut out = format!("{} by {caller}\n", text_at(record, "/eventName"));
     writeln!(out, "  {:8} {}", "outcome", outcome_text(record))?;
     let fields = [
         ("time", "/eventTime"),
@@ -217,6 +222,7 @@ fn describe_event(record: &Value) -> Result<String, BoxError> {
         ("request", "/requestParameters"),
         ("response", "/responseElements"),
         ("message", "/errorMessage"),
+        ("provider", "/additionalEventData/providerError"),
         ("count", "/additionalEventData/count"),
         ("alarm", "/additionalEventData/message"),
         ("cause", "/additionalEventData/cause"),

@@ -55,6 +55,12 @@ impl Claims {
         }
     }
 
+    /// Returns `true` if the provider asserted `key`, whether or not its values are known.
+    pub fn contains(&self, key: &str) -> bool {
+        self.verified.iter().any(|(verified, _)| verified.eq_ignore_ascii_case(key))
+            || self.additional.contains_key(&key.to_ascii_lowercase())
+    }
+
     /// Makes sessions retain an additional claim, if its values are known and fit into a token.
     pub(crate) fn retain_in_session(&mut self, key: &str) {
         let lowercase = key.to_ascii_lowercase();
@@ -110,6 +116,10 @@ pub struct FederatedIdentity {
     pub transitive_tag_keys: Vec<String>,
     /// The source identity, which chained sessions inherit.
     pub source_identity: Option<String>,
+    /// A readable name, or empty for none. Users can often edit it, so it must never decide access.
+    pub display_name: String,
+    /// True if `claims` includes those from the provider's userinfo endpoint.
+    pub has_userinfo: bool,
 }
 
 impl FederatedIdentity {

@@ -47,7 +47,7 @@ pub use mac::{Mac, MacError};
 pub use node_key::{NodeKey, NodeKeyError, PUBLIC_KEY_BYTES, SIGNATURE_BYTES, verify_signature};
 pub use oidc::{
     CLOCK_SKEW_SECONDS, CheckedToken, Discovery, IdentityToken, JwksAction, JwksCacheEntry,
-    JwksCachePolicy, OidcError, certificate_thumbprint,
+    JwksCachePolicy, OidcError, UserinfoError, certificate_thumbprint,
 };
 pub use outbound::{SIGNING_ALGORITHMS, SigningError, TokenKey, verify_rsa};
 pub use password::{PasswordError, hash_password, normalize_password, verify_password};
@@ -57,8 +57,8 @@ pub use recovery_key::{
     ROOT_RECOVERY_PURPOSE, RecoveryKey, RecoveryKeyError, recovery_public_key,
 };
 pub use saml::{
-    SamlError, SamlExpected, SamlIdentity, SamlKey, SamlMetadata, SamlRejection, saml_recipients,
-    verify_saml,
+    MetadataError, SamlError, SamlExpected, SamlIdentity, SamlKey, SamlMetadata, SamlRejection,
+    XmlError, saml_recipients, verify_saml,
 };
 pub use seal::{
     CLUSTER_KEYS_MAX, ClusterKey, SEALING_KEYS_MAX, SealError, cluster_key_id, sealing_key_id,

@@ -8,18 +8,20 @@
 mod claims;
 mod duplicates;
 mod keys;
+mod userinfo;
 
 use std::collections::BTreeSet;
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use tidegate_base::UnixMillis;
+use tidegate_base::{UnixMillis, text::trim_credential};
 
 use crate::{FederatedIdentity, JwkError, JwkSet, Jws, JwsError};
 
-use claims::{claim_values, condition_keys};
+use claims::{claim_values, condition_keys, display_name};
 use duplicates::Duplicate;
 pub use keys::{JwksAction, JwksCacheEntry, JwksCachePolicy};
+pub use userinfo::UserinfoError;
 
 /// Allowed clock skew between an issuer and the cluster, in seconds (AWS,
 /// `CreateOpenIDConnectProvider`: a five-minute window).
@@ -113,6 +115,11 @@ pub struct Discovery {
     pub authorization_endpoint: Option<String>,
     /// The URL that redeems authorization codes.
     pub token_endpoint: Option<String>,
+    // These have no type, so that a malformed one does not make the issuer's keys unavailable.
+    #[serde(default)]
+    userinfo_endpoint: Value,
+    #[serde(default)]
+    token_endpoint_auth_methods_supported: Value,
 }
 
 impl Discovery {
@@ -122,6 +129,20 @@ impl Discovery {
         let discovery: Self = serde_json::from_slice(json).ok()?;
         (discovery.issuer.trim_end_matches('/') == issuer.trim_end_matches('/'))
             .then_some(discovery)
+    }
+
+    /// Returns the URL that serves a user's claims in exchange for an access token.
+    pub fn userinfo_endpoint(&self) -> Option<&str> {
+        self.userinfo_endpoint.as_str()
+    }
+
+    /// Returns `true` if clients can authenticate to the token endpoint with `method`. A provider
+    /// that lists no method has `client_secret_basic`.
+    pub fn offers_client_authentication(&self, method: &str) -> bool {
+        match self.token_endpoint_auth_methods_supported.as_array() {
+            Some(offered) if !offered.is_empty() => offered.iter().any(|each| each == method),
+            _ => method == "client_secret_basic",
+        }
     }
 }
 
@@ -134,9 +155,10 @@ pub struct IdentityToken {
 }
 
 impl IdentityToken {
-    /// Parses a token and extracts its issuer.
+    /// Parses a token and extracts its issuer. Whitespace around it is ignored, because clients
+    /// send a token file as it is.
     pub fn parse(token: &str) -> Result<Self, OidcError> {
-        let jws = Jws::parse(token)?;
+        let jws = Jws::parse(trim_credential(token))?;
         let claims: Map<String, Value> = jws.claims()?;
         let issuer = claims.get("iss").and_then(Value::as_str).filter(|i| !i.is_empty());
         let issuer = issuer.ok_or(OidcError::MissingClaim("iss"))?.to_owned();
@@ -315,7 +337,8 @@ impl CheckedToken {
         }
         let claims =
             condition_keys(&self.token.claims, &self.provider, &self.identity, self.audiences)?;
-        Ok(FederatedIdentity { claims, ..self.identity })
+        let display_name = display_name(&self.token.claims);
+        Ok(FederatedIdentity { claims, display_name, ..self.identity })
     }
 }
 

@@ -113,17 +113,26 @@ pub struct AssumeFederated<'a> {
     pub context: Context,
 }
 
+impl ProviderAssertion<'_> {
+    /// Returns `true` if the provider has more claims at its userinfo endpoint, which was not
+    /// called. Every claim that the identity lacks is then unknown.
+    fn lacks_userinfo(&self, state: &AccountState) -> bool {
+        !self.identity.has_userinfo && state.uses_userinfo(self.provider)
+    }
+}
+
 /// Returns what a session stores of an identity: its verified claims, and the names of the others.
-/// If those are too long, every claim that the session does not store is unknown.
+/// If those are too long or incomplete, every claim that the session does not store is unknown.
 pub(crate) fn session_federation(
-    provider: &str,
-    identity: &FederatedIdentity,
+    state: &AccountState,
+    assertion: &ProviderAssertion<'_>,
 ) -> SessionFederation {
+    let ProviderAssertion { provider, identity, .. } = *assertion;
     let prefix = ProviderClaims::prefix(provider);
     let name = |key: &str| key.strip_prefix(&prefix).unwrap_or(ProviderClaims::ALL).to_owned();
     let values = identity.claims.unretained_keys().map(name).collect();
     let mut unknown = FederationKey { key: String::new(), values };
-    if unknown.encoded_len() > UNKNOWN_NAMES_BYTES_MAX {
+    if unknown.encoded_len() > UNKNOWN_NAMES_BYTES_MAX || assertion.lacks_userinfo(state) {
         unknown.values = vec![ProviderClaims::ALL.to_owned()];
     }
     let mut federation = SessionFederation::new(provider, identity);
@@ -142,7 +151,12 @@ pub(crate) fn to_log_record(sealed: SessionFederation) -> Federation {
 
 /// Adds the identity's condition keys for evaluating the trust policy. A claim that cannot be added
 /// is unknown, so it satisfies no `Allow` and lifts no `Deny`.
-fn trust_context(mut context: Context, identity: &FederatedIdentity) -> Context {
+fn trust_context(
+    mut context: Context,
+    state: &AccountState,
+    assertion: &ProviderAssertion<'_>,
+) -> Context {
+    let identity = assertion.identity;
     let tag = |(key, value): &(String, String)| Tag { key: key.clone(), value: value.clone() };
     let tags: Vec<Tag> = identity.tags.iter().map(tag).collect();
     let source = identity.source_identity.as_deref().unwrap_or_default();
@@ -158,7 +172,10 @@ fn trust_context(mut context: Context, identity: &FederatedIdentity) -> Context 
     unknown.extend(ignored);
     // A final `*` would be a wildcard. A second one makes it part of the name.
     let escape = |key: &str| if key.ends_with('*') { format!("{key}*") } else { key.to_owned() };
-    let undetermined = unknown.into_iter().map(escape).collect();
+    let mut undetermined: Vec<String> = unknown.into_iter().map(escape).collect();
+    if assertion.lacks_userinfo(state) {
+        undetermined.push(format!("{}*", ProviderClaims::prefix(assertion.provider)));
+    }
     let unknown = UnknownKeys { undetermined, inherited: Vec::new() };
     context.set_unknown_keys(Arc::new(unknown), Assumption::Worst);
     context
@@ -199,7 +216,7 @@ pub(crate) fn check_trust(
     let set = PolicySet { resource: Some(trust), ..PolicySet::default() };
     let role_arn = state.arn(tidegate_model::EntityKind::Role, &role.path, &role.name);
     let principal = Principal::federated(assertion.provider);
-    let mut context = trust_context(context, assertion.identity);
+    let mut context = trust_context(context, state, assertion);
     context.set_provider_claims(Some(ProviderClaims::new(assertion.provider, &[])));
     let facts = role_facts(role, &mut context);
     let membership = view.membership(state.id());
@@ -220,6 +237,15 @@ pub(crate) fn check_trust(
         budget.check()?;
         if !decision.is_allowed() {
             return Err(match deciding_unknown_claim(&guardrails, &set, &request) {
+                Some(key)
+                    if assertion.lacks_userinfo(state)
+                        && !assertion.identity.claims.contains(&key) =>
+                {
+                    ServiceError::denied(format!(
+                        "Not authorized to perform {action}: a policy tests {key:.400}, but the \
+                         token lacks it, and this request does not read the provider's userinfo"
+                    ))
+                }
                 Some(key) => ServiceError::denied(format!(
                     "Not authorized to perform {action}: a policy tests {key:.400}, but the \
                      identity provider did not send its values as one list of text"
@@ -329,7 +355,7 @@ pub fn assume_federated(
         policies: (!request.policies.is_empty()).then(|| request.policies.clone()),
         lineage,
         attributes: attributes(assertion.identity),
-        federation: Some(session_federation(assertion.provider, assertion.identity)),
+        federation: Some(session_federation(state, assertion)),
         ..SessionSpec::for_role(view, state, &role.value, name, now, duration_ms)
     };
     let IssuedSession { session, token } = issue(view, spec, entropy, key)?;

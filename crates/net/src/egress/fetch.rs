@@ -1,8 +1,12 @@
 //! The outbound HTTP client: permitted addresses only, no redirects, bounded time and size.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    io::{self, ErrorKind},
+    net::SocketAddr,
+    sync::Arc,
+};
 
-use http::{Request, StatusCode, Uri, header};
+use http::{Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -18,9 +22,11 @@ use tokio_rustls::TlsConnector;
 
 use super::{
     address::{AddressClass, classify, is_loopback},
+    proxy::{ProxyConfig, ProxyUrl},
     trust::ProviderVerifier,
 };
 use crate::{
+    log_throttle::LogThrottle,
     platform::{BoxedIo, Platform},
     tls::{self, FileKind, Reloadable, Reloader, TlsError},
 };
@@ -38,8 +44,13 @@ pub enum FetchError {
     /// The URL is malformed, is not HTTPS, or contains user information.
     #[error("not a valid https URL")]
     Url,
-    /// The host does not resolve to a permitted address.
-    #[error("the host does not resolve to a permitted address")]
+    /// The host does not resolve to a permitted address. The message is the same for a private
+    /// address and for a name that does not exist, so that it reveals no internal names.
+    #[error(
+        "the host does not resolve to a permitted address; a provider on a private network \
+         requires the node setting `federation.private_providers`, or `tidegate serve \
+         --private-providers`"
+    )]
     Address,
     /// The connection failed or timed out.
     #[error("the identity provider is unreachable")]
@@ -65,6 +76,8 @@ pub struct Fetcher {
     cas: Reloadable<TrustedCas>,
     provider: Arc<CryptoProvider>,
     permits: Semaphore,
+    proxy: ProxyConfig,
+    proxy_log: LogThrottle,
 }
 
 /// The system's CAs and the configured ones.
@@ -81,18 +94,18 @@ impl core::fmt::Debug for Fetcher {
     }
 }
 
-/// A form to post.
-pub struct Post {
-    /// The URL-encoded body.
-    pub form: String,
+/// The secret parts of a request to an identity provider.
+#[derive(Default)]
+pub struct Credentials {
+    /// A URL-encoded body, which makes the request a POST.
+    pub form: Option<String>,
     /// The value of the `Authorization` header.
     pub authorization: Option<String>,
 }
 
-impl core::fmt::Debug for Post {
+impl core::fmt::Debug for Credentials {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        // Both fields contain credentials.
-        f.debug_struct("Post").finish_non_exhaustive()
+        f.debug_struct("Credentials").finish_non_exhaustive()
     }
 }
 
@@ -138,12 +151,26 @@ impl Fetcher {
             cas,
             provider: Arc::new(rustls::crypto::aws_lc_rs::default_provider()),
             permits: Semaphore::new(FETCHES_MAX),
+            proxy: ProxyConfig::default(),
+            proxy_log: LogThrottle::default(),
         })
+    }
+
+    /// Returns a fetcher that sends its HTTP requests as `proxy` says.
+    #[must_use]
+    pub fn with_proxy(self, proxy: &ProxyConfig) -> Self {
+        Self { proxy: proxy.clone(), ..self }
+    }
+
+    /// Connects to a syslog sink. This never uses the proxy, which would hide whether the sink
+    /// closed the connection cleanly. That is syslog's only acknowledgment.
+    pub async fn dial(&self, url: &Uri) -> Result<BoxedIo, String> {
+        self.connect_to_sink(url, &ProxyConfig::default()).await
     }
 
     /// Connects to a sink, using TLS unless the URL scheme is `http`. The error message is shown to
     /// the sink's owner.
-    pub async fn dial(&self, url: &Uri) -> Result<BoxedIo, String> {
+    async fn connect_to_sink(&self, url: &Uri, proxy: &ProxyConfig) -> Result<BoxedIo, String> {
         let tls = url.scheme_str() != Some("http");
         let port = url.port_u16().unwrap_or(if tls { 443 } else { 80 });
         let destination = Destination {
@@ -152,26 +179,13 @@ impl Fetcher {
             tls,
             target: String::new(),
         };
-        let mut connected = Err("the host does not resolve to a permitted address".to_owned());
-        for address in self.permitted_addresses(&destination, false).await {
-            connected = self
-                .platform
-                .connect(&address.to_string())
-                .await
-                .map_err(|e| format!("connection failed: {e}"));
-            if connected.is_ok() {
-                break;
-            }
-        }
-        if !tls {
-            return connected;
-        }
-        self.connect_tls(connected?, &destination, &[]).await.map_err(|error| match error {
-            FetchError::Certificate => {
+        self.connect(&destination, proxy, &[], false).await.map_err(|error| match error.kind() {
+            ErrorKind::NotFound => "the host does not resolve to a permitted address".to_owned(),
+            ErrorKind::InvalidData => {
                 "the certificate is not signed by a trusted CA or does not match the host name"
                     .to_owned()
             }
-            _ => "TLS handshake failed".to_owned(),
+            _ => format!("connection failed: {error}"),
         })
     }
 
@@ -183,9 +197,8 @@ impl Fetcher {
         body: bytes::Bytes,
     ) -> Result<(), String> {
         let request = request.body(Full::new(body)).map_err(|e| e.to_string())?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(self.dial(url).await?))
-            .await
-            .map_err(|e| e.to_string())?;
+        let io = TokioIo::new(self.connect_to_sink(url, &self.proxy).await?);
+        let (mut sender, connection) = http1::handshake(io).await.map_err(|e| e.to_string())?;
         // Dropping the set closes the connection when this function returns.
         let mut driver = tokio::task::JoinSet::new();
         driver.spawn(connection);
@@ -200,20 +213,24 @@ impl Fetcher {
         thumbprints: &[String],
         development: bool,
     ) -> Result<Vec<u8>, FetchError> {
-        self.request(url, None, thumbprints, development).await
+        let response = self.request(url, Credentials::default(), thumbprints, development).await?;
+        if response.status() != StatusCode::OK {
+            return Err(FetchError::Status);
+        }
+        Ok(response.into_body())
     }
 
-    /// Like [`Self::get`], but sends a POST request if `post` is given.
+    /// Like [`Self::get`], but sends `credentials`, and returns a response with any status.
     pub async fn request(
         &self,
         url: &str,
-        post: Option<Post>,
+        credentials: Credentials,
         thumbprints: &[String],
         development: bool,
-    ) -> Result<Vec<u8>, FetchError> {
+    ) -> Result<Response<Vec<u8>>, FetchError> {
         let destination = parse_destination(url, development)?;
         let Ok(_permit) = self.permits.try_acquire() else { return Err(FetchError::Throttled) };
-        let fetch = self.get_from(&destination, post, thumbprints, development);
+        let fetch = self.get_from(&destination, credentials, thumbprints, development);
         tokio::time::timeout(FETCH_TIMEOUT.get(), fetch)
             .await
             .unwrap_or(Err(FetchError::Unreachable))
@@ -242,23 +259,67 @@ impl Fetcher {
         all.into_iter().filter(is_permitted).collect()
     }
 
+    /// Connects to one of the host's permitted addresses, or lets the proxy resolve a listed name.
+    /// The error's kind is `NotFound` if no address is permitted, and `InvalidData` if the
+    /// certificate is not trusted.
+    async fn connect(
+        &self,
+        destination: &Destination,
+        proxy: &ProxyConfig,
+        thumbprints: &[String],
+        development: bool,
+    ) -> io::Result<BoxedIo> {
+        if let Some(proxy) = proxy.for_name(&destination.host) {
+            let target = format!("{}:{}", destination.host, destination.port);
+            return self.attempt(target, Some(proxy), destination, thumbprints).await;
+        }
+        let addresses = self.permitted_addresses(destination, development).await;
+        tidegate_dial::race(addresses, |address| {
+            let proxy = proxy.for_address(address.ip());
+            self.attempt(address.to_string(), proxy, destination, thumbprints)
+        })
+        .await
+    }
+
+    /// Connects to `target` (`host:port`), and verifies that it is the destination.
+    async fn attempt(
+        &self,
+        target: String,
+        proxy: Option<&ProxyUrl>,
+        destination: &Destination,
+        thumbprints: &[String],
+    ) -> io::Result<BoxedIo> {
+        let io = match proxy {
+            Some(proxy) => proxy.tunnel(&self.platform, &target).await.inspect_err(|error| {
+                if self.proxy_log.is_due() {
+                    let host = &destination.host;
+                    tracing::warn!(?proxy, host, %target, %error, "failed to use `proxy.url`");
+                }
+            })?,
+            None => self.platform.connect(&target).await?,
+        };
+        if !destination.tls {
+            return Ok(io);
+        }
+        self.connect_tls(io, destination, thumbprints).await.map_err(|error| match error {
+            FetchError::Certificate => io::Error::new(ErrorKind::InvalidData, error),
+            _ => io::Error::other("TLS handshake failed"),
+        })
+    }
+
     async fn get_from(
         &self,
         destination: &Destination,
-        post: Option<Post>,
+        credentials: Credentials,
         thumbprints: &[String],
         development: bool,
-    ) -> Result<Vec<u8>, FetchError> {
-        let address = *self
-            .permitted_addresses(destination, development)
-            .await
-            .first()
-            .ok_or(FetchError::Address)?;
-        let io = self.platform.connect(&address.to_string()).await;
-        let mut io: BoxedIo = io.map_err(|_| FetchError::Unreachable)?;
-        if destination.tls {
-            io = self.connect_tls(io, destination, thumbprints).await?;
-        }
+    ) -> Result<Response<Vec<u8>>, FetchError> {
+        let io = self.connect(destination, &self.proxy, thumbprints, development).await;
+        let io = io.map_err(|error| match error.kind() {
+            ErrorKind::NotFound => FetchError::Address,
+            ErrorKind::InvalidData => FetchError::Certificate,
+            _ => FetchError::Unreachable,
+        })?;
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(io)).await.map_err(|_| FetchError::Unreachable)?;
         // The task ends when the sender and the body are dropped.
@@ -268,27 +329,24 @@ impl Fetcher {
             (_, port) => format!("{}:{port}", destination.host),
         };
         let mut request = Request::get(&destination.target);
-        if let Some(post) = &post {
+        if credentials.form.is_some() {
             request = request
                 .method("POST")
                 .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
-            if let Some(authorization) = &post.authorization {
-                request = request.header(header::AUTHORIZATION, authorization);
-            }
+        }
+        if let Some(authorization) = &credentials.authorization {
+            request = request.header(header::AUTHORIZATION, authorization);
         }
         let request = request
             .header(header::HOST, host)
             .header(header::ACCEPT, "application/json")
             .header(header::USER_AGENT, concat!("tidegate/", env!("CARGO_PKG_VERSION")))
-            .body(Full::<bytes::Bytes>::from(post.map(|post| post.form).unwrap_or_default()))
+            .body(Full::<bytes::Bytes>::from(credentials.form.unwrap_or_default()))
             .map_err(|_| FetchError::Url)?;
         let response = sender.send_request(request).await.map_err(|_| FetchError::Unreachable)?;
-        if response.status() != StatusCode::OK {
-            return Err(FetchError::Status);
-        }
-        let body = Limited::new(response.into_body(), DOCUMENT_BYTES_MAX).collect().await;
-        match body {
-            Ok(body) => Ok(body.to_bytes().to_vec()),
+        let (head, body) = response.into_parts();
+        match Limited::new(body, DOCUMENT_BYTES_MAX).collect().await {
+            Ok(body) => Ok(Response::from_parts(head, body.to_bytes().to_vec())),
             Err(e) if e.is::<http_body_util::LengthLimitError>() => Err(FetchError::Content),
             Err(_) => Err(FetchError::Unreachable),
         }

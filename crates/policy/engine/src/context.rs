@@ -76,7 +76,8 @@ pub enum Assumption {
 }
 
 /// The condition keys of a request whose values are unknown. A final `*` in a name stands for any
-/// suffix. Keys that are derived from the principal are always known.
+/// suffix, but not for a provider's claim that the context has. Keys that are derived from the
+/// principal are always known.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnknownKeys {
     /// The keys that the evaluation's assumption applies to.

@@ -24,10 +24,20 @@ fn find<'k>(patterns: &[String], key: &'k Key, request: &Request<'_>) -> Option<
     let matches = |pattern: &String| match pattern.strip_suffix('*') {
         Some(prefix) => {
             name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
+                && !is_asserted_claim(name, request)
         }
         None => name.eq_ignore_ascii_case(pattern),
     };
     patterns.iter().any(matches).then_some(&**name)
+}
+
+/// Returns `true` if the lowercase key `name` is one of the claims that a trust policy is tested
+/// with. A wildcard stands only for the claims that are missing.
+fn is_asserted_claim(name: &str, request: &Request<'_>) -> bool {
+    let context = request.context;
+    context.provider_claims().is_some_and(|claims| claims.name(name).is_some())
+        && request.budget.spend(context.lookup_cost())
+        && context.get_lower(name).is_some()
 }
 
 impl UnknownKeys {

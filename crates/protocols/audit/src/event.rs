@@ -36,6 +36,8 @@ pub enum Pool {
 pub const RULE: &str = "rule";
 /// The fact that is `unknown` if a request was recorded before another service executed it.
 pub const OUTCOME: &str = "outcome";
+/// The fact with an identity provider's name for the caller. Users can often edit that name.
+pub const DISPLAY_NAME: &str = "federatedDisplayName";
 /// Maximum number of events per block, so that an event's index fits in a byte.
 pub(crate) const EVENTS_PER_BLOCK: usize = 256;
 /// Maximum number of resources, and of permission checks, per event.
@@ -175,6 +177,16 @@ pub fn truncate_text(text: &str) -> String {
     }
     let end = text.floor_char_boundary(TEXT_BYTES_MAX - TRUNCATED.len());
     [text.get(..end).unwrap_or_default(), TRUNCATED].concat()
+}
+
+/// Returns `identity`, followed by the user's display name if there is one. That name proves
+/// nothing, so it is quoted and never replaces the identity.
+pub fn with_display_name(identity: &str, display_name: &str) -> String {
+    if display_name.is_empty() {
+        identity.to_owned()
+    } else {
+        format!("{identity} (“{display_name}”)")
+    }
 }
 
 /// Formats 16 bytes as a UUID.

@@ -43,7 +43,8 @@ pub use block::{
 };
 pub use codec::InvalidBlock;
 pub use event::{
-    Check, Event, Identity, OUTCOME, PermissionChange, Pool, resource_type, truncate_text, uuid,
+    Check, DISPLAY_NAME, Event, Identity, OUTCOME, PermissionChange, Pool, resource_type,
+    truncate_text, uuid, with_display_name,
 };
 pub use failures::{AuthenticationFailure, FailureCounts};
 pub use filter::{Attribute, BlockIndex, Filter, id_term};

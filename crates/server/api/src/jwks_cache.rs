@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 use tidegate_base::Tenancy;
 use tidegate_cluster::config;
 use tidegate_net::{
-    egress::{FetchError, Fetcher, Post, is_loopback},
+    egress::{Credentials, FetchError, Fetcher, is_loopback},
     fair_limiter::FairLimiter,
     platform::Platform,
     tls::{Reloader, TlsError},
@@ -91,6 +91,7 @@ impl JwksCache {
     /// Creates an empty cache.
     pub(crate) fn new(
         settings: &config::FederationConfig,
+        proxy: &config::ProxyConfig,
         requests_max: usize,
         platform: Arc<dyn Platform>,
         reloader: &Reloader,
@@ -100,16 +101,16 @@ impl JwksCache {
             max_age: Duration::from_millis(settings.keys_age_ms_max),
             retry_interval: Duration::from_millis(settings.keys_retry_ms),
         };
-        let fetcher = Arc::new(Fetcher::new(
+        let fetcher = Fetcher::new(
             settings.ca.as_deref(),
             settings.private_providers,
             Arc::clone(&platform),
             reloader,
-        )?);
+        )?;
         // A single place would be reserved for the operator.
         let waiters_max = (requests_max / WAITERS_FRACTION).clamp(2, WAITERS_MAX.1);
         Ok(Self {
-            fetcher,
+            fetcher: Arc::new(fetcher.with_proxy(proxy)),
             times,
             platform,
             entries: Mutex::default(),
@@ -213,12 +214,12 @@ impl JwksCache {
         &self,
         tenancy: Tenancy,
         url: &str,
-        post: Option<Post>,
+        credentials: Credentials,
         thumbprints: &[String],
         development: bool,
-    ) -> Result<Vec<u8>, FetchError> {
+    ) -> Result<http::Response<Vec<u8>>, FetchError> {
         let _permit = self.sign_in_requests.try_acquire(tenancy).ok_or(FetchError::Throttled)?;
-        self.fetcher.request(url, post, thumbprints, development).await
+        self.fetcher.request(url, credentials, thumbprints, development).await
     }
 
     fn step(&self, issuer: &IssuerEntry, jws: &Jws) -> JwksAction {

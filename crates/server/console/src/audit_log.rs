@@ -2,7 +2,7 @@
 
 use askama::Template;
 use serde_json::Value;
-use tidegate_audit::Outcome;
+use tidegate_audit::{DISPLAY_NAME, Outcome, with_display_name};
 use tidegate_base::{ArnRef, UnixMillis};
 use tidegate_policy::iam_arn;
 use tidegate_proto::audit::v1::{LookupAttribute, LookupEventsRequest, LookupEventsResponse};
@@ -229,7 +229,7 @@ impl Event {
         }
     }
 
-    pub(crate) fn caller_name(&self) -> &str {
+    pub(crate) fn caller_name(&self) -> String {
         let arn = self.get("/userIdentity/arn");
         let name = match iam_arn::qualified_name(arn, "assumed-role") {
             Some(session) => session,
@@ -239,7 +239,9 @@ impl Event {
         };
         let others = ["userName", "invokedBy", "accountId"]
             .map(|key| self.get(&format!("/userIdentity/{key}")));
-        [name].into_iter().chain(others).find(|name| !name.is_empty()).unwrap_or("Unknown")
+        let name = [name].into_iter().chain(others).find(|name| !name.is_empty());
+        let display_name = self.get(&format!("/additionalEventData/{DISPLAY_NAME}"));
+        with_display_name(name.unwrap_or("Unknown"), display_name)
     }
 
     /// Returns the name of one of the event's resources.
@@ -290,7 +292,7 @@ impl Event {
             match word.strip_prefix('{').and_then(|w| w.strip_suffix('}')) {
                 None => word,
                 Some("kind") => kind.as_str(),
-                Some("it") if target.is_empty() => caller,
+                Some("it") if target.is_empty() => caller.as_str(),
                 Some("it") => target.as_str(),
                 Some(parameter) => short_name(self.get(&format!("/requestParameters/{parameter}"))),
             }

@@ -75,6 +75,11 @@ impl<'a> PageContext<'a> {
         session.unwrap_or_else(|| humanize::short_name(arn))
     }
 
+    /// Returns [`Self::name`], followed by the identity provider's name for the user.
+    pub(crate) fn full_name(&self) -> String {
+        tidegate_audit::with_display_name(self.name(), &self.viewer.display_name)
+    }
+
     /// Returns false for the principals that can never assume a role.
     pub(crate) fn can_switch_role(&self) -> bool {
         !matches!(self.viewer.principal.kind, PrincipalKind::Root | PrincipalKind::FederatedUser)

@@ -125,6 +125,8 @@ pub struct Viewer {
     pub partition: String,
     /// False if the principal acts with credentials that were not issued for its own sign-in.
     pub has_own_sign_in: bool,
+    /// The identity provider's name for the user, or empty for none.
+    pub display_name: String,
     /// The number of MFA devices that the user must keep.
     pub mfa_devices_min: usize,
     /// The account's place in its organization. Pages must not show its policies or its path.

@@ -2145,6 +2145,26 @@ pub struct ListAccessKeysResponse {
         super::super::common::v1::ConsistencyMetadata,
     >,
 }
+/// Request message for `EnableOutboundWebIdentityFederation`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EnableOutboundWebIdentityFederationRequest {
+    /// Idempotency key. Retries with the same key take effect only once.
+    #[prost(string, tag = "1")]
+    pub request_id: ::prost::alloc::string::String,
+    /// Validate the request without applying it.
+    #[prost(bool, tag = "2")]
+    pub validate_only: bool,
+}
+/// Response message for `EnableOutboundWebIdentityFederation`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EnableOutboundWebIdentityFederationResponse {
+    /// The issuer's URL.
+    #[prost(string, tag = "1")]
+    pub issuer_identifier: ::prost::alloc::string::String,
+    /// Consistency token and revision of the write.
+    #[prost(message, optional, tag = "2")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
 /// Request message for `ImportHardwareToken`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -4114,6 +4134,38 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "ListAccessKeys"));
             self.inner.unary(req, path, codec).await
         }
+        /// Enables the account's issuer of tokens, which `GetWebIdentityToken` requires.
+        pub async fn enable_outbound_web_identity_federation(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                super::EnableOutboundWebIdentityFederationRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<super::EnableOutboundWebIdentityFederationResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.IamService/EnableOutboundWebIdentityFederation",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.iam.v1.IamService",
+                        "EnableOutboundWebIdentityFederation",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Imports a hardware TOTP token. Assign it to a user with the IAM action `EnableMFADevice`.
         pub async fn import_hardware_token(
             &mut self,
@@ -4216,6 +4268,10 @@ pub struct SignInSession {
     /// True for the session that made this request.
     #[prost(bool, tag = "9")]
     pub is_current: bool,
+    /// The identity provider's name for the user, such as an email address. Users can often edit it,
+    /// so only `subject` identifies them.
+    #[prost(string, tag = "10")]
+    pub display_name: ::prost::alloc::string::String,
 }
 /// An identity provider that is enabled for console sign-in.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4238,6 +4294,9 @@ pub struct SignInProvider {
     /// OIDC only: the scopes that a sign-in requests, separated by spaces.
     #[prost(string, tag = "6")]
     pub scopes: ::prost::alloc::string::String,
+    /// OIDC only: true if a sign-in also reads claims from the provider's userinfo endpoint.
+    #[prost(bool, tag = "7")]
+    pub userinfo: bool,
 }
 /// Request message for `GetSignInProfile`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4468,6 +4527,10 @@ pub struct PutSignInProviderRequest {
     /// always requested.
     #[prost(string, tag = "8")]
     pub scopes: ::prost::alloc::string::String,
+    /// OIDC only: also read claims, such as `groups`, from the provider's userinfo endpoint. Where
+    /// that is not done, as in `AssumeRoleWithWebIdentity`, the claims that a token lacks are unknown.
+    #[prost(bool, tag = "9")]
+    pub userinfo: bool,
 }
 /// Response message for `PutSignInProvider`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

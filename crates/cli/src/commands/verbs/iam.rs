@@ -274,13 +274,20 @@ verbs! {
         ("access_keys", &[
             "access_key_id", "user_name", "status", "create_date", "last_used", "service_account",
         ]);
+    "key" "token" "Print a bearer token, with which grpcurl or an AuthZEN client requests decisions"
+        Sts/GetWebIdentityToken [
+            f("duration_seconds", "duration-seconds", ArgKind::Option,
+                "Lifetime in seconds, from 60 to 3600 [default: 300]"),
+            f("", "enable-issuer", ArgKind::Flag,
+                "Enable the account's token issuer (outbound federation) if it is disabled"),
+        ] NO_LIST;
 
     "sign-in" "show" "Show a user's MFA devices and lockout status"
         SignIn/GetSignInProfile [USER_OR_CALLER] NO_LIST;
     "sign-in" "sessions" "List browser and CLI sessions"
         SignIn/ListSessions [USER_OR_CALLER, ROLE_OPTION]
-        ("sessions", &["session_id", "client", "subject", "device", "address", "signed_in",
-            "expires"]);
+        ("sessions", &["session_id", "client", "subject", "display_name", "device", "address",
+            "signed_in", "expires"]);
     "sign-in" "revoke" "Revoke sessions and all credentials derived from them"
         SignIn/RevokeSessions [
             USER_OR_CALLER,
@@ -310,6 +317,8 @@ verbs! {
                 "OIDC: file containing the client secret"),
             f("scopes", "scopes", ArgKind::Option,
                 "OIDC: scopes to request besides openid, separated by spaces"),
+            f("userinfo", "userinfo", ArgKind::Flag,
+                "OIDC: also read groups from the provider's userinfo endpoint"),
             f("allow_unsolicited", "allow-unsolicited", ArgKind::Flag,
                 "SAML: allow IdP-initiated sign-in after the user confirms"),
         ] NO_LIST;

@@ -1,12 +1,12 @@
-//! Converts the claims of an ID token to condition keys.
+//! Converts the claims of an ID token to condition keys, and to a name for display.
 
 use serde_json::{Map, Value};
+use tidegate_base::session_claims;
+use tidegate_base::text::is_unprintable;
 
 use super::{OidcError, SOURCE_IDENTITY_CLAIM, TAGS_CLAIM};
 use crate::{Claims, FederatedIdentity};
 
-/// The keys that a session retains besides `aud` and `sub`, if their values fit.
-const OPTIONAL_SESSION_KEYS: [&str; 2] = ["amr", "oaud"];
 /// From this magnitude on, a floating-point number can differ from the integer that was sent.
 const EXACT_FLOAT_MAX: f64 = 9_007_199_254_740_992.0;
 /// Names the claims whose values must be fetched from elsewhere (`OpenID` Connect Core, section
@@ -14,6 +14,10 @@ const EXACT_FLOAT_MAX: f64 = 9_007_199_254_740_992.0;
 const DISTRIBUTED_CLAIMS: &str = "_claim_names";
 /// Entra ID sends this instead of groups that do not fit into the URL of an implicit flow.
 const GROUPS_OMITTED_CLAIM: &str = "hasgroups";
+/// The claims that can supply a display name, in order of preference.
+const DISPLAY_NAME_CLAIMS: [&str; 3] = ["email", "preferred_username", "name"];
+/// Maximum length of a display name, without the ellipsis that marks a cut.
+const DISPLAY_NAME_CHARS_MAX: usize = 64;
 
 /// Returns a key `PROVIDER:CLAIM` for every claim, except for tags and the source identity, which
 /// have keys of their own. `audiences` are the client IDs that the token is for. The token's
@@ -46,7 +50,7 @@ pub(super) fn condition_keys(
         }
         // A claim such as `AMR` has the condition key of `amr`, but must not stand in for it.
         let is_lookalike = claim != "amr"
-            && OPTIONAL_SESSION_KEYS.iter().any(|name| name.eq_ignore_ascii_case(claim));
+            && session_claims::OIDC.iter().any(|name| name.eq_ignore_ascii_case(claim));
         claims.add(key(claim), if is_lookalike { None } else { claim_values(value) });
     }
     for claim in omitted_claims(token) {
@@ -56,10 +60,37 @@ pub(super) fn condition_keys(
         }
         claims.add(key(claim), None);
     }
-    for name in OPTIONAL_SESSION_KEYS {
+    for name in session_claims::OIDC {
         claims.retain_in_session(&key(name));
     }
     Ok(claims)
+}
+
+/// Returns a readable name for the user, or an empty string. It is never an email address that the
+/// provider reports as unverified.
+pub(super) fn display_name(claims: &Map<String, Value>) -> String {
+    let verified = claims.get("email_verified").and_then(scalar);
+    let is_unverified = verified.is_some_and(|text| !text.eq_ignore_ascii_case("true"));
+    let text = |claim| claims.get(claim).and_then(Value::as_str).map(printable_name);
+    let unverified_email = if is_unverified { text("email") } else { None };
+    DISPLAY_NAME_CLAIMS
+        .into_iter()
+        .filter_map(text)
+        .find(|name| !name.is_empty() && Some(name) != unverified_email.as_ref())
+        .unwrap_or_default()
+}
+
+/// Returns `text` as one short line. It has no double quotes, because it is shown between them.
+fn printable_name(text: &str) -> String {
+    let is_quote = |c: char| matches!(c, '"' | '“'..='‟');
+    let is_invisible = |c: char| is_unprintable(c) || ('\u{e0000}'..='\u{e0fff}').contains(&c);
+    let visible = text.replace(|c: char| is_quote(c) || is_invisible(c) && !c.is_whitespace(), "");
+    let line = visible.split_whitespace().collect::<Vec<_>>().join(" ");
+    if line.chars().count() > DISPLAY_NAME_CHARS_MAX {
+        format!("{line:.DISPLAY_NAME_CHARS_MAX$}…")
+    } else {
+        line
+    }
 }
 
 /// Returns `true` for the claims with session tags and the source identity.
@@ -70,7 +101,7 @@ fn has_own_key(claim: &str) -> bool {
 }
 
 /// Returns the names of the claims that the issuer reports to have left out of the token.
-fn omitted_claims(token: &Map<String, Value>) -> Vec<&str> {
+pub(super) fn omitted_claims(token: &Map<String, Value>) -> Vec<&str> {
     let mut names = Vec::new();
     match token.get(DISTRIBUTED_CLAIMS) {
         Some(Value::Object(distributed)) => names.extend(distributed.keys().map(String::as_str)),

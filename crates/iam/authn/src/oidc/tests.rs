@@ -103,6 +103,10 @@ fn key_for(claim: &str, more: &Value) -> Key {
         Err(OidcError::Claim(_)) => return Key::Refused,
         Err(error) => panic!("{error}"),
     };
+    state_of(claim, &claims)
+}
+
+fn state_of(claim: &str, claims: &crate::Claims) -> Key {
     let wanted = format!("{NAME}:{claim}");
     if claims.unknown_keys().any(|key| key.eq_ignore_ascii_case(&wanted)) {
         return Key::Unknown;
@@ -268,6 +272,75 @@ fn parses_nested_and_flattened_tags() {
     ] {
         assert!(issuer.validate(&claims_with(&bad)).is_err(), "{bad}");
     }
+}
+
+#[test]
+fn userinfo_adds_only_listed_claims_that_the_token_lacks() {
+    let issuer = Issuer::new();
+    let check = |signed: Value, mut userinfo: Value, claim: &str, expected: Key| {
+        let mut identity = issuer.validate(&claims_with(&signed)).unwrap();
+        let before = identity.clone();
+        userinfo["sub"] = json!("ada");
+        identity.add_userinfo(NAME, &userinfo.to_string()).unwrap();
+        assert_eq!(state_of(claim, &identity.claims), expected, "{signed} {userinfo}");
+        assert!(identity.claims.session_keys().eq(before.claims.session_keys()));
+        assert!(identity.tags.is_empty() && identity.source_identity.is_none());
+    };
+    let known = |text: &str| Key::Known(text.to_owned());
+    check(json!({}), json!({ "groups": ["a", "b"] }), "groups", known("a,b"));
+    check(json!({}), json!({ "groups": null }), "groups", Key::Absent);
+    check(json!({ "groups": [] }), json!({ "groups": "b" }), "groups", known(""));
+    check(json!({ "Groups": "a" }), json!({ "groups": "b" }), "groups", known("a"));
+    check(json!({ "hasgroups": true }), json!({ "groups": "b" }), "groups", Key::Unknown);
+    check(json!({}), json!({ "groups": "a", "Groups": "b" }), "groups", Key::Unknown);
+    check(json!({}), json!({ "_claim_names": { "groups": "src1" } }), "groups", Key::Unknown);
+    check(json!({}), json!({ "aud": "other" }), "aud", known("tide"));
+    for claim in ["amr", "acr", "azp", "oaud", "auth_time", "department", SOURCE_IDENTITY_CLAIM] {
+        check(json!({}), json!({ claim: "mfa" }), claim, Key::Unknown);
+    }
+    let tags = json!({ TAGS_CLAIM: { "principal_tags": { "team": "ops" } } });
+    check(json!({}), tags, TAGS_CLAIM, Key::Unknown);
+
+    let verified = json!({ "email": "a@x", "email_verified": true });
+    check(json!({}), verified.clone(), "email", known("a@x"));
+    check(json!({ "email": "a@x" }), verified.clone(), "email_verified", known("true"));
+    check(json!({ "email": "b@x" }), verified.clone(), "email_verified", Key::Unknown);
+    check(json!({ "email_verified": true }), verified, "email", Key::Unknown);
+}
+
+#[test]
+fn unusable_userinfo_changes_nothing() {
+    let before = Issuer::new().validate(&valid_claims()).unwrap();
+    let large = json!({ "sub": "ada", "groups": "g".repeat(32 << 10) }).to_string();
+    for (json, expected) in [
+        (r#"{"sub":"Ada"}"#, UserinfoError::Subject),
+        (r#"{"groups":"a"}"#, UserinfoError::Subject),
+        (r#"{"sub":"ada","groups":"a","groups":"b"}"#, UserinfoError::Malformed),
+        ("[]", UserinfoError::Malformed),
+        (&large, UserinfoError::TooLarge),
+    ] {
+        let mut identity = before.clone();
+        assert_eq!(identity.add_userinfo(NAME, json), Err(expected));
+        assert_eq!(identity, before);
+    }
+}
+
+#[test]
+fn display_name_is_one_short_printable_line() {
+    let check = |claims: Value, expected: &str| {
+        assert_eq!(display_name(claims.as_object().unwrap()), expected);
+    };
+    check(json!({}), "");
+    check(json!({ "email": "a@x", "preferred_username": "a", "name": "A" }), "a@x");
+    check(json!({ "email": 7, "preferred_username": "\u{200b}", "name": "Åsa" }), "Åsa");
+    for verified in [json!(false), json!("false")] {
+        let claims = json!({
+            "email": "a@x", "email_verified": verified, "preferred_username": "a@x", "name": "A",
+        });
+        check(claims, "A");
+    }
+    check(json!({ "name": " a\r\n\u{1b}b\u{202e}”\"\u{e0041} " }), "a b");
+    check(json!({ "name": "é".repeat(65) }), &format!("{}…", "é".repeat(64)));
 }
 
 #[test]

@@ -135,6 +135,8 @@ messages! {
         /// For a brokered session, the principals and access keys that its credentials derive from,
         /// including their own. Empty for all other sessions.
         lineage: Vec<String> = (string, repeated, tag = "20");
+        /// The provider's name for the user, for display only. Since apply version 2.
+        display_name: String = (string, tag = "21");
     }
 
     /// The OAuth authorization code or refresh token of a CLI session.
@@ -182,6 +184,11 @@ messages! {
         allows_unsolicited: bool = (bool, tag = "7");
         /// OIDC: the scopes to request in addition to `openid`.
         scopes: Vec<String> = (string, repeated, tag = "8");
+        /// OIDC: the userinfo endpoint, or empty if a sign-in does not call it. Since apply
+        /// version 2.
+        userinfo_url: String = (string, tag = "9");
+        /// OIDC: how the client secret is sent. Since apply version 2.
+        secret_method: i32 = (enumeration = "SecretMethod", tag = "10");
     }
 
     /// An assertion or ID token that has been used to create a session. The resource name is
@@ -190,6 +197,19 @@ messages! {
         /// Time after which every node rejects it as expired, so the record can be deleted.
         expires: u64 = (uint64, tag = "1");
     }
+}
+
+/// The way in which a token endpoint receives the client secret (RFC 6749, section 2.3.1). The
+/// numbers are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
+#[repr(i32)]
+pub enum SecretMethod {
+    /// In the `Authorization` header (`client_secret_basic`).
+    Basic = 0,
+    /// In the form (`client_secret_post`).
+    Post = 1,
+    /// The provider offers both, but may have registered the client for only one of them.
+    BasicOrPost = 2,
 }
 
 impl SignInSession {

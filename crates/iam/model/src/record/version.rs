@@ -46,6 +46,14 @@ pub const RETIREMENT_VERSION: u32 = 2;
 /// backup can contain a migration.
 pub const MIGRATION_REQUEST_VERSION: u32 = 2;
 
+/// The version from which a sign-in provider can have a userinfo endpoint and a method for its
+/// client secret, and a sign-in session a display name.
+pub const OIDC_OPTIONS_VERSION: u32 = 2;
+
+/// The version from which SAML metadata can be wrapped in an `EntitiesDescriptor`. Applying a
+/// command does not parse metadata, so the serving node checks this.
+pub const WRAPPED_METADATA_VERSION: u32 = 2;
+
 /// A version that exists only to test upgrades. It prefixes [`record::User::created_by`] of new
 /// users with [`TEST_VERSION_PREFIX`], and is otherwise the same as [`APPLY_VERSION`].
 ///

@@ -111,6 +111,13 @@ impl AccountState {
         )
     }
 
+    /// Returns `true` if a sign-in with the IAM provider `arn` reads claims from its userinfo
+    /// endpoint. An ID token alone then has only some of a user's claims.
+    pub fn uses_userinfo(&self, arn: &str) -> bool {
+        self.sign_in_providers()
+            .any(|(_, provider)| provider.arn == arn && !provider.userinfo_url.is_empty())
+    }
+
     /// Returns the account's sign-in providers with their resources.
     pub fn sign_in_providers(&self) -> impl Iterator<Item = (&Resource, &SignInProvider)> {
         self.resources(ResourceKind::SignInProvider).filter_map(|r| match &r.value.body {

@@ -134,7 +134,7 @@ fn session(
     }
     // The session begins with the token, so that revoking the role's sessions covers it.
     let issued = web.token.issued_at().map_or(0, |time| time.0.min(now.0));
-    let session = to_session(role, &name, &provider, &identity, UnixMillis(issued));
+    let session = to_session(state, role, &name, &assertion, UnixMillis(issued));
     let credentials = CallerRef {
         kind: caller_kind::SESSION,
         account: caller.account.as_u64(),
@@ -150,13 +150,14 @@ fn session(
 }
 
 fn to_session(
+    state: &AccountState,
     role: &ResolvedCaller,
     name: &str,
-    provider: &str,
-    identity: &FederatedIdentity,
+    assertion: &ProviderAssertion<'_>,
     issued: UnixMillis,
 ) -> ResolvedCaller {
-    let federation = to_log_record(session_federation(provider, identity));
+    let identity = assertion.identity;
+    let federation = to_log_record(session_federation(state, assertion));
     let mut context = federation.add_claims(SessionContext::new(issued));
     if let Some(source) = &identity.source_identity {
         context = context.with_source_identity(source);

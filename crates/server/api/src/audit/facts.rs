@@ -2,11 +2,13 @@
 
 use core::fmt::Display;
 
-use tidegate_audit::{Check, Event, Identity, alarms, elide, resource_type, truncate_text};
+use tidegate_audit::{
+    Check, DISPLAY_NAME, Event, Identity, alarms, elide, resource_type, truncate_text,
+};
 use tidegate_audit_log::DAY_MILLIS;
 use tidegate_base::ArnRef;
 use tidegate_cluster::ClusterHandle;
-use tidegate_model::{AccountState, EntityKind, TargetResource};
+use tidegate_model::{AccountState, EntityKind, TargetResource, sign_in::sign_in_session_name};
 use tidegate_policy::{Effect, PrincipalKind};
 use tidegate_service::{Caller, PermissionCheck};
 
@@ -53,6 +55,20 @@ pub(crate) fn is_administrator(identity: &Identity, account: &AccountState) -> b
         "IAMUser" => account.is_administrator(&identity.arn),
         "AssumedRole" => account.is_administrator(&identity.issuer_arn),
         _ => false,
+    }
+}
+
+/// Adds the facts about the caller's access key, or about the sign-in that its session derives
+/// from.
+pub(crate) fn describe_credentials(event: &mut Event, cluster: &ClusterHandle, caller: &Caller) {
+    if let Some(days) = unused_days(cluster, caller) {
+        event.set_fact(alarms::DORMANT, days.to_string());
+    }
+    if let Some(name) = sign_in_session_name(&caller.reference.lineage)
+        && let Some(session) = caller.state.sign_in_session(&name, cluster.platform.wall().0)
+        && !session.display_name.is_empty()
+    {
+        event.set_fact(DISPLAY_NAME, &session.display_name);
     }
 }
 

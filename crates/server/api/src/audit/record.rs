@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use serde_json::{Map, Value, json};
 use tidegate_audit::{
-    Event, Identity, OutboxEvent, Pool, alarms,
+    Event, Identity, OutboxEvent, Pool,
     redaction::{self, Redactor},
     truncate_text, uuid,
 };
@@ -228,9 +228,7 @@ impl AuditRecord {
     /// `Overloaded` if the caller or its account has exhausted its audit budget.
     pub fn identify(&self, caller: &mut Caller) -> Result<(), ServiceError> {
         let is_recorded = self.with_draft(|draft| {
-            if let Some(days) = facts::unused_days(&self.api.cluster, caller) {
-                draft.event.set_fact(alarms::DORMANT, days.to_string());
-            }
+            facts::describe_credentials(&mut draft.event, &self.api.cluster, caller);
             if let (Protocol::Aws, Some(region)) = (self.head.protocol, requested_region(caller)) {
                 region.clone_into(&mut draft.event.region);
             }

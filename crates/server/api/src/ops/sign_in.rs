@@ -7,7 +7,7 @@ pub(crate) mod providers;
 
 use std::collections::BTreeMap;
 
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, text::trim_credential};
 use tidegate_model::{
     AccountState, Command,
     node_local::ROOT_ENTITY,
@@ -171,14 +171,14 @@ pub(crate) async fn put_provider(
         return Err(ApiError::invalid(format!("console.url is not set on {}", cx.node())));
     }
     let mut provider = SignInProvider {
-        arn: request.provider_arn,
-        client_id: request.client_id,
+        arn: request.provider_arn.clone(),
+        client_id: request.client_id.clone(),
         allows_unsolicited: request.allow_unsolicited,
         scopes: providers::parse_scopes(&request.scopes)?,
         ..SignInProvider::default()
     };
-    providers::resolve_endpoints(cx, &mut provider).await?;
-    let (id, secret) = (hex::encode(cx.random_id()), request.client_secret.trim());
+    providers::resolve_endpoints(cx, &request, &mut provider).await?;
+    let (id, secret) = (hex::encode(cx.random_id()), trim_credential(&request.client_secret));
     if !secret.is_empty() {
         provider.sealed_secret = cx.seal_secret(&id, secret.as_bytes())?;
     }
@@ -263,6 +263,7 @@ fn to_session(session: &SignInSession, caller: &Caller) -> pb::SignInSession {
         session_id: session.id.clone(),
         client: if session.grant.is_some() { "cli" } else { "browser" }.to_owned(),
         subject: session.subject.clone(),
+        display_name: session.display_name.clone(),
         factor: session.factor.clone(),
         address: session.address.clone(),
         device: device_name(&session.user_agent),
@@ -286,6 +287,7 @@ fn to_provider(
         redirect_url: providers::redirect_url(origin, account, name, provider),
         allow_unsolicited: provider.allows_unsolicited,
         scopes: providers::scope(provider),
+        userinfo: !provider.userinfo_url.is_empty(),
     }
 }
 

@@ -3,15 +3,15 @@
 //! A request ID is derived from the browser's cookie, so a response is valid only in the browser
 //! that requested it. The account's Raft group accepts each assertion once.
 
+mod endpoints;
+
 use std::{future::ready, sync::Arc};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use serde_json::Value;
-use tidegate_audit::Identity;
+use tidegate_audit::{DISPLAY_NAME, Identity, with_display_name};
 use tidegate_authn::{
     FederatedIdentity, IdentityToken, SamlExpected, SamlRejection, pkce_challenge, verify_saml,
 };
-use tidegate_aws_protocol::percent_encode;
 use tidegate_base::UnixMillis;
 use tidegate_console::sign_in::{Providers, Roles};
 use tidegate_model::{
@@ -19,12 +19,12 @@ use tidegate_model::{
     resource::ResourceBody,
     sign_in::{FederatedSignIn, SignInProvider, SignInSession, SignInStep},
 };
-use tidegate_net::egress::{FetchError, Post};
 use tidegate_service::{
     AssumeFederated, AssumedRole, ProviderAssertion, ServiceError, assume_federated,
     derived_session_name,
 };
 
+use self::endpoints::Endpoints;
 use super::{
     audit, claims,
     reply::{HandlerResult, busy, denied, invalid, page, redirect, with_query},
@@ -36,7 +36,7 @@ use crate::{
     ops::{
         federation::saml_metadata,
         iam::support::name_in,
-        sign_in::providers::{find_in_iam, redirect_url, scope},
+        sign_in::providers::{find_in_iam, has_oidc_options, redirect_url, scope},
     },
     text::before,
 };
@@ -226,6 +226,9 @@ impl SelectedProvider {
         audit.note(if self.is_saml() { "SamlProviderArn" } else { "OidcProviderArn" }, arn);
         audit.note("federatedIssuer", &asserted.issuer);
         audit.note("federatedSubject", &asserted.subject);
+        if !asserted.display_name.is_empty() {
+            audit.note(DISPLAY_NAME, &asserted.display_name);
+        }
     }
 
     /// Fails the sign-in of a subject whom the provider has authenticated.
@@ -280,7 +283,7 @@ impl SelectedProvider {
         if choice.is_none() && (roles.len() > 1 || assertion.is_unsolicited || notice.is_some()) {
             audit::record_verified(req, self.state.id().as_u64(), self.identity(asserted));
             return page(&Roles {
-                name: assertion.session_name,
+                name: &with_display_name(assertion.session_name, &asserted.display_name),
                 provider: &self.name,
                 account: self.state.id().as_str(),
                 roles: &roles,
@@ -297,12 +300,15 @@ impl SelectedProvider {
         if self.state.resource(ResourceKind::UsedAssertion, &name).is_some() {
             return self.reject(req, asserted, denied(ALREADY_USED));
         }
-        let owner = SignInSession {
+        let mut owner = SignInSession {
             entity: credentials.role_id.clone(),
             subject: subject.clone(),
             provider: self.name.clone(),
             ..SignInSession::default()
         };
+        if has_oidc_options(&req.cluster.views.load(), self.state.id()) {
+            owner.display_name.clone_from(&asserted.display_name);
+        }
         let new_session = match NewSession::prepare(req, credentials, owner) {
             Ok(new_session) => new_session,
             Err(error) => return self.reject(req, asserted, error),
@@ -312,55 +318,6 @@ impl SelectedProvider {
             Some(token) => new_session.respond(req, token).await,
             None => self.reject(req, asserted, denied(ALREADY_USED)),
         }
-    }
-
-    /// Exchanges the authorization code for an ID token.
-    async fn redeem(
-        &self,
-        req: &StepContext<'_>,
-        thumbprints: &[String],
-    ) -> Result<String, ServiceError> {
-        if req.field("code").is_empty() {
-            return Err(denied("Your identity provider did not sign you in."));
-        }
-        let SignInProvider { client_id, sealed_secret, token_url, .. } = &self.provider;
-        let code_verifier = pkce_verifier(req, req.field("state"));
-        let mut form = vec![
-            ("grant_type", "authorization_code"),
-            ("code", req.field("code")),
-            ("redirect_uri", &self.redirect_url),
-            ("code_verifier", &code_verifier),
-        ];
-        let authorization = if sealed_secret.is_empty() {
-            form.push(("client_id", client_id));
-            None
-        } else {
-            let secret = req.cx.open_secret(self.state.id(), &self.id, sealed_secret)?;
-            let pair =
-                [client_id, &*String::from_utf8_lossy(&secret)].map(percent_encode).join(":");
-            Some(format!("Basic {}", STANDARD.encode(pair)))
-        };
-        let _permit = req.api.limits.sign_in_queue.code_exchange(req.address).ok_or_else(busy)?;
-        let post = Post { form: with_query("", &form).split_off(1), authorization };
-        let (jwks, tenancy) = (&req.api.jwks, req.api.tenancy(self.state.id()));
-        let development = req.cx.is_development();
-        let response =
-            jwks.sign_in_request(tenancy, token_url, Some(post), thumbprints, development).await;
-        if response == Err(FetchError::Throttled) {
-            return Err(busy());
-        }
-        let response = response.map_err(|reason| {
-            rejected(format!(
-                "the authorization code was already used, or the client secret is wrong ({reason})"
-            ))
-        })?;
-        let response: Value =
-            serde_json::from_slice(&response).map_err(|_| rejected("it is not valid JSON"))?;
-        response
-            .get("id_token")
-            .and_then(Value::as_str)
-            .map(str::to_owned)
-            .ok_or_else(|| rejected("it has no ID token"))
     }
 }
 
@@ -466,9 +423,10 @@ pub(super) async fn oidc(req: &StepContext<'_>) -> HandlerResult {
         }
         _ => return Err(rejected("the client ID is no longer registered in the account").into()),
     };
-    let text = match req.open("id token v1", req.field("token")) {
-        Some(text) => text,
-        None => selected.redeem(req, &provider.thumbprints).await?,
+    let endpoints = Endpoints { req, selected: &selected, thumbprints: &provider.thumbprints };
+    let (text, access_token) = match req.open("id token v1", req.field("token")) {
+        Some(text) => (text, None),
+        None => endpoints.redeem().await.map_err(|failure| failure.record(req))?,
     };
     let token = IdentityToken::parse(&text).map_err(rejected)?;
     if token.issuer() != issuer || token.nonce() != Some(id) {
@@ -485,7 +443,16 @@ pub(super) async fn oidc(req: &StepContext<'_>) -> HandlerResult {
         validated.jws(),
     );
     let keys = keys.await.map_err(rejected)?;
-    let identity = validated.verify(&keys).map_err(rejected)?;
+    let mut identity = validated.verify(&keys).map_err(rejected)?;
+    let userinfo = endpoints.add_userinfo(&mut identity, &resource.name, &text, access_token);
+    let userinfo = match userinfo.await {
+        Ok(sealed) => sealed,
+        Err(failure) => {
+            audit::record_rejection(req, state.id().as_u64(), selected.identity(&identity));
+            selected.note_identity(req, &identity);
+            return Err(failure.record(req).into());
+        }
+    };
     let host = before(&resource.name, ['/']);
     let roles =
         state.roles().map(|role| &role.value).filter(|role| role.trust_policy.contains(host));
@@ -506,7 +473,7 @@ pub(super) async fn oidc(req: &StepContext<'_>) -> HandlerResult {
         is_unsolicited: false,
         resubmit: (
             req.parts.uri.path(),
-            &[("state", id), ("token", &req.seal("id token v1", &text)?)],
+            &[("state", id), ("token", &req.seal("id token v1", &text)?), ("userinfo", &userinfo)],
         ),
     };
     selected.sign_in(req, assertion).await

@@ -121,8 +121,9 @@ fn consent_page(
     let arn = &*caller.resolved.principal.arn;
     let device = device_name(req.user_agent());
     let current_url = req.parts.uri.path_and_query().map_or("", |current_url| current_url.as_str());
+    let name = arn.rsplit_once('/').map_or("the root user", |(_, name)| name);
     let consent = Consent {
-        name: arn.rsplit_once('/').map_or("the root user", |(_, name)| name),
+        name: &tidegate_audit::with_display_name(name, &session.display_name),
         arn,
         device: &format!("{device}, {}", req.address),
         port,

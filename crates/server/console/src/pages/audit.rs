@@ -99,6 +99,7 @@ fn request_details(ctx: &PageContext<'_>, event: &Event) -> Html {
     }
     let texts = [
         ("Error", "/errorMessage"),
+        ("Identity provider’s error", "/additionalEventData/providerError"),
         ("Access key ID", "/userIdentity/accessKeyId"),
         ("Source IP", "/sourceIPAddress"),
         ("User agent", "/userAgent"),

@@ -81,6 +81,10 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         let timeline = audit_log::timeline(ctx, "", &audit_log::changes(ctx, "").await);
         aside = Html::render(&RecentChanges { timeline });
     }
-    let heading = format!("Signed in as {}", ctx.name());
+    // The Identity section and the status line have the session's real name.
+    let heading = match ctx.viewer.display_name.as_str() {
+        "" => format!("Signed in as {}", ctx.name()),
+        display_name => format!("Signed in as “{display_name}”"),
+    };
     Ok(DetailPage { heading, lead, links: Vec::new(), sections, aside }.into())
 }

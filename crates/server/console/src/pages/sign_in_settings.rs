@@ -64,12 +64,25 @@ pub(super) async fn section(ctx: &PageContext<'_>, arn: &str, audiences: Option<
             Row::new(redirect, &*provider.redirect_url),
         ]);
         section.rows.extend(audiences.map(|_| Row::new("Scopes", &*provider.scopes)));
+        if provider.userinfo {
+            let text = "A sign-in also reads groups from the provider’s userinfo endpoint.";
+            section.rows.push(Row::new("Userinfo", text));
+        }
     }
     if !section.rows.is_empty() {
-        let text = "If no role matches, the event’s federatedClaims shows which claims arrived.";
+        let text = "A failed sign-in’s event has the provider’s error, or the claims that arrived.";
         let url = link("/audit", &[("action", "ConsoleLogin")]);
         section.rows.push(Row::new("Sign-in events", text).linked_if_open(ctx, url));
     }
+    if audiences.is_some_and(<[_]>::is_empty) {
+        section.notes.push("To enable sign-in, first add its client ID as an audience.".into());
+        return section.into_html();
+    }
+    section.actions.push(enable_form(ctx, arn, audiences));
+    section.into_html_or("Not enabled. Workloads, such as CI jobs, do not need it.")
+}
+
+fn enable_form(ctx: &PageContext<'_>, arn: &str, audiences: Option<&[&str]>) -> Html {
     let command =
         Command::new("tidegate sign-in put-provider").field("", "name", "").value("", arn);
     let form = Form::tidegate("PutSignInProvider", "Enable sign-in")
@@ -82,10 +95,6 @@ pub(super) async fn section(ctx: &PageContext<'_>, arn: &str, audiences: Option<
         )
         .field(Field::text("name", "Name (lowercase letters, digits and hyphens)"));
     let form = match audiences {
-        Some([]) => {
-            section.notes.push("To enable sign-in, first add its client ID as an audience.".into());
-            return section.into_html();
-        }
         Some(audiences) => form
             .field(Field::choice("client_id", "Client ID", audiences))
             .field(
@@ -95,18 +104,19 @@ pub(super) async fn section(ctx: &PageContext<'_>, arn: &str, audiences: Option<
                 Field::text("scopes", "Scopes besides openid, separated by spaces (optional)")
                     .optional(),
             )
+            .field(Field::flag("userinfo", "Read groups from the userinfo endpoint", false))
             .command(
                 command
                     .field("--scopes ", "scopes", "")
                     .field("--client-id ", "client_id", audiences.first().unwrap_or(&""))
-                    .flag("client_secret", "--client-secret secret.txt", false),
+                    .flag("client_secret", "--client-secret secret.txt", false)
+                    .flag("userinfo", "--userinfo", false),
             ),
         None => form
             .field(Field::flag("unsolicited", "Allow IdP-initiated sign-in (app tiles)", false))
             .command(command.flag("unsolicited", "--allow-unsolicited", false)),
     };
-    section.actions.push(form.into_html(ctx));
-    section.into_html_or("Not enabled. Workloads, such as CI jobs, do not need it.")
+    form.into_html(ctx)
 }
 
 pub(crate) async fn put_provider(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
@@ -116,6 +126,7 @@ pub(crate) async fn put_provider(ctx: &PageContext<'_>) -> Result<Outcome, Conso
         client_id: ctx.posted("client_id").to_owned(),
         client_secret: ctx.posted("client_secret").to_owned(),
         scopes: ctx.posted("scopes").to_owned(),
+        userinfo: ctx.request.form.has("userinfo"),
         allow_unsolicited: ctx.request.form.has("unsolicited"),
         ..Default::default()
     };

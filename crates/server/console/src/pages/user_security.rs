@@ -62,7 +62,8 @@ pub(crate) async fn sessions(ctx: &PageContext<'_>, kind: Kind, name: &str, arn:
     };
     for session in &listed.sessions {
         let label = if session.client == "cli" { "Command line" } else { &session.device };
-        let subject = if session.is_current { "Current session." } else { &session.subject };
+        let owner = tidegate_audit::with_display_name(&session.subject, &session.display_name);
+        let subject = if session.is_current { "Current session." } else { &owner };
         let mfa_note = if session.factor.is_empty() { "" } else { " with MFA" };
         let text = format!(
             "{subject} Signed in {}{mfa_note}, from {}.",

@@ -105,7 +105,8 @@ pub(super) fn decode<M: Message + Default + Debug>(bytes: &[u8]) -> M {
 
 /// Formats a value without its default fields, so that adding a field does not change the text.
 fn fields<M: Message + Default + Debug>(value: Option<&[u8]>) -> String {
-    const DEFAULTS: [&str; 6] = ["0,", "false,", "None,", "[],", "\"\",", "b\"\","];
+    // `Basic` is the default of `SecretMethod`.
+    const DEFAULTS: [&str; 7] = ["0,", "false,", "None,", "[],", "\"\",", "b\"\",", "Basic,"];
     let Some(bytes) = value else { return "deleted".to_owned() };
     let text = format!("{:#?}", decode::<M>(bytes));
     let is_set = |line: &&str| line.split_once(": ").is_none_or(|(_, v)| !DEFAULTS.contains(&v));

@@ -12,7 +12,11 @@ use crate::{
         ExpireIdentity, ExpiryStep, Factor, Protection, ResourceChange, ReviewChange,
         SignInAttempt, SignInChange, SignInStep, StatusChange,
     },
-    record::resource::{ResourceBody, credentials::split_owned_name},
+    record::{
+        resource::{ResourceBody, credentials::split_owned_name},
+        sign_in::{SecretMethod, SignInProvider, SignInSession},
+        version::OIDC_OPTIONS_VERSION,
+    },
 };
 
 declare! {
@@ -155,7 +159,8 @@ fn sign_in_change<'a>(user: &'a str, change: &'a SignInChange) -> Declaration<'a
         Change::RevokeSignIns(_) => since(1, []),
         Change::SetPci(on) => since(1, [MayWeaken(Protection::SignInRules { is_pci: *on })]),
         Change::PutProvider(new) => {
-            since(1, [Credential(Create, RoleAccess, ProviderArn(&new.provider.arn))])
+            let version = provider_version(&new.provider);
+            since(version, [Credential(Create, RoleAccess, ProviderArn(&new.provider.arn))])
         }
         Change::DeleteProvider(name) => {
             since(1, [Credential(Remove, RoleAccess, Stored(ResourceKind::SignInProvider, name))])
@@ -164,11 +169,22 @@ fn sign_in_change<'a>(user: &'a str, change: &'a SignInChange) -> Declaration<'a
     }
 }
 
+/// Returns the first apply version that stores all fields of `provider`.
+fn provider_version(provider: &SignInProvider) -> u32 {
+    let is_basic = provider.secret_method == i32::from(SecretMethod::Basic);
+    if is_basic && provider.userinfo_url.is_empty() { 1 } else { OIDC_OPTIONS_VERSION }
+}
+
+/// Returns the first apply version that stores all fields of `session`.
+fn session_version(session: &SignInSession) -> u32 {
+    if session.display_name.is_empty() { 1 } else { OIDC_OPTIONS_VERSION }
+}
+
 fn sign_in_step(step: &SignInStep) -> Declaration<'_> {
     match step {
         SignInStep::SignInAttempt(attempt) => sign_in_attempt(attempt),
-        SignInStep::FederatedSignIn(_) => since(1, []),
-        SignInStep::AuthorizeCli(_) => since(1, []),
+        SignInStep::FederatedSignIn(c) => since(session_version(&c.session), []),
+        SignInStep::AuthorizeCli(c) => since(session_version(&c.session), []),
         SignInStep::RotateGrant(_) => since(1, []),
         SignInStep::SetSessionRole(_) => since(1, []),
         SignInStep::End(_) => since(1, []),

@@ -205,6 +205,41 @@ fn a_federated_user_needs_a_recent_sign_in_to_pass_on_their_own_role() {
 }
 
 #[test]
+fn oidc_options_and_display_names_need_version_2() {
+    use crate::sign_in::{
+        AuthorizeCli, ChangeSignIn, FederatedSignIn, NewProvider, SecretMethod, SignIn,
+        SignInChange, SignInProvider, SignInStep,
+    };
+    let put = |userinfo_url: &str, method: SecretMethod| {
+        let provider = SignInProvider {
+            userinfo_url: owned(userinfo_url),
+            secret_method: method.into(),
+            ..SignInProvider::default()
+        };
+        let change = SignInChange::PutProvider(NewProvider { provider, ..NewProvider::default() });
+        Command::ChangeSignIn(ChangeSignIn { user: String::new(), change: Some(change) })
+    };
+    let step = |step| Command::SignIn(Box::new(SignIn { step: Some(step) }));
+    let session =
+        |name: &str| SignInSession { display_name: owned(name), ..SignInSession::default() };
+    let federated = |name| FederatedSignIn { assertion: String::new(), session: session(name) };
+    let cli = |name| AuthorizeCli { browser: String::new(), session: session(name) };
+    for (command, version) in [
+        (put("", SecretMethod::Basic), 1),
+        (put("", SecretMethod::Post), 2),
+        (put("https://idp.example.com/me", SecretMethod::Basic), 2),
+        (step(SignInStep::FederatedSignIn(federated(""))), 1),
+        (step(SignInStep::FederatedSignIn(federated("ada"))), 2),
+        (step(SignInStep::AuthorizeCli(cli(""))), 1),
+        (step(SignInStep::AuthorizeCli(cli("ada"))), 2),
+    ] {
+        let envelope = Envelope { command: Some(command), ..Envelope::default() };
+        assert!(envelope.supported_command(version).is_ok());
+        assert!(envelope.supported_command(version - 1).is_err());
+    }
+}
+
+#[test]
 fn a_command_that_is_too_new_is_rejected_like_an_unknown_one() {
     let check = |command, version| {
         Envelope { command, ..Envelope::default() }.supported_command(version).map(drop)

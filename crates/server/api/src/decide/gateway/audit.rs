@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
-use tidegate_audit::{Event, Identity, alarms, truncate_text};
+use tidegate_audit::{Event, Identity, truncate_text};
 use tidegate_base::AccountId;
 use tidegate_gateway_protocol::s3::Operation;
 use tidegate_net::platform::random_id;
@@ -155,9 +155,7 @@ impl Recorder<'_> {
             (event.account, event.identity) = (signer.account.as_u64(), facts::identity(signer));
             let other = owner.filter(|owner| *owner != signer.account);
             event.shared_with = other.map_or(0, AccountId::as_u64);
-            if let Some(days) = facts::unused_days(&api.cluster, signer) {
-                event.set_fact(alarms::DORMANT, days.to_string());
-            }
+            facts::describe_credentials(&mut event, &api.cluster, signer);
         } else {
             event.account = owner.unwrap_or(gateway.account).as_u64();
             event.identity =

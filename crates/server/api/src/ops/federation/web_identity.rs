@@ -26,7 +26,11 @@ const THUMBPRINT_MISMATCH: &str =
 
 fn fetch_error(error: FetchError) -> ApiError {
     match error {
-        FetchError::Unreachable | FetchError::Address | FetchError::Throttled => {
+        FetchError::Address => {
+            let message = format!("{PROVIDER_UNREACHABLE} Cause: {error}.");
+            ApiError::new(Code::IdpCommunicationError, message)
+        }
+        FetchError::Unreachable | FetchError::Throttled => {
             ApiError::new(Code::IdpCommunicationError, PROVIDER_UNREACHABLE)
         }
         FetchError::Certificate => invalid_token(THUMBPRINT_MISMATCH),
@@ -67,6 +71,9 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
     let identity = validated.verify(&keys).map_err(AwsError::from)?;
     let id = format!("{name}:{}:{}", identity.audience, identity.subject);
     identify(cx, account, "WebIdentityUser", name, &id, &identity.subject)?;
+    if !identity.display_name.is_empty() {
+        cx.audit().note(tidegate_audit::DISPLAY_NAME, &identity.display_name);
+    }
     let claims = ProviderAssertion {
         action: "sts:AssumeRoleWithWebIdentity",
         provider: &arn,

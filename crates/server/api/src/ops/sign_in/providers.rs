@@ -7,9 +7,12 @@ use tidegate_base::AccountId;
 use tidegate_model::{
     AccountState, ResourceKind,
     resource::{OidcProvider, Resource, ResourceBody},
-    sign_in::SignInProvider,
+    sign_in::{SecretMethod, SignInProvider},
+    version::OIDC_OPTIONS_VERSION,
 };
-use tidegate_service::{Reason, ServiceError};
+use tidegate_net::egress::Credentials;
+use tidegate_proto::iam::v1 as pb;
+use tidegate_service::{Reason, ServiceError, View};
 
 use crate::{
     context::Context,
@@ -70,10 +73,42 @@ pub(crate) fn scope(provider: &SignInProvider) -> String {
     all.collect::<Vec<_>>().join(" ")
 }
 
+/// Returns `true` if the Raft group of `account` can store display names and secret methods.
+pub(crate) fn has_oidc_options(view: &View, account: AccountId) -> bool {
+    view.group_of(account).is_ok_and(|group| view.apply_version(group) >= OIDC_OPTIONS_VERSION)
+}
+
+/// Chooses how to send a client secret to the provider.
+fn secret_method(cx: &Context, discovery: &Discovery) -> Result<SecretMethod, ApiError> {
+    let has_basic = discovery.offers_client_authentication("client_secret_basic");
+    let has_post = discovery.offers_client_authentication("client_secret_post");
+    let view = cx.current_view()?;
+    match (has_basic, has_post) {
+        (true, true) if has_oidc_options(&view, cx.caller()?.account) => {
+            Ok(SecretMethod::BasicOrPost)
+        }
+        (true, _) => Ok(SecretMethod::Basic),
+        (false, true) => Ok(SecretMethod::Post),
+        (false, false) => Err(ApiError::invalid(
+            "The provider offers neither client_secret_basic nor client_secret_post. Enable one of \
+             them, or register a public client and omit the client secret.",
+        )),
+    }
+}
+
+/// Returns the provider's userinfo endpoint. Each request checks its address.
+fn userinfo_url(discovery: &Discovery, is_development: bool) -> Result<String, ApiError> {
+    let url = discovery.userinfo_endpoint();
+    url.filter(|url| provider_name(url, is_development).is_some())
+        .map(str::to_owned)
+        .ok_or_else(|| ApiError::invalid("The provider does not publish an https userinfo URL."))
+}
+
 /// Fills in the provider's endpoints. They are stored, so that an unauthenticated visit to the
 /// sign-in page causes no outbound request.
 pub(super) async fn resolve_endpoints(
     cx: &Context,
+    request: &pb::PutSignInProviderRequest,
     provider: &mut SignInProvider,
 ) -> Result<(), ApiError> {
     let is_development = cx.is_development();
@@ -83,6 +118,12 @@ pub(super) async fn resolve_endpoints(
             if oidc.client_ids.contains(&provider.client_id) && !provider.allows_unsolicited =>
         {
             let discovery = discover(cx, &resource.name, oidc, is_development).await?;
+            if request.userinfo {
+                provider.userinfo_url = userinfo_url(&discovery, is_development)?;
+            }
+            if !request.client_secret.trim().is_empty() {
+                provider.secret_method = secret_method(cx, &discovery)?.into();
+            }
             let endpoints = discovery.authorization_endpoint.zip(discovery.token_endpoint);
             (provider.sign_in_url, provider.token_url) = endpoints.ok_or_else(|| {
                 ApiError::invalid(
@@ -92,7 +133,7 @@ pub(super) async fn resolve_endpoints(
             provider.issuer = discovery.issuer;
         }
         Some(ResourceBody::SamlProvider(saml))
-            if provider.client_id.is_empty() && provider.scopes.is_empty() =>
+            if provider.client_id.is_empty() && provider.scopes.is_empty() && !request.userinfo =>
         {
             let metadata = saml_metadata::parse(saml).map_err(ApiError::internal)?;
             provider.sign_in_url = metadata.sign_in_url.unwrap_or_default();
@@ -100,8 +141,8 @@ pub(super) async fn resolve_endpoints(
         _ => {
             return Err(ApiError::invalid(
                 "An OIDC provider requires one of its registered client IDs. A SAML provider \
-                 takes no client ID or scopes, and only SAML providers can send unsolicited \
-                 responses.",
+                 takes no client ID, scopes or userinfo, and only SAML providers can send \
+                 unsolicited responses.",
             ));
         }
     }
@@ -124,11 +165,16 @@ async fn discover(
     for issuer in ["http", "https"].map(|scheme| format!("{scheme}://{name}")) {
         if provider_name(&issuer, is_development).is_some() {
             let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-            let fetched =
-                jwks.sign_in_request(tenancy, &url, None, &oidc.thumbprints, is_development).await;
-            failure = match fetched.map(|document| Discovery::parse(&document, &issuer)) {
-                Ok(Some(discovery)) => return Ok(discovery),
-                Ok(None) => format!("{url} does not describe this issuer"),
+            let (none, thumbprints) = (Credentials::default(), &oidc.thumbprints);
+            let fetched = jwks.sign_in_request(tenancy, &url, none, thumbprints, is_development);
+            failure = match fetched.await {
+                Ok(response) if response.status() != http::StatusCode::OK => {
+                    format!("failed to fetch {url}: the provider returned {}", response.status())
+                }
+                Ok(response) => match Discovery::parse(response.body(), &issuer) {
+                    Some(discovery) => return Ok(discovery),
+                    None => format!("{url} does not describe this issuer"),
+                },
                 Err(error) => format!("failed to fetch {url}: {error}"),
             };
         }
