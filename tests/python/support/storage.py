@@ -48,6 +48,12 @@ def redeem(handler) -> None:
     handler.wfile.write(body)
 
 
+def provider_redirect(browser: Browser, account: str, name: str) -> str:
+    """Starts a sign-in with the provider `name`, and returns the URL that the browser is sent to."""
+    start = f"/signin/sso?account={account}&provider={name}&"
+    return browser.send(start + re.search(r"click=\w+", browser.send(start).text)[0]).location
+
+
 class Provider(OidcIssuer):
     """An issuer with the code flow. Like Dex, it sends `groups` only for that scope."""
 
@@ -62,8 +68,7 @@ class Provider(OidcIssuer):
 
     def sign_in(self, browser: Browser, account: str, name: str, groups=(), **claims) -> Page:
         """Signs in through the provider `name`. `scope` and `id_token` are then those it used."""
-        start = f"/signin/sso?account={account}&provider={name}&"
-        url = browser.send(start + re.search(r"click=\w+", browser.send(start).text)[0]).location
+        url = provider_redirect(browser, account, name)
         query = dict(urllib.parse.parse_qsl(url.partition("?")[2]))
         self.scope = query["scope"]
         claims |= {"groups": groups} if "groups" in self.scope.split() else {}
