@@ -8,6 +8,8 @@ use std::{collections::BTreeMap, io, net};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 
+use crate::dual_stack;
+
 /// The socket of each port and its number of servers, or `None` unless [`enable`] was called.
 static HELD: Mutex<Option<BTreeMap<u16, (net::TcpListener, usize)>>> = Mutex::new(None);
 
@@ -36,7 +38,7 @@ pub async fn bind(address: &str) -> io::Result<TcpListener> {
     });
     let (socket, servers) = match held {
         Some(held) => held,
-        None => (TcpListener::bind(address).await?.into_std()?, 0),
+        None => (dual_stack::bind(address).await?.into_std()?, 0),
     };
     socket.set_nonblocking(true)?;
     insert(&socket, servers + 1)?;

@@ -5,7 +5,7 @@
 //!
 //! | area | modules |
 //! |---|---|
-//! | runtime | [`platform`], [`blocking`], [`held_ports`] |
+//! | runtime | [`platform`], [`blocking`], [`held_ports`], [`dual_stack`] |
 //! | inbound | [`connection`], [`http_server`], [`tls`], [`proxy_protocol`], [`forwarded`] |
 //! | outbound | [`egress`], [`http_client`], [`fault_injection`] |
 //! | limits | [`budget`], [`slot`], [`fair_limiter`] |
@@ -16,11 +16,13 @@
 //! - Every listener bounds its connections, their memory and the duration of a handshake.
 //! - A peer's identity comes from its certificate, never from its messages.
 //! - A peer connection is closed when the CA of its certificate is no longer trusted.
-//! - A node's outbound requests connect only to addresses that were checked after name resolution.
+//! - A node's outbound requests connect only to addresses that were checked after name resolution,
+//!   or to names that the operator lets a proxy resolve.
 
 pub mod blocking;
 pub mod budget;
 pub mod connection;
+pub mod dual_stack;
 pub mod egress;
 pub mod fair_limiter;
 pub mod fault_injection;

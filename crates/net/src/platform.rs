@@ -62,7 +62,7 @@ pub trait Platform: Send + Sync + fmt::Debug + 'static {
     fn bind(&self, address: &str) -> BoxFuture<io::Result<Box<dyn Listener>>>;
     /// Connects to `address` (`host:port`).
     fn connect(&self, address: &str) -> BoxFuture<io::Result<BoxedIo>>;
-    /// Resolves an external host, such as an identity provider. The default implementation fails.
+    /// Resolves a host name or an IP address without brackets. The default implementation fails.
     fn resolve(&self, host: &str, port: u16) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
         let message = format!("cannot resolve {host}:{port}: not supported on this platform");
         Box::pin(async move { Err(io::Error::new(io::ErrorKind::Unsupported, message)) })
@@ -162,9 +162,7 @@ impl Platform for TokioPlatform {
         let address = address.to_owned();
         Box::pin(async move {
             address.parse().map_or(Ok(()), held_ports::check_served)?;
-            let stream = tokio::net::TcpStream::connect(&address).await?;
-            stream.set_nodelay(true)?;
-            Ok(Box::new(stream) as BoxedIo)
+            Ok(Box::new(tidegate_dial::connect(&address).await?) as BoxedIo)
         })
     }
 

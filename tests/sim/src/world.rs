@@ -22,7 +22,7 @@ use rand_chacha::ChaCha8Rng;
 
 use tidegate_cluster::config::{
     BootstrapConfig, FederationConfig, GossipConfig, LimitsConfig, ListenConfig, NodeConfig,
-    PeerConfig, RaftConfig, StoreConfig, TelemetryConfig, Tls,
+    PeerConfig, ProxyConfig, RaftConfig, StoreConfig, TelemetryConfig, Tls,
 };
 use tidegate_net::platform::Platform;
 use tidegate_node::{Node, NodeFailure, StartError};
@@ -152,6 +152,7 @@ fn config(
         limits: LimitsConfig { wait_ms_max: 5_000, ..LimitsConfig::default() },
         telemetry: TelemetryConfig::default(),
         federation: FederationConfig::default(),
+        proxy: ProxyConfig::default(),
         links: Vec::new(),
         audit: tidegate_cluster::config::audit::AuditConfig::default(),
         serve: None,

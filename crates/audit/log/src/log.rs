@@ -203,8 +203,8 @@ impl AuditLog {
             pulls: ClientLimiter::new(PULLS_MAX),
             searches: FairQueue::default(),
             followers: FairLimiter::new(FOLLOWERS_MAX),
-            operator_egress: egress(true)?,
-            account_egress: egress(settings.private_hosts)?,
+            operator_egress: egress(true)?.with_proxy(&config.proxy),
+            account_egress: egress(settings.private_hosts)?.with_proxy(&config.proxy),
             cluster,
         };
         log.measure().map_err(|e| open_error(e.to_string()))?;

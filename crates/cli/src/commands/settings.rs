@@ -268,6 +268,9 @@ pub fn display(mut config: NodeConfig) -> Result<String, BoxError> {
         }
     };
     hide_after_origin(&mut config.telemetry.otlp_endpoint);
+    if let Some(url) = &mut config.proxy.url {
+        url.hide_credentials(REDACTED);
+    }
     for sink in config.audit.sinks.iter_mut().filter(|sink| sink.kind == "webhook") {
         hide_after_origin(&mut sink.address);
     }

@@ -88,7 +88,8 @@ impl CredentialSource {
             let endpoint = Endpoint::from_shared(address.clone())?;
             let tls = tidegate_client::tls_config(&endpoint, ca_pem).timeout(CONNECT_TIMEOUT);
             let endpoint = tidegate_client::with_deadlines(endpoint.tls_config(tls)?);
-            Ok(endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(REQUEST_TIMEOUT).connect_lazy())
+            let connector = tidegate_dial::Connector { timeout: CONNECT_TIMEOUT };
+            Ok(endpoint.timeout(REQUEST_TIMEOUT).connect_with_connector_lazy(connector))
         };
         let nodes = addresses.iter().map(node).collect::<Result<_, tonic::transport::Error>>()?;
         Ok(Self { nodes, secret, duration, rotate_every })

@@ -21,7 +21,7 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::{
-    client::legacy::{Client, ResponseFuture, connect::HttpConnector},
+    client::legacy::{Client, ResponseFuture},
     rt::{TokioExecutor, TokioTimer},
 };
 use rustls::{ClientConfig, RootCertStore};
@@ -85,11 +85,7 @@ fn trusting(roots: RootCertStore, connect_timeout: Duration) -> Result<HttpClien
         .map_err(TlsError::invalid)?
         .with_root_certificates(roots)
         .with_no_client_auth();
-    let mut tcp = HttpConnector::new();
-    tcp.enforce_http(false);
-    tcp.set_nodelay(true);
-    // This is divided among the addresses of a host.
-    tcp.set_connect_timeout(Some(connect_timeout));
+    let tcp = tidegate_dial::Connector { timeout: connect_timeout };
     let connector = HttpsConnectorBuilder::new()
         .with_tls_config(tls)
         .https_or_http()

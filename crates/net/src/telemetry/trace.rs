@@ -10,9 +10,12 @@ use opentelemetry::{
     propagation::{Extractor, Injector, TextMapPropagator},
     trace::TracerProvider as _,
 };
-use opentelemetry_otlp::WithExportConfig;
+use opentelemetry_otlp::{
+    OTEL_EXPORTER_OTLP_TIMEOUT_DEFAULT, SpanExporter, WithExportConfig, WithTonicConfig,
+};
 use opentelemetry_sdk::{Resource, propagation::TraceContextPropagator, trace::SdkTracerProvider};
 use tidegate_base::text::{escape, escape_multiline};
+use tonic::transport::Endpoint;
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 use tracing_subscriber::{
@@ -162,9 +165,17 @@ fn exporter(endpoint: &str, service: &str, sample_ratio: f64) -> Option<SdkTrace
     if endpoint.is_empty() {
         return None;
     }
-    let exporter =
-        opentelemetry_otlp::SpanExporter::builder().with_tonic().with_endpoint(endpoint).build();
-    match exporter {
+    let mut builder = SpanExporter::builder().with_tonic().with_endpoint(endpoint);
+    // The library interprets or rejects an endpoint of any other form.
+    if let Ok(collector) = Endpoint::from_shared(endpoint.to_owned())
+        && collector.uri().scheme_str() == Some("http")
+    {
+        let timeout = OTEL_EXPORTER_OTLP_TIMEOUT_DEFAULT;
+        let connector = tidegate_dial::Connector { timeout };
+        builder =
+            builder.with_channel(collector.timeout(timeout).connect_with_connector_lazy(connector));
+    }
+    match builder.build() {
         Ok(exporter) => Some(
             SdkTracerProvider::builder()
                 .with_sampler(BoundedSampler::new(sample_ratio))

@@ -51,10 +51,14 @@ impl GrpcConnector {
     pub async fn connect(&self, url: &Uri) -> io::Result<BoxedIo> {
         let host = url.host().ok_or_else(|| io::Error::other(format!("`{url}` has no host")))?;
         // An IPv6 address has brackets in a URL but not in a certificate.
-        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
-        let name = name.map_err(io::Error::other)?;
-        let address = format!("{host}:{}", url.port_u16().unwrap_or(443));
-        let io = TokioPlatform::new().connect(&address).await?;
-        trust::connect(&self.0, name, io).await
+        let host = host.trim_matches(['[', ']']);
+        let name = &ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let platform = &TokioPlatform::new();
+        let addresses = platform.resolve(host, url.port_u16().unwrap_or(443)).await?;
+        tidegate_dial::race(addresses, |address| async move {
+            let io = platform.connect(&address.to_string()).await?;
+            trust::connect(&self.0, name.clone(), io).await
+        })
+        .await
     }
 }

@@ -19,7 +19,7 @@ pub use self::{
     backup::{BackupSettings, ServeSettings},
     telemetry::TelemetryConfig,
 };
-pub use tidegate_net::tls::TlsFiles as Tls;
+pub use tidegate_net::{egress::ProxyConfig, tls::TlsFiles as Tls};
 use tidegate_net::{
     fault_injection::{self, Delay},
     forwarded::HttpProxies,
@@ -90,6 +90,9 @@ pub struct NodeConfig {
     /// Settings for external identity providers and for acting as one.
     #[serde(default)]
     pub federation: FederationConfig,
+    /// The HTTP proxy for identity providers and audit sinks. Peers never use it.
+    #[serde(default, skip_serializing_if = "ProxyConfig::is_default")]
+    pub proxy: ProxyConfig,
     /// The audit log.
     #[serde(default, skip_serializing_if = "audit::AuditConfig::is_default")]
     pub audit: audit::AuditConfig,
@@ -461,6 +464,14 @@ impl FederationConfig {
     }
 }
 
+fn check_proxy(proxy: &ProxyConfig) -> Result<(), ConfigError> {
+    if proxy.url.is_none() && !proxy.hosts.is_empty() {
+        let reason = "requires `proxy.url`".to_owned();
+        return Err(ConfigError::Value { key: "proxy.hosts", reason });
+    }
+    Ok(())
+}
+
 /// An invalid configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
@@ -541,6 +552,7 @@ impl NodeConfig {
         if let Err(reason) = self.listen.trusted_proxies.parse::<HttpProxies>() {
             return invalid("listen.trusted_proxies", &reason);
         }
+        check_proxy(&self.proxy)?;
         self.federation.check()?;
         self.audit.check(self.node)?;
         self.console.check(&self.listen.console)?;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tidegate_base::Timeout;
+use tidegate_dial::Connector;
 use tokio::{task::JoinSet, time::Instant};
 use tonic::transport::Endpoint;
 
@@ -22,10 +23,17 @@ const TOTAL_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 /// The limit covers all the work of a custom connector. For tonic's own TLS, also use
 /// [`tls_config`](crate::tls_config).
 pub fn with_deadlines(endpoint: Endpoint) -> Endpoint {
-    endpoint
-        .connect_timeout(CONNECT_TIMEOUT.get())
-        .http2_keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_TIMEOUT.get())
+    with_pings(endpoint.connect_timeout(CONNECT_TIMEOUT.get()))
+}
+
+pub(crate) fn with_pings(endpoint: Endpoint) -> Endpoint {
+    endpoint.http2_keep_alive_interval(PING_INTERVAL).keep_alive_timeout(PING_TIMEOUT.get())
+}
+
+/// Returns the connector for nodes. It has the timeout, because tonic would not report the
+/// endpoint's as a `ConnectError`, which proves that a request was not sent.
+pub(crate) fn connector() -> Connector {
+    Connector { timeout: CONNECT_TIMEOUT.get() }
 }
 
 impl Client {
@@ -55,7 +63,9 @@ impl Client {
         while let Some(remaining) = timeout.checked_sub(started.elapsed()).filter(|d| !d.is_zero())
         {
             if let Some((index, endpoint)) = untried.next() {
-                attempts.spawn(async move { (index, endpoint.connect().await) });
+                attempts.spawn(async move {
+                    (index, endpoint.connect_with_connector(connector()).await)
+                });
             }
             let wait = if untried.len() == 0 { remaining } else { head_start.min(remaining) };
             let (index, result) = match tokio::time::timeout(wait, attempts.join_next()).await {

@@ -31,6 +31,7 @@ mod decision;
 mod error;
 mod follow;
 mod members;
+mod mismatch;
 mod multiplex;
 mod propagation;
 mod quarantine;
@@ -46,6 +47,7 @@ pub use connect::with_deadlines;
 pub use decision::{EvaluationError, into_result};
 pub use error::{CallError, ClientError, reason};
 pub use members::{Listing, Member, Members};
+pub use mismatch::RECEIVED_HOST_DETAIL;
 // Only for the gateway: `Multiplex` is an internal method.
 #[doc(hidden)]
 pub use multiplex::Multiplexer;
@@ -152,9 +154,11 @@ impl Node {
         }
     }
 
-    /// Adds the node's address to a transport error.
+    /// Adds the node's address to a transport error, and the cause to a signature mismatch.
     fn add_context(&self, status: Status) -> Status {
-        let Some(source) = causes(&status).last() else { return status };
+        let Some(source) = causes(&status).last() else {
+            return mismatch::explain(status, &self.authority);
+        };
         Status::unavailable(format!("failed to reach `{}`: {source}", self.address))
     }
 }
@@ -208,8 +212,9 @@ fn node(address: &str, ca_pem: &str) -> Result<(Node, Endpoint), ClientError> {
     let endpoint = Endpoint::from_shared(address.to_owned()).map_err(fail)?;
     let authority = authority(&endpoint);
     let tls = tls_config(&endpoint, ca_pem);
-    let endpoint = with_deadlines(endpoint.tls_config(tls).map_err(fail)?);
-    let node = Node::new(address.to_owned(), authority, endpoint.connect_lazy());
+    let endpoint = connect::with_pings(endpoint.tls_config(tls).map_err(fail)?);
+    let channel = endpoint.connect_with_connector_lazy(connect::connector());
+    let node = Node::new(address.to_owned(), authority, channel);
     Ok((node, endpoint))
 }
 

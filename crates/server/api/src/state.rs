@@ -72,6 +72,7 @@ impl Api {
             relayed_signing_keys: SigningKeyCache::default(),
             jwks: JwksCache::new(
                 &cluster.config.federation,
+                &cluster.config.proxy,
                 cluster.config.limits.requests_max,
                 Arc::clone(&cluster.platform),
                 &cluster.health().certificates,

@@ -19,7 +19,7 @@ use tidegate_cli::{
         settings, shutdown_signal,
         upstream::{KEY_ID_VARIABLE, SECRET_VARIABLE, upstream_key},
     },
-    standalone::{Origins, Standalone},
+    standalone::{Origins, Standalone, saved::PRIVATE_PROVIDERS_VARIABLE},
 };
 use tidegate_cluster::config::{NodeConfig, ServeSettings};
 use tidegate_gateway::{Server, StartError};
@@ -65,6 +65,10 @@ pub(crate) struct ServeArgs {
     /// Address of the console [default: the IP address of --listen, and port 7481]
     #[arg(long, value_name = "ADDR", env = "TIDEGATE_SERVE_CONSOLE_LISTEN")]
     console_listen: Option<SocketAddr>,
+    /// Allow identity providers on private networks. Anyone who may register a provider can then
+    /// make the node send requests to those networks
+    #[arg(long, env = PRIVATE_PROVIDERS_VARIABLE)]
+    private_providers: bool,
     /// Base of a new node's internal ports: PORT+1 (gRPC), +101 (peers), +201 (metrics) and +301
     /// (AWS API); 0 picks free ports [default: 7400]
     #[arg(long, value_name = "PORT", env = "TIDEGATE_BASE_PORT")]
@@ -134,19 +138,24 @@ pub(crate) async fn run(
     let dir = Standalone::open(&args.dir, origins.clone(), args.base_port)?;
     // The node does not start with a certificate that expired while it was stopped.
     let delay = renew(&dir);
-    let source = SettingsArgs { config: Some(dir.node_config()), set: Vec::new() };
+    let mut source = SettingsArgs { config: Some(dir.node_config()), set: Vec::new() };
+    if args.private_providers {
+        source.set.push("federation.private_providers=true".to_owned());
+    }
     let mut config = settings::load(source.config.as_deref(), &source.set)?;
     config.serve = Some(for_backups);
     args.configure_console(&mut config, origins)?;
     let _telemetry = init_telemetry(&globals.log, false, &config.telemetry);
     let console_url: Uri = config.console.url.parse()?;
     let upstream = args.gateway.upstream_config()?;
+    let proxy = config.proxy.clone();
     let work = async |node: &Node| {
         let monitor = Monitor::attach(node, args.backups.interval());
+        let backups = backups::run(node, &dir, &args.backups, proxy, &monitor.status);
         tokio::select! {
             result = serve(node, &dir, &args.gateway, console_url, hangups, &monitor) => result,
             never = monitor.run(node, upstream) => match never {},
-            never = backups::run(node, &dir, &args.backups, &monitor.status) => match never {},
+            never = backups => match never {},
             never = keep_renewing(&dir, delay) => match never {},
         }
     };

@@ -12,13 +12,15 @@ use std::{
 
 use futures::StreamExt as _;
 use object_store::{
-    Attribute, ClientConfigKey, ObjectStore, ObjectStoreExt as _, WriteMultipart,
+    Attribute, Certificate, ClientConfigKey, ClientOptions, ObjectStore, ObjectStoreExt as _,
+    WriteMultipart,
     aws::{AmazonS3Builder, AmazonS3ConfigKey},
     path::Path as Key,
 };
 use tempfile::NamedTempFile;
 use tidegate_audit::files::FILE_BYTES_MAX;
 use tidegate_files::{InputDir, Limits};
+use tidegate_net::{egress::ProxyConfig, platform::TokioPlatform};
 
 use super::{BoxError, SUFFIX, io_error};
 
@@ -29,6 +31,9 @@ const PART_BYTES_MIN: u64 = 16 << 20;
 const PARTS_MAX: u64 = 10_000;
 const MAX_CONCURRENT_PARTS: usize = 2;
 const INVALID_ENDPOINT: &str = "invalid S3 endpoint: expected a URL such as https://s3.example.com";
+/// The addresses of the instance and container metadata services, in the syntax of `NO_PROXY`.
+const CREDENTIAL_SERVICES: &str = "169.254.0.0/16,fd00:ec2::/32,localhost,127.0.0.0/8,::1";
+const ALL_HOSTS: &str = "*,0.0.0.0/0,::/0";
 
 /// An audit log can span years, and its files are read one at a time.
 const LIMITS: Limits =
@@ -56,12 +61,20 @@ pub(super) struct BackupEntry {
     pub(super) bytes: u64,
 }
 
-/// Returns the S3 error message if there is one, otherwise the first line of the error.
+/// Returns the S3 error message if there is one, otherwise the first line of the error and its
+/// root cause, such as a rejected certificate.
 fn error_message(error: &object_store::Error) -> String {
     let text = error.to_string();
     let message = text.split_once("<Message>").and_then(|(_, rest)| rest.split_once("</Message>"));
-    message
-        .map_or_else(|| text.lines().next().unwrap_or_default().to_owned(), |(m, _)| m.to_owned())
+    if let Some((message, _)) = message {
+        return message.to_owned();
+    }
+    let line = text.lines().next().unwrap_or_default();
+    let causes = std::iter::successors(std::error::Error::source(error), |cause| cause.source());
+    match causes.last().map(ToString::to_string) {
+        Some(cause) if !text.contains(&cause) => format!("{line}: {cause}"),
+        _ => line.to_owned(),
+    }
 }
 
 /// Describes an S3 request for `address` that failed.
@@ -85,15 +98,57 @@ async fn upload_parts(
     }
 }
 
-/// Allows plain HTTP only to this machine, or with `AWS_ALLOW_HTTP=true`. It exposes session tokens
-/// and audit files, and lets the network acknowledge an upload that was never stored.
-fn restrict_http(builder: AmazonS3Builder) -> Result<AmazonS3Builder, BoxError> {
+/// Reads the standard AWS variables. `object_store` knows all of them but `AWS_CA_BUNDLE`.
+fn builder_from_env() -> Result<AmazonS3Builder, BoxError> {
+    let builder = AmazonS3Builder::from_env();
+    let path = std::env::var_os("AWS_CA_BUNDLE").unwrap_or_default();
+    if path.is_empty() {
+        return Ok(builder);
+    }
+    let invalid = |error: String| format!("cannot use AWS_CA_BUNDLE: {error}");
+    let bundle = crate::files::read(Path::new(&path)).map_err(invalid)?;
+    let cas =
+        Certificate::from_pem_bundle(bundle.as_bytes()).map_err(|e| invalid(e.to_string()))?;
+    let mut options =
+        cas.into_iter().fold(ClientOptions::new(), ClientOptions::with_root_certificate);
+    // These options replace the builder's, which it has no method to return.
+    for (name, _) in std::env::vars_os() {
+        if let Ok(key @ AmazonS3ConfigKey::Client(option)) =
+            name.to_string_lossy().to_ascii_lowercase().parse()
+            && let Some(value) = builder.get_config_value(&key)
+        {
+            options = options.with_config(option, value);
+        }
+    }
+    Ok(builder.with_client_options(options))
+}
+
+/// Returns the configured endpoint, or `None` for AWS.
+fn endpoint(builder: &AmazonS3Builder) -> Result<Option<http::Uri>, &'static str> {
     let endpoint = builder
         .get_config_value(&AmazonS3ConfigKey::S3Endpoint)
         .or_else(|| builder.get_config_value(&AmazonS3ConfigKey::Endpoint));
     // The client panics on a malformed URL. The error omits it, because it may contain a password.
-    let endpoint = endpoint.map(|endpoint| endpoint.parse::<http::Uri>()).transpose();
-    let Some(endpoint) = endpoint.map_err(|_| INVALID_ENDPOINT)? else { return Ok(builder) };
+    endpoint.map(|endpoint| endpoint.parse()).transpose().map_err(|_| INVALID_ENDPOINT)
+}
+
+/// Applies a node's proxy settings, in place of variables such as `HTTPS_PROXY`.
+async fn with_proxy(builder: AmazonS3Builder, proxy: &ProxyConfig) -> AmazonS3Builder {
+    let url = match endpoint(&builder).ok().flatten().as_ref().and_then(http::Uri::host) {
+        Some(host) => proxy.for_operator(host, &TokioPlatform::new()).await,
+        None => proxy.url.as_ref(),
+    };
+    match url {
+        Some(url) => builder.with_proxy_url(url.clone()).with_proxy_excludes(CREDENTIAL_SERVICES),
+        // The client ignores the variables only if it has a proxy, so it gets an unused one.
+        None => builder.with_proxy_url("http://unused.invalid").with_proxy_excludes(ALL_HOSTS),
+    }
+}
+
+/// Allows plain HTTP only to this machine, or with `AWS_ALLOW_HTTP=true`. It exposes session tokens
+/// and audit files, and lets the network acknowledge an upload that was never stored.
+fn restrict_http(builder: AmazonS3Builder) -> Result<AmazonS3Builder, BoxError> {
+    let Some(endpoint) = endpoint(&builder)? else { return Ok(builder) };
     match endpoint.scheme_str() {
         Some("https") => return Ok(builder),
         Some("http") => {}
@@ -127,22 +182,34 @@ impl FromStr for StorageLocation {
     type Err = BoxError;
 
     fn from_str(text: &str) -> Result<Self, BoxError> {
-        let Some(address) = text.strip_prefix(S3_SCHEME) else {
-            return Ok(Self::Directory(text.into()));
-        };
+        match text.strip_prefix(S3_SCHEME) {
+            Some(address) => Self::bucket(address, builder_from_env()?),
+            None => Ok(Self::Directory(text.into())),
+        }
+    }
+}
+
+impl StorageLocation {
+    /// Parses a location that a node writes to.
+    pub(super) async fn for_node(text: &str, proxy: &ProxyConfig) -> Result<Self, BoxError> {
+        let Some(address) = text.strip_prefix(S3_SCHEME) else { return text.parse() };
+        let builder = builder_from_env()?;
+        Self::bucket(address, with_proxy(builder, proxy).await)
+    }
+
+    fn bucket(address: &str, builder: AmazonS3Builder) -> Result<Self, BoxError> {
+        let text = format!("{S3_SCHEME}{address}");
         let (bucket, prefix) = address.split_once('/').unwrap_or((address, ""));
         if bucket.is_empty() {
             return Err(
                 format!("missing bucket name in `{text}`: expected s3://BUCKET/PREFIX").into()
             );
         }
-        let store = restrict_http(AmazonS3Builder::from_env())?.with_bucket_name(bucket);
+        let store = restrict_http(builder)?.with_bucket_name(bucket);
         let prefix = Key::parse(prefix).map_err(|e| format!("`{text}`: {e}"))?;
         Ok(Self::Bucket { store: Arc::new(store.build()?), bucket: bucket.to_owned(), prefix })
     }
-}
 
-impl StorageLocation {
     /// Returns the path or URL of the backup `name`.
     pub(super) fn address(&self, name: &str) -> String {
         match self {

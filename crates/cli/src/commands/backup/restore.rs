@@ -18,7 +18,6 @@ use tidegate_cluster::{config::NodeConfig, read_keys};
 use tidegate_controllers::backup::{
     self, Backup, BackupContents, BackupHeader, RestoreError, RestoreOptions,
 };
-use tokio::net::TcpStream;
 
 use super::{
     format_millis,
@@ -186,7 +185,7 @@ async fn restore_store(
 async fn warn_of_running_nodes(topology: &Topology) {
     let probes = topology.nodes.iter().map(async |node| {
         let address = node.address(node.ports.peer);
-        let connected = tokio::time::timeout(PROBE_TIMEOUT.get(), TcpStream::connect(&address));
+        let connected = tokio::time::timeout(PROBE_TIMEOUT.get(), tidegate_dial::connect(&address));
         matches!(connected.await, Ok(Ok(_))).then_some(address)
     });
     let running: Vec<String> = join_all(probes).await.into_iter().flatten().collect();

@@ -6,6 +6,7 @@
 use std::{fs, num::NonZeroUsize, path::Path, time::SystemTime};
 
 use futures::future::LocalBoxFuture;
+use tidegate_net::egress::ProxyConfig;
 use tidegate_proto::cluster::v1::{DescribeClusterRequest, RecordBackupRequest};
 
 use super::{
@@ -32,6 +33,7 @@ pub fn check_destination(text: &str) -> Result<(), BoxError> {
 #[derive(Clone, Debug)]
 pub struct Series {
     destination: String,
+    proxy: ProxyConfig,
     /// The end of the file names, after the time.
     extension: String,
     keep: NonZeroUsize,
@@ -49,16 +51,22 @@ pub struct Stored {
 impl Series {
     /// Puts the cluster's ID in the file names. Another machine, a restored copy, or a new cluster
     /// on an empty disk therefore never deletes these backups.
-    pub fn new(destination: &str, cluster_id: &str, keep: NonZeroUsize) -> Self {
+    pub fn new(
+        destination: &str,
+        proxy: ProxyConfig,
+        cluster_id: &str,
+        keep: NonZeroUsize,
+    ) -> Self {
         let id = cluster_id.chars().filter(char::is_ascii_alphanumeric).take(ID_CHARS);
         let extension = format!("{}.{SUFFIX}", id.collect::<String>());
-        Self { destination: destination.to_owned(), extension, keep }
+        Self { destination: destination.to_owned(), proxy, extension, keep }
     }
 
     /// Returns when the newest backup of the series was written.
     pub fn newest(&self) -> LocalBoxFuture<'_, Result<Option<SystemTime>, BoxError>> {
         Box::pin(async move {
-            let backups = self.destination.parse::<StorageLocation>()?.list_backups().await?;
+            let location = StorageLocation::for_node(&self.destination, &self.proxy).await?;
+            let backups = location.list_backups().await?;
             let newest = backups.iter().find(|backup| backup.name.ends_with(&self.extension));
             Ok(newest.map(|backup| backup.written))
         })
@@ -71,7 +79,7 @@ impl Series {
         profile: &'a Profile,
     ) -> LocalBoxFuture<'a, Result<Stored, BoxError>> {
         Box::pin(async move {
-            let location: StorageLocation = self.destination.parse()?;
+            let location = StorageLocation::for_node(&self.destination, &self.proxy).await?;
             let staging = location.staging_dir()?;
             let prefix = format!(".{}.", self.extension);
             remove_leftovers(&staging, &prefix);

@@ -109,6 +109,7 @@ impl Importer<'_> {
         config.gossip = old.gossip.clone();
         config.limits = old.limits.clone();
         config.telemetry = old.telemetry.clone();
+        config.proxy = old.proxy.clone();
         config.listen.proxies.clone_from(&old.listen.proxies);
         config.listen.trusted_proxies.clone_from(&old.listen.trusted_proxies);
         config.console.former_names.clone_from(&old.console.former_names);
@@ -116,7 +117,11 @@ impl Importer<'_> {
         // The default is that of the build that wrote the backup, and would block upgrades.
         let apply_version_max = config.raft.apply_version_max;
         config.raft = RaftConfig { apply_version_max, ..old.raft.clone() };
+        // The flag is restored as a flag, so that removing it turns the setting off.
+        let flag = serve.as_ref().and_then(|s| s.values.get(saved::PRIVATE_PROVIDERS_VARIABLE));
+        let has_flag = flag.is_some_and(|value| value == "true");
         config.federation = FederationConfig {
+            private_providers: old.federation.private_providers && !has_flag,
             issuer_url: config.federation.issuer_url.clone(),
             ca: self.copy(node, old.federation.ca.as_deref(), "federation-ca.pem"),
             ..old.federation.clone()

@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::{Path, PathBuf},
 };
 
@@ -16,8 +16,8 @@ use tidegate_cli::{
 };
 use tidegate_cluster::config::{
     BOOTSTRAP_PERMIT, BootstrapConfig, FederationConfig, GossipConfig, LimitsConfig, LinkConfig,
-    ListenConfig, NodeConfig, PeerConfig, RaftConfig, StoreConfig, TelemetryConfig, Tls,
-    console::ConsoleConfig,
+    ListenConfig, NodeConfig, PeerConfig, ProxyConfig, RaftConfig, StoreConfig, TelemetryConfig,
+    Tls, console::ConsoleConfig,
 };
 
 use super::{
@@ -121,15 +121,10 @@ impl NetworkOptions {
         self.listen.unwrap_or(Ipv4Addr::LOCALHOST.into())
     }
 
-    /// Returns the name that certificates need in addition to the loopback names.
-    fn certificate_name(&self) -> Option<String> {
-        let address = self.listen.filter(|a| !a.is_unspecified() && !a.is_loopback());
-        self.host.clone().or_else(|| address.map(|a| a.to_string()))
-    }
-
     /// Returns the host to use in the profile's URLs.
     fn host(&self) -> String {
         match (&self.host, self.listen()) {
+            (Some(host), _) if host.parse::<Ipv6Addr>().is_ok() => format!("[{host}]"),
             (Some(host), _) => host.clone(),
             (None, address) if address.is_unspecified() => Ipv4Addr::LOCALHOST.to_string(),
             (None, IpAddr::V6(address)) => format!("[{address}]"),
@@ -333,7 +328,7 @@ impl DevLayout {
         let ports = Self::ports(nodes, network.base_port()).map_err(io_error(&dir))?;
         let peers = peers(regions, &ports);
         for (peer, ports) in peers.iter().zip(&ports) {
-            ca.issue(peer.node, &peer.region, network.certificate_name().as_deref())?;
+            ca.issue(peer.node, &peer.region, Some(&network.host()))?;
             let mut config = node_config(&dir, peer, *ports, &peers, (&key_id, voters));
             config.links = links.to_vec();
             if let Some(address) = network.listen {
@@ -487,6 +482,7 @@ fn node_config(
         limits: LimitsConfig::default(),
         telemetry: TelemetryConfig::default(),
         federation: FederationConfig::default(),
+        proxy: ProxyConfig::default(),
         links: Vec::new(),
         audit: tidegate_cluster::config::audit::AuditConfig::default(),
         console: ConsoleConfig {

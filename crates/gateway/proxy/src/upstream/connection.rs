@@ -15,7 +15,7 @@ use http::Uri;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::{
-    client::legacy::connect::{Connected, Connection, HttpConnector},
+    client::legacy::connect::{Connected, Connection},
     rt::TokioIo,
 };
 use tokio::net::TcpStream;
@@ -42,11 +42,11 @@ impl Service<Uri> for TimedConnector {
 
 /// A connector for [`Stream`]s.
 #[derive(Clone)]
-pub(crate) struct Connector(pub(super) HttpConnector);
+pub(crate) struct Connector(pub(super) tidegate_dial::Connector);
 
 impl Service<Uri> for Connector {
     type Response = Stream;
-    type Error = <HttpConnector as Service<Uri>>::Error;
+    type Error = io::Error;
     type Future = BoxFuture<'static, Result<Stream, Self::Error>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {

@@ -45,6 +45,7 @@ fn example() -> NodeConfig {
         limits: LimitsConfig::default(),
         telemetry: TelemetryConfig::default(),
         federation: FederationConfig::default(),
+        proxy: ProxyConfig::default(),
         links: Vec::new(),
         audit: audit::AuditConfig::default(),
         serve: None,

@@ -182,18 +182,29 @@ impl Dialer {
         Ok(io)
     }
 
+    /// Connects to the first IP address of `address` at which `node` completes a handshake.
     async fn connect(
         &self,
         node: NodeId,
         address: &str,
         in_handshake: &AtomicBool,
     ) -> io::Result<BoxedIo> {
-        let io = self.platform.connect(address).await?;
-        in_handshake.store(true, Ordering::Relaxed);
-        match &self.tls {
-            Some(tls) => tls.dial_peer(io, node).await,
-            None => Ok(io),
-        }
+        let Some(tls) = &self.tls else {
+            let io = self.platform.connect(address).await?;
+            in_handshake.store(true, Ordering::Relaxed);
+            return Ok(io);
+        };
+        let (host, port) = address
+            .rsplit_once(':')
+            .and_then(|(host, port)| Some((host.trim_matches(['[', ']']), port.parse().ok()?)))
+            .ok_or_else(|| io::Error::other(format!("`{address}` is not HOST:PORT")))?;
+        let addresses = self.platform.resolve(host, port).await?;
+        tidegate_dial::race(addresses, |address| async move {
+            let io = self.platform.connect(&address.to_string()).await?;
+            in_handshake.store(true, Ordering::Relaxed);
+            tls.dial_peer(io, node).await
+        })
+        .await
     }
 
     /// Opens an HTTP/2 connection to the node that should be at `address`.

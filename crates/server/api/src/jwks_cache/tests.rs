@@ -130,6 +130,7 @@ impl Fixture {
         let platform = Arc::new(TestPlatform::default());
         let issuers = JwksCache::new(
             &config::FederationConfig::default(),
+            &config::ProxyConfig::default(),
             1_024,
             Arc::clone(&platform) as _,
             &Reloader::default(),

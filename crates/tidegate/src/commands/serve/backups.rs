@@ -22,6 +22,7 @@ use tidegate_cli::{
     profile::Profile,
     standalone::Standalone,
 };
+use tidegate_cluster::config::ProxyConfig;
 use tidegate_node::{
     Node,
     serve_status::{Outcome, ServeStatus},
@@ -102,6 +103,7 @@ pub(super) async fn run(
     node: &Node,
     dir: &Standalone,
     args: &BackupArgs,
+    proxy: ProxyConfig,
     status: &ServeStatus,
 ) -> Infallible {
     let Some(destination) = args.destination() else { return pending().await };
@@ -112,7 +114,7 @@ pub(super) async fn run(
             _ => sleep(POLL_INTERVAL).await,
         }
     };
-    let series = Series::new(destination, &cluster_id, args.keep);
+    let series = Series::new(destination, proxy, &cluster_id, args.keep);
     let schedule = Schedule { node, dir, status, series, interval: *args.interval };
     schedule.run().await
 }
