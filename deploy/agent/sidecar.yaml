@@ -31,7 +31,7 @@ spec:
             # Every user can write to the root of an emptyDir, so the agent creates a subdirectory.
             - --listen=unix:/run/tidegate/agent/agent.sock
             - --socket-mode=660
-            - --admin-listen=0.0.0.0:7490
+            - --admin-listen=[::]:7490
             - --max-staleness=5m
           ports:
             - {name: agent-metrics, containerPort: 7490}

@@ -60,6 +60,8 @@ impl Check {
 
 /// Returns whether the check passed, and the node's explanation.
 async fn probe(address: &str, check: Check) -> Result<(bool, String), String> {
+    // A listener on `[::]` always accepts IPv4, and the machine may have no IPv6.
+    let address = &address.replace("[::]:", "127.0.0.1:");
     let request =
         http_client::send(address, Request::get(check.path()), String::new(), MAX_RESPONSE_BYTES);
     let response = tokio::time::timeout(RESPONSE_TIMEOUT, request)

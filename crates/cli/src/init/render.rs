@@ -2,7 +2,7 @@
 //!
 //! Settings that have a default are left out, so that a new release can improve the default.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, net::Ipv4Addr};
 
 use super::{
     homes::VoterLayout,
@@ -76,8 +76,9 @@ pub(super) fn listen_section(node: &Node) -> String {
         ("aws", ports.aws),
         ("console", ports.console),
     ] {
-        // Behind NAT, the host's address is not on a local interface.
-        let any = if node.host.contains(':') { "[::]" } else { "0.0.0.0" };
+        // Behind NAT, the host's address is not on a local interface. A name can have addresses of
+        // either family, and `[::]` covers both.
+        let any = if node.host.parse::<Ipv4Addr>().is_ok() { "0.0.0.0" } else { "[::]" };
         let address = if node.is_loopback() { node.address(port) } else { format!("{any}:{port}") };
         let _ = writeln!(text, "{name} = \"{address}\"");
     }

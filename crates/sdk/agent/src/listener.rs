@@ -8,8 +8,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use tidegate_net::platform::{AcceptFuture, BoxedIo, Listener};
-use tokio::net::{TcpListener, UnixListener, UnixSocket, UnixStream};
+use tidegate_net::{
+    dual_stack,
+    platform::{AcceptFuture, BoxedIo, Listener},
+};
+use tokio::net::{UnixListener, UnixSocket, UnixStream};
 
 use crate::config::StartError;
 
@@ -54,7 +57,7 @@ pub(crate) async fn tcp(
     address: SocketAddr,
 ) -> Result<(Box<dyn Listener>, SocketAddr), StartError> {
     let fail = |source| StartError::Io { action: format!("listen on {address}"), source };
-    let listener = TcpListener::bind(address).await.map_err(fail)?;
+    let listener = dual_stack::bind(&address.to_string()).await.map_err(fail)?;
     let bound = listener.local_addr().map_err(fail)?;
     Ok((Box::new(listener), bound))
 }

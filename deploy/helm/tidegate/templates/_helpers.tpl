@@ -178,14 +178,14 @@ standby = true
 {{- end }}
 
 [listen]
-grpc = "0.0.0.0:7401"
-peer = "0.0.0.0:7501"
-metrics = "0.0.0.0:7601"
-aws = "0.0.0.0:7701"
+grpc = "[::]:7401"
+peer = "[::]:7501"
+metrics = "[::]:7601"
+aws = "[::]:7701"
 advertised_grpc = "{hostname}.{{ $set.domain }}:7401"
 advertised_peer = "{hostname}.{{ $set.domain }}:7501"
 {{- with $.Values.console.url }}
-console = "0.0.0.0:7801"
+console = "[::]:7801"
 
 [console]
 url = {{ quote . }}

@@ -40,8 +40,8 @@ spec:
             - gateway
             - --profile=/etc/tidegate/profile.toml
             - {{ printf "--upstream=%s" (required "gateway.upstream is required" .upstream) | quote }}
-            - --listen=0.0.0.0:7480
-            - --admin-listen=0.0.0.0:7490
+            - --listen=[::]:7480
+            - --admin-listen=[::]:7490
             - --tls-cert=/etc/tidegate-tls/tls.crt
             - --tls-key=/etc/tidegate-tls/tls.key
             - --shutdown-delay=5s
