@@ -10,6 +10,7 @@ import time
 import pytest
 
 from support.gateway import running_store
+from support.network import ConnectProxy
 from support.serve import EMAIL, Serve, prepared
 from support.sign_in import Browser
 
@@ -113,11 +114,24 @@ def test_backups_go_to_a_bucket(serve, stores):
     store = stores("moto")
     bucket = store.create_bucket(store.admin)
     serve.env |= store.environment(store.admin)
+    # The variable is ignored, and the setting does not apply to a private address.
+    serve.env |= dict.fromkeys(["HTTP_PROXY", "TIDEGATE_NODE_PROXY__URL"], "http://127.0.0.1:1")
+    serve.env |= {"NO_PROXY": "", "no_proxy": ""}
     serve.args += [f"--backup-to=s3://{bucket}/prod"]
     serve.start()
     wait_for_problems(serve)
     (key,) = store.keys(bucket)
     assert key.startswith("prod/prod-")
+
+
+def test_backups_use_the_proxy_of_the_node(serve):
+    with ConnectProxy() as proxy:
+        serve.env |= serve.store.environment(serve.store.admin, AWS_ENDPOINT_URL="https://s3.test")
+        serve.env["TIDEGATE_NODE_PROXY__URL"] = f"http://{proxy.address}"
+        serve.env["TIDEGATE_NODE_PROXY__HOSTS"] = '["s3.test"]'
+        serve.args += ["--backup-to=s3://backups"]
+        serve.start()
+        serve.wait_for(lambda: "s3.test:443" in proxy.targets, "a request for a tunnel")
 
 
 def test_destination_that_hangs_delays_neither_s3_nor_a_shutdown(serve):
