@@ -57,7 +57,7 @@ func readToken(path string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("failed to read the agent's token: %w", err)
 	}
-	token := strings.TrimSpace(string(contents))
+	token := strings.TrimSpace(strings.TrimPrefix(string(contents), "\ufeff"))
 	if token == "" || strings.IndexFunc(token, func(r rune) bool { return r < '!' || r > '~' }) >= 0 {
 		return "", fmt.Errorf("%s does not contain a token", path)
 	}

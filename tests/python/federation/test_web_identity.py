@@ -14,6 +14,7 @@ from support.aws import (
     assert_error,
     error_code,
 )
+from support.callers import Connection
 from support.cluster import ACCOUNT, dev_cluster
 from support.identity_providers import OidcIssuer, federated_trust
 from support.wait import wait_until
@@ -89,6 +90,18 @@ def test_token_yields_a_session(cluster, ci, kid):
     assert result["Provider"] == ci.provider, result
     identity = cluster.client_for("sts", result["Credentials"]).get_caller_identity()
     assert identity["Arn"] == f"arn:aws:sts::{ACCOUNT}:assumed-role/ci/run-1", identity
+
+
+def test_whitespace_around_a_token_is_ignored(cluster, ci):
+    token, operator = ci.issuer.token(), Connection(cluster).operator
+    request = {"principal": ci.role, "action": "iam:ListRoles", "resource": "*"}
+    for text in (f"{token}\n", f"{token}\r\n", f" {token} \n\n", f"\ufeff{token}\r\n"):
+        assert ci.assume(text)["SubjectFromWebIdentityToken"] == "repo:acme/app"
+        operator.call_ok(
+            "DecisionService/Authorize", request=request | {"web_identity_token": text}
+        )
+    for text in (f"{token[:-9]}\n{token[-9:]}", f"{token}\n{token}", " " * 9):
+        assert_error("InvalidIdentityToken", 400, ci.assume, token=text)
 
 
 def test_claims_and_tags_determine_session_permissions(cluster, ci):

@@ -142,6 +142,7 @@ def test_invalid_tokens_are_rejected(cluster, ada):
         (token(ada, minutes_ago=16), "expired"),
     ]
     assert review(cluster, token(ada, region="sa-east-1", minutes_ago=10))["authenticated"]
+    assert review(cluster, token(ada) + "\r\n")["authenticated"]
     for invalid, expected in cases:
         assert expected in rejection(cluster, invalid), expected
 

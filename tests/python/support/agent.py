@@ -46,7 +46,8 @@ class Agent:
         write_profile(cluster, keys, self.profile)
         if tcp:
             self.token_file.touch(0o600)
-            self.token_file.write_text(self.token + "\n")
+            # The agent and every client must accept a file that was written on Windows.
+            self.token_file.write_bytes(f"\ufeff{self.token} \r\n".encode())
             self.command += ["--token-file", self.token_file]
 
     def start(self, wait=True) -> None:

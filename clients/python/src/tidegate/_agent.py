@@ -1,5 +1,6 @@
 """The address and token of a local `tidegate agent`."""
 
+import codecs
 import contextlib
 import ipaddress
 import os
@@ -32,7 +33,7 @@ class AgentToken:
         if not path:
             return
         try:
-            token = pathlib.Path(path).read_bytes().strip()
+            token = pathlib.Path(path).read_bytes().removeprefix(codecs.BOM_UTF8).strip()
         except OSError as error:
             raise invalid(f"failed to read the agent's token: {error}") from error
         if not _TOKEN.fullmatch(token):

@@ -2,6 +2,8 @@
 //!
 //! A character is escaped as in JSON (`\u001b`). Escaping serialized JSON therefore leaves it valid
 //! and does not change its value. Escaping text a second time has no effect.
+//!
+//! This module also trims credentials that come from files.
 
 use core::fmt::Write as _;
 use std::borrow::Cow;
@@ -54,9 +56,22 @@ fn escape_except(text: &str, is_kept: fn(&str) -> bool) -> Cow<'_, str> {
     Cow::Owned(escaped)
 }
 
+/// Removes what shells and editors put around a token, secret or key in a file: a byte order mark,
+/// and whitespace such as the final line ending.
+pub fn trim_credential(text: &str) -> &str {
+    text.trim_start_matches('\u{feff}').trim()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn trims_only_the_ends_of_a_credential() {
+        for text in ["a b", "a b\n", "a b\r\n", " a b \t\n\n", "\u{feff}a b \r\n"] {
+            assert_eq!(trim_credential(text), "a b", "{text:?}");
+        }
+    }
 
     #[test]
     fn escapes_controls_and_bidirectional_overrides() {

@@ -2,6 +2,7 @@
 
 use clap::ValueEnum;
 use tidegate_authn::Secret;
+use tidegate_base::text::trim_credential;
 use tidegate_gateway_protocol::{
     s3::{IgnorableHeader, Profile},
     signature::UpstreamKey,
@@ -61,7 +62,11 @@ impl From<&IgnoredHeader> for IgnorableHeader {
 
 /// Reads the upstream's key from the environment.
 pub fn upstream_key() -> Result<Option<UpstreamKey>, UsageError> {
-    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    // A Kubernetes secret that was created from a file keeps the file's line ending.
+    let variable = |name| {
+        let value = trim_credential(&std::env::var(name).ok()?).to_owned();
+        (!value.is_empty()).then_some(value)
+    };
     match (variable(KEY_ID_VARIABLE), variable(SECRET_VARIABLE)) {
         (Some(access_key_id), Some(secret)) => Ok(Some(UpstreamKey {
             access_key_id,

@@ -3,7 +3,7 @@
 
 use aws_lc_rs::digest;
 use subtle::ConstantTimeEq;
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, text::trim_credential};
 
 use crate::Secret;
 
@@ -35,7 +35,7 @@ impl InstanceSecret {
 
     /// Parses the `tgi_ACCOUNT_INSTANCE_SECRET` form.
     pub fn parse(text: &str) -> Result<Self, InstanceSecretError> {
-        let parts: Vec<&str> = text.trim().split('_').collect();
+        let parts: Vec<&str> = trim_credential(text).split('_').collect();
         let [PREFIX, account, instance, secret] = parts.as_slice() else {
             return Err(InstanceSecretError);
         };

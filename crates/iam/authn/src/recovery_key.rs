@@ -3,6 +3,7 @@
 //! outside the cluster.
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
+use tidegate_base::text::trim_credential;
 use x509_parser::pem::Pem;
 
 use crate::node_key::{PUBLIC_KEY_BYTES, SIGNATURE_BYTES, signing_input};
@@ -48,7 +49,7 @@ impl core::fmt::Debug for RecoveryKey {
 }
 
 fn single_pem_block(text: &str, label: &str) -> Option<Vec<u8>> {
-    let mut blocks = Pem::iter_from_buffer(text.as_bytes());
+    let mut blocks = Pem::iter_from_buffer(trim_credential(text).as_bytes());
     let pem = blocks.next()?.ok().filter(|pem| pem.label == label)?;
     blocks.next().is_none().then_some(pem.contents)
 }

@@ -7,6 +7,7 @@ use aws_lc_rs::{
     aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey},
     hmac,
 };
+use tidegate_base::text::trim_credential;
 
 use crate::NodeKey;
 
@@ -107,7 +108,7 @@ fn key_id(sealed: &[u8], format: u8) -> Option<u32> {
 
 /// Parses the lines of a key file, each of 64 hexadecimal digits.
 fn parse_keys(text: &str) -> impl Iterator<Item = Result<[u8; 32], SealError>> {
-    text.lines().map(str::trim).filter(|line| !line.is_empty()).map(|line| {
+    text.lines().map(trim_credential).filter(|line| !line.is_empty()).map(|line| {
         let mut master = [0; 32];
         hex::decode_to_slice(line, &mut master).map_err(|_| SealError::InvalidKey)?;
         Ok(master)

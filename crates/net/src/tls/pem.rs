@@ -47,6 +47,8 @@ impl PemFile {
             if length as u64 == PEM_FILE_BYTES_MAX {
                 return Err(io::Error::from(io::ErrorKind::FileTooLarge));
             }
+            // A byte order mark would hide the first section.
+            let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec();
             Ok(Self { path: path.to_owned(), bytes })
         };
         read().map_err(|error| {

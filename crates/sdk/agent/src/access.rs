@@ -16,6 +16,7 @@ use crate::config::StartError;
 /// Enough for 128 bits in hexadecimal. Guesses are not rate limited.
 const TOKEN_BYTES_MIN: usize = 32;
 const TOKEN_BYTES_MAX: usize = 1_024;
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// The digest of the token that callers must present. Comparing digests hides the token's length.
 pub(crate) struct Token(Digest);
@@ -33,7 +34,7 @@ impl Token {
         let mut contents = Vec::new();
         let mut file = file.take(2 * TOKEN_BYTES_MAX as u64);
         file.read_to_end(&mut contents).map_err(StartError::file("read the token file", path))?;
-        let token = contents.trim_ascii();
+        let token = contents.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&contents).trim_ascii();
         if !(TOKEN_BYTES_MIN..=TOKEN_BYTES_MAX).contains(&token.len())
             || !token.iter().all(u8::is_ascii_graphic)
         {

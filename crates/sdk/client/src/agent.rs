@@ -7,6 +7,7 @@ use std::{
     str::FromStr,
 };
 
+use tidegate_base::text::trim_credential;
 use tonic::{metadata::AsciiMetadataValue, transport::Endpoint};
 
 use crate::{Client, ClientError, Node, sign::Identity, with_deadlines};
@@ -49,7 +50,7 @@ impl fmt::Display for AgentAddress {
 fn read_token(path: &Path) -> Result<AsciiMetadataValue, ClientError> {
     let fail = |reason: String| ClientError::AgentToken { path: path.to_owned(), reason };
     let text = std::fs::read_to_string(path).map_err(|error| fail(error.to_string()))?;
-    let token = text.trim();
+    let token = trim_credential(&text);
     let is_token = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
     let value = AsciiMetadataValue::try_from(format!("Bearer {token}")).ok().filter(|_| is_token);
     let mut value = value.ok_or_else(|| fail("it does not contain a token".to_owned()))?;

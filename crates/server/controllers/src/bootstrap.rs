@@ -5,7 +5,7 @@ mod closing;
 use std::{collections::BTreeSet, fs, time::Duration};
 
 use futures::{StreamExt, stream::FuturesUnordered};
-use tidegate_base::{AccountId, Timeout};
+use tidegate_base::{AccountId, Timeout, text::trim_credential};
 use tidegate_cluster::{
     Cluster,
     config::{BootstrapConfig, NodeConfig},
@@ -233,7 +233,7 @@ fn create_cluster(cluster: &Cluster, bootstrap: &BootstrapConfig) -> Result<Enve
     let key_id = &bootstrap.operator_access_key_id;
     let sealed = cluster
         .cluster_key()
-        .seal_secret(key_id, secret.trim().as_bytes(), nonce, None)
+        .seal_secret(key_id, trim_credential(&secret).as_bytes(), nonce, None)
         .map_err(|e| e.to_string())?;
     let nodes = nodes(config);
     let placements = placements(config, bootstrap, &nodes)?;

@@ -17,6 +17,7 @@ use tidegate_audit::{
     files::{DigestChain, File, Layout, strip_sink_prefix},
 };
 use tidegate_authn::{JwsAlgorithm, TokenKey, cluster_key_id, payload_hash};
+use tidegate_base::text::trim_credential;
 use tidegate_model::resource::{SinkDeletion, deleted_sink_name};
 use tidegate_net::{egress::Fetcher, fair_limiter::FairQueue, telemetry::metrics::SinkLabel};
 use tokio::sync::OnceCell;
@@ -464,7 +465,7 @@ impl Delivery<'_> {
             let secret = tokio::fs::read_to_string(path)
                 .await
                 .map_err(|e| format!("{}: {e}", path.display()))?;
-            secret.trim().clone_into(&mut self.sink.target.secret);
+            trim_credential(&secret).clone_into(&mut self.sink.target.secret);
         }
         // Reading the view last ensures that no event up to `end` is newer than the decision.
         let end = self.log.with_archive(tidegate_archive::Archive::last_row).await?;

@@ -8,6 +8,7 @@ use tidegate_audit::{
     alarms::{Alarm, Rule},
 };
 use tidegate_authn::payload_hash;
+use tidegate_base::text::trim_credential;
 use tidegate_cluster::config::audit::{SinkConfig, SinkTarget};
 use tidegate_service::ServiceError;
 
@@ -49,7 +50,7 @@ async fn seal_target(log: &AuditLog, sink: &SinkConfig) -> Result<Vec<u8>, Servi
     if let Some(path) = &sink.secret_file {
         // The delivery task reports an unreadable file. Other changes must still raise alarms.
         let secret = tokio::fs::read_to_string(path).await.unwrap_or_default();
-        secret.trim().clone_into(&mut target.secret);
+        trim_credential(&secret).clone_into(&mut target.secret);
     }
     let [_, _, _, _, nonce @ ..] = log.random_id();
     let plaintext = serde_json::to_vec(&target).map_err(internal)?;

@@ -12,7 +12,7 @@ use tidegate_audit_log::{
     search::{AuditReader, Search},
     sinks::{self, SinkTarget},
 };
-use tidegate_base::UnixMillis;
+use tidegate_base::{UnixMillis, text::trim_credential};
 use tidegate_model::{
     Command, ResourceKind,
     command::ResumeSinks,
@@ -192,7 +192,7 @@ pub(crate) async fn create_sink(
         address: request.address,
         region: request.region,
         access_key_id: request.access_key_id,
-        secret: request.secret.trim().to_owned(),
+        secret: trim_credential(&request.secret).to_owned(),
         alarms_only: request.alarms_only,
     };
     let id = hex::encode(cx.random_id());

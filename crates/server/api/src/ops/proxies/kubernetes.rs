@@ -7,7 +7,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use http::{Request, Uri, header::HOST, request::Parts};
 use tidegate_aws_protocol::Code;
-use tidegate_base::{AccountId, percent_decode};
+use tidegate_base::{AccountId, percent_decode, text::trim_credential};
 use tidegate_model::EntityKind;
 use tidegate_policy::PrincipalKind;
 use tidegate_service::{Caller, Reason, ServiceError};
@@ -183,7 +183,7 @@ fn signed_request(token: &str, name: &str) -> Result<Parts, &'static str> {
     if token.len() > TOKEN_BYTES_MAX {
         return Err("the token is too long");
     }
-    let encoded = token.strip_prefix(TOKEN_PREFIX);
+    let encoded = trim_credential(token).strip_prefix(TOKEN_PREFIX);
     let encoded = encoded.ok_or("the token was not created by `aws eks get-token`")?;
     let url = URL_SAFE_NO_PAD.decode(encoded).map_err(|_| NOT_A_URL)?;
     let url = Uri::try_from(url).map_err(|_| NOT_A_URL)?;
