@@ -7,6 +7,7 @@
 mod account;
 mod arn;
 mod percent;
+pub mod session_claims;
 pub mod shell;
 mod tenancy;
 pub mod text;

@@ -20,6 +20,7 @@ use tidegate_policy::{
 mod access;
 mod actions;
 mod autofix;
+mod claims;
 mod conditions;
 mod fix;
 mod key_support;
@@ -159,6 +160,7 @@ pub fn lint_text_with(text: &str, kind: PolicyKind, catalog: &Catalog<'_>) -> Ve
 fn check_statement(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     access::check(view, diagnostics);
     actions::check(view, diagnostics);
+    claims::check(view, diagnostics);
     key_support::check(view, diagnostics);
     conditions::check(view, diagnostics);
     principals::check(view, diagnostics);

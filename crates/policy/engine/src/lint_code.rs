@@ -268,6 +268,9 @@ codes! {
         MissingPairedConditionKeys "MISSING_PAIRED_CONDITION_KEYS"
             "Private IP addresses are not unique across VPCs. Add a condition that specifies the \
              VPC.",
+        UserEditableClaim "USER_EDITABLE_CLAIM"
+            "Many identity providers let users edit this claim, so it does not identify them. Use \
+             `sub`, or a claim that only administrators can set.",
     }
 
     Warning {
@@ -289,6 +292,9 @@ codes! {
             "ARNs for this resource type must include an account ID.",
         UnknownConditionKey "UNKNOWN_CONDITION_KEY"
             "The condition key is not in the AWS Service Authorization Reference.",
+        ClaimNotInSession "CLAIM_NOT_IN_SESSION"
+            "Role sessions do not carry this claim of an identity provider. Test it in the trust \
+             policy, or send it as a session tag.",
         ResourceMismatch "RESOURCE_MISMATCH"
             "The action does not support any of the statement's resources, so the statement has \
              no effect on it.",

@@ -2,6 +2,7 @@
 
 use super::{
     Diagnostics, Fix, LintCode,
+    claims::Claim,
     resources::is_region,
     suggest::nearest,
     view::{SpannedCondition, StatementView},
@@ -59,7 +60,7 @@ fn report_unknown_key(
     };
     // Identity provider keys are prefixed with the provider, as in
     // `token.actions.githubusercontent.com:sub`.
-    if prefix.contains(['.', '/']) {
+    if Claim::parse(key.text).is_some_and(|claim| !claim.is_saml) {
         return;
     }
     if !catalog.is_key_prefix(prefix) {

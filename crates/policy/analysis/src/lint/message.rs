@@ -2,10 +2,17 @@
 
 use tidegate_policy::{PolicyError, internals::line_and_column};
 
-use super::{Fix, LintCode};
+use super::{Fix, LintCode, claims::Claim};
 
 /// Describes a finding in a policy that parsed, and suggests the fix's replacement, if any.
 pub(super) fn for_finding(code: LintCode, subject: &str, fix: Option<&Fix>) -> String {
+    if let (LintCode::ClaimNotInSession, Some(claim)) = (code, Claim::parse(subject)) {
+        return format!(
+            "sessions do not carry `{subject}`, only the claims `{}`; test it in the trust \
+             policy, or send it as a session tag and use `aws:PrincipalTag/KEY`",
+            claim.session_claims().join("`, `")
+        );
+    }
     let message = match template(code) {
         Some(template) => template.replace("{}", &format!("`{subject}`")),
         None if subject.is_empty() => return code.description().to_owned(),
@@ -59,6 +66,10 @@ fn template(code: LintCode) -> Option<&'static str> {
             "{} allows passing any role to any service"
         }
         LintCode::AnyonePrincipalWithoutCondition => "{} allows any principal, with no condition",
+        LintCode::UserEditableClaim => {
+            "users can often edit {} at their identity provider; use `sub`, or a claim that only \
+             administrators can set"
+        }
         LintCode::ResourceMismatch => "{} applies to none of the statement's resources",
         LintCode::ResourceWithoutAction => "none of the statement's actions apply to {}",
         LintCode::TypeMismatch => "the operator does not match the type of {}",

@@ -41,6 +41,19 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     }
 }
 
+/// Returns the key of each variable in resources and condition values, with its string's span.
+pub(super) fn keys<'a>(view: &'a StatementView<'a>) -> impl Iterator<Item = SpannedStr<'a>> {
+    let conditions = view.conditions.iter().filter(|c| c.entry.operator.supports_variables());
+    let texts = view.resources.iter().chain(conditions.flat_map(|condition| &condition.values));
+    texts.flat_map(|string| {
+        string.text.split("${").skip(1).filter_map(|tail| {
+            let (inner, _) = tail.split_once('}')?;
+            let key = inner.split_once(',').map_or(inner, |(key, _default)| key);
+            Some(SpannedStr { text: key.trim(), span: string.span })
+        })
+    })
+}
+
 /// Reports the first problem with the variables in `text`.
 fn check_text(
     text: SpannedStr<'_>,

@@ -40,6 +40,7 @@ pub(super) fn to_issue(finding: &Finding) -> Option<Issue> {
         LintCode::AllowWithNotAction
         | LintCode::AllowWithNotResource
         | LintCode::AnyonePrincipalWithoutCondition
+        | LintCode::ClaimNotInSession
         | LintCode::ForAnyValueWithSingleValuedKey
         | LintCode::IrrelevantConditionKey
         | LintCode::MfaConditionWithoutIfExists
@@ -58,7 +59,8 @@ pub(super) fn to_issue(finding: &Finding) -> Option<Issue> {
         | LintCode::UnknownService
         // AWS has an error with this name, but it applies to far fewer statements.
         | LintCode::UnsupportedActionForConditionKey
-        | LintCode::UnusualComparison => return None,
+        | LintCode::UnusualComparison
+        | LintCode::UserEditableClaim => return None,
         code => (code.as_str(), level),
     };
     let mut spans: Vec<_> = [finding.span].into_iter().chain(finding.related).collect();

@@ -65,6 +65,21 @@ cases! {
             "Principal":{"Federated":"arn:aws:iam::123456789012:oidc-provider/idp.example.com"},
             "Action":"sts:AssumeRoleWithWebIdentity"}"#
     }
+    UserEditableClaim Trust {
+        r#"{"Effect":"Allow","Action":"sts:AssumeRoleWithWebIdentity",
+            "Principal":{"Federated":"arn:aws:iam::123456789012:oidc-provider/idp.example.com"},
+            "Condition":{"StringEquals":{"idp.example.com:email":"ada@example.com"}}}"#
+        r#"{"Effect":"Allow","Action":"sts:AssumeRoleWithWebIdentity",
+            "Principal":{"Federated":"arn:aws:iam::123456789012:oidc-provider/idp.example.com"},
+            "Condition":{"StringEquals":{"idp.example.com:email":"ada@example.com",
+                "idp.example.com:email_verified":"true"}}}"#
+    }
+    ClaimNotInSession Identity {
+        r#"{"Effect":"Allow","Action":"s3:GetObject",
+            "Resource":"arn:aws:s3:::b/${idp.example.com:team}/*"}"#
+        r#"{"Effect":"Allow","Action":"s3:GetObject",
+            "Resource":"arn:aws:s3:::b/${idp.example.com:sub}/*"}"#
+    }
     MfaConditionWithoutIfExists Identity {
         r#"{"Effect":"Deny","Action":"*","Resource":"*",
             "Condition":{"Bool":{"aws:MultiFactorAuthPresent":"false"}}}"#
