@@ -10,7 +10,7 @@ import pytest
 from support.aws import (
     assert_error,
 )
-from support.cluster import ACCOUNT
+from support.cluster import ACCOUNT, dev_cluster
 from support.identity_providers import SamlProvider, federated_trust
 
 ROLE = f"arn:aws:iam::{ACCOUNT}:role/staff"
@@ -76,6 +76,43 @@ def test_invalid_metadata_is_rejected(iam):
         Name="bad",
         SAMLMetadataDocument="<a>" + "x" * 1000 + "</a>",
     )
+
+
+def entities(*content: str, attributes="") -> str:
+    start = f'<EntitiesDescriptor xmlns="urn:oasis:names:tc:SAML:2.0:metadata" {attributes}>'
+    return f"{start}{''.join(content)}</EntitiesDescriptor>"
+
+
+def test_metadata_can_be_wrapped_with_service_providers(iam, anonymous, provider):
+    other = SamlProvider()
+    service = other.metadata.replace("IDPSSODescriptor", "SPSSODescriptor")
+
+    def upload(year: int) -> None:
+        attributes = f'validUntil="{year}-01-01T00:00:00Z"'
+        document = entities(service, entities(provider.metadata), attributes=attributes)
+        iam.update_saml_provider(SAMLProviderArn=PROVIDER, SAMLMetadataDocument=document)
+        assert iam.get_saml_provider(SAMLProviderArn=PROVIDER)["ValidUntil"].year == year
+
+    assume = anonymous.assume_role_with_saml
+    upload(2020)
+    assert_error("ExpiredTokenException", 400, assume, **parameters(provider.response(ATTRIBUTES)))
+    upload(2099)
+    assert assume(**parameters(provider.response(ATTRIBUTES)))["Subject"] == "ada"
+    assert_error("InvalidIdentityToken", 400, assume, **parameters(other.response(ATTRIBUTES)))
+
+    for document, reason in [
+        (entities(provider.metadata, other.metadata), "2 identity providers"),
+        (entities(service), "no entity has an IDPSSODescriptor"),
+        (provider.metadata + "<", "not well-formed"),
+    ]:
+        request = {"Name": "bad", "SAMLMetadataDocument": document}
+        assert reason in assert_error("InvalidInput", 400, iam.create_saml_provider, **request)
+
+
+def test_assertion_can_come_from_a_file_with_wrapped_lines(anonymous, provider):
+    lines = base64.encodebytes(provider.response(ATTRIBUTES)).decode()
+    for text in (lines, "\ufeff" + lines.replace("\n", " \r\n")):
+        assert anonymous.assume_role_with_saml(**parameters(b"", SAMLAssertion=text))["Subject"]
 
 
 def test_signed_response_yields_a_session(cluster, anonymous, provider):
@@ -189,3 +226,11 @@ def test_provider_can_be_deleted(iam, provider):
     ]
     iam.delete_saml_provider(SAMLProviderArn=arn)
     assert_error("NoSuchEntity", 404, iam.get_saml_provider, SAMLProviderArn=arn)
+
+
+def test_wrapped_metadata_waits_until_no_node_can_be_of_version_0_1(tidegate, provider):
+    with dev_cluster(tidegate, nodes=1, values={"apply_version_max": 1}) as cluster:
+        create = cluster.client("iam").create_saml_provider
+        request = {"Name": "corp", "SAMLMetadataDocument": entities(provider.metadata)}
+        assert "Finish the upgrade" in assert_error("InvalidInput", 400, create, **request)
+        create(Name="corp", SAMLMetadataDocument=provider.metadata)

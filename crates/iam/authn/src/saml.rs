@@ -12,11 +12,12 @@ mod response;
 mod signature;
 mod xml;
 
-pub use metadata::{SamlKey, SamlMetadata};
+pub use metadata::{MetadataError, SamlKey, SamlMetadata};
 pub use recipient::saml_recipients;
 pub use response::{SamlExpected, SamlIdentity, verify_saml};
+pub use xml::XmlError;
 
-/// An invalid SAML response or metadata document.
+/// An invalid SAML response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SamlError {
     /// The XML does not have the expected structure.

@@ -2,18 +2,18 @@
 
 use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use roxmltree::Node;
 use tidegate_base::UnixMillis;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::{
-    SamlError,
-    xml::{self, DSIG, METADATA},
-};
+use super::xml::{self, DSIG, METADATA, XmlError};
 
 /// Maximum number of keys used per provider. AWS accepts two.
 const KEYS_MAX: usize = 10;
 /// Maximum number of namespace declarations. AD FS repeats one for each claim type that it lists.
 const NAMESPACES_MAX: usize = 512;
+/// Maximum length of an entity ID (SAML metadata, section 2.2.1).
+const ENTITY_ID_BYTES_MAX: usize = 1_024;
 
 /// Public key algorithm OIDs.
 const OID_RSA: &str = "1.2.840.113549.1.1.1";
@@ -76,39 +76,61 @@ impl SamlKey {
 pub struct SamlMetadata {
     /// The provider's entity id, which is the issuer of its responses.
     pub entity_id: String,
-    /// When the metadata expires, if specified.
+    /// The earliest expiration of the provider and of the elements around it, if any has one.
     pub valid_until: Option<UnixMillis>,
     /// The provider's signing keys.
     pub keys: Vec<SamlKey>,
     /// The URL of the single sign-on service with the HTTP-Redirect binding.
     pub sign_in_url: Option<String>,
+    /// True if the provider is inside an `EntitiesDescriptor`, which version 0.1 cannot read.
+    pub is_wrapped: bool,
+}
+
+/// The reason why a document was not accepted as an identity provider's metadata.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MetadataError {
+    /// The text is not acceptable XML.
+    #[error(transparent)]
+    Xml(#[from] XmlError),
+    /// The document is not SAML 2.0 metadata.
+    #[error(
+        "the root element must be an EntityDescriptor or an EntitiesDescriptor in the namespace \
+         {METADATA}"
+    )]
+    Root,
+    /// The document describes no identity provider.
+    #[error(
+        "no entity has an IDPSSODescriptor; use the metadata of the identity provider, not that \
+         of a service provider"
+    )]
+    NoProvider,
+    /// The document describes this many identity providers.
+    #[error("it describes {0} identity providers; keep only the EntityDescriptor of one")]
+    SeveralProviders(usize),
+    /// The provider has no valid entity ID.
+    #[error("the entityID of the identity provider must have 1 to {ENTITY_ID_BYTES_MAX} bytes")]
+    EntityId,
+    /// An expiration date is invalid.
+    #[error("validUntil must be a date such as 2036-01-01T00:00:00Z")]
+    ValidUntil,
 }
 
 impl SamlMetadata {
-    /// Parses the metadata of one provider. Metadata without a supported key is accepted, but no
-    /// response will verify against it.
+    /// Parses metadata that describes exactly one identity provider, and any number of other
+    /// entities. Metadata without a supported key is accepted, but no response will verify against
+    /// it.
     ///
     /// # Errors
     ///
-    /// [`SamlError::Malformed`] if `text` is not identity provider metadata.
-    pub fn parse(text: &str) -> Result<Self, SamlError> {
-        let malformed = SamlError::Malformed;
+    /// A [`MetadataError`] for the first check that fails.
+    pub fn parse(text: &str) -> Result<Self, MetadataError> {
         let document = xml::parse(text, NAMESPACES_MAX)?;
         let root = document.root_element();
-        if !xml::is_element(root, METADATA, "EntityDescriptor") {
-            return Err(malformed("the root element is not an EntityDescriptor"));
-        }
-        let entity_id =
-            xml::attribute(root, "entityID").filter(|id| (1..=1024).contains(&id.len()));
-        let entity_id = entity_id.ok_or(malformed("entityID is missing or too long"))?.to_owned();
-        let valid_until = xml::attribute(root, "validUntil")
-            .map(|text| UnixMillis::parse(text).ok_or(malformed("validUntil is not a valid date")))
-            .transpose()?;
-        let mut descriptors = xml::children(root, METADATA, "IDPSSODescriptor").peekable();
-        descriptors
-            .peek()
-            .ok_or(malformed("the metadata does not describe an identity provider"))?;
-        let keys: Vec<SamlKey> = descriptors
+        let entity = only_provider(root)?;
+        let entity_id = xml::attribute(entity, "entityID")
+            .filter(|id| (1..=ENTITY_ID_BYTES_MAX).contains(&id.len()))
+            .ok_or(MetadataError::EntityId)?;
+        let keys: Vec<SamlKey> = provider_descriptors(entity)
             .flat_map(|d| xml::children(d, METADATA, "KeyDescriptor"))
             .filter(|d| xml::attribute(*d, "use").is_none_or(|purpose| purpose == "signing"))
             .flat_map(|d| d.descendants().filter(|n| xml::is_element(*n, DSIG, "X509Certificate")))
@@ -118,11 +140,54 @@ impl SamlMetadata {
             })
             .take(KEYS_MAX)
             .collect();
-        let sign_in_url = root
-            .descendants()
-            .filter(|n| xml::is_element(*n, METADATA, "SingleSignOnService"))
+        let sign_in_url = provider_descriptors(entity)
+            .flat_map(|d| xml::children(d, METADATA, "SingleSignOnService"))
             .find(|n| xml::attribute(*n, "Binding").is_some_and(|b| b.ends_with(":HTTP-Redirect")))
             .and_then(|n| xml::attribute(n, "Location").map(str::to_owned));
-        Ok(Self { entity_id, valid_until, keys, sign_in_url })
+        Ok(Self {
+            entity_id: entity_id.to_owned(),
+            valid_until: valid_until(entity)?,
+            keys,
+            sign_in_url,
+            is_wrapped: entity != root,
+        })
     }
 }
+
+fn provider_descriptors<'a, 'i>(entity: Node<'a, 'i>) -> impl Iterator<Item = Node<'a, 'i>> {
+    xml::children(entity, METADATA, "IDPSSODescriptor")
+}
+
+/// Returns the `EntityDescriptor` of the document's only identity provider.
+fn only_provider<'a, 'i>(root: Node<'a, 'i>) -> Result<Node<'a, 'i>, MetadataError> {
+    let is_entity = |node| xml::is_element(node, METADATA, "EntityDescriptor");
+    let is_wrapper = |node| xml::is_element(node, METADATA, "EntitiesDescriptor");
+    if !is_entity(root) && !is_wrapper(root) {
+        return Err(MetadataError::Root);
+    }
+    // Only wrappers are searched. An extension or a signature can contain any element.
+    let mut pending = vec![root];
+    let mut providers = Vec::new();
+    while let Some(node) = pending.pop() {
+        if is_wrapper(node) {
+            pending.extend(node.children());
+        } else if is_entity(node) && provider_descriptors(node).next().is_some() {
+            providers.push(node);
+        }
+    }
+    match providers.as_slice() {
+        [] => Err(MetadataError::NoProvider),
+        [provider] => Ok(*provider),
+        several => Err(MetadataError::SeveralProviders(several.len())),
+    }
+}
+
+/// Returns the earliest expiration of an entity and its wrappers (SAML metadata, section 2.3.1).
+fn valid_until(entity: Node<'_, '_>) -> Result<Option<UnixMillis>, MetadataError> {
+    let texts = entity.ancestors().filter_map(|node| xml::attribute(node, "validUntil"));
+    let dates: Option<Vec<UnixMillis>> = texts.map(UnixMillis::parse).collect();
+    Ok(dates.ok_or(MetadataError::ValidUntil)?.into_iter().min())
+}
+
+#[cfg(test)]
+mod tests;

@@ -3,7 +3,7 @@
 use aws_lc_rs::digest;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use roxmltree::{Document, Node};
-use tidegate_base::UnixMillis;
+use tidegate_base::{UnixMillis, session_claims, text::trim_credential};
 
 use super::{
     SamlError, SamlMetadata, SamlRejection,
@@ -133,12 +133,12 @@ pub fn verify_saml(
     if response.len() > RESPONSE_CHARS_MAX {
         return Err(malformed("the response is too long").into());
     }
-    let compact: String = response.split_ascii_whitespace().collect();
+    let compact: String = trim_credential(response).split_ascii_whitespace().collect();
     let bytes =
         STANDARD.decode(compact).map_err(|_| malformed("the response is not valid base64"))?;
     let text =
         String::from_utf8(bytes).map_err(|_| malformed("the response is not valid UTF-8"))?;
-    let document = xml::parse(&text, NAMESPACES_MAX)?;
+    let document = xml::parse(&text, NAMESPACES_MAX).map_err(SamlError::from)?;
     let assertion = signed_assertion(&document, metadata)?;
     read_assertion(assertion, document.root_element(), metadata, expected, now).map_err(|error| {
         SamlRejection { error, subject: name_id(assertion).ok().map(|(_, subject)| subject) }
@@ -336,17 +336,18 @@ fn read_subject(
     let hash = digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, qualified.as_bytes());
     result.name_qualifier = STANDARD.encode(hash);
     let identity = &mut result.identity;
+    let [aud, iss, sub, sub_type, namequalifier, doc] = session_claims::SAML;
     let keys = [
-        ("saml:aud", recipient),
-        ("saml:iss", &metadata.entity_id),
-        ("saml:sub", &subject),
-        ("saml:sub_type", &result.subject_type),
-        ("saml:namequalifier", &result.name_qualifier),
-        ("saml:doc", &format!("{}/{}", expected.account, expected.provider)),
+        (aud, recipient),
+        (iss, &metadata.entity_id),
+        (sub, &subject),
+        (sub_type, &result.subject_type),
+        (namequalifier, &result.name_qualifier),
+        (doc, &format!("{}/{}", expected.account, expected.provider)),
     ];
     let keys = keys.into_iter().filter(|(_, value)| !value.is_empty());
-    identity.claims =
-        Claims::verified(keys.map(|(key, value)| (key.to_owned(), vec![value.to_owned()])));
+    let keys = keys.map(|(name, value)| (format!("saml:{name}"), vec![value.to_owned()]));
+    identity.claims = Claims::verified(keys);
     identity.issuer.clone_from(&metadata.entity_id);
     recipient.clone_into(&mut identity.audience);
     identity.subject = subject;

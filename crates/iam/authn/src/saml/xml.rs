@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use roxmltree::{Document, Node, NodeType, ParsingOptions};
+use tidegate_base::text::escape;
 
 use super::SamlError;
 
@@ -26,6 +27,37 @@ const ATTRIBUTES_MAX: usize = 256;
 /// Maximum number of distinct namespace prefixes in a document that repeats its declarations.
 const REPEATED_PREFIXES_MAX: usize = 16;
 
+/// The reason why a text was not accepted as XML.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum XmlError {
+    /// The text is not well-formed. This has the parser's message, with the line and column.
+    #[error("the XML is not well-formed: {0:.200}")]
+    Syntax(String),
+    /// The document exceeds a limit, or uses a feature that is not accepted.
+    #[error("{0}")]
+    Unsupported(&'static str),
+}
+
+impl From<roxmltree::Error> for XmlError {
+    fn from(error: roxmltree::Error) -> Self {
+        match error {
+            roxmltree::Error::DtdDetected => Self::Unsupported("the XML has a DTD"),
+            roxmltree::Error::NodesLimitReached => Self::Unsupported("the XML has too many nodes"),
+            error => Self::Syntax(escape(&error.to_string()).into_owned()),
+        }
+    }
+}
+
+impl From<XmlError> for SamlError {
+    fn from(error: XmlError) -> Self {
+        // Anyone can send a response, so the error does not quote it.
+        Self::Malformed(match error {
+            XmlError::Syntax(_) => "the XML is not well-formed",
+            XmlError::Unsupported(reason) => reason,
+        })
+    }
+}
+
 /// Returns an upper bound on the number of distinct prefixes that are declared.
 fn count_prefixes(text: &str) -> usize {
     let names = text.split('=').filter_map(|part| part.split_ascii_whitespace().next_back());
@@ -35,13 +67,13 @@ fn count_prefixes(text: &str) -> usize {
 /// Rejects input that would take quadratic time: the parser compares an element's attributes
 /// pairwise, and likewise namespaces. Attributes cannot contain `<`, so there is at most one
 /// element between two of them.
-fn check_cost(text: &str, namespaces_max: usize) -> Result<(), SamlError> {
+fn check_cost(text: &str, namespaces_max: usize) -> Result<(), XmlError> {
     // Okta declares the same two prefixes on every value. Few prefixes keep the comparisons cheap.
     let is_costly = text.matches("xmlns").count() > namespaces_max
         && count_prefixes(text) > REPEATED_PREFIXES_MAX;
     let attributes = text.split('<').map(|part| part.bytes().filter(|b| *b == b'=').count()).max();
     if is_costly || attributes > Some(ATTRIBUTES_MAX) {
-        return Err(SamlError::Malformed("too many namespaces or attributes"));
+        return Err(XmlError::Unsupported("too many namespaces or attributes"));
     }
     Ok(())
 }
@@ -52,21 +84,20 @@ fn check_cost(text: &str, namespaces_max: usize) -> Result<(), SamlError> {
 /// # Errors
 ///
 /// Fails if it is not well-formed, has a DTD or a processing instruction, or exceeds a limit.
-pub(super) fn parse(text: &str, namespaces_max: usize) -> Result<Document<'_>, SamlError> {
+pub(super) fn parse(text: &str, namespaces_max: usize) -> Result<Document<'_>, XmlError> {
     check_cost(text, namespaces_max)?;
     let options = ParsingOptions { nodes_limit: NODES_MAX, ..ParsingOptions::default() };
-    let document = Document::parse_with_options(text, options)
-        .map_err(|_| SamlError::Malformed("the XML is not well-formed or has a DTD"))?;
+    let document = Document::parse_with_options(text, options)?;
     let mut depth = 0_usize;
     let mut node = document.root();
     // Traverse iteratively, so that untrusted input cannot overflow the stack.
     loop {
         if node.node_type() == NodeType::PI {
-            return Err(SamlError::Malformed("processing instructions are not allowed"));
+            return Err(XmlError::Unsupported("processing instructions are not allowed"));
         }
         let has_long_name = node.attributes().any(|a| a.range_qname().len() > NAME_BYTES_MAX);
         if has_long_name || depth > DEPTH_MAX {
-            return Err(SamlError::Malformed(
+            return Err(XmlError::Unsupported(
                 "the XML is nested too deeply or has an overlong name",
             ));
         }

@@ -6,6 +6,7 @@ use tidegate_authn::{SamlError, SamlMetadata};
 use tidegate_model::resource::SamlProvider;
 
 const COMPRESSION_LEVEL: u8 = 6;
+const CORRUPT: SamlError = SamlError::Malformed("the provider's stored metadata is corrupt");
 
 /// Returns the value of [`SamlProvider::metadata`] for a document.
 pub(crate) fn compress(document: &str) -> Vec<u8> {
@@ -17,13 +18,13 @@ pub(crate) fn document(provider: &SamlProvider) -> Result<String, SamlError> {
     // A larger document could not have been recorded, and was therefore rejected.
     let bytes = decompress_to_vec_with_limit(&provider.metadata, REQUEST_BYTES_MAX).ok();
     let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
-    text.ok_or(SamlError::Malformed("the provider's stored metadata is corrupt"))
+    text.ok_or(CORRUPT)
 }
 
 /// Parses the provider's document.
 ///
 /// # Errors
-/// [`SamlError::Malformed`] if it is corrupt or is not identity provider metadata.
+/// [`SamlError::Malformed`] if it is corrupt. It was valid when it was uploaded.
 pub(crate) fn parse(provider: &SamlProvider) -> Result<SamlMetadata, SamlError> {
-    SamlMetadata::parse(&document(provider)?)
+    SamlMetadata::parse(&document(provider)?).map_err(|_| CORRUPT)
 }
