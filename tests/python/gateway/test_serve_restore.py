@@ -4,6 +4,7 @@ import shutil
 import subprocess
 
 from support.serve import prepared
+from support.tools import free_port
 
 PROFILES = {"gateway.toml": ["gateway"], "storage.toml": [], "admin/profile.toml": []}
 
@@ -16,8 +17,20 @@ def replace_key(serve, profile: str) -> None:
     serve.tidegate("key", "delete", old, *(f"--user={name}" for name in user), profile=caller)
 
 
+def may_contact_private_provider(serve) -> bool:
+    """Tries to enable sign-in with a provider on loopback, where nothing listens."""
+    iam, url = serve.client("iam", serve.identity()), f"https://127.0.0.1:{free_port()}"
+    provider = iam.create_open_id_connect_provider(Url=url, ClientIDList=["tide"])
+    command = [serve.program, "--profile", "storage.toml", "sign-in", "put-provider", "home"]
+    command += [provider["OpenIDConnectProviderArn"], "--client-id", "tide"]
+    error = subprocess.run(command, cwd=serve.dir, capture_output=True, text=True).stderr
+    assert ("is unreachable" in error) != ("--private-providers" in error), error
+    return "is unreachable" in error
+
+
 def test_serves_without_flags_after_all_keys_were_replaced(tidegate, stores):
     with prepared(tidegate, stores("garage")) as serve:
+        serve.args.append("--private-providers")
         serve.start()
         safe, backups = shutil.copytree(serve.dir / "safe", serve.folder / "safe"), "../backups"
         bucket, password = serve.create_bucket(serve.identity()), serve.password()
@@ -50,9 +63,18 @@ def test_serves_without_flags_after_all_keys_were_replaced(tidegate, stores):
         assert serve.identity().keys == root.keys
         assert serve.request(root, "GET", f"/{bucket}/x").body == b"kept"
         assert serve.can_sign_in(password)
+        assert may_contact_private_provider(serve)
+        assert "private_providers = true" not in (serve.dir / "n1/node.toml").read_text()
 
         # The restored server's backups have the settings too.
         serve.tidegate("backup", "create", "--to", "../later")
         assert run("restore", "later", "--safe", safe, "--to", "again").returncode == 0
         for name in ("serve.toml", "serve/tidegate_gateway_tls_key"):
             assert (serve.folder / "again" / name).read_text() == (serve.dir / name).read_text()
+
+        # A start with flags ignores the saved settings.
+        serve.stop()
+        serve.args.remove("--private-providers")
+        serve.issue_certificate()
+        serve.start()
+        assert not may_contact_private_provider(serve)

@@ -186,7 +186,7 @@ def test_only_administrators_learn_why_a_private_token_endpoint_failed(cluster, 
     provider.enable(cluster)
     page = provider.visit()
     assert page.status == 403 and "192.168" not in page.text and "private_" not in page.text, page
-    provider_error(cluster, provider.arn, "federation.private_providers")
+    provider_error(cluster, "token endpoint", "federation.private_providers")
 
 
 def test_userinfo_url_is_checked(cluster, provider):

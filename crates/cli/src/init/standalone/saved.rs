@@ -31,6 +31,8 @@ pub const BUCKET_VARIABLES: [&str; 8] = [
     "AWS_ENDPOINT_URL_S3",
     "AWS_ALLOW_HTTP",
 ];
+/// The variable of `--private-providers`.
+pub const PRIVATE_PROVIDERS_VARIABLE: &str = "TIDEGATE_SERVE_PRIVATE_PROVIDERS";
 const PREFIXES: [&str; 3] = ["TIDEGATE_GATEWAY_", "TIDEGATE_UPSTREAM_", "TIDEGATE_SERVE_"];
 
 /// Returns true if a backup may set this environment variable.
