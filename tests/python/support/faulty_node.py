@@ -6,7 +6,7 @@ import socket
 import struct
 import threading
 import urllib.parse
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import grpc
@@ -54,11 +54,12 @@ class Connection:
 
 
 class Relay:
-    """A TCP relay at `url` to the node at `target`."""
+    """A TCP relay at `url` to the node at `target`. `listen` opens another socket to accept on."""
 
-    def __init__(self, target: str):
-        self._own_port = free_port()
-        self.url = f"https://127.0.0.1:{self._own_port}"
+    def __init__(self, target: str, listen: Callable[[], socket.socket] | None = None):
+        port = free_port()
+        self._open = listen or (lambda: socket.create_server(("127.0.0.1", port)))
+        self.url = f"https://127.0.0.1:{port}"
         self.connections: list[Connection] = []
         # The number of new connections that are accepted and never answered.
         self.stalls = 0
@@ -66,7 +67,7 @@ class Relay:
         self._listen()
 
     def _listen(self) -> None:
-        self._listener = socket.create_server(("127.0.0.1", self._own_port))
+        self._listener = self._open()
         self._thread = threading.Thread(target=self._accept, daemon=True)
         self._thread.start()
 

@@ -4,6 +4,7 @@ mod existing;
 
 use std::{collections::BTreeSet, fmt, io, net::IpAddr, str::FromStr};
 
+use rustls::pki_types::DnsName;
 use serde::{Deserialize, Serialize};
 use tidegate_replica::RegionName;
 use url::Url;
@@ -76,6 +77,11 @@ fn is_dns_label(label: &str) -> bool {
         && !label.ends_with('-')
 }
 
+/// Returns whether TLS clients can match `name` in a certificate.
+fn is_certificate_name(name: &str) -> bool {
+    DnsName::try_from(name).is_ok() && !name.ends_with('.')
+}
+
 fn check_location(region: &str, host: &str) -> Result<(), String> {
     if RegionName::new(region).is_err() {
         return Err("a region must consist of letters, digits and hyphens".to_owned());
@@ -100,6 +106,9 @@ impl FromStr for NodeSpec {
         let (region, host) = text.split_once('=').unwrap_or((text, DEFAULT_HOST));
         let host = host.trim_start_matches('[').trim_end_matches(']').to_ascii_lowercase();
         check_location(region, &host)?;
+        if host.parse::<IpAddr>().is_err() && !is_certificate_name(&host) {
+            return Err(format!("`{host}` is neither a valid DNS name nor an IP address"));
+        }
         Ok(Self { region: region.to_owned(), host })
     }
 }
@@ -198,7 +207,11 @@ fn origin_host(setting: &str, text: &str) -> Result<String, TopologyError> {
     let url = Url::parse(text).ok();
     let url = url.filter(|u| u.scheme() == "https" && u.origin().ascii_serialization() == text);
     match url.as_ref().and_then(Url::domain) {
-        Some(host) => Ok(host.to_owned()),
+        Some(host) if is_certificate_name(host) => Ok(host.to_owned()),
+        Some(host) => invalid(format!(
+            "a certificate cannot contain the host `{host}` of the {setting}: use a name such as \
+             iam.example.com"
+        )),
         None => invalid(format!(
             "the {setting} must look like https://iam.example.com, without a path or IP address"
         )),

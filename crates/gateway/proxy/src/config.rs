@@ -256,23 +256,18 @@ pub struct ListenerConfig {
     pub tls: Option<TlsIdentity>,
 }
 
-/// A certificate chain and its private key, in PEM format.
+/// A certificate chain and its private key.
 #[derive(Clone, Debug)]
 pub enum TlsIdentity {
-    /// Files, which are reloaded when they change.
+    /// PEM files, which are reloaded when they change.
     Files {
         /// The certificate chain.
         certificate: PathBuf,
         /// The private key.
         key: PathBuf,
     },
-    /// Text in memory.
-    Pem {
-        /// The certificate chain.
-        certificate: String,
-        /// The private key.
-        key: tidegate_authn::Secret,
-    },
+    /// A source that chooses them for each connection.
+    Resolver(Arc<dyn rustls::server::ResolvesServerCert>),
 }
 
 /// The destination of the access log.

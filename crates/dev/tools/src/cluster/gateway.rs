@@ -9,7 +9,13 @@ mod delayed_iam;
 mod own_requests;
 mod stacks;
 
-use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -39,7 +45,7 @@ use super::{
     READY_TIMEOUT, data_dir,
     findings::{Finding, Verdict},
     layout::DevLayout,
-    pki::{DevCa, PermittedNames},
+    pki::{DevCa, GatewayCertificates},
 };
 use crate::races::Watch;
 
@@ -102,17 +108,14 @@ impl DevGateways {
         let host =
             url::Url::parse(&first.aws)?.host_str().ok_or("the endpoint has no host")?.to_owned();
         options.domains.push("localhost".to_owned());
-        let mut names = vec!["127.0.0.1".to_owned(), host.trim_matches(['[', ']']).to_owned()];
-        names.extend(options.domains.iter().flat_map(|name| [name.clone(), format!("*.{name}")]));
         let ca = DevCa::open(layout.dir())?;
-        ca.permit(&PermittedNames::new(&host, &options.domains)?)?;
-        let (certificate, key) = ca.issue_gateway(names)?;
+        let certificates = GatewayCertificates::new(ca, &host, &options.domains)?;
         let log = AccessLog::open(layout.access_log_path(), DEV_ACCESS_LOG_BYTES_MAX)?;
         Ok(Self {
             options,
             ca: profile.ca.clone(),
             sites: sites(layout, &profile.endpoints, &host)?,
-            tls: TlsIdentity::Pem { certificate, key },
+            tls: TlsIdentity::Resolver(Arc::new(certificates)),
             log: Arc::new(Mutex::new(log)),
             servers: Vec::new(),
             stack_copier: None,
@@ -298,7 +301,7 @@ fn sites(layout: &DevLayout, endpoints: &[Endpoint], host: &str) -> Result<Vec<S
             allocated_ports(layout, &name)?
         };
         let local_url = |address: SocketAddr| {
-            if address.ip().is_unspecified() || address.ip().is_loopback() {
+            if address.ip().is_unspecified() || address.ip() == Ipv4Addr::LOCALHOST {
                 format!("https://localhost:{}", address.port())
             } else {
                 format!("https://{host}:{}", address.port())

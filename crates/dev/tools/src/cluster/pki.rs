@@ -1,21 +1,28 @@
-//! A development cluster's certificate authority (CA) and node certificates.
+//! A development cluster's certificate authority (CA) and the certificates that it issues.
 
 use std::{
     collections::BTreeSet,
     net::IpAddr,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, NameConstraints, SanType, string::Ia5String,
 };
-use tidegate_authn::Secret;
+use rustls::{
+    pki_types::DnsName,
+    server::{ClientHello, ResolvesServerCert},
+    sign::CertifiedKey,
+};
+use tidegate_net::tls::{PemFile, TlsError};
 
 use super::data_dir::{DataDirError, read, write};
 
 /// The name of every development cluster.
 pub(super) const CLUSTER: &str = "dev";
+const LOOPBACK_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// Failure to create a certificate.
 #[derive(Debug, thiserror::Error)]
@@ -26,6 +33,8 @@ pub(crate) enum PkiError {
     InvalidName(String),
     #[error(transparent)]
     DataDir(#[from] DataDirError),
+    #[error(transparent)]
+    Tls(#[from] TlsError),
 }
 
 /// The domains for which clients accept the CA's certificates (RFC 5280, section 4.2.1.10). A
@@ -43,13 +52,10 @@ impl PermittedNames {
         let names = names.into_iter().chain(domains.iter().map(String::as_str));
         let names = names.filter(|name| name.parse::<IpAddr>().is_err());
         let names: BTreeSet<String> = names.map(str::to_ascii_lowercase).collect();
-        // An empty name would permit every host.
-        let is_label = |label: &str| {
-            !label.is_empty()
-                && label.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
-        };
+        // An empty name would permit every host. A malformed one makes rustls reject every
+        // certificate of the CA.
         let subtree = |name: String| {
-            if name.split('.').all(is_label) {
+            if DnsName::try_from(name.as_str()).is_ok() && !name.ends_with('.') {
                 Ok(GeneralSubtree::DnsName(name))
             } else {
                 Err(PkiError::InvalidName(name))
@@ -57,6 +63,13 @@ impl PermittedNames {
         };
         names.into_iter().map(subtree).collect::<Result<_, _>>().map(Self)
     }
+}
+
+/// Returns the loopback names and `others`, without duplicates or the brackets of IPv6 addresses.
+fn with_loopback<'a>(others: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+    let names = others.into_iter().chain(LOOPBACK_NAMES);
+    let names = names.map(|name| name.trim_matches(['[', ']']).to_ascii_lowercase());
+    names.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// Returns a CA certificate in PEM format.
@@ -123,12 +136,8 @@ impl DevCa {
         region: &str,
         host: Option<&str>,
     ) -> Result<(), PkiError> {
-        let mut names = vec![
-            format!("n{number}.{CLUSTER}.tidegate"),
-            "localhost".to_owned(),
-            "127.0.0.1".to_owned(),
-        ];
-        names.extend(host.map(|host| host.trim_matches(['[', ']']).to_owned()));
+        let mut names = vec![format!("n{number}.{CLUSTER}.tidegate")];
+        names.extend(with_loopback(host));
         let mut params = CertificateParams::new(names)?;
         let spiffe = format!("spiffe://{CLUSTER}/tidegate/node/{region}/{number}");
         params.subject_alt_names.push(SanType::URI(Ia5String::try_from(spiffe)?));
@@ -144,16 +153,59 @@ impl DevCa {
         Ok(write(&self.dir, &format!("n{number}/node.key"), &key.serialize_pem())?)
     }
 
-    /// Returns a server certificate for `names` and its private key, in PEM format. It has no node
-    /// identity, so nodes do not accept it from a peer.
-    pub(crate) fn issue_gateway(&self, names: Vec<String>) -> Result<(String, Secret), PkiError> {
+    /// Returns a server certificate for `names`. It is not valid for clients, so nodes do not
+    /// accept it from a peer.
+    fn issue_gateway(&self, names: Vec<String>) -> Result<Arc<CertifiedKey>, PkiError> {
         let mut params = CertificateParams::new(names)?;
         params.distinguished_name.push(DnType::CommonName, "gateway");
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
-        Ok((params.signed_by(&key, &self.issuer)?.pem(), Secret::new(key.serialize_pem())))
+        let chain = PemFile::from_text("certificate", &params.signed_by(&key, &self.issuer)?.pem());
+        Ok(chain.with_key(&PemFile::from_text("key", &key.serialize_pem()))?)
+    }
+}
+
+/// The certificates of the gateways. A connection to a bucket's host name gets one for that name.
+///
+/// A wildcard cannot do this. OpenSSL does not match `*.localhost`, because only one label follows
+/// the asterisk. rustls considers that name malformed, and under a CA with name constraints it then
+/// rejects the certificate for all of its names.
+pub(crate) struct GatewayCertificates {
+    ca: DevCa,
+    /// The endings of the buckets' host names, such as `.localhost`.
+    suffixes: Vec<String>,
+    default: Arc<CertifiedKey>,
+}
+
+impl GatewayCertificates {
+    /// Covers the loopback names, `host`, and `domains` with their subdomains.
+    pub(crate) fn new(ca: DevCa, host: &str, domains: &[String]) -> Result<Self, PkiError> {
+        ca.permit(&PermittedNames::new(host, domains)?)?;
+        let names = with_loopback(domains.iter().map(String::as_str).chain([host]));
+        let default = ca.issue_gateway(names)?;
+        let suffixes = domains.iter().map(|name| format!(".{name}"));
+        Ok(Self { ca, suffixes: suffixes.collect(), default })
+    }
+}
+
+impl std::fmt::Debug for GatewayCertificates {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("GatewayCertificates").finish_non_exhaustive()
+    }
+}
+
+impl ResolvesServerCert for GatewayCertificates {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        // rustls has validated the name and converted it to lowercase.
+        let name = hello.server_name().unwrap_or_default().trim_end_matches('.');
+        if self.suffixes.iter().any(|suffix| name.ends_with(suffix)) {
+            // This costs about as much as the handshake, so it needs no cache.
+            self.ca.issue_gateway(vec![name.to_owned()]).ok()
+        } else {
+            Some(Arc::clone(&self.default))
+        }
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use tidegate_net::tls::{self, FileKind, PemFile, Reloadable, Reloader, TlsError};
+use rustls::server::ResolvesServerCert;
+use tidegate_net::tls::{self, FileKind, Reloader, TlsError};
 use tokio_rustls::TlsAcceptor;
 
 use crate::TlsIdentity;
@@ -12,15 +13,12 @@ pub(crate) fn acceptor(
     identity: &TlsIdentity,
     reloader: &Reloader,
 ) -> Result<TlsAcceptor, TlsError> {
-    let certificate = match identity {
-        TlsIdentity::Files { certificate, key } => reloader.load(
+    let certificate: Arc<dyn ResolvesServerCert> = match identity {
+        TlsIdentity::Files { certificate, key } => Arc::new(reloader.load(
             [(FileKind::Chain("listener"), certificate.as_path()), (FileKind::Key, key.as_path())],
             |[chain, key]| chain.with_key(key),
-        )?,
-        TlsIdentity::Pem { certificate, key } => {
-            let key = PemFile::from_text("key", key.expose());
-            Reloadable::fixed(PemFile::from_text("certificate", certificate).with_key(&key)?)
-        }
+        )?),
+        TlsIdentity::Resolver(resolver) => Arc::clone(resolver),
     };
-    tls::acceptor(Arc::new(certificate), &["http/1.1"])
+    tls::acceptor(certificate, &["http/1.1"])
 }
