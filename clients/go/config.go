@@ -119,5 +119,6 @@ func parseEndpoint(endpoint string) (host string, err error) {
 		strings.TrimSuffix(endpoint, "/") != "https://"+parsed.Host {
 		return "", fmt.Errorf("the endpoint %q is not of the form https://HOST:PORT", endpoint)
 	}
-	return parsed.Host, nil
+	// The signer removes the default port too, but with it the brackets of an IPv6 address.
+	return strings.TrimSuffix(parsed.Host, ":443"), nil
 }

@@ -84,8 +84,7 @@ func (s *socket) Close() error {
 
 func (n *node) dial(_ context.Context, network, address string) (net.Conn, error) {
 	// Calls share the connection, so it does not depend on the context of the first one.
-	dialer := net.Dialer{Timeout: connectTimeout}
-	conn, err := dialer.DialContext(n.tasks.ctx, network, address)
+	conn, err := dialFirst(n.tasks.ctx, network, address)
 	if err != nil {
 		return nil, err
 	}

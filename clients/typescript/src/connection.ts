@@ -18,6 +18,11 @@ import { invalid } from "./errors.js";
 const PING_INTERVAL_MS = 1_000;
 /** The intervals that a node has to complete the handshake or to acknowledge a ping. */
 const SILENT_INTERVALS_MAX = 3;
+/**
+ * Tries every address of a name. Node abandons one attempt before it starts the next, and its
+ * default of 250 ms is less than a round trip between distant regions.
+ */
+const ALL_ADDRESSES = { autoSelectFamily: true, autoSelectFamilyAttemptTimeout: 500 };
 const RESPONSE_BYTES_MAX = 16 << 20;
 
 function parseEndpoint(endpoint: string): URL {
@@ -86,7 +91,10 @@ export class Connection {
     if (!this.#session || this.#session.closed || this.#session.destroyed) {
       this.#session = this.#connect();
     }
-    const stream = this.#session.request({ ...headers, ":method": method, ":path": path });
+    // The signature covers this value. Node's default adds port 443, and lacks the brackets of an
+    // IPv6 address.
+    const target = { ":authority": this.url.host, ":method": method, ":path": path };
+    const stream = this.#session.request({ ...headers, ...target });
     stream.on("error", () => {});
     bufferWrites(stream);
     return stream;
@@ -99,6 +107,7 @@ export class Connection {
       host,
       port: Number(this.url.port || 443),
       ...(net.isIP(host) ? {} : { servername: host }),
+      ...ALL_ADDRESSES,
       secureContext: this.#target.secureContext,
       ALPNProtocols: ["h2"],
       // Overrides NODE_TLS_REJECT_UNAUTHORIZED.

@@ -2,6 +2,7 @@
 
 import contextlib
 import hashlib
+import ipaddress
 import itertools
 import queue
 import threading
@@ -24,7 +25,12 @@ from ._proto import Message, Method
 PENDING_MAX = 10_000
 # A stream is signed once, so it is replaced after this many seconds to pick up new credentials.
 STREAM_LIFETIME = 60.0
+# A channel that cannot reach its node is replaced once it is this many seconds old.
+_FAILED_CHANNEL_LIFETIME = 1.0
 _CHANNEL_OPTIONS = (
+    # Like the other libraries, this one connects directly. A proxy from the environment must also
+    # not see an agent's token or answer in its place.
+    ("grpc.enable_http_proxy", 0),
     # A silent connection is given up early enough to open another within the default deadline.
     ("grpc.keepalive_time_ms", 1_000),
     ("grpc.keepalive_timeout_ms", 2_500),
@@ -38,6 +44,7 @@ _CHANNEL_OPTIONS = (
     ("grpc.enable_retries", 0),
     ("grpc.use_local_subchannel_pool", 1),
 )
+_DETAILS_HEADER = "grpc-status-details-bin"
 _TRANSIENT = {"UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "INTERNAL", "UNKNOWN"}
 
 Callback: TypeAlias = Callable[[Message | TidegateError], None]
@@ -53,7 +60,11 @@ def parse_endpoint(url: str) -> str:
         parts = urllib.parse.urlsplit(url.strip())
         has_extras = parts.path.strip("/") or parts.query or "@" in parts.netloc
         if parts.scheme == "https" and parts.hostname and not has_extras:
-            return parts.netloc if parts.port else f"{parts.netloc}:443"
+            host = parts.hostname
+            if ":" in host:
+                # gRPC compares it with the certificate's addresses as text.
+                host = f"[{ipaddress.IPv6Address(host)}]"
+            return f"{host}:{parts.port or 443}"
     raise invalid(f"the endpoint {url!r} is not of the form https://HOST:PORT")
 
 
@@ -62,7 +73,7 @@ def _to_error(error: Exception, address: str) -> TidegateError:
         return error
     if not isinstance(error, grpc.RpcError):
         return TidegateError("UNAVAILABLE", f"{address}: {error}", retryable=True)
-    status = dict(error.trailing_metadata() or ()).get("grpc-status-details-bin", b"")
+    status = dict(error.trailing_metadata() or ()).get(_DETAILS_HEADER, b"")
     with contextlib.suppress(DecodeError):
         for detail in _proto.Status.FromString(status).details:
             if detail.type_url.endswith("/google.rpc.ErrorInfo"):
@@ -110,6 +121,7 @@ class Node:
         self._ca = ca
         self._lock = threading.Lock()
         self._channel: Any = None
+        self._opened_at = 0.0
         self._gevent_pool: Any = None
         self._stream: Stream | None = None
         self._is_closed = False
@@ -119,16 +131,38 @@ class Node:
             if self._is_closed:
                 raise closed()
             if self._channel is None:
-                self._gevent_pool = _gevent.reserve_thread()
-            if self._channel is None and isinstance(self.signer, AgentToken):
-                # A proxy from the environment must not see the token or answer in its place.
-                local = (("grpc.default_authority", "localhost"), ("grpc.enable_http_proxy", 0))
-                self._channel = grpc.insecure_channel(self.address, (*_CHANNEL_OPTIONS, *local))
-            elif self._channel is None:
-                options = (*_CHANNEL_OPTIONS, ("grpc.default_authority", self.address))
-                tls = grpc.ssl_channel_credentials(self._ca)
-                self._channel = grpc.secure_channel(f"dns:///{self.address}", tls, options)
+                if self._gevent_pool is None:
+                    self._gevent_pool = _gevent.reserve_thread()
+                self._channel = self._open_channel()
+                self._opened_at = time.monotonic()
             return self._channel
+
+    def _open_channel(self) -> Any:
+        if isinstance(self.signer, AgentToken):
+            options = (*_CHANNEL_OPTIONS, ("grpc.default_authority", "localhost"))
+            return grpc.insecure_channel(self.address, options)
+        options = (*_CHANNEL_OPTIONS, ("grpc.default_authority", self.address))
+        tls = grpc.ssl_channel_credentials(self._ca)
+        return grpc.secure_channel(f"dns:///{self.address}", tls, options)
+
+    def on_failure(self, channel: Any, cause: Exception) -> TidegateError:
+        """Converts the failure of a call, and discards `channel` if it did not reach the node.
+
+        A new channel resolves the name at once. The old one would keep its addresses for 30
+        seconds, and wait up to two minutes after failed lookups.
+        """
+        error = _to_error(cause, self.address)
+        if not isinstance(cause, grpc.RpcError) or cause.code() != grpc.StatusCode.UNAVAILABLE:
+            return error
+        if _DETAILS_HEADER in dict(cause.trailing_metadata() or ()):
+            return error
+        with self._lock:
+            is_new = time.monotonic() < self._opened_at + _FAILED_CHANNEL_LIFETIME
+            if channel is not self._channel or is_new:
+                return error
+            self._channel = None
+        channel.close()
+        return error
 
     def stream(self) -> "Stream":
         with self._lock:
@@ -149,14 +183,16 @@ class Node:
         metadata = self.signer.sign(self.address, method.path, payload)
         if tokens:
             metadata.append(("x-tidegate-at-least", ",".join(tokens)))
+        channel = None
         try:
+            channel = self.channel()
             # On the wire, a unary response is a stream of one message.
-            start = self.channel().unary_stream(method.path, None, method.response.FromString)
+            start = channel.unary_stream(method.path, None, method.response.FromString)
             call = start(payload, timeout=timeout, metadata=metadata)
             *_, response = call
             return response, dict(call.initial_metadata()).get("x-tidegate-joined", "")
         except (grpc.RpcError, ValueError) as error:
-            raise _to_error(error, self.address) from None
+            raise self.on_failure(channel, error) from None
 
     def close(self) -> None:
         with self._lock:
@@ -229,9 +265,11 @@ class Stream:
 
     def _run(self, node: Node) -> None:
         method = _proto.STREAM
+        channel = None
         try:
             metadata = node.signer.sign(node.address, method.path, None)
-            start = node.channel().stream_stream(method.path, None, method.response.FromString)
+            channel = node.channel()
+            start = channel.stream_stream(method.path, None, method.response.FromString)
             for response in start(iter(self._outbox.get, None), metadata=metadata):
                 with self._lock:
                     callback = self._pending.pop(response.correlation_id, None)
@@ -239,4 +277,4 @@ class Stream:
                     callback(response)
             self.fail(self._ended())
         except Exception as error:
-            self.fail(_to_error(error, node.address))
+            self.fail(node.on_failure(channel, error))
