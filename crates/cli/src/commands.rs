@@ -2,6 +2,7 @@
 
 mod audit;
 mod backup;
+mod bearer_token;
 mod bootstrap;
 mod call;
 pub mod client;
@@ -267,6 +268,9 @@ pub fn run_generated<'a>(
         Some((verb, args)) if faults::handles(verb) => Box::pin(faults::run(verb, args, globals)),
         Some((verb, args)) if recover::handles(verb) => Box::pin(recover::run(verb, args, globals)),
         Some((verb, args)) if leave::handles(verb) => Box::pin(leave::run(verb, args, globals)),
+        Some((verb, args)) if bearer_token::handles(verb) => {
+            Box::pin(bearer_token::run(args, globals))
+        }
         Some((verb, args)) => Box::pin(call::run(verb, args, globals)),
         None => Box::pin(policy::run(matches.subcommand_matches("policy")?, globals)),
     })

@@ -50,8 +50,13 @@ fn verbs_match_protobuf_descriptors() {
 #[test]
 fn every_rpc_has_a_command() {
     let pool = output::descriptor_pool().unwrap();
-    // `tidegate whoami` and `tidegate backup create`.
-    let handwritten = ["GetCallerIdentity", "CreateBackup", "RecordBackup"];
+    // `tidegate whoami`, `tidegate backup create` and `tidegate key token`.
+    let handwritten = [
+        "GetCallerIdentity",
+        "CreateBackup",
+        "RecordBackup",
+        "EnableOutboundWebIdentityFederation",
+    ];
     for service in [
         "tidegate.iam.v1.IamService",
         "tidegate.iam.v1.AccountService",

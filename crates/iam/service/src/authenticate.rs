@@ -1,5 +1,6 @@
 //! Authenticates signed requests and enforces the caller's permissions.
 
+pub(crate) mod bearer_validity;
 pub(crate) mod guardrails;
 pub(crate) mod issuer;
 
@@ -17,6 +18,7 @@ use tidegate_model::{
 use tidegate_policy::{Budget, Context, Request, WorkLimit};
 use tidegate_replica::GroupId;
 
+use self::bearer_validity::BearerValidity;
 use crate::{CheckLog, Denial, Reason, ServiceError, View, check_caller_status, federation};
 
 /// The work that authorizing an API request may do on a serving thread: a few tens of milliseconds,
@@ -44,6 +46,8 @@ pub struct Caller {
     pub membership: Option<Arc<Membership>>,
     /// Collects the decisions about the caller's own permissions, for the audit record.
     pub checks: Option<CheckLog>,
+    /// Set if a bearer token authenticated the caller, which is then only as valid as that token.
+    pub(crate) bearer: Option<Arc<BearerValidity>>,
 }
 
 /// Returns the error for an access key that this node does not know.
@@ -260,7 +264,17 @@ impl Caller {
         let (account, state) = (state.id(), Arc::clone(state));
         let membership = view.membership(account);
         let group = view.group_of(account)?;
-        Ok(Self { reference, account, group, state, resolved, context, membership, checks: None })
+        Ok(Self {
+            reference,
+            account,
+            group,
+            state,
+            resolved,
+            context,
+            membership,
+            checks: None,
+            bearer: None,
+        })
     }
 
     /// Returns a copy whose permission checks are neither recorded nor metered.
@@ -319,6 +333,9 @@ impl Caller {
     /// quarantined. Resolves the caller again if its account changed or time has passed.
     pub fn revalidate(&mut self, view: &View, now: UnixMillis) -> Result<(), ServiceError> {
         let state = view.account(self.account)?;
+        if let Some(bearer) = &self.bearer {
+            bearer.check(state, now)?;
+        }
         self.group = view.group_of(self.account)?;
         self.membership = view.membership(self.account);
         let is_unexpired = (self.reference.expires == 0 || now.0 < self.reference.expires)

@@ -4,13 +4,19 @@
 //! key or session that requested it. A caller token alone proves nothing, because callers hand it
 //! to services: the signature binds it to an audience and an expiration time.
 
+use std::sync::Arc;
+
 use serde_json::Value;
 use tidegate_authn::{CLOCK_SKEW_SECONDS, ClusterKey, JwkSet, Jws};
 use tidegate_base::{AccountId, UnixMillis};
-use tidegate_model::{AccountState, CallerRef, federation::OutboundKey};
+use tidegate_model::CallerRef;
 use tidegate_policy::Context;
 
-use crate::{Caller, Reason, ServiceError, View, open_caller_token};
+use crate::{
+    Caller, Reason, ServiceError, View,
+    authenticate::bearer_validity::{BearerValidity, check_expiry, unknown_key},
+    open_caller_token,
+};
 
 /// The claim that describes the principal.
 pub const STS_CLAIM: &str = "https://sts.amazonaws.com/";
@@ -26,6 +32,7 @@ fn invalid(problem: &str) -> ServiceError {
 pub struct BearerToken {
     jws: Jws,
     reference: CallerRef,
+    validity: BearerValidity,
 }
 
 impl BearerToken {
@@ -46,8 +53,10 @@ impl BearerToken {
             .get(STS_CLAIM)
             .and_then(|claim| open_caller_token(claim.get(CALLER_CLAIM)?.as_str()?, key))
             .ok_or_else(|| invalid("was not issued by this cluster"))?;
-        check_claims(&claims, audience, now)?;
-        Ok(Self { jws, reference })
+        let expires = check_claims(&claims, audience, now)?;
+        let validity =
+            BearerValidity { expires, algorithm: jws.algorithm.name(), key_id: jws.key_id.clone() };
+        Ok(Self { jws, reference, validity })
     }
 
     /// Returns true if the public key `jwk` verifies the token's signature.
@@ -71,26 +80,16 @@ impl BearerToken {
     ) -> Result<Caller, ServiceError> {
         let account = AccountId::from_u64(self.reference.account).map_err(|_| unknown_key())?;
         let state = view.find_account(account)?.ok_or_else(unknown_key)?;
-        if !is_signed_by(&self.signing_key(state).ok_or_else(unknown_key)?.jwk) {
+        if !is_signed_by(&self.validity.signing_key(state).ok_or_else(unknown_key)?.jwk) {
             return Err(invalid("has an invalid signature"));
         }
-        Caller::resolve(view, state, self.reference.clone(), now, context)
-    }
-
-    /// Older keys stay published, but are not accepted: enabling the issuer again must not revive
-    /// the tokens that disabling it revoked.
-    fn signing_key<'s>(&self, state: &'s AccountState) -> Option<&'s OutboundKey> {
-        let outbound = state.outbound().filter(|outbound| outbound.enabled)?;
-        let key = outbound.signing_key(self.jws.algorithm.name())?;
-        (self.jws.key_id.as_ref() == Some(&key.id)).then_some(key)
+        let caller = Caller::resolve(view, state, self.reference.clone(), now, context)?;
+        Ok(Caller { bearer: Some(Arc::new(self.validity.clone())), ..caller })
     }
 }
 
-fn unknown_key() -> ServiceError {
-    invalid("is signed with a key that is disabled or has not propagated to this node yet")
-}
-
-fn check_claims(claims: &Value, audience: &str, now: UnixMillis) -> Result<(), ServiceError> {
+/// Returns the expiry in seconds since the Unix epoch, if the claims are valid.
+fn check_claims(claims: &Value, audience: &str, now: UnixMillis) -> Result<u64, ServiceError> {
     let has_audience = match claims.get("aud") {
         Some(Value::String(one)) => one == audience,
         Some(Value::Array(many)) => many.iter().any(|one| one.as_str() == Some(audience)),
@@ -102,14 +101,11 @@ fn check_claims(claims: &Value, audience: &str, now: UnixMillis) -> Result<(), S
     let seconds = |name: &str| claims.get(name).and_then(Value::as_u64);
     let (issued, expires) =
         seconds("iat").zip(seconds("exp")).ok_or_else(|| invalid("has no lifetime"))?;
-    let now = now.0 / 1000;
-    if now >= expires {
-        return Err(ServiceError::new(Reason::ExpiredToken, "the bearer token has expired"));
-    }
-    if issued > now + CLOCK_SKEW_SECONDS {
+    check_expiry(expires, now)?;
+    if issued > now.0 / 1000 + CLOCK_SKEW_SECONDS {
         return Err(invalid("was issued in the future"));
     }
-    Ok(())
+    Ok(expires)
 }
 
 #[cfg(test)]

@@ -69,11 +69,8 @@ pub(crate) async fn verify_head(
         let caller = Box::new(session.with_context(keys()));
         return Ok(Some(Authenticated { caller, signature: None }));
     }
-    if head.operation.has(Flag::Bearer)
-        && let Some(authorization) = joined_header(&head.parts, "authorization")
-        && let Some(token) = bearer_token(&authorization)
-    {
-        let caller = Box::new(verify_bearer(api, token, tidegate_authzen::AUDIENCE, keys())?);
+    if let Some(token) = bearer::accepted_token(head)? {
+        let caller = Box::new(verify_bearer(api, &token, tidegate_authzen::AUDIENCE, keys())?);
         return Ok(Some(Authenticated { caller, signature: None }));
     }
     let (caller, signature) =
@@ -84,11 +81,11 @@ pub(crate) async fn verify_head(
     Ok(Some(Authenticated { caller, signature: Some(signature) }))
 }
 
-/// Returns what the signature of an AWS request should have covered. gRPC clients get no details,
-/// because gateways and followers log the errors that they receive.
+/// Returns what the signature of a request should have covered.
 fn details(api: &Api, head: &RequestHead, body: &[u8]) -> Option<SignatureDetails> {
-    if head.protocol != Protocol::Aws {
-        return None;
+    if head.protocol == Protocol::Grpc {
+        let header = |name: &str| header(&head.parts, name);
+        return RequestSignature::parse(&header).ok()?.grpc_details(head.parts.uri.path(), &header);
     }
     let signature = read_aws_signature(&head.parts, body).ok()?;
     // A wrong scope has the same error code.
@@ -216,8 +213,8 @@ pub(crate) fn is_known_region(view: &View, region: &str) -> bool {
         || (Cluster::is_development(view) && RegionName::new(region).is_ok())
 }
 
-/// Buffers the body of a gRPC request and checks it against the signed hash. Only an unsigned
-/// stream is left as it is.
+/// Buffers the body of a gRPC request and checks it against the signed hash. Only a stream
+/// without such a hash is left as it is.
 pub(crate) async fn read_grpc_body(
     api: &Api,
     head: &RequestHead,
@@ -227,9 +224,9 @@ pub(crate) async fn read_grpc_body(
     let signed_hash = signature.filter(|signature| signature.signs_payload());
     if signature.is_some() && signed_hash.is_none() {
         check_unsigned_payload(head)?;
-        if head.operation.has(Flag::StreamingInput) {
-            return Ok(());
-        }
+    }
+    if signed_hash.is_none() && head.operation.has(Flag::StreamingInput) {
+        return Ok(());
     }
     let body = match core::mem::replace(payload, Payload::Buffered(Bytes::new())) {
         Payload::Buffered(body) => body,

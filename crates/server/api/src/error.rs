@@ -61,11 +61,23 @@ impl ApiError {
         self
     }
 
-    /// Attaches the details of a signature mismatch, which only [`Self::for_client`] reveals.
+    /// Adds an entry to the metadata of the gRPC status.
+    #[must_use]
+    pub(crate) fn with_detail(mut self, key: &'static str, value: &str) -> Self {
+        self.0.service.details.push((key, value.to_owned()));
+        self
+    }
+
+    /// Attaches the details of a signature mismatch, which are not part of the message.
     #[must_use]
     pub(crate) fn with_signature_details(mut self, details: Option<SignatureDetails>) -> Self {
         self.0.signature = details;
         self
+    }
+
+    /// Returns the details of a signature mismatch. Never log them.
+    pub fn signature_details(&self) -> Option<&SignatureDetails> {
+        self.0.signature.as_ref()
     }
 
     /// Appends the details of a signature mismatch to the message. Never log the result.

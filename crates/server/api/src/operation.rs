@@ -99,7 +99,8 @@ pub enum Flag {
     /// The signature may omit the payload under TLS. gRPC call credentials never see the payload,
     /// so this is allowed for operations that change nothing.
     UnsignedPayload,
-    /// A bearer token for the `AuthZEN` API may replace the signature. Only for decisions.
+    /// A bearer token from the account's own issuer may replace the signature. Only for decisions
+    /// and for waiting until a change has propagated, never for an operation that reveals policies.
     Bearer,
     /// The request may be signed for the service `tidegate-status`. Only for reads that reveal
     /// nothing that a read replica does not already have.

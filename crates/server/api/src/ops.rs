@@ -13,7 +13,7 @@ pub(crate) mod follower;
 pub(crate) mod gateway;
 pub(crate) mod hardware_tokens;
 pub(crate) mod iam;
-mod inbox;
+pub(crate) mod inbox;
 pub(crate) mod mfa_codes;
 pub mod organizations;
 pub(crate) mod propagation;

@@ -13,8 +13,10 @@ use tidegate_proto::{
     cluster::v1::{FreezePropagationRequest, ThawPropagationRequest},
     common::v1::{AtLeastAsFresh, Consistency, ErrorReason, consistency::Mode},
     decision::v1::{AuthorizationRequest, AuthorizeStreamRequest, Effect},
+    iam::v1::EnableOutboundWebIdentityFederationRequest,
     iam::v1::{CreateUserRequest, CreateUserResponse},
     peer::v1::{Endpoint, ForwardCallRequest, ForwardedCall, Header},
+    sts::v1::GetWebIdentityTokenRequest,
 };
 use tonic::{Code, Request};
 
@@ -194,6 +196,29 @@ async fn check_later_generation_is_declined(cluster: &Cluster, client: &Client) 
     assert_eq!(declined.code(), Code::FailedPrecondition);
 }
 
+/// A voter accepts no bearer token in a forwarded request, not even for a decision.
+async fn check_forwarded_bearer_token(cluster: &Cluster, client: &Client) {
+    client.send(&EnableOutboundWebIdentityFederationRequest::default()).await.unwrap();
+    let get_token = GetWebIdentityTokenRequest {
+        audience: vec!["tidegate-authzen".to_owned()],
+        signing_algorithm: "ES384".to_owned(),
+        duration_seconds: 900,
+    };
+    let token = client.send(&get_token).await.unwrap().web_identity_token;
+    let mut request = Request::new(AuthorizationRequest::default());
+    request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());
+    let mut voter = as_node(cluster, 5, 1).await;
+    for path in methods() {
+        if path == RECOVER_WITH_KEY || path.starts_with(UNAUTHENTICATED_SERVICE) {
+            continue;
+        }
+        let forwarded = forward_request(cluster.profile.address(1), path, &request);
+        let response = voter.forward_call(forwarded).await.unwrap().into_inner();
+        let status = response.headers.iter().find(|header| header.name == "grpc-status");
+        assert_eq!(status.unwrap().value, "16", "a voter authenticated {path}");
+    }
+}
+
 /// Replays a captured header with a different payload against every RPC.
 async fn check_captured_headers(cluster: &Cluster, client: &Client) {
     let mut voter = as_node(cluster, 5, 1).await;
@@ -256,6 +281,7 @@ async fn requests_are_independent_and_signatures_cannot_be_reused() {
     check_streams(&home, &remote).await;
     check_captured_headers(&cluster, &home).await;
     check_later_generation_is_declined(&cluster, &home).await;
+    check_forwarded_bearer_token(&cluster, &home).await;
 
     // A read replica also reports propagation events.
     let mut watch = remote.watch_propagation().await.unwrap();

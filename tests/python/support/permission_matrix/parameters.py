@@ -41,6 +41,8 @@ CHAINS = (
         "iam GetOutboundWebIdentityFederationInfo",
         "sts GetWebIdentityToken",
         "iam DisableOutboundWebIdentityFederation",
+        "IamService/EnableOutboundWebIdentityFederation",
+        "StsService/GetWebIdentityToken",
     ),
     (
         "iam EnableOrganizationsRootCredentialsManagement",
@@ -317,6 +319,12 @@ def iam_credentials(e: Entities) -> dict:
     }
 
 
+def disable_issuer(e: Entities) -> dict:
+    """Disables the issuer, which the same operation of the other protocol may have enabled."""
+    e.root.call("iam DisableOutboundWebIdentityFederation")
+    return {}
+
+
 def iam_account(e: Entities) -> dict:
     """Settings of the account, reports and simulations."""
     boss = e.arn("user/staff/Boss")
@@ -358,7 +366,7 @@ def iam_account(e: Entities) -> dict:
         "EnableOrganizationsRootSessions": dict,
         "DisableOrganizationsRootSessions": dict,
         "DisableOrganizationsRootCredentialsManagement": dict,
-        "EnableOutboundWebIdentityFederation": dict,
+        "EnableOutboundWebIdentityFederation": lambda: disable_issuer(e),
         "GetOutboundWebIdentityFederationInfo": dict,
         "DisableOutboundWebIdentityFederation": dict,
         "SimulateCustomPolicy": lambda: {"PolicyInputList": [READ_POLICY_JSON], **REPORT},

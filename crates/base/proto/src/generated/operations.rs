@@ -292,13 +292,13 @@ macro_rules! with_declaration {
         $callback!("/tidegate.compliance.v1.UserStatusService/ListUserStatuses", "compliance", unary $handler, Tidegate, ListUserStatuses, Read)
     };
     (Authorize, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.decision.v1.DecisionService/Authorize", "decision", unary $handler, Tidegate, Authorize, Decision, UnsignedPayload)
+        $callback!("/tidegate.decision.v1.DecisionService/Authorize", "decision", unary $handler, Tidegate, Authorize, Decision, UnsignedPayload, Bearer)
     };
     (BatchAuthorize, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.decision.v1.DecisionService/BatchAuthorize", "decision", unary $handler, Tidegate, BatchAuthorize, Decision, UnsignedPayload)
+        $callback!("/tidegate.decision.v1.DecisionService/BatchAuthorize", "decision", unary $handler, Tidegate, BatchAuthorize, Decision, UnsignedPayload, Bearer)
     };
     (AuthorizeStream, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.decision.v1.DecisionService/AuthorizeStream", "decision", bidirectional $handler, Tidegate, AuthorizeStream, Decision, UnsignedPayload, StreamingInput)
+        $callback!("/tidegate.decision.v1.DecisionService/AuthorizeStream", "decision", bidirectional $handler, Tidegate, AuthorizeStream, Decision, UnsignedPayload, Bearer, StreamingInput)
     };
     (Explain, $callback:ident, $handler:path) => {
         $callback!("/tidegate.decision.v1.DecisionService/Explain", "decision", unary $handler, Tidegate, Explain, Read, UnsignedPayload, CustomAuthorization, Expensive(Simulations))
@@ -436,7 +436,7 @@ macro_rules! with_declaration {
         $callback!("/tidegate.membership.v1.MembershipService/RecoverClusterWithKey", "membership", unary $handler, Tidegate, RecoverClusterWithKey, Write, Unsigned, Recovery)
     };
     (WaitForPropagation, $callback:ident, $handler:path) => {
-        $callback!("/tidegate.propagation.v1.PropagationService/WaitForPropagation", "propagation", streaming $handler, Tidegate, WaitForPropagation, Read, Lookup)
+        $callback!("/tidegate.propagation.v1.PropagationService/WaitForPropagation", "propagation", streaming $handler, Tidegate, WaitForPropagation, Read, Lookup, Bearer)
     };
     (WatchPropagation, $callback:ident, $handler:path) => {
         $callback!("/tidegate.propagation.v1.PropagationService/WatchPropagation", "propagation", streaming $handler, Tidegate, WatchPropagation, Read, Lookup)
@@ -1668,6 +1668,17 @@ impl Operation for crate::iam::v1::ListAccessKeysRequest {
     }
 }
 
+impl Operation for crate::iam::v1::EnableOutboundWebIdentityFederationRequest {
+    const PATH: &str = "/tidegate.iam.v1.IamService/EnableOutboundWebIdentityFederation";
+    type Response = crate::iam::v1::EnableOutboundWebIdentityFederationResponse;
+    fn request_id(&mut self) -> Option<&mut String> {
+        Some(&mut self.request_id)
+    }
+    fn token(response: &Self::Response) -> Option<&str> {
+        Some(response.metadata.as_ref()?.token.as_str())
+    }
+}
+
 impl Operation for crate::iam::v1::ImportHardwareTokenRequest {
     const PATH: &str = "/tidegate.iam.v1.IamService/ImportHardwareToken";
     type Response = crate::iam::v1::ImportHardwareTokenResponse;
@@ -2082,6 +2093,11 @@ impl Operation for crate::sts::v1::AssumeRoleRequest {
 impl Operation for crate::sts::v1::GetCallerIdentityRequest {
     const PATH: &str = "/tidegate.sts.v1.StsService/GetCallerIdentity";
     type Response = crate::sts::v1::GetCallerIdentityResponse;
+}
+
+impl Operation for crate::sts::v1::GetWebIdentityTokenRequest {
+    const PATH: &str = "/tidegate.sts.v1.StsService/GetWebIdentityToken";
+    type Response = crate::sts::v1::GetWebIdentityTokenResponse;
 }
 
 impl Operation for crate::workload::v1::RegisterInstanceRequest {

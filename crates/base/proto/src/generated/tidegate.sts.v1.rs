@@ -97,6 +97,29 @@ pub struct GetCallerIdentityResponse {
     #[prost(string, tag = "3")]
     pub arn: ::prost::alloc::string::String,
 }
+/// Request message for `GetWebIdentityToken`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetWebIdentityTokenRequest {
+    /// The services that should accept the token.
+    #[prost(string, repeated, tag = "1")]
+    pub audience: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// `ES384` or `RS256`.
+    #[prost(string, tag = "2")]
+    pub signing_algorithm: ::prost::alloc::string::String,
+    /// Lifetime in seconds, from 60 to 3,600. Defaults to five minutes.
+    #[prost(uint32, tag = "3")]
+    pub duration_seconds: u32,
+}
+/// Response message for `GetWebIdentityToken`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetWebIdentityTokenResponse {
+    /// The token.
+    #[prost(string, tag = "1")]
+    pub web_identity_token: ::prost::alloc::string::String,
+    /// Expiry time.
+    #[prost(message, optional, tag = "2")]
+    pub expiration: ::core::option::Option<::prost_types::Timestamp>,
+}
 /// Generated client implementations.
 pub mod sts_service_client {
     #![allow(
@@ -241,6 +264,35 @@ pub mod sts_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns a JSON Web Token for the caller, signed by the account's issuer. With the audience
+        /// `tidegate-authzen`, it is a bearer token for decisions. If the issuer is not enabled, fails
+        /// with `ACCESS_DENIED` and the metadata key `issuer` set to `disabled`.
+        pub async fn get_web_identity_token(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetWebIdentityTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetWebIdentityTokenResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.sts.v1.StsService/GetWebIdentityToken",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("tidegate.sts.v1.StsService", "GetWebIdentityToken"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -270,6 +322,16 @@ pub mod sts_service_server {
             request: tonic::Request<super::GetCallerIdentityRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetCallerIdentityResponse>,
+            tonic::Status,
+        >;
+        /// Returns a JSON Web Token for the caller, signed by the account's issuer. With the audience
+        /// `tidegate-authzen`, it is a bearer token for decisions. If the issuer is not enabled, fails
+        /// with `ACCESS_DENIED` and the metadata key `issuer` set to `disabled`.
+        async fn get_web_identity_token(
+            &self,
+            request: tonic::Request<super::GetWebIdentityTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetWebIdentityTokenResponse>,
             tonic::Status,
         >;
     }
@@ -426,6 +488,52 @@ pub mod sts_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetCallerIdentitySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.sts.v1.StsService/GetWebIdentityToken" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetWebIdentityTokenSvc<T: StsService>(pub Arc<T>);
+                    impl<
+                        T: StsService,
+                    > tonic::server::UnaryService<super::GetWebIdentityTokenRequest>
+                    for GetWebIdentityTokenSvc<T> {
+                        type Response = super::GetWebIdentityTokenResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetWebIdentityTokenRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as StsService>::get_web_identity_token(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetWebIdentityTokenSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

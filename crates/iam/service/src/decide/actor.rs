@@ -84,6 +84,7 @@ impl Actor {
             context: Context::default(),
             membership,
             checks: None,
+            bearer: None,
         };
         decide_for_gateway(view, Some(&caller), request, unknown_keys, None, now, budget)
     }

@@ -116,6 +116,7 @@ impl Replica {
             context: self.context.clone().with_fallback(Arc::new(default_context_keys(now))),
             membership: self.view.membership(self.state.id()),
             checks: None,
+            bearer: None,
         })
     }
 

@@ -174,6 +174,7 @@ impl Fixture {
             context,
             membership: None,
             checks: None,
+            bearer: None,
         }
     }
 

@@ -173,6 +173,7 @@ impl Fixture {
         let context = Context::default();
         Caller {
             checks: None,
+            bearer: None,
             reference,
             account,
             group: GroupId(1),

@@ -193,6 +193,13 @@ impl sts_server::StsService for Services {
         unused()
     }
 
+    async fn get_web_identity_token(
+        &self,
+        _: Request<sts::GetWebIdentityTokenRequest>,
+    ) -> Result<Response<sts::GetWebIdentityTokenResponse>, Status> {
+        unused()
+    }
+
     async fn get_caller_identity(
         &self,
         request: Request<sts::GetCallerIdentityRequest>,

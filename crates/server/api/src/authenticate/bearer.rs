@@ -2,14 +2,47 @@
 
 use tidegate_authn::merkle;
 use tidegate_policy::Context;
-use tidegate_service::{BearerToken, Caller, ServiceError};
+use tidegate_service::{BearerToken, Caller, Reason, ServiceError};
 
-use crate::state::Api;
+use crate::{
+    operation::Flag,
+    request::{Protocol, RequestHead, header, joined_header},
+    state::Api,
+};
 
 /// Returns the token in the value of an `Authorization` header, if its scheme is `Bearer`.
 pub fn bearer_token(authorization: &str) -> Option<&str> {
     let (scheme, token) = authorization.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
+}
+
+/// Returns the request's bearer token if its operation accepts one, or `None` if the request needs
+/// a valid signature.
+///
+/// # Errors
+/// A gRPC request has a token that is not accepted, or has no credentials although a token is
+/// enough. AWS requests fail as they do in AWS, for their signature.
+pub(super) fn accepted_token(head: &RequestHead) -> Result<Option<String>, ServiceError> {
+    // No such operation needs a voter, and a token does not protect a request from a forwarder.
+    let is_accepted = head.operation.has(Flag::Bearer) && !head.is_forwarded();
+    if is_accepted && let Some(authorization) = joined_header(&head.parts, "authorization") {
+        return Ok(bearer_token(&authorization).map(str::to_owned));
+    }
+    if head.protocol != Protocol::Grpc {
+        return Ok(None);
+    }
+    match header(&head.parts, "authorization") {
+        None if is_accepted => {
+            let message = "the request is not signed: the `authorization` header is missing; sign \
+                           it, or send `Bearer` and the output of `tidegate key token`";
+            Err(ServiceError::new(Reason::MissingAuthenticationToken, message))
+        }
+        Some(authorization) if bearer_token(authorization).is_some() => {
+            let message = "this method does not accept a bearer token; sign the request";
+            Err(ServiceError::new(Reason::IncompleteSignature, message))
+        }
+        _ => Ok(None),
+    }
 }
 
 /// Verifies a token for `audience`, and returns its principal with the condition keys `context`.

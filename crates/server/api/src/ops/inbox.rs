@@ -9,7 +9,7 @@ use super::wire::MessageStream;
 use crate::{error::ApiError, state::Api};
 
 /// How often the caller of an idle stream is revalidated.
-const REVALIDATE_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const REVALIDATE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) enum Event<M, T> {
     Received(M),

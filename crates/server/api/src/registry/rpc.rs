@@ -29,8 +29,9 @@ use crate::{
             access_keys, accounts, backup, cluster, development, group_time, membership, migration,
             node, organization_members, quotas, recovery, spares,
         },
-        audit, compliance, decision, escalation, follower, gateway, hardware_tokens, propagation,
-        quarantine, resources, service_definitions, sign_in, workload,
+        audit, compliance, decision, escalation, follower, gateway, hardware_tokens,
+        inbox::REVALIDATE_INTERVAL,
+        propagation, quarantine, resources, service_definitions, sign_in, workload,
     },
 };
 
@@ -83,8 +84,9 @@ fn encode_stream<T: Message + 'static>(messages: MessageStream<T>) -> MessageStr
     messages.map(|message| message.map(encode)).boxed()
 }
 
-/// Ends a response stream before the first message at which the caller's credentials are no longer
-/// valid. Bidirectional handlers check for themselves, in the view that each response comes from.
+/// Ends a response stream once the caller's credentials are no longer valid. They are checked
+/// before each message, and while the stream is idle. Bidirectional handlers check for themselves,
+/// in the view that each response comes from.
 fn while_authenticated(
     cx: &ClusterContext,
     mut messages: MessageStream<Bytes>,
@@ -92,14 +94,21 @@ fn while_authenticated(
     let (cluster, mut caller) = (Arc::clone(cx.cluster()?), cx.caller()?.clone());
     let is_revocation = cx.operation().has(Flag::Revocation);
     Ok(Box::pin(async_stream::try_stream! {
-        while let Some(message) = messages.next().await {
+        loop {
+            let message = match tokio::time::timeout(REVALIDATE_INTERVAL, messages.next()).await {
+                Ok(Some(message)) => Some(message),
+                Ok(None) => break,
+                Err(_idle) => None,
+            };
             let status = caller.revalidate(&cluster.views.load(), cluster.platform.wall());
             // A caller that quarantines its own key must still learn how far that has got.
             let is_quarantined = status.as_ref().is_err_and(|e| e.reason == Reason::Quarantined);
             if !(is_revocation && is_quarantined) {
                 status?;
             }
-            yield message?;
+            if let Some(message) = message {
+                yield message?;
+            }
         }
     }))
 }

@@ -56,7 +56,17 @@ fn flags_are_consistent() {
         assert!(changes_nothing || !row.has(Flag::StreamingInput), "{row:?}");
         // A new or restored store must not authenticate anyone.
         assert!(row.has(Flag::Unsigned) || !row.has(Flag::Recovery), "{row:?}");
-        assert!(row.kind == Kind::Decision || !row.has(Flag::Bearer), "{row:?}");
+        // Nothing would limit the body of a stream from an unauthenticated client.
+        assert!(!row.has(Flag::StreamingInput) || !row.has(Flag::Unsigned), "{row:?}");
         assert!(!changes_nothing || !row.has(Flag::CrossAccount), "{row:?}");
     }
+}
+
+/// Invariant 23. Unlike the golden list, this one is never updated by a tool.
+#[test]
+fn only_decisions_and_waits_accept_a_bearer_token() {
+    let accepting = rows().into_iter().filter(|(_, row)| row.has(Flag::Bearer));
+    let names: Vec<_> = accepting.map(|(_, row)| row.name).collect();
+    let grpc = ["Authorize", "BatchAuthorize", "AuthorizeStream", "WaitForPropagation"];
+    assert_eq!(names, [&grpc[..], &["AccessEvaluation", "AccessEvaluations"]].concat());
 }

@@ -128,6 +128,7 @@ impl World {
             context: context.with_fallback(Arc::new(default_context_keys(NOW))),
             membership: self.view.membership(account()),
             checks: None,
+            bearer: None,
         }
     }
 }

@@ -30,6 +30,7 @@ const CLAIMS_BYTES_MAX: usize = 4_096;
 
 fn disabled(code: Code) -> ApiError {
     ApiError::new(code, "Outbound web identity federation is not enabled for this account.")
+        .with_detail("issuer", "disabled")
 }
 
 /// Generates and seals a signing key, on a blocking thread because RSA takes up to a second.
