@@ -2,6 +2,8 @@
 
 import json
 import pathlib
+import re
+import subprocess
 import types
 
 import grpc
@@ -9,10 +11,10 @@ import pytest
 
 from support.gateway import Identity, policy, unique
 from support.grpc import Signer
-from support.ingress import ELSEWHERE, OFFICE, PROXY, Endpoint, ingress
+from support.ingress import ELSEWHERE, OFFICE, PROXY, Endpoint, ingress, nginx
 from support.production import ONE_VOTER, production_cluster
 from support.sign_in import PASSWORD, Browser
-from support.tools import free_port
+from support.tools import REPOSITORY, free_port
 from support.wait import wait_until
 
 WHOAMI = "/?Action=GetCallerIdentity&Version=2011-06-15"
@@ -39,6 +41,7 @@ def site(tidegate, tmp_path_factory):
         with ingress(tmp_path_factory.mktemp("ingress"), *files, routes):
             yield types.SimpleNamespace(
                 cluster=cluster,
+                tls_files=files,
                 office=Endpoint(aws, ca),
                 elsewhere=Endpoint(aws, ca, ELSEWHERE),
                 plain=Endpoint(plain_aws),
@@ -105,6 +108,46 @@ def test_grpc_sees_the_client(site):
         with pytest.raises(grpc.RpcError) as raised:
             list_users(create_user(site, OFFICE, True))
         assert raised.value.code() == grpc.StatusCode.PERMISSION_DENIED
+
+
+def test_the_guides_grpc_configuration_works_and_the_cli_misses_its_host(site, tidegate, tmp_path):
+    guide = (REPOSITORY / "docs/guides/certificates.md").read_text()
+    (location,) = [b for b in re.findall("(?s)```nginx\n(.*?)```", guide) if "grpc_pass" in b]
+    node = site.cluster.address(1, "grpc")
+    location = location.replace("n1.internal:7401", node)
+    location = location.replace("/etc/tidegate/ca.pem", site.office.ca)
+    without_host = re.sub("grpc_set_header Host .*", "", location)
+    ports = {text: free_port() for text in (location, without_host)}
+    # nginx cannot verify an IP address in a certificate.
+    common = f"grpc_bind {PROXY}; grpc_ssl_name localhost;"
+    servers = [
+        f"server {{ listen 127.0.0.1:{p} ssl http2; {common} {t} }}" for t, p in ports.items()
+    ]
+
+    def run(text: str, secret: str, command: str) -> subprocess.CompletedProcess:
+        profile = tmp_path / f"{unique('profile')}.toml"
+        profile.write_text(f"""
+            access_key_id = "{site.cluster.keys[0]}"
+            secret_access_key = "{secret}"
+            ca = "{site.office.ca}"
+            [[endpoints]]
+            node = "n1"
+            region = "eu-central-1"
+            address = "https://127.0.0.1:{ports[text]}"
+        """)
+        arguments = [tidegate, "--profile", profile, command]
+        return subprocess.run(arguments, capture_output=True, text=True, timeout=90)
+
+    with nginx(tmp_path, *site.tls_files, "".join(servers)):
+        # A unary call and a stream.
+        for command in "whoami", "wait":
+            result = run(location, site.cluster.keys[1], command)
+            assert result.returncode == 0, result
+            error = run(without_host, site.cluster.keys[1], command).stderr
+            assert f"the node received `{node}`" in error and "grpc_set_header Host" in error
+            assert "access key" not in error
+            error = run(location, "wrong", command).stderr
+            assert "check the access key" in error and "proxy" not in error
 
 
 def test_the_console_sees_the_browser_and_requires_https(site):

@@ -40,7 +40,6 @@ class Endpoint(Server):
 @contextlib.contextmanager
 def ingress(folder: pathlib.Path, certificate, key, routes: dict[str, str], family="x-forwarded"):
     """Runs nginx. `routes` maps its own URLs to upstream URLs, which are `grpcs:` for gRPC."""
-    require("nginx")
     servers = []
     for number, (url, upstream) in enumerate(routes.items()):
         scheme, address = upstream.split("://")
@@ -58,6 +57,14 @@ def ingress(folder: pathlib.Path, certificate, key, routes: dict[str, str], fami
                 }}
             }}
         """)
+    with nginx(folder, certificate, key, "".join(servers)):
+        yield
+
+
+@contextlib.contextmanager
+def nginx(folder: pathlib.Path, certificate, key, servers: str):
+    """Runs nginx with `servers` in its `http` block."""
+    require("nginx")
     temporary = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
     (folder / "nginx.conf").write_text(f"""
         daemon off; master_process off; pid nginx.pid;
@@ -66,7 +73,7 @@ def ingress(folder: pathlib.Path, certificate, key, routes: dict[str, str], fami
             access_log off; {" ".join(f"{name}_temp_path {name};" for name in temporary)}
             ssl_certificate {certificate}; ssl_certificate_key {key};
             proxy_http_version 1.1; proxy_buffer_size 16k; proxy_buffers 8 16k;
-            {"".join(servers)}
+            {servers}
         }}
     """)
     with subprocess.Popen(["nginx", "-p", folder, "-c", "nginx.conf", "-e", "stderr"]) as process:

@@ -4,7 +4,7 @@
 use std::{error::Error, fmt::Display, io, process::ExitCode};
 
 use tidegate_base::{shell::Command, text::escape};
-use tidegate_client::{AgentAddress, CallError, ClientError};
+use tidegate_client::{AgentAddress, CallError, ClientError, RECEIVED_HOST_DETAIL};
 use tidegate_proto::common::v1::ErrorReason;
 
 use super::BoxError;
@@ -307,6 +307,10 @@ fn describe_with(
     let hint = match call.kind() {
         // This hint suggests `--consistency`, which only reads accept.
         ErrorReason::NoSuchEntity if write.is_some() => None,
+        ErrorReason::SignatureDoesNotMatch if call.detail(RECEIVED_HOST_DETAIL).is_some() => Some(
+            "a proxy changed the Host header, which is signed; in nginx, add \
+             `grpc_set_header Host $http_host;`",
+        ),
         reason => hint(reason),
     };
     text += &call_details(call, write.map(|c| c.request_id.as_str()), hint);

@@ -15,5 +15,5 @@ pub use message::{
 };
 pub use order::ResponseOrder;
 pub use request::{AuthorizationRequest, INLINE_STEPS, check_batch_size};
-pub use status::{status_message, to_status};
+pub use status::{status_message, to_mismatch_status, to_status};
 pub use time::{duration, parse_duration, parse_timestamp, timestamp};

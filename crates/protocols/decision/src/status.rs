@@ -9,6 +9,9 @@ const DOMAIN: &str = "tidegate.dev";
 /// The maximum length of a status message. Clients discard a status whose trailers exceed 8 KiB,
 /// and those contain the message twice: percent-encoded, and in base64.
 const MESSAGE_BYTES_MAX: usize = 1_536;
+/// The maximum length of the details of a signature mismatch. In base64, they must fit in the 4 KiB
+/// that nginx allows for all response headers by default.
+const SIGNATURE_DETAILS_BYTES_MAX: usize = 2 << 10;
 
 fn code(reason: Reason) -> Code {
     match reason {
@@ -52,11 +55,24 @@ pub fn status_message(message: &str) -> String {
 }
 
 /// Returns the status of an error, with `google.rpc.ErrorInfo`.
-#[expect(clippy::disallowed_types, reason = "tonic-types takes a HashMap; its order is irrelevant")]
 pub fn to_status(error: &ServiceError, message: &str) -> Status {
+    Status::with_error_details(code(error.reason), status_message(message), error_info(error))
+}
+
+/// Like [`to_status`], for a signature mismatch. Adds `signature_details` as
+/// `google.rpc.DebugInfo`, unless they are too large. Never log the result.
+pub fn to_mismatch_status(error: &ServiceError, message: &str, signature_details: &str) -> Status {
+    let mut details = error_info(error);
+    if signature_details.len() <= SIGNATURE_DETAILS_BYTES_MAX {
+        details.set_debug_info(Vec::new(), signature_details);
+    }
+    Status::with_error_details(code(error.reason), status_message(message), details)
+}
+
+#[expect(clippy::disallowed_types, reason = "tonic-types takes a HashMap; its order is irrelevant")]
+fn error_info(error: &ServiceError) -> ErrorDetails {
     let details = error.details.iter().map(|(key, value)| ((*key).to_owned(), value.clone()));
     let metadata: std::collections::HashMap<String, String> =
         details.chain([("retryable".to_owned(), error.is_retryable().to_string())]).collect();
-    let details = ErrorDetails::with_error_info(error.reason.row().0, DOMAIN, metadata);
-    Status::with_error_details(code(error.reason), status_message(message), details)
+    ErrorDetails::with_error_info(error.reason.row().0, DOMAIN, metadata)
 }

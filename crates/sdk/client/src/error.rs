@@ -122,6 +122,14 @@ impl CallError {
         ErrorReason::from_str_name(&format!("ERROR_REASON_{}", self.reason())).unwrap_or_default()
     }
 
+    /// Returns an entry of the error's metadata, such as `node`.
+    pub fn detail(&self, key: &str) -> Option<&str> {
+        match self {
+            Self::Rpc { details, .. } => details.get(key).map(String::as_str),
+            _ => None,
+        }
+    }
+
     /// Returns whether the same call may succeed later.
     pub fn retryable(&self) -> bool {
         matches!(self, Self::Rpc { retryable: true, .. })

@@ -5,12 +5,14 @@ use core::time::Duration;
 use tidegate_base::UnixMillis;
 
 use super::{
-    AuthnError, GRPC_SERVICE, Malformed, Query, RequestSignature, SIGNED_HEADERS_MAX,
-    STATUS_SERVICE, SigningKey,
+    AuthnError, CanonicalRequest, GRPC_SERVICE, Malformed, Query, RequestSignature,
+    SIGNED_HEADERS_MAX, STATUS_SERVICE, SignatureDetails, SigningKey,
 };
 
 /// Maximum clock skew of a client: five minutes, as in AWS.
 const SKEW_MAX_MILLIS: u64 = 300_000;
+/// Replaces the session token in a canonical request that is returned to the client.
+const MASKED_TOKEN: &str = "<masked>";
 
 const INCOMPLETE: fn(&'static str) -> AuthnError = AuthnError::IncompleteSignature;
 
@@ -69,6 +71,31 @@ impl RequestSignature {
             signed: self.amz_date.clone(),
             off_seconds: self.signed_at.0.abs_diff(now.0) / 1000,
         })?;
+        let canonical = self.canonicalize_grpc(path, header)?;
+        key.verify(&self.string_to_sign(canonical), &self.signature)
+    }
+
+    /// Like [`Self::details`], for a gRPC request. The session token is masked in the canonical
+    /// request, but the string to sign covers the real one.
+    pub fn grpc_details<'h>(
+        &self,
+        path: &str,
+        header: &impl Fn(&str) -> Option<&'h str>,
+    ) -> Option<SignatureDetails> {
+        let masked_header = |name: &str| match name {
+            "x-amz-security-token" => Some(MASKED_TOKEN),
+            name => header(name),
+        };
+        let masked = self.details(self.canonicalize_grpc(path, &masked_header).ok()?)?;
+        let string_to_sign = self.string_to_sign(self.canonicalize_grpc(path, header).ok()?);
+        Some(SignatureDetails { string_to_sign, ..masked })
+    }
+
+    fn canonicalize_grpc<'h>(
+        &self,
+        path: &str,
+        header: &impl Fn(&str) -> Option<&'h str>,
+    ) -> Result<CanonicalRequest, AuthnError> {
         let names = self.signed_header_names(SIGNED_HEADERS_MAX);
         let names =
             names.ok_or(INCOMPLETE("`SignedHeaders` must be at most 64 names in sorted order"))?;
@@ -80,7 +107,6 @@ impl RequestSignature {
         if self.session_token.is_some() && !names.contains(&"x-amz-security-token") {
             return Err(INCOMPLETE("x-amz-security-token must be signed"));
         }
-        let canonical = self.canonical_request("POST", path, &Query::default(), &headers);
-        key.verify(&self.string_to_sign(canonical), &self.signature)
+        Ok(self.canonical_request("POST", path, &Query::default(), &headers))
     }
 }

@@ -2,7 +2,7 @@
 
 use tidegate_api::ApiError;
 use tidegate_aws_protocol::Code as AwsCode;
-use tidegate_decision_protocol::{status_message, to_status};
+use tidegate_decision_protocol::{status_message, to_mismatch_status, to_status};
 use tonic::Status;
 
 /// Creates an error that is reported as `UNIMPLEMENTED`, which has no [`Reason`].
@@ -16,5 +16,10 @@ pub(super) fn from_error(error: &ApiError) -> Status {
     if error.aws().code == AwsCode::InvalidAction {
         return Status::unimplemented(status_message(&message));
     }
-    to_status(error.service(), &message)
+    match error.signature_details() {
+        Some(details) => {
+            to_mismatch_status(error.service(), &message, details.message_suffix().trim())
+        }
+        None => to_status(error.service(), &message),
+    }
 }
