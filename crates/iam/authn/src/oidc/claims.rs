@@ -69,15 +69,21 @@ pub(super) fn condition_keys(
 /// Returns a readable name for the user, or an empty string. It is never an email address that the
 /// provider reports as unverified.
 pub(super) fn display_name(claims: &Map<String, Value>) -> String {
-    let verified = claims.get("email_verified").and_then(scalar);
-    let is_unverified = verified.is_some_and(|text| !text.eq_ignore_ascii_case("true"));
-    let text = |claim| claims.get(claim).and_then(Value::as_str).map(printable_name);
-    let unverified_email = if is_unverified { text("email") } else { None };
+    let unverified = unverified_email(claims);
     DISPLAY_NAME_CLAIMS
         .into_iter()
-        .filter_map(text)
-        .find(|name| !name.is_empty() && Some(name) != unverified_email.as_ref())
+        .filter_map(|claim| claims.get(claim).and_then(Value::as_str).map(printable_name))
+        .find(|name| !name.is_empty() && Some(name) != unverified.as_ref())
         .unwrap_or_default()
+}
+
+/// Returns the email address in the form of a display name, if it is reported as unverified.
+pub(super) fn unverified_email(claims: &Map<String, Value>) -> Option<String> {
+    let verified = claims.get("email_verified").and_then(scalar)?;
+    if verified.eq_ignore_ascii_case("true") {
+        return None;
+    }
+    claims.get("email").and_then(Value::as_str).map(printable_name)
 }
 
 /// Returns `text` as one short line. It has no double quotes, because it is shown between them.

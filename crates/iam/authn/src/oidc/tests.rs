@@ -326,6 +326,25 @@ fn unusable_userinfo_changes_nothing() {
 }
 
 #[test]
+fn display_name_is_not_an_address_that_either_source_reports_as_unverified() {
+    let issuer = Issuer::new();
+    let unverified = json!({ "email": "ceo@x", "email_verified": false });
+    let unmarked = json!({ "email": "ceo@x" });
+    for (signed, userinfo, expected) in [
+        (&unverified, &unmarked, "Ada"),
+        (&unmarked, &unverified, "Ada"),
+        (&unmarked, &unmarked, "ceo@x"),
+    ] {
+        let mut identity = issuer.validate(&claims_with(signed)).unwrap();
+        let mut userinfo = userinfo.clone();
+        userinfo["sub"] = json!("ada");
+        userinfo["name"] = json!("Ada");
+        identity.add_userinfo(NAME, &userinfo.to_string()).unwrap();
+        assert_eq!(identity.display_name, expected, "{signed} {userinfo}");
+    }
+}
+
+#[test]
 fn display_name_is_one_short_printable_line() {
     let check = |claims: Value, expected: &str| {
         assert_eq!(display_name(claims.as_object().unwrap()), expected);

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use super::{
     Duplicate,
-    claims::{claim_values, display_name, omitted_claims},
+    claims::{claim_values, display_name, omitted_claims, unverified_email},
 };
 use crate::FederatedIdentity;
 
@@ -68,10 +68,25 @@ impl FederatedIdentity {
             self.claims.add(key, values);
         }
 
-        if self.display_name.is_empty() {
-            self.display_name = display_name(&userinfo);
-        }
+        self.update_display_name(provider, userinfo);
         self.has_userinfo = true;
         Ok(())
+    }
+
+    /// Takes the display name from `userinfo` if the ID token has no usable one. Either of them can
+    /// report that the email address is unverified.
+    fn update_display_name(&mut self, provider: &str, mut userinfo: Map<String, Value>) {
+        let key = format!("{provider}:email_verified");
+        let is_unverified = |(name, values): (&str, &[String])| {
+            name == key && values.iter().any(|value| !value.eq_ignore_ascii_case("true"))
+        };
+        if self.claims.iter().any(is_unverified) {
+            userinfo.insert("email_verified".to_owned(), Value::Bool(false));
+        }
+        if self.display_name.is_empty()
+            || unverified_email(&userinfo).as_ref() == Some(&self.display_name)
+        {
+            self.display_name = display_name(&userinfo);
+        }
     }
 }

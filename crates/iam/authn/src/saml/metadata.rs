@@ -133,7 +133,9 @@ impl SamlMetadata {
         let keys: Vec<SamlKey> = provider_descriptors(entity)
             .flat_map(|d| xml::children(d, METADATA, "KeyDescriptor"))
             .filter(|d| xml::attribute(*d, "use").is_none_or(|purpose| purpose == "signing"))
-            .flat_map(|d| d.descendants().filter(|n| xml::is_element(*n, DSIG, "X509Certificate")))
+            .flat_map(|d| xml::children(d, DSIG, "KeyInfo"))
+            .flat_map(|info| xml::children(info, DSIG, "X509Data"))
+            .flat_map(|data| xml::children(data, DSIG, "X509Certificate"))
             .filter_map(|n| {
                 let text: String = xml::text(n).split_whitespace().collect();
                 SamlKey::from_certificate(&STANDARD.decode(text).ok()?)

@@ -41,6 +41,14 @@ fn keys_and_endpoints_of_other_roles_are_ignored() {
 }
 
 #[test]
+fn keys_in_extensions_are_ignored() {
+    let nested = PROVIDER
+        .replace("<ds:KeyInfo", "<md:Extensions><ds:KeyInfo")
+        .replace("</ds:KeyInfo>", "</ds:KeyInfo></md:Extensions>");
+    assert_eq!(SamlMetadata::parse(&nested).unwrap().keys, Vec::new());
+}
+
+#[test]
 fn the_earliest_expiration_applies() {
     let until = |year: u32| format!(r#"validUntil="{year}-01-01T00:00:00Z""#);
     for (outer, inner, expected) in [(2030, 2040, 2030), (2040, 2031, 2031), (2040, 2041, 2036)] {
