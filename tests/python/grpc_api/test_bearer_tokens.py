@@ -144,6 +144,14 @@ def test_invalid_tokens_are_rejected(cluster, nodes, token):
     assert token[-40:] not in cluster.log.read_text()
 
 
+@pytest.mark.parametrize("header", ["Bearer", "Bearer ", "eyJhbGciOiJub25lIn0.e30."])
+def test_a_header_without_a_token_names_the_command(nodes, header):
+    request = encode_request(AUTHORIZE, ACCEPTED[AUTHORIZE])
+    with pytest.raises(grpc.RpcError) as raised:
+        nodes["n1"].start_rpc(AUTHORIZE, request, [("authorization", header)])
+    assert "tidegate key token" in raised.value.details()
+
+
 def test_a_token_reveals_as_much_as_over_authzen(cluster, nodes, token):
     for may_authorize in False, True:
         actions = ["records:read", "sts:GetWebIdentityToken"]

@@ -53,10 +53,13 @@ pub enum FetchError {
     )]
     Address,
     /// The connection failed or timed out.
-    #[error("the identity provider is unreachable")]
+    #[error("the identity provider is unreachable, directly or through the node's `proxy.url`")]
     Unreachable,
     /// The server's certificate failed verification.
-    #[error("the certificate is not signed by a trusted CA and matches no registered thumbprint")]
+    #[error(
+        "the certificate is not signed by a trusted CA and matches no registered thumbprint; a \
+         private CA requires its thumbprint, or the node setting `federation.ca`"
+    )]
     Certificate,
     /// The response status is not 200.
     #[error("the identity provider returned a status other than 200")]

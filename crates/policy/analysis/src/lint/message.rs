@@ -9,7 +9,8 @@ pub(super) fn for_finding(code: LintCode, subject: &str, fix: Option<&Fix>) -> S
     if let (LintCode::ClaimNotInSession, Some(claim)) = (code, Claim::parse(subject)) {
         return format!(
             "sessions do not carry `{subject}`, only the claims `{}`; test it in the trust \
-             policy, or send it as a session tag and use `aws:PrincipalTag/KEY`",
+             policy or, if users cannot edit it, send it as a session tag and use \
+             `aws:PrincipalTag/KEY`",
             claim.session_claims().join("`, `")
         );
     }

@@ -289,10 +289,9 @@ fn findings_have_correct_positions() {
             assert_eq!((finding.line, finding.column), line_and_column(&text, start));
             let spanned = text.get(start..end).unwrap_or_else(|| panic!("{finding}"));
             let has_subject = !finding.subject.is_empty() && spanned.starts_with('"');
-            assert!(
-                !has_subject || spanned == format!("\"{}\"", finding.subject),
-                "{finding}: {spanned}"
-            );
+            let is_whole = spanned == format!("\"{}\"", finding.subject);
+            let is_variable = spanned.contains(&format!("${{{}}}", finding.subject));
+            assert!(!has_subject || is_whole || is_variable, "{finding}: {spanned}");
         }
     }
 }

@@ -26,7 +26,14 @@ pub(super) fn accepted_token(head: &RequestHead) -> Result<Option<String>, Servi
     // No such operation needs a voter, and a token does not protect a request from a forwarder.
     let is_accepted = head.operation.has(Flag::Bearer) && !head.is_forwarded();
     if is_accepted && let Some(authorization) = joined_header(&head.parts, "authorization") {
-        return Ok(bearer_token(&authorization).map(str::to_owned));
+        let token = bearer_token(&authorization).filter(|token| !token.is_empty());
+        if token.is_none() && head.protocol == Protocol::Grpc && !authorization.starts_with("AWS4")
+        {
+            let message = "the `authorization` header has neither a signature nor a token; sign \
+                           the request, or send `Bearer` and the output of `tidegate key token`";
+            return Err(ServiceError::new(Reason::IncompleteSignature, message));
+        }
+        return Ok(token.map(str::to_owned));
     }
     if head.protocol != Protocol::Grpc {
         return Ok(None);
