@@ -45,8 +45,8 @@ use clap::{ArgMatches, Subcommand};
 use futures::future::LocalBoxFuture;
 use serde_json::{Value, json};
 
-pub use self::backup::scheduled as scheduled_backup;
 use self::report::UsageError;
+pub use self::{backup::scheduled as scheduled_backup, policy::generate as policy_generator};
 use crate::BoxError;
 
 /// A running command, which ends with the process's exit code. It is boxed so that its code is

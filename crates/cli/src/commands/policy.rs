@@ -10,7 +10,7 @@ mod escalation;
 mod explain;
 mod external;
 mod files;
-mod generate;
+pub mod generate;
 mod lint;
 mod organization;
 mod registry;

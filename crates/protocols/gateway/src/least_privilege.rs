@@ -16,7 +16,7 @@
 //!
 //! Keys that differ in every run can be generalized on request, with
 //! [`Observations::with_key_prefixes`], and so can generated names and IDs, with
-//! [`Observations::wildcard_suffixes`].
+//! [`Observations::wildcard_suffixes`], which also covers all object keys and log streams.
 //!
 //! The result does not depend on the order of the observations, unless some were dropped.
 
@@ -61,7 +61,7 @@ pub struct Observations {
 pub struct GeneratedPolicy {
     /// The policy, as indented JSON.
     pub document: String,
-    /// The wildcard patterns that replace object keys. They allow more than was observed.
+    /// The patterns that replace object keys and log streams. They allow more than was observed.
     pub generalized: BTreeSet<String>,
     /// The patterns that replace generated names and IDs. They allow more than was observed.
     pub replacements: Replacements,
@@ -84,7 +84,8 @@ impl Observations {
         Self { key_prefixes, ..Self::default() }
     }
 
-    /// Replaces the generated suffixes and IDs of the resources that are recorded from now on.
+    /// Replaces the generated names and IDs of the resources that are recorded from now on. Widens
+    /// log streams to their group, and object keys without a listed prefix to their bucket.
     pub fn wildcard_suffixes(&mut self) {
         self.replacements.get_or_insert_default();
     }
@@ -126,8 +127,14 @@ impl Observations {
             let longest = matching.max_by_key(|prefix| prefix.len())?;
             resource.get(..resource.len() - key.len() + longest.len())
         });
-        let (name, suffix) =
-            names::split_service_suffix(resource).unwrap_or((prefix.unwrap_or(resource), ""));
+        let prefix = match prefix {
+            None if self.replacements.is_some() => container(resource),
+            prefix => prefix,
+        };
+        let (name, suffix) = match prefix {
+            Some(prefix) => (prefix, ""),
+            None => names::split_service_suffix(resource).unwrap_or((resource, "")),
+        };
         let text = self.replace(name).unwrap_or_else(|| names::escape(name)) + suffix;
         Pattern { text, is_prefix: prefix.is_some() }
     }
@@ -235,6 +242,16 @@ fn object_key(resource: &str) -> Option<&str> {
         return None;
     };
     path.split_once('/').map(|(_, key)| key)
+}
+
+/// Returns the part of an ARN that precedes an object's key or a log stream's name.
+fn container(arn: &str) -> Option<&str> {
+    let ArnRef { service, resource, .. } = ArnRef::parse(arn)?;
+    let member = match service {
+        "logs" => resource.split_once(":log-stream:")?.1,
+        _ => object_key(arn)?,
+    };
+    arn.strip_suffix(member)
 }
 
 /// Returns the ARN up to its resource type, if `pattern` matches EC2 resources with any ID.

@@ -10,7 +10,7 @@ use std::{
     time::SystemTime,
 };
 
-use self::usage::Usage;
+pub use self::usage::{Report, Usage};
 use tidegate_base::text::escape;
 
 use crate::{
@@ -24,6 +24,38 @@ use crate::{
 /// Maximum length of a log line. The largest record is a `DeleteObjects` request for 1,000 keys.
 const LINE_BYTES_MAX: u64 = 32 << 20;
 
+/// The options that `tidegate policy generate` and `tidegate dev run` share.
+#[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
+pub struct GeneratorArgs {
+    /// Allow all S3 object keys with this prefix instead of those in the log (repeatable)
+    ///
+    /// Use it for keys that differ in every run, as in --key-prefix uploads/. It applies only to
+    /// the actions and buckets that had such a key.
+    #[arg(long, value_name = "PREFIX")]
+    key_prefix: Vec<String>,
+    /// Replace generated names and IDs with wildcards, and list each replacement
+    ///
+    /// Use it for resources that each run creates under a new name. A name keeps its chosen words,
+    /// as in app-*. An ID, such as that of a KMS key, becomes a pattern that matches every such ID.
+    /// Log streams widen to their group, and object keys without a --key-prefix to their bucket.
+    #[arg(long)]
+    wildcard_suffixes: bool,
+    /// Also allow the requests that were denied
+    #[arg(long)]
+    include_denied: bool,
+}
+
+impl GeneratorArgs {
+    /// Returns an empty record of the permissions that `principal` uses from `since` on.
+    pub fn usage(&self, principal: Name, since: Option<SystemTime>) -> Usage {
+        let mut usage = Usage::new(principal, since, self.key_prefix.clone(), self.include_denied);
+        if self.wildcard_suffixes {
+            usage.wildcard_suffixes();
+        }
+        usage
+    }
+}
+
 /// Arguments of `tidegate policy generate`.
 #[derive(Debug, clap::Args)]
 pub(super) struct GenerateArgs {
@@ -35,21 +67,8 @@ pub(super) struct GenerateArgs {
     /// Ignore earlier requests: 10min, 2026-12-18 or 2026-12-18T10:00:00Z
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     since: Option<SystemTime>,
-    /// Allow all S3 object keys with this prefix instead of those in the log (repeatable)
-    ///
-    /// Use it for keys that differ in every run, as in --key-prefix uploads/. It applies only to
-    /// the actions and buckets that had such a key.
-    #[arg(long, value_name = "PREFIX")]
-    key_prefix: Vec<String>,
-    /// Replace generated suffixes and IDs with wildcards, and list each replacement
-    ///
-    /// Use it for resources that each run creates under a new name. A name keeps its prefix, as in
-    /// app-*. An ID, such as that of a KMS key, becomes a pattern that matches every such ID.
-    #[arg(long)]
-    wildcard_suffixes: bool,
-    /// Also allow the requests that were denied
-    #[arg(long)]
-    include_denied: bool,
+    #[command(flatten)]
+    generator: GeneratorArgs,
     /// Access logs, or - for stdin [default: the log of `tidegate dev --upstream`]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
@@ -57,15 +76,12 @@ pub(super) struct GenerateArgs {
 
 /// Prints the policy on stdout, and the ways in which it differs from the logs on stderr.
 pub(super) fn run(args: GenerateArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    let GenerateArgs { principal, since, key_prefix, include_denied, mut files, .. } = args;
+    let GenerateArgs { principal, since, generator, mut files } = args;
     let is_development_log = files.is_empty();
     if is_development_log {
         files.push(development_log(&globals.profile)?);
     }
-    let mut usage = Usage::new(principal, since, key_prefix, include_denied);
-    if args.wildcard_suffixes {
-        usage.wildcard_suffixes();
-    }
+    let mut usage = generator.usage(principal, since);
     for path in &files {
         let result = if path.as_os_str() == "-" {
             read(io::stdin().lock(), "stdin", &mut usage)

@@ -150,6 +150,29 @@ proptest! {
 }
 
 #[test]
+fn wildcard_suffixes_widen_objects_and_log_streams() {
+    let mut observations = Observations::with_key_prefixes(vec!["in/".to_owned()]);
+    observations.wildcard_suffixes();
+    let stream = |group: &str, name: &str| {
+        format!("arn:aws:logs:us-east-1:123456789012:log-group:{group}:log-stream:{name}")
+    };
+    for resource in [object("b-1a2b3c4d/cat"), object("c/in/1"), stream("/app", "one")] {
+        observations.record(&Permission::new(GET, &resource));
+    }
+    let allows = evaluator(&observations.policy().unwrap().document);
+    for (resource, expected) in [
+        (object("b-ffee0011/a/dog"), true),
+        (object("c/in/2"), true),
+        (object("c/out"), false),
+        (object("d/cat"), false),
+        (stream("/app", "two"), true),
+        (stream("/app2", "one"), false),
+    ] {
+        assert_eq!(allows(&(GET, resource.clone())), expected, "{resource}");
+    }
+}
+
+#[test]
 fn key_prefixes_generalize_only_matching_object_keys() {
     let prefixes = ["in/", "in/tmp-", "a*"].map(str::to_owned);
     let mut observations = Observations::with_key_prefixes(prefixes.to_vec());

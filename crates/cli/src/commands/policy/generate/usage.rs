@@ -63,11 +63,13 @@ impl Names {
 
 /// The generated policy or the reason why there is none, and notes on its accuracy.
 #[derive(Debug)]
-pub(super) struct Report {
-    pub(super) policy: Result<String, String>,
-    pub(super) notes: Vec<String>,
+pub struct Report {
+    /// The document, or an error message.
+    pub policy: Result<String, String>,
+    /// The ways in which the policy differs from the requests.
+    pub notes: Vec<String>,
     /// The wildcards that need a review.
-    pub(super) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// The logged use of an access key. Only decided requests name its principal.
@@ -80,7 +82,7 @@ struct AccessKey {
 
 /// The permissions that one principal used.
 #[derive(Debug)]
-pub(super) struct Usage {
+pub struct Usage {
     principal: Name,
     since: Option<SystemTime>,
     include_denied: bool,
@@ -167,7 +169,8 @@ impl Usage {
         }
     }
 
-    fn add_record(&mut self, record: &Record) {
+    /// Adds a record, whatever its time.
+    pub fn add_record(&mut self, record: &Record) {
         self.lost_records = self.lost_records.saturating_add(record.lost_records.unwrap_or(0));
         let is_undecided = record.is_relayed()
             || (record.outcome == Outcome::Rejected && record.permissions.is_empty());
@@ -242,7 +245,8 @@ impl Usage {
         }
     }
 
-    pub(super) fn finish(mut self) -> Report {
+    /// Generates the policy.
+    pub fn finish(mut self) -> Report {
         for key in self.access_keys.values().filter(|key| key.is_of_principal) {
             key.undecided.names.iter().for_each(|name| self.undecided.insert(name));
             self.undecided.has_more |= key.undecided.has_more;
@@ -351,7 +355,7 @@ fn warning(pattern: &str) -> Option<String> {
             "matches other keys of the account too: add a condition on aws:ResourceTag or \
              kms:ResourceAliases"
         }
-        _ if service != "s3" && resource.contains("??") => {
+        _ if resource.contains("??") => {
             "also matches resources with any other ID, because an ID has no prefix"
         }
         _ => return None,
