@@ -31,7 +31,7 @@ def test_deploys_on_a_new_cluster_under_its_generated_policy(tidegate, tmp_path)
         assert result.returncode == 0
         assert all(text in result.stdout for text in ("18 added", "5 passed", "18 destroyed"))
         # Terraform ignores some denials.
-        assert "user/deployer" not in result.stderr
+        assert "user/deployer: " not in result.stderr
 
     run("--write-policies", "policies", "--", "./run.sh")
     policy = (folder / POLICY).read_text()

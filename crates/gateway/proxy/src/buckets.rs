@@ -16,7 +16,7 @@ use bytes::Bytes;
 use http::{StatusCode, request::Parts};
 use tidegate_gateway_protocol::{
     Error, Permission,
-    access_log::Outcome,
+    access_log::{Outcome, S3_CONTROL_TAGS},
     s3::{Forward, Head, Operation, Request, bucket},
     signature::Signature,
 };
@@ -136,7 +136,10 @@ pub(crate) fn is_control(head: &Parts) -> bool {
 }
 
 /// Rejects an S3 Control request.
-pub(crate) fn control(cx: &mut RequestContext) -> Response {
+pub(crate) fn control(cx: &mut RequestContext, head: &Parts) -> Response {
+    if head.uri.path().starts_with("/v20180820/tags/") {
+        S3_CONTROL_TAGS.clone_into(&mut cx.record.operation);
+    }
     cx.record.error = Some("S3 Control is not supported".into());
     cx.record.outcome = Outcome::Rejected;
     body::buffered(bucket::control_unsupported(&cx.record.request_id))

@@ -53,7 +53,7 @@ pub(crate) async fn handle(
     let gateway = cx.gateway.clone();
     check_region(&gateway, signature)?;
     if buckets::is_control(parts) {
-        return Ok(buckets::control(cx));
+        return Ok(buckets::control(cx, parts));
     }
     let head = read_head(cx, parts, signature)?;
     cx.upload_permissions = (head.body_kind() == BodyKind::Stream).then(Vec::new);

@@ -4,6 +4,10 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The operation of a request for a bucket's tags in S3 Control. The gateway rejects it, and
+/// Terraform then uses S3's own operations.
+pub const S3_CONTROL_TAGS: &str = "ControlTags";
+
 /// One request.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Record {

@@ -31,6 +31,7 @@ use self::external_id::limit_guesses;
 use crate::{
     consistency::{Consistency, ConsistencyMetadata, ReadView},
     context::ClusterContext,
+    observer::Observation,
     operation::Queue,
     state::Api,
 };
@@ -183,6 +184,10 @@ impl Api {
         let groups = reported_groups(&view, caller, allowed);
         let metadata = view.metadata(&self.cluster, &groups)?;
         for (request, result) in requests.iter().zip(&mut results) {
+            if let Some(observer) = self.observer.get() {
+                let (action, resource) = (&request.action, &request.resource);
+                observer(&Observation::Decision { action, resource, result });
+            }
             match result {
                 Ok(outcome) => {
                     if let Err(error) = record::audit(self, caller, request, outcome, &metadata) {

@@ -19,6 +19,7 @@ use tidegate_api::{
     authenticate::read_aws_signature,
     consistency::ConsistencyMetadata,
     forward::Redirect,
+    observer::Observation,
     ops::federation,
     pipeline::{self, Codec, Outcome},
     registry::proxies::TOKEN_REVIEW,
@@ -130,6 +131,10 @@ async fn receive(
 /// Responds to a request that has not reached the pipeline.
 fn reject(api: &Api, parts: &Parts, error: &ApiError) -> HttpResponse {
     pipeline::count_error(api, error);
+    if let Some(observer) = api.observer.get() {
+        let service = signed_service(parts, &[]).service.name();
+        observer(&Observation::Rejection { service, error });
+    }
     let request_id = new_request_id(api);
     let response = if kubernetes::cluster_path(parts).is_some() {
         kubernetes::encode_error(error)

@@ -26,5 +26,11 @@ pub use node::Node;
 pub use seed::{SeedAccount, SeedKey};
 pub use service_session::ServiceSession;
 pub use supervisor::TaskFailure;
-pub use tidegate_api::{history, observer::ObservedRequest, serve_status};
-pub use tidegate_service::AssumeRoleAsService;
+pub use tidegate_api::{
+    ApiError,
+    dummy_keys::DummyKey,
+    history,
+    observer::{Observation, ObservedRequest},
+    serve_status,
+};
+pub use tidegate_service::{AssumeRoleAsService, AuthorizationResponse, ServiceError};

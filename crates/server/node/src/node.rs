@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
-use tidegate_api::{Api, history::History, observer::Observer, usage};
+use tidegate_api::{Api, dummy_keys::DummyKey, history::History, observer::Observer, usage};
 use tidegate_audit_log::{AuditLog, writer};
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_cluster::{
@@ -20,7 +20,9 @@ use tidegate_controllers::{
 use tidegate_model::Command;
 use tidegate_net::fault_injection::LinkModel;
 use tidegate_replica::{Clock, GroupId, NodeId};
-use tidegate_service::{AssumeRoleAsService, AssumedRole, ServiceError, Token, View};
+use tidegate_service::{
+    AssumeRoleAsService, AssumedRole, OutsidePrincipal, ServiceError, Token, View,
+};
 use tidegate_store::StoreError;
 
 use crate::{
@@ -221,7 +223,7 @@ impl Node {
         development::SessionIssuer(Arc::downgrade(&self.cluster))
     }
 
-    /// Reports the node's IAM and STS requests, for development mode. Only the first call counts.
+    /// Reports decisions and AWS requests, for development mode. Only the first call counts.
     pub fn observe(&self, observer: Observer) {
         self.api.observer.get_or_init(|| observer);
     }
@@ -235,6 +237,24 @@ impl Node {
         development::require_development_mode(&self.cluster)?;
         self.api.history.get_or_init(|| history);
         Ok(())
+    }
+
+    /// Makes the node accept `keys` for their principals. Only the first call counts.
+    ///
+    /// # Errors
+    /// The cluster is not in development mode.
+    pub fn accept_dummy_keys(&self, keys: Vec<DummyKey>) -> Result<(), ServiceError> {
+        development::require_development_mode(&self.cluster)?;
+        self.api.dummy_keys.get_or_init(|| keys);
+        Ok(())
+    }
+
+    /// Removes all resources from the registry, with their policies.
+    ///
+    /// # Errors
+    /// The cluster is not in development mode, or the registry changed meanwhile.
+    pub fn release_resources(&self) -> BoxFuture<'_, Result<(), ServiceError>> {
+        Box::pin(development::release_resources(&self.cluster))
     }
 
     /// Returns the views of this node, for a gateway in the same process.
@@ -275,6 +295,15 @@ impl Node {
     /// then those of all others. It waits like [`Node::account_ids`].
     pub fn principal_arns(&self) -> BoxFuture<'_, [Vec<String>; 2]> {
         Box::pin(development::principal_arns(&self.cluster))
+    }
+
+    /// Returns the principals that policies name, and whose accounts the cluster does not have. It
+    /// waits like [`Node::account_ids`].
+    pub fn outside_principals(&self) -> BoxFuture<'_, Vec<OutsidePrincipal>> {
+        Box::pin(async move {
+            let view = development::latest_view(&self.cluster).await;
+            tidegate_service::outside_principals(&view).into_iter().collect()
+        })
     }
 
     /// Returns the IDs of all accounts. It first waits for the writes that other nodes have

@@ -28,23 +28,24 @@ use tidegate_cli::{
 use tidegate_client::{Credentials, Member, Members};
 use tidegate_gateway::{
     AccessLogTarget, ClusterConfig, Config, ListenerConfig, RecordSink, Server, StackCopier,
-    TlsIdentity, UpstreamConfig, required_policy,
+    TestSuite, TlsIdentity, UpstreamConfig, required_policy,
 };
 use tidegate_gateway_protocol::s3::{IgnorableHeader, Profile as UpstreamKind};
 use tidegate_mock_protocol::{
     role_aliases::{Instance, RoleAlias},
     services::Services,
 };
-use tidegate_node::{Node, history::History};
+use tidegate_node::{Node, Observation, history::History};
 
 use self::{
-    access_log::{AccessLog, DEV_ACCESS_LOG_BYTES_MAX},
+    access_log::{AccessLog, DEV_ACCESS_LOG_BYTES_MAX, Subscriber},
     delayed_iam::NodeViews,
 };
 use super::{
     READY_TIMEOUT, data_dir,
     findings::{Finding, Verdict},
     layout::DevLayout,
+    mock_reset::Activity,
     pki::{DevCa, GatewayCertificates},
 };
 use crate::races::Watch;
@@ -70,6 +71,7 @@ pub(crate) struct GatewayOptions {
     pub(crate) ignore_acls: bool,
     pub(crate) ignored_headers: Vec<IgnorableHeader>,
     pub(crate) allow_signature_v2: bool,
+    pub(crate) test_suite: Option<Arc<dyn TestSuite>>,
 }
 
 /// One node and the addresses of its gateway.
@@ -94,6 +96,8 @@ pub(crate) struct DevGateways {
     /// The file that records what has been copied from stacks.
     stacks_path: PathBuf,
     races: Option<Watch>,
+    /// The client for resets of moto. It is slow to build.
+    client: reqwest::Client,
 }
 
 impl DevGateways {
@@ -121,6 +125,7 @@ impl DevGateways {
             stack_copier: None,
             stacks_path: layout.dir().join(STACKS_FILE),
             races,
+            client: reqwest::Client::builder().no_proxy().timeout(RESET_TIMEOUT.get()).build()?,
         })
     }
 
@@ -144,7 +149,7 @@ impl DevGateways {
                 node.compare_calls(Arc::clone(history))?;
             }
             let log = Arc::clone(&self.log);
-            node.observe(Box::new(move |request| log.lock().write(own_requests::record(request))));
+            node.observe(Box::new(move |observation| observe(&log, observation)));
             // The directory has the resource registry. As on AWS, a new bucket is usable at once.
             node.exempt_directory_from_delay();
             let covered = node.covers(&session.consistency_token, READY_TIMEOUT.get()).await?;
@@ -190,10 +195,7 @@ impl DevGateways {
             if let Some(races) = &races {
                 races.detector.lock().observe_response(&record);
             }
-            // The node that executes a relayed request logs it, with its caller and permissions.
-            if !record.is_relayed() {
-                log.lock().write(record);
-            }
+            log.lock().write_from_gateway(record);
         });
         Ok(Config {
             // A registry write starts with a strong read of the operator account, which would wait
@@ -208,6 +210,7 @@ impl DevGateways {
             ignore_acls: self.options.ignore_acls,
             ignored_headers: self.options.ignored_headers.clone(),
             allow_signature_v2: self.options.allow_signature_v2,
+            test_suite: self.options.test_suite.clone(),
             access_log: AccessLogTarget::Sink(sink),
             ..Config::new(cluster, self.options.upstream.clone(), listeners)
         })
@@ -227,13 +230,29 @@ impl DevGateways {
     pub(super) async fn reset_upstream(&self) -> Result<(), BoxError> {
         if self.resets_upstream() {
             let upstream = url::Url::parse(&self.options.upstream.url.to_string())?;
-            let client =
-                reqwest::Client::builder().no_proxy().timeout(RESET_TIMEOUT.get()).build()?;
-            let request = client.post(upstream.join("/moto-api/reset")?);
+            let request = self.client.post(upstream.join("/moto-api/reset")?);
             let headers = self.options.upstream.headers.clone();
             request.headers(headers).send().await?.error_for_status()?;
         }
         Ok(())
+    }
+
+    /// Passes all later requests and decisions to `subscriber`, even after a reset.
+    pub(crate) fn subscribe(&self, subscriber: Subscriber) {
+        self.log.lock().subscribe(subscriber);
+    }
+
+    /// Returns the most that requests can have changed since [`Self::forget_mock`].
+    pub(super) fn activity(&self) -> Activity {
+        self.log.lock().activity
+    }
+
+    /// Forgets moto's stacks and the activity, once all that they created is deleted.
+    pub(super) async fn forget_mock(&self) {
+        self.log.lock().activity = Activity::None;
+        if let Some(copier) = &self.stack_copier {
+            copier.clear().await;
+        }
     }
 
     /// Removes all records from the access log.
@@ -285,6 +304,24 @@ impl DevGateways {
     pub(crate) fn statement(&self) -> Vec<String> {
         self.servers.first().map(Server::statement).unwrap_or_default()
     }
+}
+
+fn observe(log: &Mutex<AccessLog>, observation: &Observation<'_>) {
+    match observation {
+        Observation::Request(request) => log.lock().write(own_requests::record(request)),
+        Observation::Rejection { service, error } => {
+            log.lock().publish(&own_requests::rejection(service, error));
+        }
+        Observation::Decision { action, resource, result } => {
+            log.lock().publish(&own_requests::decision(action, resource, result));
+        }
+    }
+}
+
+/// Returns true if `arn` is an identity with which the gateways make their own requests.
+pub(crate) fn is_gateway(arn: &str) -> bool {
+    let name = arn.split_once(":federated-user/").map(|(_, name)| name);
+    name.is_some_and(|name| [IDENTITY, stacks::IDENTITY].contains(&name))
 }
 
 /// Assigns ports to the gateway of each node. They are the same at every start.

@@ -2,13 +2,17 @@
 
 mod banner;
 mod control;
+mod coverage;
 mod detached;
 mod gateway;
 mod isolation;
 mod job;
+mod policies;
 mod races;
+mod report;
 mod run;
 mod server;
+mod suite;
 
 use std::{
     path::{Path, PathBuf},
@@ -77,7 +81,7 @@ pub struct DevArgs {
 /// Subcommands of `tidegate dev`.
 #[derive(Debug, clap::Subcommand)]
 enum DevCommand {
-    /// Run a command with a temporary cluster and moto, then list denials and findings
+    /// Run a command with a temporary cluster and moto, then report what was checked
     ///
     /// The command's AWS clients call the cluster as the root user, and do not see your AWS
     /// profiles. Exits with the command's exit code. See docs/guides/application-testing.md.
@@ -113,7 +117,11 @@ enum DevCommand {
     /// With --upstream, this also clears the access log, and deletes all data in the upstream if
     /// that is moto. Any other upstream keeps its data, and its buckets are inaccessible until
     /// `tidegate gateway adopt` registers them.
-    Reset,
+    Reset {
+        /// Delete only moto's data and its resource policies; keep IAM, the log and the findings
+        #[arg(long)]
+        mock_only: bool,
+    },
     /// Stop the cluster and wait for its process to exit
     Stop,
 }
@@ -135,7 +143,8 @@ impl DevCommand {
             Self::Denials => control::denials(globals).await,
             Self::Env(args) => control::env(&args, globals).await,
             Self::Findings { strict } => control::findings(strict, globals).await,
-            Self::Reset => control::reset(globals).await,
+            Self::Reset { mock_only: false } => control::reset(globals).await,
+            Self::Reset { mock_only: true } => control::reset_mock(globals).await,
             Self::Stop => control::stop(globals).await,
         }
     }

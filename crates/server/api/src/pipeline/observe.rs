@@ -5,7 +5,7 @@ use tidegate_service::CheckLog;
 use crate::{
     context::Context,
     error::ApiError,
-    observer::{ObservedRequest, Observer},
+    observer::{Observation, ObservedRequest, Observer},
     operation::Service,
     request::Protocol,
 };
@@ -24,18 +24,24 @@ pub(super) fn begin(cx: &Context) {
     }
 }
 
-/// Reports a request that this node has executed.
+/// Reports a request that this node has executed or rejected.
 pub(super) fn finish(observer: &Observer, cx: &Context, error: Option<&ApiError>) {
-    let Ok(caller) = cx.caller() else { return };
-    let Some(checks) = caller.checks.as_ref().and_then(CheckLog::take_history) else {
-        return;
+    let (principal, checks) = match cx.caller() {
+        Ok(caller) => {
+            let Some(checks) = caller.checks.as_ref().and_then(CheckLog::take_history) else {
+                return;
+            };
+            (Some(&*caller.resolved.principal.arn), checks)
+        }
+        Err(_) if error.is_some() && is_observed(cx) => (None, Vec::new()),
+        Err(_) => return,
     };
-    observer(&ObservedRequest {
+    observer(&Observation::Request(ObservedRequest {
         operation: cx.operation(),
         request_id: &cx.head().request_id,
         address: cx.head().source.address,
-        principal: &caller.resolved.principal.arn,
+        principal,
         checks,
         error,
-    });
+    }));
 }

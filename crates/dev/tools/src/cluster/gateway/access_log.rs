@@ -15,11 +15,15 @@ use tidegate_base::ArnRef;
 use tidegate_files::{Replacement, open_log};
 use tidegate_gateway_protocol::access_log::{Outcome, Record};
 
+use crate::cluster::mock_reset::Activity;
+
 /// Size at which the older half of the log is discarded.
 pub(super) const DEV_ACCESS_LOG_BYTES_MAX: u64 = 32 << 20;
 
+/// A receiver of every record, including those that the file later loses. It must not block.
+pub(crate) type Subscriber = Box<dyn FnMut(&Record) + Send>;
+
 /// An open log file.
-#[derive(Debug)]
 pub(super) struct AccessLog {
     path: PathBuf,
     file: File,
@@ -30,6 +34,9 @@ pub(super) struct AccessLog {
     regions: BTreeSet<String>,
     /// The forwarded operations that were checked by action only, as `service:Operation`.
     action_only: BTreeSet<String>,
+    subscriber: Option<Subscriber>,
+    /// The most that requests can have changed since this was last cleared.
+    pub(super) activity: Activity,
 }
 
 /// The only field of a discarded record that still matters.
@@ -43,8 +50,16 @@ impl AccessLog {
     pub(super) fn open(path: PathBuf, bytes_max: u64) -> io::Result<Self> {
         let file = open_log(&path)?;
         let content = fs::read(&path)?;
-        let (regions, action_only) = (BTreeSet::new(), BTreeSet::new());
-        let mut log = Self { path, file, bytes_max, lost: 0, regions, action_only };
+        let mut log = Self {
+            path,
+            file,
+            bytes_max,
+            lost: 0,
+            regions: BTreeSet::new(),
+            action_only: BTreeSet::new(),
+            subscriber: None,
+            activity: Activity::None,
+        };
         // The upstream can still have the resources of an earlier run.
         for line in content.split(|byte| *byte == b'\n') {
             log.note(&serde_json::from_slice(line).unwrap_or_default());
@@ -63,6 +78,7 @@ impl AccessLog {
     }
 
     fn note(&mut self, record: &Record) {
+        self.activity = self.activity.max(Activity::of(record));
         if record.action_only && matches!(record.outcome, Outcome::Forwarded | Outcome::AuditOnly) {
             self.action_only.insert(format!("{}:{}", record.service, record.operation));
         }
@@ -84,8 +100,33 @@ impl AccessLog {
         self.file.set_len(0)
     }
 
+    /// Passes all later records to `subscriber`.
+    pub(super) fn subscribe(&mut self, subscriber: Subscriber) {
+        self.subscriber = Some(subscriber);
+    }
+
+    /// Passes a record to the subscriber without writing it.
+    pub(super) fn publish(&mut self, record: &Record) {
+        if let Some(subscriber) = &mut self.subscriber {
+            subscriber(record);
+        }
+    }
+
+    /// Appends a gateway's record, unless it is that of a reset or a relayed request.
+    pub(super) fn write_from_gateway(&mut self, record: Record) {
+        // A reset is not a request to AWS.
+        if record.operation == tidegate_gateway::MOTO_RESET && record.status == 200 {
+            return;
+        }
+        // The node that executes a relayed request reports it, with its caller and permissions.
+        if !record.is_relayed() {
+            self.write(record);
+        }
+    }
+
     /// Appends a record. If that fails, the next record reports it as lost.
     pub(super) fn write(&mut self, record: Record) {
+        self.publish(&record);
         self.note(&record);
         if let Err(error) = self.append(record) {
             self.lost += 1;

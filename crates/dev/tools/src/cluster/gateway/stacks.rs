@@ -10,7 +10,7 @@ use tidegate_model::{AccountState, Command};
 use tidegate_node::{Node, ServiceSession, SessionIssuer, history::History};
 
 /// The name of the federated user that registers the resources of stacks.
-const IDENTITY: &str = "tidegate-stacks";
+pub(super) const IDENTITY: &str = "tidegate-stacks";
 
 /// Converts a session of a service in this process, and tells `history` that it is not a client's.
 pub(super) fn credentials(session: ServiceSession, history: Option<&History>) -> Credentials {

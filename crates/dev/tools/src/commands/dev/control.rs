@@ -22,6 +22,7 @@ use tidegate_cli::{
 };
 
 use super::isolation;
+use crate::cluster::denials;
 
 const RESPONSE_TIMEOUT: Timeout = Timeout::from_secs(60);
 /// A reset loads an imported organization again, which can be large.
@@ -173,11 +174,7 @@ pub(super) async fn denials(globals: &GlobalOptions) -> Result<ExitCode, BoxErro
         for denial in denials {
             output::print(&format!("{}\n", escape(text(denial, "message")?)))?;
         }
-        output::print(&match denials.len() {
-            0 => "No denials.\n".to_owned(),
-            1 => "1 denial.\n".to_owned(),
-            count => format!("{count} denials.\n"),
-        })?;
+        output::print(&denials::total(denials.len()))?;
         if let Some(lost @ 1..) = body.get("lost_records").and_then(Value::as_u64) {
             output::print(&format!("{lost} earlier requests are no longer in the access log.\n"))?;
         }
@@ -191,27 +188,34 @@ pub(super) async fn findings(strict: bool, globals: &GlobalOptions) -> Result<Ex
     let list = |name: &str| body.get(name).and_then(Value::as_array).ok_or("invalid response");
     let (wrong, unchecked) = (list("findings")?, list("not_checked")?);
     if !output::print_structured(globals.output, &body)? {
-        for (label, all) in [("not checked: ", unchecked), ("", wrong)] {
-            for finding in all {
-                let field = |name: &str| text(finding, name).map(escape);
-                let (kind, message) = (field("kind")?, field("message")?);
-                let (source, target) = (field("source")?, field("target")?);
-                let arrow = if target.is_empty() { "" } else { " -> " };
-                output::print(&format!("{label}{kind}: {source}{arrow}{target}\n  {message}\n\n"))?;
-            }
-        }
-        let count = match wrong.len() {
-            0 => "No findings in the deployed resources".to_owned(),
-            1 => "1 finding".to_owned(),
-            count => format!("{count} findings"),
-        };
-        output::print(&match unchecked.len() {
-            0 => format!("{count}.\n"),
-            others => format!("{count}, {others} not checked.\n"),
-        })?;
+        output::print(&describe_findings(wrong, unchecked)?)?;
     }
     let has_unknown = strict && !unchecked.is_empty();
     Ok(CheckStatus { has_finding: !wrong.is_empty(), has_unknown }.exit_code())
+}
+
+/// Describes the two lists in the response to `GET /findings`.
+pub(super) fn describe_findings(wrong: &[Value], unchecked: &[Value]) -> Result<String, String> {
+    let mut lines = Vec::new();
+    for (label, all) in [("not checked: ", unchecked), ("", wrong)] {
+        for finding in all {
+            let field = |name: &str| text(finding, name).map(escape);
+            let (kind, message) = (field("kind")?, field("message")?);
+            let (source, target) = (field("source")?, field("target")?);
+            let arrow = if target.is_empty() { "" } else { " -> " };
+            lines.push(format!("{label}{kind}: {source}{arrow}{target}\n  {message}\n\n"));
+        }
+    }
+    let count = match wrong.len() {
+        0 => "No findings in the deployed resources".to_owned(),
+        1 => "1 finding".to_owned(),
+        count => format!("{count} findings"),
+    };
+    lines.push(match unchecked.len() {
+        0 => format!("{count}.\n"),
+        others => format!("{count}, {others} not checked.\n"),
+    });
+    Ok(lines.concat())
 }
 
 /// Returns once all earlier writes have taken effect on every node.
@@ -239,6 +243,15 @@ pub(super) async fn reset(globals: &GlobalOptions) -> Result<ExitCode, BoxError>
             )?,
             None => {}
         }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Deletes moto's data, and keeps the rest of the cluster.
+pub(super) async fn reset_mock(globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    let (body, _) = admin_request(globals, "/reset-mock", Some(json!({}))).await?;
+    if !output::print_structured(globals.output, &body)? {
+        output::print("Deleted all data in moto.\n")?;
     }
     Ok(ExitCode::SUCCESS)
 }

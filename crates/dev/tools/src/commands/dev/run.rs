@@ -1,17 +1,11 @@
 //! `tidegate dev run`: runs one command with a temporary cluster.
 
 use std::{
-    collections::BTreeMap,
-    env,
-    ffi::OsString,
-    fs, io,
-    os::unix::process::ExitStatusExt as _,
-    path::PathBuf,
-    process::{ExitCode, Stdio},
+    env, ffi::OsString, io, os::unix::process::ExitStatusExt as _, process::ExitCode, sync::Arc,
 };
 
 use rustix::fs::Mode;
-use tidegate_base::{ArnRef, text::escape};
+use tidegate_base::text::escape;
 use tidegate_cli::{
     BoxError,
     commands::{
@@ -20,21 +14,18 @@ use tidegate_cli::{
     },
 };
 use tidegate_files::{Access, OutputDir};
-use tidegate_gateway_protocol::access_log::{Effect, Outcome, Record};
 use tidegate_node::history::Direction;
 use tokio::process::Command;
 
 use super::{
     banner, isolation,
     job::{Job, Signals},
+    report::{Report, ReportArgs},
     server::{ClusterArgs, Server},
+    suite::{self, MOTO_REGION, SuiteArgs},
 };
 use crate::{
-    cluster::{
-        denials,
-        layout::{DevLayout, OPERATOR_ACCOUNT},
-        moto,
-    },
+    cluster::{layout::DevLayout, moto, suite::Suite},
     races::{Watch, report::describe_pending},
 };
 
@@ -46,29 +37,24 @@ pub(super) const SIGNAL_EXIT_BASE: i32 = 128;
 // There is always a gateway, so the command satisfies the options that require one.
 #[command(group = clap::ArgGroup::new("backend").args(["command"]))]
 pub(super) struct RunArgs {
-    /// Write a least-privilege policy for each principal to this directory
-    ///
-    /// A policy allows the requests that were forwarded. Use --audit-only to forward all of them.
-    #[arg(long, value_name = "DIR")]
-    write_policies: Option<PathBuf>,
-    /// Exit with 5 if the command succeeds but there are findings
-    #[arg(long)]
-    fail_on_findings: bool,
-    /// Also fail, with 6, if a reference was not checked
-    #[arg(long, requires = "fail_on_findings")]
-    strict: bool,
+    #[command(flatten)]
+    report: ReportArgs,
     /// Program to run, and its arguments
     #[arg(required = true, trailing_var_arg = true)]
     command: Vec<OsString>,
+    #[command(flatten)]
+    suite: SuiteArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
 
 /// Runs the command with the user's `umask` against the node `at`, and returns its exit code.
 pub(super) async fn run(mut args: RunArgs, at: &str, umask: Mode) -> Result<ExitCode, BoxError> {
+    args.report.validate()?;
     args.cluster.timeout_factor.install();
     args.cluster.in_memory = true;
     args.cluster.gateway.mock = args.cluster.gateway.upstream.is_none();
+    args.suite.configure(&mut args.cluster)?;
     let mut signals = Signals::new()?;
     let dir = tempfile::Builder::new().prefix("tidegate-").tempdir()?;
     let layout = DevLayout::new(&dir.path().canonicalize()?.join("data"));
@@ -102,7 +88,9 @@ async fn supervise(
 ) -> Result<i32, BoxError> {
     let (program, arguments) = args.command.split_first().ok_or("no command")?;
     let mut command = Command::new(program);
-    set_environment(command.args(arguments), at, layout).await?;
+    set_environment(command.args(arguments), at, layout, args.cluster.suite.as_deref()).await?;
+    let cluster = Arc::clone(&server.cluster);
+    let report = Report::start(&args.report, &*cluster.lock().await)?;
     let mut job = match Job::spawn(&mut command) {
         Ok(job) => job,
         Err(error) => {
@@ -124,11 +112,12 @@ async fn supervise(
     {
         output::eprint(&format!("moto's last exception: {}\n", escape(&exception)));
     }
+    let finish = async { report.finish(&*cluster.lock().await).await };
     tokio::select! {
         biased;
         error = server.failed() => Err(error),
         signal = signals.recv() => Ok(SIGNAL_EXIT_BASE + signal.as_raw()),
-        verdict = report(args, layout) => verdict.map(|other| if code == 0 { other } else { code }),
+        verdict = finish => verdict.map(|other| if code == 0 { other.into() } else { code }),
     }
 }
 
@@ -137,10 +126,15 @@ pub(super) async fn set_environment(
     command: &mut Command,
     at: &str,
     layout: &DevLayout,
+    suite: Option<&Suite>,
 ) -> Result<(), BoxError> {
     let profile = layout.profile_path();
     let mut variables = environment::variables(&EnvArgs::default(), &profile, at, None).await?;
     isolation::isolate(&mut variables, layout.dir());
+    isolation::keep_region(&mut variables, layout.dir(), suite.map(|_| MOTO_REGION))?;
+    if let Some(suite) = suite {
+        suite::prepare(suite, layout, &mut variables)?;
+    }
     for name in isolation::inherited().filter(|name| name != "AWS_PAGER") {
         variables.entry(name).or_default();
     }
@@ -160,58 +154,4 @@ pub(super) async fn set_environment(
     command.env("PATH", env::join_paths([bin].into_iter().chain(env::split_paths(&path)))?);
     command.env("TIDEGATE_PROFILE", profile).env("TIDEGATE_AT", at).env_remove("TIDEGATE_AGENT");
     Ok(())
-}
-
-/// Prints the denials and findings on stderr, and writes the policies. Returns an exit code.
-async fn report(args: &RunArgs, layout: &DevLayout) -> Result<i32, BoxError> {
-    let program = env::current_exe()?;
-    let tidegate = |arguments: &[&str]| {
-        let mut command = Command::new(&program);
-        command.args(arguments).env("TIDEGATE_PROFILE", layout.profile_path());
-        command.stdin(Stdio::null()).stdout(io::stderr()).kill_on_drop(true);
-        command
-    };
-    tidegate(&["dev", "denials"]).status().await?;
-    let log = fs::read(layout.access_log_path())?;
-    if args.write_policies.is_none() && denials::records(&log).any(|r| lacks_permission(&r)) {
-        eprintln!("To generate the missing policies, add --audit-only --write-policies DIR.");
-    }
-    let strict = args.strict.then_some("--strict");
-    let findings = tidegate(&["dev", "findings"]).args(strict).status().await?;
-    if let Some(dir) = &args.write_policies {
-        let failed = |error: io::Error| format!("failed to write to `{}`: {error}", dir.display());
-        let policies = OutputDir::open(dir, Access::Shared).map_err(failed)?;
-        let files: BTreeMap<_, _> =
-            denials::records(&log).filter_map(|record| policy_file(&record.principal?)).collect();
-        for (name, arn) in files {
-            let generated = tidegate(&["policy", "generate", "--principal", &arn]).output().await?;
-            let mut verb = "Skipped";
-            if generated.status.success() {
-                policies.replace(&name, &generated.stdout).map_err(failed)?;
-                verb = "Wrote";
-            }
-            let notes = String::from_utf8_lossy(&generated.stderr);
-            output::eprint(&format!("{verb} {}\n{notes}", dir.join(name).display()));
-        }
-    }
-    Ok(if args.fail_on_findings { findings.code().unwrap_or(1) } else { 0 })
-}
-
-/// Returns whether a request was denied because no policy allows it.
-fn lacks_permission(record: &Record) -> bool {
-    record.outcome == Outcome::Denied
-        && record.permissions.iter().any(|p| p.needed && p.effect == Effect::ImplicitDeny)
-}
-
-/// Returns the file name for a caller's policy, and the ARN that matches all of its sessions.
-fn policy_file(caller: &str) -> Option<(String, String)> {
-    let ArnRef { account, resource, .. } = ArnRef::parse(caller)?;
-    let name = match *resource.split('/').collect::<Vec<_>>() {
-        ["assumed-role", role, _] => format!("role/{role}"),
-        [kind, .., name] => format!("{kind}/{name}"),
-        _ => resource.to_owned(),
-    };
-    let prefix = if account == OPERATOR_ACCOUNT { String::new() } else { format!("{account}-") };
-    let file = format!("{prefix}{}.json", name.replace('/', "-"));
-    Some((file, format!("arn:aws:iam::{account}:{name}")))
 }
