@@ -170,11 +170,8 @@ def a_short_account_id_is_denied(a):
 
 
 def trusted_principals_must_exist(a):
-    for kind, name in (
-        ("Service", "no-such-service.amazonaws.com"),
-        ("AWS", "999999999999"),
-        ("AWS", "arn:aws:iam::999999999999:root"),
-    ):
+    # Only production rejects an unknown account: see gateway/test_outside_principals.py.
+    for kind, name in (("Service", "no-such-service.amazonaws.com"), ("AWS", f"{ARN}:user/none")):
         trust = trust_policy({kind: name}, "sts:AssumeRole")
         for call, request in (
             (a.iam.create_role, {"RoleName": "x", "AssumeRolePolicyDocument": trust}),

@@ -114,7 +114,7 @@ def test_a_unique_id_is_shown_as_an_arn(bucket, tenant):
 
 def test_a_missing_principal_is_rejected_before_anything_changes(gateway, bucket, tenant):
     nobody = Identity("", "", arn=f"arn:aws:iam::{tenant.id}:user/nobody")
-    for principal in (nobody.arn, "arn:aws:iam::999999999999:role/x", "AIDA" + "X" * 17):
+    for principal in (nobody.arn, "arn:aws:iam::999999999999:group/x", "AIDA" + "X" * 17):
         with fails("MalformedPolicy", "Invalid principal in policy"):
             bucket.put(principal, "Deny")
     kms, sqs = (gateway.client(service, tenant.root) for service in ("kms", "sqs"))

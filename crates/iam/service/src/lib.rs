@@ -80,8 +80,9 @@ pub use sts::{
 pub use tidegate_model::RejectionKind;
 pub use token::{TOKEN_POSITIONS_MAX, Token};
 pub use trusted::{
-    UnknownPrincipal, bind_resource_policy, display_resource_policy, display_role,
-    display_trust_policy, find_principals, find_unknown_principal,
+    OutsidePrincipal, UnknownPrincipal, bind_resource_policy, display_resource_policy,
+    display_role, display_trust_policy, find_principals, find_unknown_principal,
+    outside_principals,
 };
 pub use view::{LOG_REPLAY, UNSUPPORTED_VERSION, View};
 

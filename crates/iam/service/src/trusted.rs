@@ -1,5 +1,9 @@
 //! Principals in trust and resource policies: checked and resolved to unique ids on write, and
 //! displayed with their current names. A role's own Raft group resolves those of its account.
+//!
+//! A development cluster also accepts the principals of accounts that it does not have, such as a
+//! vendor's. If such an account is created later, its users and roles are matched by name, like
+//! those in a seed, until the policy is written again.
 
 mod services;
 
@@ -7,12 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_base::{AccountId, ArnRef};
 use tidegate_model::{
-    AccountState, Command, GroupState, Rejection,
+    AccountState, Command, EntityKind, GroupState, Rejection,
     command::Effect,
     ids::entity_of,
     record::{Role, TrustedPrincipal},
     registered_resource::{Registration, ResourcePolicy},
-    trusted::{account_of, is_entity},
+    trusted::{account_of, is_bound_by_name, is_entity},
 };
 use tidegate_policy::{PolicyDocument, PolicyKind, expand_account_principals, rename_principals};
 
@@ -33,8 +37,10 @@ impl From<UnknownPrincipal> for Rejection {
             UnknownPrincipal::Service(name) => Self::invalid_principal("SERVICE", &name).with_hint(
                 "(not a known AWS service; name your own services in a domain of your own)",
             ),
-            UnknownPrincipal::Account(name) => Self::invalid_principal("AWS", &name)
-                .with_hint("(this cluster has no such account)"),
+            UnknownPrincipal::Account(name) => Self::invalid_principal("AWS", &name).with_hint(
+                "(this cluster has no such account; create it first. Only a development cluster \
+                 accepts the principals of other accounts)",
+            ),
         }
     }
 }
@@ -52,12 +58,46 @@ pub fn find_unknown_principal(view: &View, command: &Command) -> Option<UnknownP
     if let Some(name) = policy.service_principals().find(|name| services::is_unknown(name)) {
         return Some(UnknownPrincipal::Service(name.to_owned()));
     }
-    let is_unknown = |name: &&str| {
-        let account = name.parse().ok().or_else(|| account_of(name));
-        account.is_some_and(|account| view.directory.account(account).is_none())
-    };
-    let name = policy.aws_principals().find(is_unknown)?;
+    let name = policy.aws_principals().find(|name| is_in_unknown_account(view, name))?;
     Some(UnknownPrincipal::Account(name.to_owned()))
+}
+
+/// Returns true if a principal is, or belongs to, an account that the directory does not list.
+fn is_in_unknown_account(view: &View, name: &str) -> bool {
+    let account = name.parse().ok().or_else(|| account_of(name));
+    account.is_some_and(|account| view.directory.account(account).is_none())
+}
+
+/// A principal that a stored policy names, and whose account the cluster does not have.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OutsidePrincipal {
+    /// The ARN of the role or resource that has the policy.
+    pub resource: String,
+    /// The account ID or ARN, as it was written.
+    pub principal: String,
+}
+
+/// Returns the outside principals of all trust policies and resource policies. It parses each one.
+pub fn outside_principals(view: &View) -> BTreeSet<OutsidePrincipal> {
+    let mut all = BTreeSet::new();
+    let mut add = |resource: &str, text: &str, kind: PolicyKind| {
+        let Ok(policy) = PolicyDocument::parse(text, kind) else { return };
+        for name in policy.aws_principals().filter(|name| is_in_unknown_account(view, name)) {
+            all.insert(OutsidePrincipal { resource: resource.into(), principal: name.into() });
+        }
+    };
+    for account in view.directory.accounts().filter_map(|a| view.readable_account(a.account)) {
+        for role in account.roles().map(|role| &role.value) {
+            let arn = account.arn(EntityKind::Role, &role.path, &role.name);
+            add(&arn, &role.trust_policy, PolicyKind::Trust);
+        }
+    }
+    for (_, resource) in view.directory.registered_resources(None) {
+        if let Registration { arn, policy: Some(policy), .. } = resource.record() {
+            add(arn, &policy.document, PolicyKind::Resource);
+        }
+    }
+    all
 }
 
 /// Resolves the principals from other accounts in a trust policy that is about to be written, and
@@ -74,13 +114,26 @@ pub fn find_principals(view: &View, role_account: AccountId, command: &mut Comma
     *principals = others.filter_map(|name| bind(view, name)).collect();
 }
 
-/// Binds a principal's ARN or unique id to the unique id, if the principal exists.
+/// Binds a principal's ARN or unique id to the unique id, if the principal exists. In development
+/// mode, a principal of an unknown account is bound to its own ARN.
 fn bind(view: &View, name: &str) -> Option<TrustedPrincipal> {
+    let is_development = view.directory.cluster().is_some_and(|cluster| cluster.development);
     let id = match account_of(name) {
+        Some(_) if is_development && is_in_unknown_account(view, name) => {
+            has_principal_type(name).then(|| name.to_owned())?
+        }
         Some(account) => view.account(account).ok()?.id_of_principal(name)?,
         None => current_arn(view, name).map(|_| name.to_owned())?,
     };
     Some(TrustedPrincipal { name: name.to_owned(), id })
+}
+
+/// Returns true if an ARN is that of a user, role or session. Others cannot exist in any account.
+fn has_principal_type(name: &str) -> bool {
+    let Some(arn) = ArnRef::parse(name) else { return false };
+    let Some((kind, rest)) = arn.resource.split_once('/') else { return false };
+    !rest.is_empty()
+        && matches!((arn.service, kind), ("iam", "role" | "user") | ("sts", "assumed-role"))
 }
 
 /// Binds the principals of a resource policy that is about to replace `old`. The directory cannot
@@ -115,7 +168,13 @@ pub fn bind_resource_policy(
             continue;
         }
         let bound = bind(view, arns.get(name).map_or(name, String::as_str));
-        principals.push(bound.ok_or_else(|| Rejection::invalid_principal("AWS", name))?);
+        principals.push(bound.ok_or_else(|| {
+            if is_in_unknown_account(view, name) {
+                UnknownPrincipal::Account(name.to_owned()).into()
+            } else {
+                Rejection::invalid_principal("AWS", name)
+            }
+        })?);
     }
     let document = rename_principals(document.source(), |name| arns.get(name).cloned());
     Ok(ResourcePolicy { document, principals, ..ResourcePolicy::default() })
@@ -165,6 +224,9 @@ fn display_policy(
 /// it was deleted, or `None` if this node cannot tell.
 pub(crate) fn current_name(view: &View, principal: &TrustedPrincipal) -> Option<String> {
     let TrustedPrincipal { name, id } = principal;
+    if is_bound_by_name(principal) {
+        return Some(name.clone());
+    }
     let arn = match account_of(name).map(|account| (account, view.account(account))) {
         None => current_arn(view, id),
         Some((_, Ok(state))) => state.name_of_principal(id),

@@ -37,19 +37,26 @@ pub fn is_entity(name: &str) -> bool {
 }
 
 /// Returns the ARN of a user or role that `policy` names, and that its account does not have.
+/// Principals of an account that is not found are skipped, because it can be outside the cluster.
 pub fn find_missing_principal<'p>(
     policy: &'p PolicyDocument,
     find_account: &dyn Fn(AccountId) -> Option<Arc<AccountState>>,
 ) -> Option<&'p str> {
     policy.aws_principals().filter(|name| is_entity(name)).find(|name| {
         let Some(account) = account_of(name) else { return false };
-        find_account(account).and_then(|state| state.id_of_principal(name)).is_none()
+        find_account(account).is_some_and(|state| state.id_of_principal(name).is_none())
     })
 }
 
 /// Returns the account in a principal's ARN, or `None` if `name` is a unique ID.
 pub fn account_of(name: &str) -> Option<AccountId> {
     Arn::parse(name).ok()?.account_id()
+}
+
+/// Returns `true` if a principal's ARN stands in for its unique ID. A development cluster binds the
+/// users and roles of an account that it does not have in this way.
+pub fn is_bound_by_name(principal: &TrustedPrincipal) -> bool {
+    principal.id == principal.name && account_of(&principal.name).is_some()
 }
 
 /// Parses a policy and replaces each principal in `bound` with its unique ID.
@@ -103,7 +110,9 @@ impl TrustState {
     /// Returns `true` if any user, role or session is trusted by name instead of by unique ID.
     fn trusts_names(&self, role: &Role) -> bool {
         *self.trusts_names.get_or_init(|| {
-            let is_name = |name: &str| is_entity(name) && role.trusted_principal(name).is_none();
+            let is_name = |name: &str| {
+                is_entity(name) && role.trusted_principal(name).is_none_or(is_bound_by_name)
+            };
             PolicyDocument::parse(&role.trust_policy, PolicyKind::Trust)
                 .is_ok_and(|document| document.aws_principals().any(is_name))
         })

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidegate_authn::payload_hash;
 use tidegate_base::AccountId;
-use tidegate_cluster::{forks, propagation_delay::PropagationModel, router::Proposal};
+use tidegate_cluster::{Cluster, forks, propagation_delay::PropagationModel, router::Proposal};
 use tidegate_model::{
     AccountState, Command, Envelope, REQUEST_ID_BYTES_MAX, Rejection, RejectionKind, ResourceKind,
     command::{VersionedReply, caller_kind},
@@ -113,7 +113,7 @@ impl Context {
         let submitted = self.submit_own(&caller, &mut envelope).instrument(span).await;
         let (position, reply) =
             submitted.map_err(|error| with_client_key(error, &envelope, &idempotency_key))?;
-        if tidegate_cluster::Cluster::is_development(&view) {
+        if Cluster::is_development(&view) {
             let author = &caller.resolved.principal.arn;
             cluster.propagation_delay().record_change(position.group, position.index, author);
         }
@@ -155,7 +155,7 @@ impl Context {
     }
 
     /// Rejects a trust policy that names an unknown service or account, and returns the view that
-    /// was checked.
+    /// was checked. A development cluster accepts an unknown account.
     async fn check_trusted_principals(
         &self,
         mut view: Arc<View>,
@@ -168,7 +168,11 @@ impl Context {
             view = self.api.cluster.views.load();
             unknown = find_unknown_principal(&view, command);
         }
-        unknown.map_or(Ok(view), |principal| Err(Rejection::from(principal).into()))
+        match unknown {
+            None => Ok(view),
+            Some(UnknownPrincipal::Account(_)) if Cluster::is_development(&view) => Ok(view),
+            Some(principal) => Err(Rejection::from(principal).into()),
+        }
     }
 
     /// Returns the idempotency key and revision of the last [`Self::commit`].
