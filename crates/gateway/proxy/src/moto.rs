@@ -1,4 +1,4 @@
-//! Keeps each bucket in its owner's account in moto.
+//! Keeps each bucket in its owner's account in moto, and reports moto's own failures.
 //!
 //! moto finds a bucket from any account. However, it sends notifications to the queues and
 //! functions of the account that a request runs in, and each account has its own tags. All
@@ -8,11 +8,33 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use http::{Request, Response};
-use tidegate_gateway_protocol::{Error, s3::bucket};
+use tidegate_gateway_protocol::{
+    Error,
+    access_log::Record,
+    s3::{Profile, bucket},
+};
+use tidegate_mock_protocol::failure;
 use tidegate_proto::resource::v1::Resource;
 
 pub(crate) use crate::namespace::in_account;
-use crate::{config::s3_arn, namespace::Namespace, state::Gateway, upstream::Upstream};
+use crate::{body, config::s3_arn, namespace::Namespace, state::Gateway, upstream::Upstream};
+
+/// Fails if the response to the request in `record` is a failure of moto itself. A real store's
+/// response does not change, so that clients retry its internal errors.
+pub(crate) async fn check_response(
+    upstream: &Upstream,
+    record: &Record,
+    response: body::Response,
+) -> Result<body::Response, Error> {
+    if upstream.profile != Profile::Moto || !failure::is_possible(response.status()) {
+        return Ok(response);
+    }
+    let response = Box::pin(upstream.collect(response)).await?;
+    match failure::for_operation(&record.service, &record.operation, &response) {
+        Some(error) => Err(error),
+        None => Ok(body::buffered(response)),
+    }
+}
 
 /// Returns whether the bucket was created in `account`. An adopted one usually was not.
 pub(crate) async fn is_in_account(

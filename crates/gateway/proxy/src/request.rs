@@ -29,10 +29,12 @@ use crate::{
     body::{self, ClientBody, Response},
     console_host, cors, form,
     limits::overloaded,
+    moto,
     namespace::only_s3,
     relay, s3,
     s3_replies::version_2_region,
     state::{Gateway, RequestContext, is_access_key_id, now},
+    test_suite::{self, MOTO_RESET},
     usage::Usage,
 };
 
@@ -43,7 +45,6 @@ const HINT_CHARS: usize = 2_048;
 /// The response header that explains an error whose message is AWS's. Nodes use the same.
 const HINT_HEADER: HeaderName = HeaderName::from_static("x-tidegate-hint");
 const S3: &str = "s3";
-const MOTO_RESET: &str = "/moto-api/reset";
 
 /// Serves one request. The response has a `connection` header only if the body was not read.
 pub(crate) async fn handle(
@@ -65,17 +66,12 @@ pub(crate) async fn handle(
     let service = claim.as_ref().map(|claim| claim.service.as_str());
     let mut cx = new_context(gateway, peer, Arc::clone(&slot), &head, claim.as_ref());
     let must_finish = Arc::clone(&cx.must_finish);
-    let span = tracing::info_span!(
-        "gateway.request",
-        request_id = cx.record.request_id,
-        operation = Empty,
-        outcome = Empty,
-        status = Empty,
-    );
+    let span = new_span(&cx.record);
     let mut cors_headers = None;
     let serve = async {
         identified?;
         console_host::check_origin(&cx.gateway.config, &head.headers)?;
+        test_suite::reject_browsers(&cx.gateway.config, &head)?;
         if cx.record.service == S3 && !relay::handles(&head, service) {
             cors_headers = cors::response_headers(&cx.gateway, &head).await?;
         }
@@ -119,6 +115,16 @@ pub(crate) async fn handle(
     record.bytes_in = body.received;
     let usage = Usage { gateway, account: tenancy.map(|tenancy| tenancy.account), record };
     if head.method == Method::HEAD { response } else { usage.measure(response) }
+}
+
+fn new_span(record: &Record) -> tracing::Span {
+    tracing::info_span!(
+        "gateway.request",
+        request_id = record.request_id,
+        operation = Empty,
+        outcome = Empty,
+        status = Empty,
+    )
 }
 
 /// Completes when the request is evicted, unless it may have begun a change by then.
@@ -181,9 +187,7 @@ async fn route(
 ) -> Result<Response, Error> {
     // No bucket is affected: `POST` on an object always has a query.
     if raw.method == Method::POST && raw.uri.path_and_query().is_some_and(|t| t == MOTO_RESET) {
-        let message = "The gateway does not forward moto's own API. Run `tidegate dev reset`, or \
-             send POST /reset to the development cluster's admin endpoint. Both also reset moto.";
-        return Err(Error::new(ErrorKind::InvalidRequest, message));
+        return Box::pin(test_suite::reset(cx)).await;
     }
     if relay::handles(raw, service) {
         return Box::pin(relay::handle(cx, raw, body)).await;
@@ -191,6 +195,16 @@ async fn route(
     if raw.method == Method::OPTIONS && service.is_none_or(|service| service == S3) {
         return Box::pin(cors::preflight(cx, raw)).await;
     }
+    let response = dispatch(cx, raw, body).await?;
+    moto::check_response(&cx.gateway.upstream, &cx.record, response).await
+}
+
+/// Passes a request for the upstream to the handler for its kind of signature.
+async fn dispatch(
+    cx: &mut RequestContext,
+    raw: &Parts,
+    body: &mut ClientBody,
+) -> Result<Response, Error> {
     let Parsed { authentication, head } = parse_signature(cx, raw)?;
     match authentication {
         Authentication::Anonymous if is_rpc(&head) => {

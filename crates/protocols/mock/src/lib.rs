@@ -7,6 +7,7 @@
 //! |--|--|
 //! | [`services`] | map a request to permissions, and rebuild it |
 //! | [`key_lookup`] | look up tags and other condition keys that only the mock knows |
+//! | [`failure`] | convert moto's own failures into errors that clients do not retry |
 //! | [`references`] | list the permissions that one resource needs to use another |
 //! | [`role_aliases`] | find a role by a function's name or a logical ID |
 //! | [`stacks`] | check templates, and read what moto has created for a stack |
@@ -21,6 +22,7 @@
 //!    look-up.
 //! 4. Have a node decide the plan's permissions. Then sign and send its request.
 
+pub mod failure;
 pub mod key_lookup;
 pub mod references;
 mod registry;

@@ -7,6 +7,7 @@ client cannot make moto call its own port, as with an SNS subscription.
 import hmac
 import os
 import sys
+import traceback
 
 sys.path = [path for path in sys.path if path not in ("", os.getcwd())]
 
@@ -32,11 +33,21 @@ for module in (yaml, yaml.loader):
 dispatch = DomainDispatcherApplication.__call__
 
 
+def dispatch_with_exception(application, environ, start_response):
+    """Responds with moto's exception instead of a web page, so that the gateway can report it."""
+    try:
+        return dispatch(application, environ, start_response)
+    except Exception as error:
+        traceback.print_exc()
+        start_response("500 Internal Server Error", [("Content-Type", "text/plain")])
+        return [f"{type(error).__name__}: {error}".encode(errors="replace")]
+
+
 def dispatch_with_secret(application, environ, start_response):
     # The header is removed, so that moto cannot store it or pass it on.
     presented = environ.pop("HTTP_X_TIDEGATE_MOCK_SECRET", "")
     if hmac.compare_digest(presented.encode(), SECRET):
-        return dispatch(application, environ, start_response)
+        return dispatch_with_exception(application, environ, start_response)
     start_response("403 Forbidden", [("Content-Type", "text/plain")])
     return [b"This moto serves only its gateway. Run `tidegate dev env` for the endpoint.\n"]
 

@@ -31,7 +31,7 @@ async fn run(gateway: &Gateway, mut lookup: KeyLookup) -> Result<Option<Values>,
         if gateway.namespace.check(account, region).is_err() {
             return Ok(None);
         }
-        let response = Place { gateway, account, region }.fetch(service, request).await?;
+        let response = Place { gateway, account, region }.look_up(service, request).await?;
         if response.status().is_server_error() {
             return Err(lookup_failed());
         }

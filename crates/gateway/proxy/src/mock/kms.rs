@@ -30,7 +30,7 @@ pub(crate) async fn search<'a>(
 ) -> Result<Vec<KeyUse<'a>>, Error> {
     let place = Place::new(gateway, search.scope);
     while let Some(request) = search.request()? {
-        search.resume(&place.fetch(search.service, request).await?)?;
+        search.resume(&place.look_up(search.service, request).await?)?;
     }
     Ok(search.into_uses())
 }
@@ -58,7 +58,7 @@ pub(crate) async fn resolve(
         let mut marker = None;
         for _ in 0..ALIAS_PAGES_MAX {
             let request = KeyName::aliases_request(marker.as_deref())?;
-            marker = name.read_aliases(&place.fetch("kms", request).await?)?;
+            marker = name.read_aliases(&place.look_up("kms", request).await?)?;
             if marker.is_none() {
                 break;
             }
@@ -74,7 +74,7 @@ pub(crate) async fn resolve(
     if name.is_alias() || !is_served {
         return missing(name.arn());
     }
-    let description = place.fetch("kms", name.describe_request()?).await?;
+    let description = place.look_up("kms", name.describe_request()?).await?;
     Ok(Key::Customer { arn: name.arn(), problem: KeyName::read_problem(&description)? })
 }
 

@@ -1,9 +1,9 @@
 //! Sends the gateway's requests to one account and region of a mock.
 
 use bytes::Bytes;
-use http::Request;
-use tidegate_gateway_protocol::{Error, Scope, signature::Destination};
-use tidegate_mock_protocol::{services::Probe, stacks::Reply};
+use http::{Request, StatusCode};
+use tidegate_gateway_protocol::{Error, Scope, s3::Profile, signature::Destination};
+use tidegate_mock_protocol::{failure, services::Probe, stacks::Reply};
 
 use crate::{
     body::Response,
@@ -47,6 +47,22 @@ impl<'a> Place<'a> {
         self.gateway.upstream.collect(self.send(service, request).await?).await
     }
 
+    /// Like [`Self::fetch`], for a look-up that a client's request cannot do without.
+    pub(crate) async fn look_up(
+        self,
+        service: &str,
+        request: Request<Bytes>,
+    ) -> Result<http::Response<Bytes>, Error> {
+        let response = self.fetch(service, request).await?;
+        self.lookup_failure(service, response.status()).map_or(Ok(response), Err)
+    }
+
+    /// Returns the error for a look-up if the upstream is moto, and a retry would fail as well.
+    pub(crate) fn lookup_failure(self, service: &str, status: StatusCode) -> Option<Error> {
+        let is_moto = self.gateway.upstream.profile == Profile::Moto;
+        if is_moto { failure::for_lookup(service, status) } else { None }
+    }
+
     /// Calls an operation in the Query protocol. Returns `None` if the entity does not exist.
     pub(crate) async fn query(
         self,
@@ -60,7 +76,7 @@ impl<'a> Place<'a> {
 
     /// Returns whether `service` has the resource.
     pub(crate) async fn has(self, service: &str, resource: Probe<'_>) -> Result<bool, Error> {
-        let response = self.fetch(service, resource.request()?).await?;
+        let response = self.look_up(service, resource.request()?).await?;
         resource.exists(response.status(), response.body())
     }
 }

@@ -86,17 +86,20 @@ pub(crate) async fn handle(
     let format = ErrorFormat::new(call.service, head);
     let scope = Scope { partition: PARTITION, region: call.region, account: &signer.account_id };
     let mut step = request.resolve(scope)?;
+    let mut mock_failure = None;
     loop {
         let passed = step.passed_profiles()?;
         let profiles = call.resolve_profiles(&mut step, passed.as_ref()).await?;
         step = match step {
             Step::Lookup(lookup) => {
                 let response = call.fetch(lookup.request()?).await?;
+                mock_failure =
+                    mock_failure.or(call.place().lookup_failure(call.service, response.status()));
                 lookup.resume(response.status(), response.body())?
             }
             Step::Failed(failure) => {
                 call.authorize(cx, &signature, &failure.permissions, format).await?;
-                return Err(failure.error);
+                return Err(explain(failure.error, mock_failure));
             }
             Step::Ready(plan) => {
                 if plan.parsed.is_action_only(&plan.permissions) {
@@ -123,6 +126,14 @@ pub(crate) async fn handle(
                 return call.execute(*plan, &profiles).await;
             }
         };
+    }
+}
+
+/// Replaces an error that clients would retry if its cause is moto's failure in a look-up.
+fn explain(error: Error, mock_failure: Option<Error>) -> Error {
+    match mock_failure {
+        Some(failure) if error.kind == ErrorKind::Unavailable => failure,
+        _ => error,
     }
 }
 
@@ -229,7 +240,7 @@ impl Call<'_> {
         let scope = Scope { partition: PARTITION, region: self.region, account: &self.account };
         let Some(mut found) = request.function_references(scope)? else { return Ok(()) };
         while let Some(lookup) = found.lookup()? {
-            let response = self.fetch(lookup).await?;
+            let response = self.place().look_up(self.service, lookup).await?;
             found.resume(response.status(), response.body())?;
         }
         Box::pin(references::check_function(cx, signature, &found)).await

@@ -88,10 +88,6 @@ impl Call<'_> {
         } else {
             self.fetch(request.build()?).await?
         };
-        // A client would retry, and cannot read moto's page.
-        if response.status().is_server_error() {
-            return Err(validation_error("moto failed to process the request; see its log"));
-        }
         // moto passes on the JSON errors of other services, which a client cannot read either.
         if response.status().is_client_error() && response.body().starts_with(b"{") {
             let cause = String::from_utf8_lossy(response.body());
