@@ -8,6 +8,7 @@ mod document;
 mod functions;
 mod nested;
 mod policies;
+mod references;
 mod repair;
 mod resource;
 mod template;

@@ -7,9 +7,10 @@ use std::{
     time::Duration,
 };
 
+use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::Error;
 use tidegate_mock_protocol::{
-    services::inventory::{Finding, Item, Query, Verdict},
+    services::inventory::{Declared, Finding, Item, Query, Verdict},
     stacks::is_placeholder,
 };
 
@@ -25,7 +26,7 @@ const ITEMS_MAX: usize = 10_000;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Examines the resources of `accounts` in `regions`, as far as the upstream serves them. Adds
-/// what could not be copied from stacks.
+/// the references in the templates of stacks, and what could not be copied from them.
 pub(crate) async fn search(
     gateway: &Gateway,
     copier: Option<&StackCopier>,
@@ -57,6 +58,9 @@ pub(crate) async fn search(
                 }
             }
         }
+        for (stack, references) in &stacks.references {
+            queue.extend(declared(gateway, stack, references).await);
+        }
         for _ in 0..ITEMS_MAX {
             let Some(item) = queue.pop_front() else { break };
             findings.extend(examine(gateway, &stacks, item, &mut queue).await);
@@ -73,6 +77,19 @@ pub(crate) async fn search(
     findings.into_iter().collect()
 }
 
+/// Returns the checks of a stack's references, unless moto has lost the stack, as in a reset.
+async fn declared(gateway: &Gateway, stack: &str, references: &BTreeSet<Declared>) -> Vec<Item> {
+    let Some(ArnRef { account, region, .. }) = ArnRef::parse(stack) else { return Vec::new() };
+    match (Place { gateway, account, region }).stacks().await {
+        Ok(all) if all.iter().all(|found| found.get("StackId") != stack) => Vec::new(),
+        Ok(_) => references.iter().filter_map(|found| found.item(account, region)).collect(),
+        Err(error) => {
+            let message = format!("The stack could not be read from moto: {error}");
+            vec![Item::Finding(Finding::new(Verdict::NotChecked, "search", stack, "", message))]
+        }
+    }
+}
+
 async fn examine(
     gateway: &Gateway,
     stacks: &Report,
@@ -85,13 +102,16 @@ async fn examine(
             Some(Finding { verdict: Verdict::NotChecked, message, ..found })
         }
         Item::Finding(finding) => Some(finding),
-        Item::Query(query) => match run(gateway, &query).await {
-            Ok(items) => {
-                queue.extend(items);
-                None
+        Item::Query(mut query) => {
+            query.update_event_source(&stacks.event_sources);
+            match run(gateway, &query).await {
+                Ok(items) => {
+                    queue.extend(items);
+                    None
+                }
+                Err(error) => Some(query.failed(&error)),
             }
-            Err(error) => Some(query.failed(&error)),
-        },
+        }
         Item::Check(reference, finding) => {
             let (is_unknown, message) = match references::examine(gateway, &reference).await {
                 Ok(None) => return None,

@@ -26,7 +26,7 @@ use tidegate_mock_protocol::{
     references::Reference,
     services::{
         StackRequest,
-        inventory::{Finding, Verdict},
+        inventory::{Declared, Finding, Verdict},
     },
     stacks::{Doubt, Reply, Stack},
 };
@@ -73,12 +73,16 @@ impl Omission {
     }
 }
 
-/// The parts of the current stacks that could not be copied.
+/// The references of the current stacks, and the parts that could not be copied.
 #[derive(Clone, Default)]
 pub(super) struct Report {
     pub(super) findings: BTreeSet<Finding>,
     /// The permissions that they can affect, with the account's ID.
     doubts: BTreeSet<(String, Doubt)>,
+    /// The references in the templates, by the stack's ARN.
+    pub(super) references: BTreeMap<String, BTreeSet<Declared>>,
+    /// The source of each event source mapping, by its UUID.
+    pub(super) event_sources: BTreeMap<String, String>,
 }
 
 impl Report {
@@ -128,6 +132,10 @@ impl State {
                     let finding = Finding::new(Verdict::NotChecked, "stack", arn, resource, text);
                     all.findings.insert(finding);
                 }
+                if !stack.references.is_empty() {
+                    all.references.insert(arn.clone(), stack.references.clone());
+                }
+                all.event_sources.extend(stack.event_sources.clone());
                 all.doubts.extend(stack.doubts.iter().map(|doubt| (id.clone(), doubt.clone())));
             }
             for Omission { stack, resource, message, verdict, doubt } in &account.failures {
@@ -186,6 +194,12 @@ impl StackCopier {
             report: state.report().into(),
             state: state.into(),
         })
+    }
+
+    /// Forgets all stacks. The caller deletes them from moto, and their copies from the cluster.
+    pub async fn clear(&self) {
+        self.state.lock().await.accounts.clear();
+        *self.report.lock() = Report::default();
     }
 
     pub(super) fn report(&self) -> Report {

@@ -3,6 +3,10 @@
 //! A caller starts with [`Query::roots`]. The response to a query yields further queries, the
 //! references to check, and the findings that need no decision.
 
+mod declared;
+
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use roxmltree::Node;
@@ -10,6 +14,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tidegate_gateway_protocol::{Error, ErrorKind};
 
+pub use self::declared::Declared;
+pub(crate) use self::declared::DeclaredKind;
 use super::{
     form::escape,
     names,
@@ -22,8 +28,11 @@ use crate::references::{LAMBDA, Reference, S3, function_name, service_of};
 
 const EVENTS: &str = "events.amazonaws.com";
 const SNS: &str = "sns.amazonaws.com";
+const BUCKET_NOTIFICATION: &str = "bucket-notification";
 const DEAD_LETTER_QUEUE: &str = "dead-letter-queue";
+const DESTINATION: &str = "destination";
 const RULE_TARGET: &str = "rule-target";
+const SUBSCRIPTION: &str = "subscription";
 
 /// A reference that would not work on AWS, or something that could not be examined.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -97,6 +106,8 @@ enum Subject {
         function: String,
         mapping: Value,
     },
+    /// The role of the function that is the source of a template's reference.
+    Role(Declared),
     Subscriptions,
     Subscription {
         arn: String,
@@ -161,12 +172,23 @@ impl Query {
             Subject::Functions
             | Subject::Destinations { .. }
             | Subject::Mappings
-            | Subject::MappingRole { .. } => "lambda",
+            | Subject::MappingRole { .. }
+            | Subject::Role(_) => "lambda",
             Subject::Subscriptions | Subject::Subscription { .. } => "sns",
             Subject::Buses | Subject::Rules { .. } | Subject::Targets { .. } => "events",
             Subject::Buckets | Subject::Notifications { .. } => "s3",
         };
         (service, &self.region, &self.account)
+    }
+
+    /// Gives a mapping the source that its template has now. `sources` are keyed by UUID.
+    pub fn update_event_source(&mut self, sources: &BTreeMap<String, String>) {
+        if let Subject::MappingRole { mapping, .. } = &mut self.subject
+            && let Some(source) = sources.get(text(mapping, "/UUID"))
+            && let Some(stored) = mapping.get_mut("EventSourceArn")
+        {
+            *stored = source.as_str().into();
+        }
     }
 
     /// Builds the request.
@@ -188,7 +210,8 @@ impl Query {
                 lambda(&format!("/2019-09-25/functions/{name}/event-invoke-config/list"))
             }
             Subject::Mappings => lambda("/2015-03-31/event-source-mappings"),
-            Subject::MappingRole { function, .. } => {
+            Subject::MappingRole { function, .. }
+            | Subject::Role(Declared { source: function, .. }) => {
                 Probe::new(function).ok_or_else(unreadable)?.request()
             }
             Subject::Subscriptions => {
@@ -218,7 +241,8 @@ impl Query {
             Subject::Functions => ("functions", scope),
             Subject::Destinations { function, .. } => ("destinations", function.clone()),
             Subject::Mappings => ("event source mappings", scope),
-            Subject::MappingRole { function, .. } => ("role", function.clone()),
+            Subject::MappingRole { function, .. }
+            | Subject::Role(Declared { source: function, .. }) => ("role", function.clone()),
             Subject::Subscriptions => ("subscriptions", scope),
             Subject::Subscription { arn, .. } => ("attributes", arn.clone()),
             Subject::Buses => ("event buses", scope),
@@ -297,6 +321,7 @@ impl Query {
                 items.push(check("event-source", function, source, reference));
                 items.extend(self.destinations(function, role, mapping));
             }
+            Subject::Role(declared) => items.extend(declared.with_role(self, text(body, "/Role"))),
             Subject::Buses => items.extend(
                 list("EventBuses")?
                     .iter()
@@ -332,11 +357,12 @@ impl Query {
                     let entry = elements(root, "entry").find(|e| child_text(*e, "key") == name);
                     entry.map_or("", |entry| child_text(entry, "value"))
                 };
-                // The other protocols, such as email, need no permission.
-                if matches!(protocol.as_str(), "firehose" | "lambda" | "sqs") {
+                if needs_permission(protocol) {
                     let role =
                         if protocol == "firehose" { attribute("SubscriptionRoleArn") } else { "" };
-                    items.extend(self.send("subscription", SNS, topic, role, endpoint));
+                    // The endpoint is empty if moto could not evaluate it in a template.
+                    let item = self.send(SUBSCRIPTION, SNS, topic, role, endpoint);
+                    items.push(item.unwrap_or_else(|| check(SUBSCRIPTION, topic, "", None)));
                 }
                 let redrive = serde_json::from_str(attribute("RedrivePolicy")).unwrap_or_default();
                 let queue = text(&redrive, "/deadLetterTargetArn");
@@ -349,7 +375,7 @@ impl Query {
                 let source = bucket_arn(bucket);
                 for name in ["CloudFunction", "Queue", "Topic"] {
                     for target in elements(root, name).filter_map(|node| node.text()) {
-                        items.extend(self.send("bucket-notification", S3, &source, "", target));
+                        items.extend(self.send(BUCKET_NOTIFICATION, S3, &source, "", target));
                     }
                 }
             }
@@ -409,7 +435,7 @@ impl Query {
     fn destinations(&self, function: &str, role: &str, config: &Value) -> Vec<Item> {
         let send = |event: &str| {
             let target = text(config, &format!("/DestinationConfig/{event}/Destination"));
-            self.send("destination", LAMBDA, function, role, target)
+            self.send(DESTINATION, LAMBDA, function, role, target)
         };
         ["OnSuccess", "OnFailure"].into_iter().filter_map(send).collect()
     }
@@ -428,6 +454,11 @@ impl Query {
         }
         items
     }
+}
+
+/// Returns whether SNS needs a permission for a subscription's protocol, unlike for email.
+pub(crate) fn needs_permission(protocol: &str) -> bool {
+    matches!(protocol, "firehose" | "lambda" | "sqs")
 }
 
 /// Returns whether a service can be allowed to deliver to `target` by a policy that Tidegate has.

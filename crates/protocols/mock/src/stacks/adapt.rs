@@ -8,6 +8,7 @@ use tidegate_gateway_protocol::Scope;
 use super::{
     functions::{Functions, Parameters},
     policies::is_policy,
+    references::is_reference,
 };
 
 /// The entry in a nested stack's parameters that stands in for its name, which is random.
@@ -73,6 +74,17 @@ fn properties<'a>(
         ["::IAM::Policy", "::ManagedPolicy", "::Permission"].iter().any(|end| kind.ends_with(end));
     if is_policy(kind) && !is_created {
         return Some(Mapping::new());
+    }
+    if is_reference(kind) {
+        // A subscription that may use HTTP keeps its protocol, which is checked later.
+        let protocol = old.and_then(|old| old.get("Protocol")).map(|name| functions.text(name));
+        let is_safe = |name: String| !name.to_ascii_lowercase().starts_with("http");
+        let is_plain = old.and_then(Value::as_mapping).is_some_and(|old| {
+            old.keys().all(|key| key.as_str().is_some_and(|key| !key.starts_with("Fn::")))
+        });
+        if is_plain && protocol.is_none_or(|name| name.is_some_and(is_safe)) {
+            return Some(Mapping::new());
+        }
     }
     let mut new = match old {
         None | Some(Value::Null) => Mapping::new(),

@@ -11,12 +11,13 @@ use super::{
     functions::{Functions, Parameters},
     nested::processed,
     policies::{Policies, is_policy},
+    references::{References, is_reference},
     resource::{Doubt, Resource},
     transform,
     values::{self, resource_arn},
     yaml,
 };
-use crate::services::words;
+use crate::services::{inventory::Declared, words};
 
 /// The types that have no effect on a running application.
 const INERT: [&str; 3] = [
@@ -25,12 +26,10 @@ const INERT: [&str; 3] = [
     "AWS::CloudFormation::WaitConditionHandle",
 ];
 /// The properties that affect access, and that moto ignores.
-const IGNORED: [(&str, &str); 5] = [
+const IGNORED: [(&str, &str); 3] = [
     ("AWS::ApiGateway::RestApi", "Body BodyS3Location"),
     ("AWS::EC2::Instance", "LaunchTemplate"),
     ("AWS::IAM::User", "Groups LoginProfile PermissionsBoundary Tags"),
-    ("AWS::Lambda::Function", "DeadLetterConfig"),
-    ("AWS::S3::Bucket", "NotificationConfiguration"),
 ];
 /// The properties that affect access, and that moto reads only when it creates the resource.
 const FIXED: [(&str, &str); 2] = [
@@ -52,6 +51,12 @@ pub struct Stack {
     pub doubts: BTreeSet<Doubt>,
     /// The outputs whose values are known.
     pub outputs: BTreeMap<String, String>,
+    /// The references in the template that moto may not have.
+    #[serde(default)]
+    pub references: BTreeSet<Declared>,
+    /// The source of each event source mapping, by its UUID. moto keeps the first one.
+    #[serde(default)]
+    pub event_sources: BTreeMap<String, String>,
 }
 
 /// moto's description of a stack.
@@ -120,12 +125,50 @@ impl Stack {
         for (name, declaration) in declared {
             let name = policies.functions.text(name).unwrap_or_default();
             stack.compare(&name, declaration, &mut policies);
+            stack.read_references(&name, declaration, &mut policies.functions, scope);
         }
         stack
     }
 
     fn omit(&mut self, name: &str, message: String) {
         self.omissions.push((name.to_owned(), message));
+    }
+
+    fn read_references<'a>(
+        &mut self,
+        name: &str,
+        declared: &'a Value,
+        functions: &mut Functions<'a>,
+        scope: Scope<'a>,
+    ) {
+        let kind = declared.get("Type").and_then(Value::as_str).unwrap_or_default();
+        let properties = declared.get("Properties").unwrap_or(&Value::Null);
+        // `compare` has reported an unknown condition, and a resource that moto did not create.
+        let is_enabled = declared.get("Condition").map_or(Some(true), |c| functions.condition(c));
+        let resource = self.resources.get_mut(name);
+        if is_enabled != Some(true) || (resource.is_none() && !is_reference(kind)) {
+            return;
+        }
+        let id = resource.as_ref().map(|found| found.id.clone()).unwrap_or_default();
+        let mut has_unresolved = false;
+        if kind == "AWS::Lambda::EventSourceMapping"
+            && let Some((resource, source)) = resource.zip(properties.get("EventSourceArn"))
+        {
+            let written = serde_json::to_string(source).unwrap_or_default();
+            let first = resource.fixed.entry("EventSourceArn".into()).or_insert(written.clone());
+            match functions.text(source) {
+                Some(arn) => drop(self.event_sources.insert(id.clone(), arn)),
+                // moto may have resolved it, but only at the first deployment.
+                None => has_unresolved = *first != written,
+            }
+        }
+        let mut references = References::new(functions, scope);
+        references.read(kind, &id, properties);
+        self.references.append(&mut references.found);
+        if has_unresolved || references.has_unresolved {
+            let reason = "has a value that Tidegate cannot resolve";
+            self.omit(name, format!("a reference of {kind} {name} {reason}"));
+        }
     }
 
     fn compare<'a>(&mut self, name: &str, declared: &'a Value, policies: &mut Policies<'a>) {
@@ -140,7 +183,7 @@ impl Stack {
         let mut resource = match self.resources.remove(name) {
             found if is_enabled != Some(true) && (found.is_none() || is_policy(kind)) => return,
             Some(found) => found,
-            None if INERT.contains(&kind) => return,
+            None if INERT.contains(&kind) || is_reference(kind) => return,
             None if is_policy(kind) && kind != "AWS::IAM::ManagedPolicy" => {
                 Resource { kind: kind.into(), ..Resource::default() }
             }
