@@ -19,7 +19,7 @@ use tidegate_gateway_protocol::{
 use tidegate_mock_protocol::services::Services;
 use tidegate_net::{forwarded::HttpProxies, proxy_protocol::TrustedProxies};
 
-use crate::delayed_iam::DelayedIam;
+use crate::{delayed_iam::DelayedIam, test_suite::TestSuite};
 
 /// The default of [`Config::connections_max`].
 pub const CLIENT_CONNECTIONS_MAX: usize = 4_096;
@@ -114,6 +114,8 @@ pub struct Config {
     pub admin_listen: Option<SocketAddr>,
     /// Set only by a development cluster.
     pub delayed_iam: Option<Arc<dyn DelayedIam>>,
+    /// Set only by `tidegate dev run --as`.
+    pub test_suite: Option<Arc<dyn TestSuite>>,
 }
 
 impl Config {
@@ -147,6 +149,7 @@ impl Config {
             access_log: AccessLogTarget::Stdout,
             admin_listen: None,
             delayed_iam: None,
+            test_suite: None,
         }
     }
 

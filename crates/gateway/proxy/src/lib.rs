@@ -54,6 +54,7 @@ mod state;
 mod store;
 mod tags;
 mod telemetry;
+mod test_suite;
 mod upstream;
 mod usage;
 
@@ -67,4 +68,5 @@ pub use import::{ImportError, Importer};
 pub use mock::{DevAccounts, StackCopier};
 pub use probe::{Probe, ProbeFailure, ProbeReport};
 pub use server::{KeyCheck, Server};
+pub use test_suite::{MOTO_RESET, TestSuite};
 pub use upstream::UpstreamCheck;

@@ -17,6 +17,7 @@ use tidegate_service::{AuthenticationError, Caller, Reason, ServiceError, View, 
 
 pub use self::bearer::{bearer_token, verify_bearer};
 use crate::{
+    dummy_keys,
     error::ApiError,
     forward::{self, signing_keys},
     limits::{BODY_TIMEOUT, UNSIGNED_BODY_TIMEOUT},
@@ -135,10 +136,13 @@ pub async fn verify_signature(
             signature.verify(key, parts.uri.path(), &grpc_header, now)
         }
     };
+    let real = dummy_keys::exchange(api, &signature, verify)?;
+    let presented = real.as_deref().unwrap_or(&signature);
+    let verify = |key: &SigningKey| if real.is_some() { Ok(()) } else { verify(key) };
     let attempt = || {
         let (view, context) = (head.load_view(cluster), condition_keys(api, head, region));
         let cluster_key = cluster.cluster_key();
-        authenticate(&view, cluster_key, &api.signing_keys, &signature, now, context, verify)
+        authenticate(&view, cluster_key, &api.signing_keys, presented, now, context, verify)
             .map(Box::new)
     };
     let caller = match attempt() {

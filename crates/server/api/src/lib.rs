@@ -19,6 +19,7 @@ pub mod condition_keys;
 pub mod consistency;
 pub mod context;
 pub mod decide;
+pub mod dummy_keys;
 mod error;
 pub mod followers;
 pub mod forward;

@@ -13,8 +13,8 @@ use tidegate_service::{Caller, Reason, ServiceError, paying_account};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use crate::{
-    challenge::Challenge, condition_keys::GlobalKeys, followers::Followers, history::History,
-    jwks_cache::JwksCache, limits::Limits, observer::Observer, request::Source,
+    challenge::Challenge, condition_keys::GlobalKeys, dummy_keys::DummyKey, followers::Followers,
+    history::History, jwks_cache::JwksCache, limits::Limits, observer::Observer, request::Source,
     serve_status::ServeStatus, usage::Usage,
 };
 
@@ -47,6 +47,8 @@ pub struct Api {
     pub observer: OnceLock<Observer>,
     /// Set only by a development cluster that looks for races.
     pub history: OnceLock<Arc<History>>,
+    /// Set only by a development cluster that runs a test suite as a principal.
+    pub dummy_keys: OnceLock<Vec<DummyKey>>,
     /// Set only by `tidegate serve`.
     pub serve_status: OnceLock<Arc<ServeStatus>>,
     /// The bearer tokens whose signatures have been verified.
@@ -82,6 +84,7 @@ impl Api {
             usage: Arc::default(),
             observer: OnceLock::new(),
             history: OnceLock::new(),
+            dummy_keys: OnceLock::new(),
             serve_status: OnceLock::new(),
             bearer_signatures: Mutex::default(),
             recovery_challenge: Challenge::default(),

@@ -10,7 +10,11 @@ use tidegate_api::{
 use tidegate_base::{AccountId, Timeout};
 use tidegate_cluster::{Cluster, attestation::wait_until_registered};
 use tidegate_controllers::bootstrap::system_envelope;
-use tidegate_model::{AccountState, Command, EntityKind, ids};
+use tidegate_model::{
+    AccountState, Command, EntityKind,
+    command::{ChangeRegistration, RegistrationChange},
+    ids,
+};
 use tidegate_net::platform::random_id;
 use tidegate_replica::GroupId;
 use tidegate_service::{
@@ -79,6 +83,24 @@ pub(crate) async fn settle(nodes: Vec<&Cluster>, timeout: Duration) -> bool {
         node.views.wait_for(&positions, timeout)
     });
     futures::future::join_all(waits).await.iter().all(Option::is_some)
+}
+
+pub(crate) async fn release_resources(cluster: &Cluster) -> Result<(), ServiceError> {
+    require_development_mode(cluster)?;
+    let view = latest_view(cluster).await;
+    let mut commands = Vec::new();
+    for (_, resource) in view.directory.registered_resources(None) {
+        let record = resource.record();
+        let release = ChangeRegistration {
+            arn: record.arn.clone(),
+            owner: record.owner,
+            claim_id: record.claim_id.clone(),
+            change: Some(RegistrationChange::Release(false)),
+            binding: None,
+        };
+        commands.push(system_envelope(0, Command::ChangeRegistration(release)));
+    }
+    seed::propose(cluster, GroupId::DIRECTORY, 0, &commands).await.map(drop)
 }
 
 /// Access to any account of a development cluster, for the mock's stacks and instances.

@@ -70,6 +70,16 @@ async fn reset(cluster: &Mutex<DevCluster>) -> HttpResponse {
     }
 }
 
+async fn reset_mock(cluster: &Mutex<DevCluster>) -> HttpResponse {
+    match cluster.lock().await.reset_mock().await {
+        Ok(()) => HttpResponse::json(200, &json!({})),
+        Err(error) if error.is::<DevError>() => {
+            error_response(400, "VALIDATION_ERROR", &error.to_string())
+        }
+        Err(error) => error_response(500, "INTERNAL", &format!("failed to reset moto: {error}")),
+    }
+}
+
 async fn list_denials(cluster: &Mutex<DevCluster>) -> HttpResponse {
     let cluster = cluster.lock().await;
     if cluster.gateways().is_none() {
@@ -95,6 +105,7 @@ async fn handle(state: Arc<AdminState>, token: Arc<str>, request: HttpRequest) -
     }
     match (request.method.as_str(), request.path.as_str()) {
         ("POST", "/reset") => reset(&state.cluster).await,
+        ("POST", "/reset-mock") => reset_mock(&state.cluster).await,
         ("POST", "/settle") => {
             if state.cluster.lock().await.settle().await {
                 return HttpResponse::json(200, &json!({}));

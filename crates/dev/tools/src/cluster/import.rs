@@ -1,6 +1,6 @@
 //! The initial contents of a development cluster: an exported organization and a seed file.
 
-use std::path::Path;
+use std::{path::Path, sync::Arc};
 
 use tidegate_base::text::escape;
 use tidegate_cli::{BoxError, export};
@@ -11,6 +11,7 @@ use tidegate_organization_import::Operator;
 use super::{
     layout::{OPERATOR_ACCOUNT, OPERATOR_EMAIL},
     seed,
+    suite::Suite,
 };
 
 /// The plans that a cluster loads at every start and reset. They have passed their dry run.
@@ -20,6 +21,8 @@ pub(crate) struct Imports {
     pub(crate) plans: Vec<(String, Plan)>,
     /// The text to print once they are loaded.
     pub(crate) summary: String,
+    /// The suite whose principal and keys are added after the plans.
+    pub(crate) suite: Option<Arc<Suite>>,
 }
 
 impl Imports {

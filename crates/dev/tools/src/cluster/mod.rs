@@ -1,10 +1,11 @@
 //! An in-process development cluster. Its nodes are connected by gRPC with mutual TLS on loopback.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
 
 use tidegate_base::{Timeout, TimeoutFactor};
 use tidegate_cli::BoxError;
 use tidegate_cluster::propagation_delay::PropagationModel;
+use tidegate_model::AccountState;
 use tidegate_net::platform::TokioPlatform;
 use tidegate_node::{Node, NodeFailure, StartError};
 use tidegate_store::MemoryEngine;
@@ -17,13 +18,17 @@ pub(crate) mod findings;
 pub(crate) mod gateway;
 pub(crate) mod import;
 pub(crate) mod layout;
+pub(crate) mod mock_reset;
 pub(crate) mod moto;
 mod pki;
 pub(crate) mod seed;
+pub(crate) mod suite;
 
+use findings::Finding;
 use gateway::{DevGateways, GatewayOptions};
 use import::Imports;
 use layout::{DevLayout, LayoutError, NetworkOptions};
+use suite::Suite;
 
 use crate::races::Watch;
 
@@ -54,6 +59,8 @@ pub(crate) enum DevError {
     TimeoutFactorUnsupported,
     #[error("failed to import {0}: {1}")]
     Import(String, String),
+    #[error("failed to set up the principal in --as")]
+    Suite(#[source] BoxError),
     #[error("{0}")]
     ResetUnsupported(&'static str),
     #[error("the propagation model `{0}` delays changes between regions, so it needs --nodes 5")]
@@ -86,6 +93,10 @@ pub(crate) struct DevCluster {
     /// One task per node, which reports the node's failure to `failure`.
     monitors: JoinSet<()>,
     failure: watch::Sender<Option<(u64, NodeFailure)>>,
+    /// The findings about the data that resets of moto alone have deleted.
+    kept_findings: BTreeSet<Finding>,
+    /// The accounts as a test suite first saw them. It is empty without a suite.
+    initial_accounts: Vec<AccountState>,
 }
 
 impl DevCluster {
@@ -112,6 +123,8 @@ impl DevCluster {
             propagation: (PropagationModel::default(), 1),
             monitors: JoinSet::new(),
             failure: watch::Sender::default(),
+            kept_findings: BTreeSet::new(),
+            initial_accounts: Vec::new(),
         };
         cluster.start_nodes().await?;
         Ok(cluster)
@@ -165,6 +178,12 @@ impl DevCluster {
             );
         }
         self.seed().await?;
+        self.kept_findings.clear();
+        if let Some((suite, first)) = self.suite().zip(self.nodes.first()) {
+            Box::pin(suite.install(&self.nodes)).await.map_err(DevError::Suite)?;
+            let accounts = mock_reset::account_states(first).await;
+            self.initial_accounts = accounts.map_err(DevError::Suite)?;
+        }
         if let Some(gateways) = &mut self.gateways {
             gateways.start(&self.nodes).await.map_err(DevError::Gateway)?;
         }
@@ -180,6 +199,13 @@ impl DevCluster {
     ) -> Result<(), DevError> {
         let gateways = DevGateways::new(&self.layout, options, races).map_err(DevError::Gateway)?;
         self.gateways.insert(gateways).start(&self.nodes).await.map_err(DevError::Gateway)
+    }
+
+    fn suite(&self) -> Option<&Suite> {
+        match &self.storage {
+            StorageMode::Memory { imports } => imports.suite.as_deref(),
+            StorageMode::Disk => None,
+        }
     }
 
     /// Returns the gateways, if the cluster has an upstream.

@@ -26,6 +26,7 @@ use super::{AuthorizationRequest, INLINE_STEPS, QUEUED_STEPS, YIELD_STEPS, recor
 use crate::{
     consistency::{Consistency, ConsistencyMetadata, ReadView},
     context::ClusterContext,
+    dummy_keys,
     error::ApiError,
     operation::Queue,
     state::Api,
@@ -118,9 +119,15 @@ impl Client {
         credential: &RelayedCredential,
         source: Option<IpAddr>,
         consistency: &Consistency,
-        verify: impl FnOnce(&SigningKey) -> Result<(), AuthnError>,
+        verify: impl Fn(&SigningKey) -> Result<(), AuthnError>,
     ) -> Result<Self, Failure> {
         let (api, scope) = (cx.api()?, credential.scope());
+        let real = dummy_keys::exchange(api, scope, &verify).map_err(|error| match error {
+            AuthenticationError::Signature(error) => error.into(),
+            AuthenticationError::Credentials(error) => Failure::Client(error),
+        })?;
+        let scope = real.as_deref().unwrap_or(scope);
+        let verify = |key: &SigningKey| if real.is_some() { Ok(()) } else { verify(key) };
         let cluster = &api.cluster;
         let find_account = || cluster.views.load().directory.account_of_key(&scope.access_key_id);
         let mut account = find_account();

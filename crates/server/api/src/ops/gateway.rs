@@ -199,7 +199,7 @@ async fn authenticate(
     credential: pb::Credential,
     source: Option<IpAddr>,
     consistency: &Consistency,
-    verify: impl FnOnce(&RelayedCredential, &SigningKey) -> Result<(), AuthnError>,
+    verify: impl Fn(&RelayedCredential, &SigningKey) -> Result<(), AuthnError>,
 ) -> Result<Client, Failure> {
     let credential = to_credential(credential)?;
     Client::authenticate(cx, &credential, source, consistency, |key| verify(&credential, key)).await

@@ -12,8 +12,9 @@ use super::AdminState;
 use crate::duration::{from_proto, to_proto};
 
 /// The valid paths, listed in 404 responses.
-const PATHS: &str = "/, /reset, /settle, /stop, /propagation, /freeze, /thaw, /partition, /heal, \
-                     /link, /clock, /held, /credentials, /status, /denials and /findings";
+const PATHS: &str = "/, /reset, /reset-mock, /settle, /stop, /propagation, /freeze, /thaw, \
+                     /partition, /heal, /link, /clock, /held, /credentials, /status, /denials and \
+                     /findings";
 
 /// A request that could not be parsed. Nothing was changed.
 #[derive(Debug)]
@@ -139,7 +140,7 @@ pub(super) fn parse(method: &str, path: &str, body: &[u8]) -> Result<AdminComman
             ("GET", parse_body(body).map(|EmptyBody {}| AdminCommand::Show))
         }
         "/held" => ("GET", parse_body(body).map(AdminCommand::Held)),
-        "/reset" | "/settle" | "/stop" | "/credentials" => {
+        "/reset" | "/reset-mock" | "/settle" | "/stop" | "/credentials" => {
             ("POST", parse_body(body).map(|EmptyBody {}| AdminCommand::Show))
         }
         "/propagation" => ("POST", parse_body(body).map(AdminCommand::Propagation)),

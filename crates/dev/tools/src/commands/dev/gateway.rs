@@ -61,7 +61,7 @@ pub(super) struct DevGatewayArgs {
     ignore_header: Vec<IgnoredHeader>,
     /// Accept presigned S3 URLs and browser uploads with Signature Version 2
     #[arg(long, requires = "backend")]
-    allow_signature_v2: bool,
+    pub(super) allow_signature_v2: bool,
     /// Domain whose subdomains are buckets, in addition to localhost (repeatable)
     #[arg(long, value_name = "NAME", requires = "backend")]
     domain: Vec<String>,
@@ -92,6 +92,7 @@ impl DevGatewayArgs {
             ignore_acls: self.ignore_acls,
             ignored_headers: self.ignore_header.iter().map(Into::into).collect(),
             allow_signature_v2: self.allow_signature_v2,
+            test_suite: None,
         })
     }
 }

@@ -16,6 +16,8 @@ const CREDENTIAL_SCRIPT: &str = r#"printf '{"Version":1,"AccessKeyId":"%s","Secr
 [ -z "${AWS_SESSION_TOKEN-}" ] || printf ',"SessionToken":"%s"' "$AWS_SESSION_TOKEN"
 echo '}'
 "#;
+/// The variables that select a region.
+const REGIONS: [&str; 2] = ["AWS_DEFAULT_REGION", "AWS_REGION"];
 /// Prefixes of the variables that AWS clients read.
 const PREFIXES: [&str; 5] = ["AMAZON_", "AWS_", "CDK_DEFAULT_", "EC2_", "TF_AWS_"];
 /// Words in the names of those variables that select an identity or an endpoint.
@@ -61,6 +63,23 @@ pub(super) fn isolate(variables: &mut Variables, dir: &Path) {
             set(name, format!("{hosts},127.0.0.1").trim_start_matches(',').to_owned());
         }
     }
+}
+
+/// Keeps the caller's region in `variables` and in the files in `dir`. Without one, selects
+/// `default`, if that is set.
+pub(super) fn keep_region(
+    variables: &mut Variables,
+    dir: &Path,
+    default: Option<&str>,
+) -> io::Result<()> {
+    let get = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
+    let Some(region) = REGIONS.into_iter().find_map(get).or(default.map(str::to_owned)) else {
+        return Ok(());
+    };
+    // Clients that read only the other variable find the region in the config file.
+    variables.extend(REGIONS.map(|name| (name.to_owned(), get(name).unwrap_or_default())));
+    let gateway = variables.get("AWS_ENDPOINT_URL").cloned().unwrap_or_default();
+    write_files(dir, &Endpoint { region, gateway, ..Endpoint::default() })
 }
 
 /// Makes the metadata service at `url` the only source of credentials in isolated `variables`.

@@ -24,6 +24,7 @@ use super::{
     job::{Job, Signals},
     run::{SIGNAL_EXIT_BASE, set_environment},
     server::{ClusterArgs, Server},
+    suite::SuiteArgs,
 };
 use crate::{
     cluster::layout::DevLayout,
@@ -67,6 +68,8 @@ pub(super) struct RacesArgs {
     /// Program to run, and its arguments
     #[arg(required = true, trailing_var_arg = true)]
     command: Vec<OsString>,
+    #[command(flatten)]
+    suite: SuiteArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -165,6 +168,7 @@ pub(super) async fn run(
     args.cluster.timeout_factor.install();
     args.cluster.in_memory = true;
     args.cluster.gateway.mock = true;
+    args.suite.configure(&mut args.cluster)?;
     let project = Project::find(&env::current_dir()?.canonicalize()?)?;
     let replay = args.replay.clone();
     let mut runner = Runner { args, project, umask, signals: Signals::new()? };
@@ -347,7 +351,7 @@ impl Runner {
                 command.env(name, workspace.translate(&value));
             }
         }
-        set_environment(&mut command, "", layout).await?;
+        set_environment(&mut command, "", layout, self.args.cluster.suite.as_deref()).await?;
         command.env("PWD", workspace.current_dir()).env("TMPDIR", temporary);
         // The pytest plugin then uses this cluster instead of starting its own.
         command.env("TIDEGATE_RACES", "1");

@@ -18,7 +18,9 @@ use crate::{
         gateway::{DevGateways, STACKS_FILE},
         import::Imports,
         layout::{DevLayout, NetworkOptions, Topology},
+        mock_reset::SuiteCluster,
         moto::Moto,
+        suite::Suite,
     },
     races::Watch,
 };
@@ -35,7 +37,7 @@ pub(super) struct ClusterArgs {
     ///
     /// Use 0.0.0.0 in a container.
     #[arg(long, value_name = "ADDRESS")]
-    listen: Option<IpAddr>,
+    pub(super) listen: Option<IpAddr>,
     /// Host name for remote clients, used in certificates and the profile
     #[arg(long, value_name = "NAME", requires = "listen")]
     host: Option<String>,
@@ -74,11 +76,15 @@ pub(super) struct ClusterArgs {
     allow_unknown_actions: bool,
     #[command(flatten)]
     pub(super) gateway: DevGatewayArgs,
+    /// Set by `--as`, which only some of the commands have.
+    #[arg(skip)]
+    pub(super) suite: Option<Arc<Suite>>,
 }
 
 impl ClusterArgs {
     pub(super) fn imports(&self) -> Result<Imports, BoxError> {
-        Imports::read(self.import.as_deref(), self.seed.as_deref())
+        let imports = Imports::read(self.import.as_deref(), self.seed.as_deref())?;
+        Ok(Imports { suite: self.suite.clone(), ..imports })
     }
 
     pub(super) fn is_in_memory(&self) -> bool {
@@ -147,8 +153,10 @@ impl Server {
             upstream = Some(moto.insert(Moto::spawn(layout.dir())?).ready().await?);
         }
         let mut gateway = upstream.clone().map(|url| args.gateway.options(url)).transpose()?;
+        let suite_cluster = Arc::new(SuiteCluster::default());
         if let (Some(options), Some(moto)) = (&mut gateway, &moto) {
             options.upstream.headers = moto.headers()?;
+            options.test_suite = args.suite.is_some().then(|| Arc::clone(&suite_cluster) as _);
         }
         let mut cluster =
             DevCluster::start(layout.dir(), network, storage, args.allow_unknown_actions).await?;
@@ -185,6 +193,7 @@ impl Server {
             "audit_only": args.gateway.audit_only,
         });
         let cluster = Arc::new(Mutex::new(cluster));
+        suite_cluster.0.get_or_init(|| Arc::downgrade(&cluster));
         let admin = profile.admin.clone().ok_or("the profile has no `admin` section")?;
         let state = admin::AdminState {
             cluster: Arc::clone(&cluster),
