@@ -19,7 +19,7 @@ use tidegate_gateway_protocol::{
 use tidegate_mock_protocol::services::Services;
 use tidegate_net::{forwarded::HttpProxies, proxy_protocol::TrustedProxies};
 
-use crate::{delayed_iam::DelayedIam, test_suite::TestSuite};
+use crate::{delayed_iam::DelayedIam, test_suite_cluster::TestSuite};
 
 /// The default of [`Config::connections_max`].
 pub const CLIENT_CONNECTIONS_MAX: usize = 4_096;

@@ -55,6 +55,7 @@ mod store;
 mod tags;
 mod telemetry;
 mod test_suite;
+mod test_suite_cluster;
 mod upstream;
 mod usage;
 
@@ -68,5 +69,6 @@ pub use import::{ImportError, Importer};
 pub use mock::{DevAccounts, StackCopier};
 pub use probe::{Probe, ProbeFailure, ProbeReport};
 pub use server::{KeyCheck, Server};
-pub use test_suite::{MOTO_RESET, TestSuite};
+pub use test_suite::MOTO_RESET;
+pub use test_suite_cluster::TestSuite;
 pub use upstream::UpstreamCheck;

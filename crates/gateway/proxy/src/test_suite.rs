@@ -1,9 +1,8 @@
 //! The changes to a gateway that serves one test suite, whose access keys are well known.
 
-use std::{fmt::Debug, net::IpAddr};
+use std::net::IpAddr;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use http::{
     header::{HOST, USER_AGENT},
     request::Parts,
@@ -19,12 +18,6 @@ use crate::{
 
 /// The path at which moto deletes its data. It is also the operation in the access log.
 pub const MOTO_RESET: &str = "/moto-api/reset";
-
-/// The development cluster of a test suite. It is in this process, and listens only on loopback.
-pub trait TestSuite: Debug + Send + Sync {
-    /// Deletes everything that moto's own reset would delete.
-    fn reset(&self) -> BoxFuture<'_, Result<(), String>>;
-}
 
 /// Serves `POST /moto-api/reset`, which has no signature.
 pub(crate) async fn reset(cx: &mut RequestContext) -> Result<Response, Error> {

@@ -136,7 +136,7 @@ pub async fn verify_signature(
             signature.verify(key, parts.uri.path(), &grpc_header, now)
         }
     };
-    let real = dummy_keys::exchange(api, &signature, verify)?;
+    let real = dummy_keys::exchange(&api.dummy_keys, cluster, &signature, verify)?;
     let presented = real.as_deref().unwrap_or(&signature);
     let verify = |key: &SigningKey| if real.is_some() { Ok(()) } else { verify(key) };
     let attempt = || {

@@ -3,12 +3,13 @@
 //! They are not stored. A node verifies a signature with the dummy secret, and then authenticates
 //! the request with real credentials of the principal, so that all of the usual checks apply.
 
+use std::sync::OnceLock;
+
 use tidegate_authn::{AuthnError, RequestSignature, Secret, SigningKey};
+use tidegate_cluster::Cluster;
 use tidegate_service::{
     AuthenticationError, Impersonation, ServiceError, impersonate, unknown_key_error,
 };
-
-use crate::state::Api;
 
 /// An access key that stands for a principal. Several can have the same ID.
 #[derive(Clone, Debug)]
@@ -21,26 +22,30 @@ pub struct DummyKey {
     pub principal: String,
 }
 
-fn with_id<'a>(api: &'a Api, id: &'a str) -> impl Iterator<Item = &'a DummyKey> {
-    api.dummy_keys.get().into_iter().flatten().filter(move |key| key.id == id)
+/// A node's dummy keys, if it has any.
+pub type DummyKeys = OnceLock<Vec<DummyKey>>;
+
+fn with_id<'a>(keys: &'a DummyKeys, id: &'a str) -> impl Iterator<Item = &'a DummyKey> {
+    keys.get().into_iter().flatten().filter(move |key| key.id == id)
 }
 
 /// Returns whether a dummy key has this ID.
-pub(crate) fn contains(api: &Api, id: &str) -> bool {
-    with_id(api, id).next().is_some()
+pub(crate) fn contains(keys: &DummyKeys, id: &str) -> bool {
+    with_id(keys, id).next().is_some()
 }
 
 /// Verifies a dummy key's signature, and returns a copy that names real credentials, which must not
 /// be verified again. Returns `None` for any other key. A session token is ignored.
 pub(crate) fn exchange(
-    api: &Api,
+    keys: &DummyKeys,
+    cluster: &Cluster,
     presented: &RequestSignature,
     verify: impl Fn(&SigningKey) -> Result<(), AuthnError>,
 ) -> Result<Option<Box<RequestSignature>>, AuthenticationError> {
     let mut failure = None;
-    for key in with_id(api, &presented.access_key_id) {
+    for key in with_id(keys, &presented.access_key_id) {
         match verify(&SigningKey::derive(&key.secret, presented)) {
-            Ok(()) => return Ok(Some(Box::new(with_real_credentials(api, key, presented)?))),
+            Ok(()) => return Ok(Some(Box::new(with_real_credentials(cluster, key, presented)?))),
             Err(error) => failure = Some(AuthenticationError::Signature(error)),
         }
     }
@@ -49,13 +54,13 @@ pub(crate) fn exchange(
 
 /// Fails outside development mode. A role gets a new session each time, so none can expire.
 fn with_real_credentials(
-    api: &Api,
+    cluster: &Cluster,
     key: &DummyKey,
     presented: &RequestSignature,
 ) -> Result<RequestSignature, ServiceError> {
-    let (view, platform) = (api.cluster.views.load(), api.cluster.platform.as_ref());
+    let (view, platform) = (cluster.views.load(), cluster.platform.as_ref());
     let mut entropy = |bytes: &mut [u8]| platform.entropy(bytes);
-    let cluster_key = api.cluster.cluster_key();
+    let cluster_key = cluster.cluster_key();
     let mut real = presented.clone();
     match impersonate(&view, &key.principal, platform.wall(), &mut entropy, cluster_key)? {
         Impersonation::Session(issued) => {

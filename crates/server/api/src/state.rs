@@ -13,7 +13,7 @@ use tidegate_service::{Caller, Reason, ServiceError, paying_account};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use crate::{
-    challenge::Challenge, condition_keys::GlobalKeys, dummy_keys::DummyKey, followers::Followers,
+    challenge::Challenge, condition_keys::GlobalKeys, dummy_keys::DummyKeys, followers::Followers,
     history::History, jwks_cache::JwksCache, limits::Limits, observer::Observer, request::Source,
     serve_status::ServeStatus, usage::Usage,
 };
@@ -48,7 +48,7 @@ pub struct Api {
     /// Set only by a development cluster that looks for races.
     pub history: OnceLock<Arc<History>>,
     /// Set only by a development cluster that runs a test suite as a principal.
-    pub dummy_keys: OnceLock<Vec<DummyKey>>,
+    pub dummy_keys: DummyKeys,
     /// Set only by `tidegate serve`.
     pub serve_status: OnceLock<Arc<ServeStatus>>,
     /// The bearer tokens whose signatures have been verified.

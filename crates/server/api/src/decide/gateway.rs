@@ -122,13 +122,14 @@ impl Client {
         verify: impl Fn(&SigningKey) -> Result<(), AuthnError>,
     ) -> Result<Self, Failure> {
         let (api, scope) = (cx.api()?, credential.scope());
-        let real = dummy_keys::exchange(api, scope, &verify).map_err(|error| match error {
+        let cluster = &api.cluster;
+        let real = dummy_keys::exchange(&api.dummy_keys, cluster, scope, &verify);
+        let real = real.map_err(|error| match error {
             AuthenticationError::Signature(error) => error.into(),
             AuthenticationError::Credentials(error) => Failure::Client(error),
         })?;
         let scope = real.as_deref().unwrap_or(scope);
         let verify = |key: &SigningKey| if real.is_some() { Ok(()) } else { verify(key) };
-        let cluster = &api.cluster;
         let find_account = || cluster.views.load().directory.account_of_key(&scope.access_key_id);
         let mut account = find_account();
         // An access key ID is no secret, so a forged request must not count against its account.

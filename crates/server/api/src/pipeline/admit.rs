@@ -189,7 +189,7 @@ fn body_timeout(api: &Api, parts: &Parts) -> Result<Duration, ServiceError> {
         .map(|token| Session::open(cluster.cluster_key(), token, cluster.platform.wall().0));
     if matches!(account, Some(Ok(account)) if account.access_key(id).is_some())
         || matches!(session, Some(Ok(_)))
-        || crate::dummy_keys::contains(api, id)
+        || crate::dummy_keys::contains(&api.dummy_keys, id)
     {
         return Ok(BODY_TIMEOUT.get());
     }
