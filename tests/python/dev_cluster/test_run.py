@@ -151,6 +151,7 @@ def test_shows_why_moto_failed(tidegate, folder):
     script = f'AWS_MAX_ATTEMPTS=1 {command} --endpoint-url "$AWS_ENDPOINT_URL" || exit 3'
     result = dev(tidegate, "run", "--", "sh", "-c", script, code=3)
     assert "moto's last exception: NotImplementedError" in result.stderr
+    assert "rejected: states:ValidateStateMachineDefinition (MockError)" in result.stderr
 
 
 def test_reports_missing_programs(tidegate, folder):

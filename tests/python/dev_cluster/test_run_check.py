@@ -78,7 +78,9 @@ with caught: app("cloudtrail").list_channels()
     rejected = report.partition("Rejected requests:")[2]
     for text in ("InvalidAccessKeyId", "--as PRINCIPAL", "Signature", "kinesis", "ListChannels"):
         assert text in rejected
-    assert "1  iam:* (InvalidClientTokenId" in rejected and "1 request exercised a policy." in report
+    assert (
+        "1  iam:* (InvalidClientTokenId" in rejected and "1 request exercised a policy." in report
+    )
 
 
 def test_caught_denials_fail_even_after_a_reset(run):
