@@ -115,7 +115,8 @@ OTHERS = {
     "compliance review verify",
     "prints only IDs, numbers and its own arguments": "compliance exception create, "
     "compliance review start, compliance review schedule, key create, sign-in cancel-recovery, "
-    "sign-in revoke, sign-in unlock, sink resume, wait, whoami, propagation watch, recover-root",
+    "sign-in revoke, sign-in unlock, sink resume, wait, whoami, propagation watch, recover-root, "
+    "key token",
     "prints a table of the same kind as a listed command": "audit follow, "
     "compliance controls set, compliance controls minimum",
     "tested with hostile file names in audit/test_trail.py": "audit verify",
