@@ -219,6 +219,39 @@ def test_findings_outlast_the_mock(run, tmp_path):
     assert "GET cognito-idp.us-east-1.amazonaws.com -> in-process moto" in output
 
 
+LATE_THREAD = """
+import threading, boto3, pytest, requests
+from moto import mock_aws
+
+@pytest.fixture
+def threads():
+    teardown, started = threading.Event(), []
+    yield teardown, started
+    teardown.set()
+    started[0].join()
+
+def test_thread(threads):
+    (teardown, started), s3 = threads, boto3.client("s3")
+    started.append(threading.Thread(target=lambda: teardown.wait() and s3.list_buckets()))
+    started[0].start()
+
+@mock_aws
+def test_other_calls():
+    boto3.client("iam").list_roles()
+    requests.get("https://cognito-idp.us-east-1.amazonaws.com/pool/.well-known/jwks.json")
+"""
+
+
+def test_nothing_escapes_the_check_or_enters_the_policy_by_mistake(run, tmp_path):
+    (tmp_path / "test_app.py").write_text(LATE_THREAD)
+    options = ["--as=role/app", "--audit-only", "--write-policies=out", "--check"]
+    # Exit code 6 shows that the expected denial occurred, so the thread was not root.
+    output = run(*options, "--expect-denial=s3:ListAllMyBuckets", "--", *PYTEST, code=6)
+    assert "no policy was exercised; a request did not reach the gateway" in output
+    policy = (tmp_path / "out/123456789012-role-app.json").read_text()
+    assert "iam:ListRoles" in policy and "s3:" not in policy
+
+
 def test_region_is_kept(run):
     script = 'echo "[$AWS_DEFAULT_REGION, $AWS_REGION]"; cat "$AWS_CONFIG_FILE"'
     output = run("--", "sh", "-c", script, AWS_DEFAULT_REGION="ap-south-1")

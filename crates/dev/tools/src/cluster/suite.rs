@@ -21,6 +21,8 @@ const MOTO_ACCOUNT: &str = "123456789012";
 /// the gateway. Each line has a request and its destination, separated by a tab.
 pub(crate) const UNCHECKED_FILE: &str = "unchecked-requests";
 const POLICY_NAME: &str = "tidegate-dev-run";
+/// The name under which `AUDIT_POLICY` is added. It is not the user's, so it is no coverage.
+pub(crate) const AUDIT_POLICY_NAME: &str = "tidegate-audit-only";
 const TRUST_POLICY: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow",
     "Action":"sts:AssumeRole","Principal":{"Service":"lambda.amazonaws.com"}}}"#;
 /// Nodes enforce these services even in audit-only mode, where a test must run to its end.
@@ -75,8 +77,10 @@ impl Suite {
             changes.push(Change::Create(Item::Entity(entity.clone()), content));
         }
         let allows_iam = is_new && self.is_audit_only && self.policy.is_none();
-        if let Some(document) = self.policy.as_deref().or(allows_iam.then_some(AUDIT_POLICY)) {
-            changes.extend(add_policy(entity, &parsed, document));
+        if let Some(document) = &self.policy {
+            changes.extend(add_policy(entity, &parsed, POLICY_NAME, document));
+        } else if allows_iam {
+            changes.extend(add_policy(entity, &parsed, AUDIT_POLICY_NAME, AUDIT_POLICY));
         }
         let steps = vec![Step { subject: arn.clone(), changes }];
         let account = PlannedAccount { placement: placement(&parsed)?, steps };
@@ -129,12 +133,11 @@ fn placement(principal: &ArnRef<'_>) -> Result<AccountPlacement, BoxError> {
 }
 
 /// Returns the changes that add a policy, in the form that can be largest for the entity.
-fn add_policy(entity: Entity, principal: &ArnRef<'_>, document: &str) -> Vec<Change> {
+fn add_policy(entity: Entity, principal: &ArnRef<'_>, name: &str, document: &str) -> Vec<Change> {
     let content = Content { document: document.to_owned(), ..Content::default() };
     if matches!(entity, Entity::Role(_)) {
-        return vec![Change::Create(Item::Inline(entity, POLICY_NAME.to_owned()), content)];
+        return vec![Change::Create(Item::Inline(entity, name.to_owned()), content)];
     }
-    let arn =
-        format!("arn:{}:iam::{}:policy/{POLICY_NAME}", principal.partition, principal.account);
+    let arn = format!("arn:{}:iam::{}:policy/{name}", principal.partition, principal.account);
     vec![Change::Create(Item::Policy(arn.clone()), content), Item::Attachment(entity, arn).into()]
 }

@@ -11,11 +11,11 @@ use std::{
 };
 
 use tidegate_base::ArnRef;
-use tidegate_gateway_protocol::access_log::{Effect, Outcome, Record, S3_CONTROL_TAGS};
+use tidegate_gateway_protocol::access_log::{Effect, Outcome, Record, S3_CONTROL_TAGS, Statement};
 use tidegate_mock_protocol::failure::MOCK_ERROR;
 use tidegate_policy::wildcard_matches;
 
-use crate::cluster::{denials, gateway::is_gateway};
+use crate::cluster::{denials, gateway::is_gateway, suite::AUDIT_POLICY_NAME};
 
 /// Maximum number of entries in each list.
 const ENTRIES_MAX: usize = 1_000;
@@ -217,6 +217,19 @@ impl Coverage {
         is_expected
     }
 
+    /// Returns `record` without the permissions that the tests expect to be denied. A generated
+    /// policy must not allow them.
+    pub(super) fn without_expected_denials(&self, record: &Record) -> Record {
+        let mut record = record.clone();
+        record.permissions.retain(|permission| {
+            let is_expected = |expectation: &Expectation| {
+                expectation.matches(&permission.action, Some(&permission.resource))
+            };
+            !self.expectations.iter().any(is_expected)
+        });
+        record
+    }
+
     /// Returns true if a list of this length can grow, and otherwise notes that it cannot.
     fn has_room(&mut self, length: usize) -> bool {
         self.is_truncated |= length >= ENTRIES_MAX;
@@ -277,12 +290,13 @@ pub(super) fn identity(arn: &str) -> String {
 /// Nothing else shows that a policy works: the root user needs none, some operations need no
 /// permission, and an implicit deny also results from having no policy at all.
 fn exercises_policy(record: &Record) -> bool {
+    let is_users = |statement: &Statement| !statement.policy.ends_with(AUDIT_POLICY_NAME);
     record.principal.as_deref().is_some_and(|arn| !is_root(arn))
         && matches!(record.outcome, Outcome::Forwarded | Outcome::Denied | Outcome::AuditOnly)
         && record.permissions.iter().any(|permission| {
             permission.needed
                 && matches!(permission.effect, Effect::Allow | Effect::ExplicitDeny)
-                && !permission.statements.is_empty()
+                && permission.statements.iter().any(is_users)
         })
 }
 

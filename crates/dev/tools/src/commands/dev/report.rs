@@ -88,6 +88,9 @@ impl ReportArgs {
             if unchecked.iter().any(|finding| finding.kind == "search") {
                 gaps.push("the search for findings is incomplete");
             }
+            if unchecked.iter().any(|finding| finding.kind == "request") {
+                gaps.push("a request did not reach the gateway");
+            }
         }
         if !wrong.is_empty() {
             failures.push("there are findings");
@@ -129,12 +132,12 @@ impl<'a> Report<'a> {
         let shared = Arc::clone(&totals);
         cluster.gateways().ok_or("the cluster has no gateway")?.subscribe(Box::new(
             move |record| {
-                let mut totals = shared.lock();
-                for notice in totals.coverage.add(record) {
+                let Totals { coverage, policies } = &mut *shared.lock();
+                for notice in coverage.add(record) {
                     output::eprint(&format!("tidegate: {}\n", escape(&notice)));
                 }
-                if let Some(policies) = &mut totals.policies {
-                    policies.add(record);
+                if let Some(policies) = policies {
+                    policies.add(&coverage.without_expected_denials(record));
                 }
             },
         ));
@@ -151,6 +154,7 @@ impl<'a> Report<'a> {
         let mut text = coverage.describe_denials();
         if policies.is_none() && coverage.lacks_permission() {
             text += "To generate the missing policies, add --audit-only --write-policies DIR.\n";
+            text += "For a denial that a test causes on purpose, add --expect-denial ACTION.\n";
         }
         let to_json = |all: &[Finding]| all.iter().map(|found| json!(found)).collect::<Vec<_>>();
         text += &describe_findings(&to_json(&wrong), &to_json(&unchecked))?;

@@ -14,6 +14,7 @@ import json
 import os
 import re
 import sys
+import threading
 import time
 import unittest
 from urllib.parse import urlsplit
@@ -40,6 +41,11 @@ class State:
     # The ports of the moto servers that the suite has started.
     moto_ports = set()  # noqa: RUF012
     reported = set()  # noqa: RUF012
+
+
+def is_in_setup():
+    """A thread that a test started never acts as root, even if it outlives the test."""
+    return State.is_setup and not hasattr(threading.current_thread(), "started_by_test")
 
 
 def wrap(owner, name):
@@ -131,7 +137,7 @@ def patch_signers(module):
         # A presigned URL is for later use, and the root user cannot assume a role.
         is_presigned = isinstance(signer, module.SigV4QueryAuth)
         if (
-            State.is_setup
+            is_in_setup()
             and is_dummy
             and not is_presigned
             and signer._service_name != "sts"
@@ -286,6 +292,12 @@ class RootSetup:
         ):
             for name in ("_callSetUp", "_callTearDown", "_callCleanup"):
                 wrap(case, name)(as_setup)
+
+        @wrap(threading.Thread, "start")
+        def start(original, thread):
+            if not is_in_setup():
+                thread.started_by_test = True
+            return original(thread)
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_call(self):

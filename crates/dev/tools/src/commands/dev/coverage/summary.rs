@@ -72,7 +72,7 @@ impl Coverage {
         } else if self.requests.keys().all(|caller| is_root(caller)) {
             "only the root user called, and it needs no policy. Add --as PRINCIPAL"
         } else {
-            "no statement allowed or denied a request of a user or role"
+            "no statement of your policies matched a request of a user or role"
         }
     }
 }

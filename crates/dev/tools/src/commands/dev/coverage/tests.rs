@@ -61,10 +61,13 @@ fn only_a_statement_for_a_user_or_role_exercises_a_policy() {
     optional.permissions[0].needed = false;
     let mut without_statement = plain("forwarded", "allow");
     without_statement.permissions[0].statements.clear();
+    let mut built_in = plain("forwarded", "allow");
+    built_in.permissions[0].statements[0].policy = format!("role/app/{AUDIT_POLICY_NAME}");
     assert_eq!(exit_code(&cover(&[], &[])), 6);
     for (record, expected) in [
         (plain("forwarded", "allow"), true),
         (plain("denied", "explicit_deny"), true),
+        (built_in, false),
         (plain("denied", "implicit_deny"), false),
         (plain("audit_only", "implicit_deny"), false),
         (plain("rejected", "allow"), false),
