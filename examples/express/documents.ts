@@ -1,6 +1,6 @@
 // The service's data. Nothing here refers to Tidegate.
 
-import sqlite from "node-sqlite3-wasm";
+import { DatabaseSync } from "node:sqlite";
 
 export interface Document {
   id: string;
@@ -9,7 +9,7 @@ export interface Document {
   title: string;
 }
 
-const db = new sqlite.Database();
+const db = new DatabaseSync(":memory:");
 db.exec(`
   CREATE TABLE documents (id TEXT PRIMARY KEY, owner TEXT NOT NULL, visibility TEXT, title TEXT);
   INSERT INTO documents VALUES
@@ -19,10 +19,8 @@ db.exec(`
 `);
 
 export function list({ sql, params }: { sql: string; params: (string | number)[] }): Document[] {
-  return db.all(
-    `SELECT * FROM documents WHERE ${sql} ORDER BY id`,
-    params,
-  ) as unknown as Document[];
+  const query = db.prepare(`SELECT * FROM documents WHERE ${sql} ORDER BY id`);
+  return query.all(...params) as unknown as Document[];
 }
 
 /** Returns a document, or throws an error that Express reports as 404. */
@@ -33,5 +31,5 @@ export function get(id: string): Document {
 }
 
 export function remove(id: string): void {
-  db.run("DELETE FROM documents WHERE id = ?", [id]);
+  db.prepare("DELETE FROM documents WHERE id = ?").run(id);
 }

@@ -4,7 +4,7 @@ import { Client, type TagColumns, toSql, toTags } from "@tidegate/client";
 import { authorize } from "@tidegate/client/express";
 import express, { type Response } from "express";
 
-import * as documents from "./documents.js";
+import * as documents from "./documents.ts";
 
 const tidegate = new Client();
 const ROLE = "arn:aws:iam::000000000001:role/customer";

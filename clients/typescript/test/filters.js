@@ -3,11 +3,11 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
+import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
 
 import { PGlite } from "@electric-sql/pglite";
 import { Client, toSql, toTags } from "@tidegate/client";
-import sqlite from "node-sqlite3-wasm";
 
 const { rows, policies } = JSON.parse(readFileSync("cases.json", "utf8"));
 const [BOB, PREFIX] = [
@@ -80,8 +80,8 @@ async function check(dialect, query) {
 }
 
 test("SQLite lists what checks allow", async () => {
-  const db = new sqlite.Database();
-  await check("sqlite", (sql, params) => db.all(sql, params));
+  const db = new DatabaseSync(":memory:", { readBigInts: true });
+  await check("sqlite", (sql, params = []) => db.prepare(sql).all(...params));
   db.close();
 });
 

@@ -1,10 +1,10 @@
 // Compares SQL conditions, in both databases, with `Plan.matches`.
 
 import assert from "node:assert/strict";
+import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
 
 import { PGlite } from "@electric-sql/pglite";
-import sqlite from "node-sqlite3-wasm";
 
 import { toSql, toTags } from "../dist/index.js";
 import { toPlan } from "../dist/plan.js";
@@ -86,12 +86,12 @@ async function check(dialect, texts, query) {
 }
 
 test("SQLite agrees with the plan", async () => {
-  const db = new sqlite.Database();
+  const db = new DatabaseSync(":memory:");
   db.exec('CREATE TABLE t (id INT, name TEXT, "group" TEXT COLLATE NOCASE, size INT)');
   const texts = [...TEXTS, "a\0", "a\0b", "\0", "\\\0", "\\u0000\0", "a\0😀\n"];
-  await check("sqlite", texts, (sql, params) => db.all(sql, params));
+  await check("sqlite", texts, (sql, params = []) => db.prepare(sql).all(...params));
   const misspelled = toSql({ filter: compare("like", "*") }, { dialect: "sqlite", name: "nome" });
-  assert.throws(() => db.all(`SELECT ${misspelled.sql} FROM t`, ["*"]), /no such column/);
+  assert.throws(() => db.prepare(`SELECT ${misspelled.sql} FROM t`), /no such column/);
   db.close();
 });
 
@@ -152,7 +152,7 @@ test("a column needs a supported type that fits the operator", () => {
 });
 
 test("a value of another type is neither listed nor sent", () => {
-  const db = new sqlite.Database();
+  const db = new DatabaseSync(":memory:");
   const cases = [
     ["text", "equals", ["1", "x'61'"]],
     ["boolean", "equals", ["2", "'true'"]],
@@ -166,7 +166,7 @@ test("a value of another type is neither listed nor sent", () => {
     const plan = { filter: not(compare(operator, "0", "a")) };
     const { sql, params } = toSql(plan, { dialect: "sqlite", name: "id", tags });
     for (const value of values) {
-      const row = db.get(`SELECT a, ${sql} AS ok FROM (SELECT ${value} AS a)`, params);
+      const row = db.prepare(`SELECT a, ${sql} AS ok FROM (SELECT ${value} AS a)`).get(...params);
       assert.equal(row.ok, 0, value);
       assert.throws(() => toTags(row, tags), /is not a valid/, value);
     }
@@ -186,8 +186,9 @@ test("the largest plan is within SQLite's depth limit", () => {
   const operands = Array.from({ length: 2000 }, (_, n) => compare("equals", String(n)));
   const filter = { type: "anyOf", operands };
   const { sql, params } = toSql({ filter }, { dialect: "sqlite", name: "name" });
-  const db = new sqlite.Database();
+  const db = new DatabaseSync(":memory:");
   const rows = "SELECT '1999' AS name UNION SELECT '2000'";
-  assert.deepEqual(db.all(`SELECT name FROM (${rows}) WHERE ${sql}`, params), [{ name: "1999" }]);
+  const listed = db.prepare(`SELECT name FROM (${rows}) WHERE ${sql}`).all(...params);
+  assert.deepEqual(listed, [{ __proto__: null, name: "1999" }]);
   db.close();
 });

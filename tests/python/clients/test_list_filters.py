@@ -194,6 +194,6 @@ def test_typescript_lists_what_checks_allow(cluster, tmp_path):
     rows = [row | {"size": row["size"] and str(row["size"])} for row in random_rows(rng)]
     cases = {"rows": rows, "policies": random_policies(rng, tags)}
     (tmp_path / "cases.json").write_text(json.dumps(cases, default=encode))
-    install(tmp_path, "@electric-sql/pglite", "node-sqlite3-wasm")
+    install(tmp_path, "@electric-sql/pglite")
     script = shutil.copy(CLIENT / "test/filters.js", tmp_path / "filters.mjs")
     run("node", script, cwd=tmp_path, env=drivers.client_environment(cluster, cluster.service_keys))

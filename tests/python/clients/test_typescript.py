@@ -21,7 +21,7 @@ from support.typescript import (
 def test_unit_tests():
     """PostgreSQL is slow to start, so a release check covers it."""
     files = ["test/client.test.js", "test/sql.test.js"]
-    run("node", "--test", "--test-name-pattern=^(?!PostgreSQL)", *files, cwd=built().name)
+    run("node", "--test", "--test-skip-pattern=^PostgreSQL", *files, cwd=built().name)
 
 
 def test_with_cluster(cluster, tmp_path):
