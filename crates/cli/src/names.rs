@@ -230,7 +230,7 @@ impl Name {
 
     /// Returns the error for a name that matches none of `arns`, which `place` describes.
     pub fn not_found(&self, kinds: &[Kind], arns: &[impl AsRef<str>], place: &str) -> NameError {
-        let hint = self.suggest(kinds, arns).map(|hint| format!("; {hint}")).unwrap_or_default();
+        let hint = self.suggest(kinds, arns).map_or_default(|hint| format!("; {hint}"));
         NameError(format!("the {} `{self}` was not found in {place}{hint}", noun(kinds)))
     }
 

@@ -14,7 +14,7 @@ use std::{
     path::Path,
 };
 
-use rand::Rng;
+use rand::RngExt;
 use tidegate_net::held_ports::hold;
 
 /// The range from which Linux picks ephemeral ports.

@@ -8,7 +8,7 @@ pub mod shaper;
 use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 pub use tidegate_replica::RegionName as Region;
 use tidegate_replica::RegionName;

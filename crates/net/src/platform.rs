@@ -9,7 +9,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use rand::RngCore;
+use rand::Rng;
 use tidegate_base::UnixMillis;
 use tidegate_replica::{NodeId, until_next_period};
 use tokio::{

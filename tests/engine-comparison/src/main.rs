@@ -59,8 +59,7 @@ fn main() -> ExitCode {
             cells.push(measure::measure_cell(shape, policies, plan, &options.only));
         }
     }
-    let flags =
-        if cfg!(feature = "rustfs") { " --ignore-rust-version --features rustfs" } else { "" };
+    let flags = if cfg!(feature = "rustfs") { " --features rustfs" } else { "" };
     let command = format!(
         "cargo run --release{flags} --manifest-path tests/engine-comparison/Cargo.toml -- \
          --requests {} --rounds {} --seconds {} --seed {}",

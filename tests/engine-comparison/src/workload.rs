@@ -6,7 +6,7 @@ mod wild;
 
 use std::collections::HashSet;
 
-use rand::{Rng, SeedableRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
 
 use crate::policy::Policy;

@@ -5,8 +5,8 @@
 
 use http::{HeaderMap, HeaderValue, header::COOKIE};
 use libfuzzer_sys::fuzz_target;
-use tidegate_authn::verify_dpop;
 use tidegate_api::sign_in::input;
+use tidegate_authn::verify_dpop;
 use url::Url;
 
 const CONSOLE: &str = "https://console.example.com/signin";

@@ -8,7 +8,7 @@
 use std::{cell::RefCell, collections::BTreeSet, rc::Rc, time::Duration};
 
 use futures::future::join_all;
-use rand::{Rng, SeedableRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
 use tidegate_doctor::{Finding, Level, NodeInfo, Sample, diagnose};
 use tidegate_proto::{

@@ -14,7 +14,7 @@ mod server;
 
 use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_client::Credentials;
 use tidegate_proto::{

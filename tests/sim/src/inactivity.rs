@@ -11,7 +11,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use rand::{Rng, SeedableRng, seq::IndexedRandom as _};
+use rand::{RngExt, SeedableRng, seq::IndexedRandom as _};
 use rand_chacha::ChaCha8Rng;
 use tidegate_client::{Client, Credentials};
 use tidegate_proto::{
@@ -275,7 +275,7 @@ impl InactivityTest<'_, '_> {
             for (node, _) in NODES {
                 retry(async || {
                     let error = use_key(node, key.clone()).await.err();
-                    let error = error.map(|error| error.to_string()).unwrap_or_default();
+                    let error = error.map_or_default(|error| error.to_string());
                     ensure(error.contains("maximum key age"), format!("n{node} replied `{error}`"))
                 })
                 .await?;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_client::{CallError, Client};
 use tidegate_proto::{

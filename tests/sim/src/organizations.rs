@@ -18,7 +18,7 @@ use std::{
 };
 
 use futures::future::try_join_all;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 use tidegate_client::{Credentials, followers_scope};

@@ -7,7 +7,7 @@
 
 use std::{cell::Cell, rc::Rc, time::Duration};
 
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_proto::{
     cluster::v1::SetClockRequest,

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_client::{Client, Credentials, Retries};
 use tidegate_proto::{

@@ -6,7 +6,7 @@
 
 use std::{rc::Rc, time::Duration};
 
-use rand::{Rng, SeedableRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
 use tidegate_proto::{common::v1::consistency::Mode, iam::v1::CreateUserRequest};
 use turmoil::Sim;

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeSet, rc::Rc, time::Duration};
 
-use rand::{Rng, SeedableRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
 use tidegate_client::{Operation, Retries};
 use tidegate_proto::{

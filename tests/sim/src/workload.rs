@@ -7,7 +7,7 @@ mod quarantine;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_client::{CallError, Client, ClientError};
 use tidegate_follower::Follower;
@@ -293,7 +293,7 @@ async fn read_register(
 
 pub(crate) fn parse_read(response: AuthorizeResponse) -> RegisterRead {
     let consistency_metadata = response.consistency_metadata.unwrap_or_default();
-    let statements = response.decision.map(|a| a.statements).unwrap_or_default();
+    let statements = response.decision.map_or_default(|a| a.statements);
     let value = statements.first().and_then(|s| s.sid.strip_prefix('W')?.parse().ok());
     // The node's clock may run slow.
     let staleness = consistency_metadata.staleness_bound.map(|bound| {

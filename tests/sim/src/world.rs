@@ -17,7 +17,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{Rng, RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use tidegate_cluster::config::{

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
 use rand::{
-    Rng, SeedableRng,
+    RngExt, SeedableRng,
     seq::{IndexedRandom as _, SliceRandom as _},
 };
 use rand_chacha::ChaCha8Rng;
@@ -210,7 +210,7 @@ async fn check_settled(jump: Jump, user: Credentials) -> Result<Credentials, Box
     if jump.majority_error() != 0 {
         let operator = client(healthy, REQUEST_TIMEOUT)?;
         let error = operator.send(&ResetGroupTimeRequest { group: 1 }).await.err();
-        let reason = error.map(|error| error.reason().to_owned()).unwrap_or_default();
+        let reason = error.map_or_default(|error| error.reason().to_owned());
         ensure(
             reason == "REQUEST_TIME_TOO_SKEWED",
             format!("a reset to a wrong time got `{reason}`"),
@@ -292,8 +292,7 @@ impl ClockTest<'_, '_> {
 
     /// Picks a jump of `voters` voters and any subset of the other nodes.
     fn random_jump(&mut self, voters: usize, sign: i64) -> Jump {
-        let mut nodes: Vec<u64> =
-            VOTERS.choose_multiple(&mut self.random, voters).copied().collect();
+        let mut nodes: Vec<u64> = VOTERS.sample(&mut self.random, voters).copied().collect();
         let others = NODES.map(|(node, _)| node).into_iter().filter(|node| !VOTERS.contains(node));
         nodes.extend(others.filter(|_| self.random.random()));
         Jump { nodes, seconds: sign * JUMPS.choose(&mut self.random).copied().unwrap_or_default() }

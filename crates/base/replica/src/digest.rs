@@ -29,8 +29,8 @@ fn hash(secret: &[u8; 32], key: &[u8], value: &[u8], stamp: Stamp) -> [u64; 4] {
     let (epoch, revision) = (stamp.epoch.to_be_bytes(), stamp.revision.to_be_bytes());
     let hash = sha256(&[secret.as_slice(), &length, key, &epoch, &revision, value].concat());
     let mut words = [0; 4];
-    for (word, bytes) in words.iter_mut().zip(hash.chunks_exact(8)) {
-        *word = u64::from_be_bytes(bytes.try_into().unwrap_or_default());
+    for (word, bytes) in words.iter_mut().zip(hash.as_chunks::<8>().0) {
+        *word = u64::from_be_bytes(*bytes);
     }
     words
 }
@@ -70,8 +70,8 @@ impl StateDigest {
     /// Returns the sum as big-endian bytes.
     pub fn to_bytes(self) -> [u8; 32] {
         let mut bytes = [0; 32];
-        for (out, word) in bytes.chunks_exact_mut(8).zip(self.sum) {
-            out.copy_from_slice(&word.to_be_bytes());
+        for (out, word) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(self.sum) {
+            *out = word.to_be_bytes();
         }
         bytes
     }

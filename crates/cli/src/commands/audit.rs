@@ -254,7 +254,7 @@ fn describe_event(record: &Value) -> Result<String, BoxError> {
 }
 
 fn describe_gap(Gap { node, region, since }: &Gap) -> String {
-    let since = since.map(|time| format!(" since {}", whole_seconds(time))).unwrap_or_default();
+    let since = since.map_or_default(|time| format!(" since {}", whole_seconds(time)));
     format!(
         "events from {node} ({region}){since} may be missing: the queried node has not heard from \
          it"

@@ -293,10 +293,10 @@ async fn verify(
         print(&format!(
             "its audit log has {} events, and is complete {}until {}\n",
             contents.audit_events,
-            audit_since.map(|since| format!("from {since} ")).unwrap_or_default(),
+            audit_since.map_or_default(|since| format!("from {since} ")),
             format_millis(coverage.until)
         ))?;
-        print(&revoked.as_ref().map(RevokedKeys::describe).unwrap_or_default())?;
+        print(&revoked.as_ref().map_or_default(RevokedKeys::describe))?;
     }
     Ok(ExitCode::SUCCESS)
 }

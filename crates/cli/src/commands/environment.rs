@@ -86,8 +86,8 @@ fn of_endpoint(profile: &Profile, endpoint: &Endpoint, ca: &Path, args: &EnvArgs
         ("TIDEGATE_ENDPOINTS", grpc_endpoints(profile, endpoint)),
         // A gateway does not serve AuthZEN, so this is always the address of the node.
         ("TIDEGATE_AUTHZEN_URL", endpoint.aws.clone()),
-        ("TIDEGATE_ADMIN", admin.map(|a| format!("http://{}", a.address)).unwrap_or_default()),
-        ("TIDEGATE_ADMIN_TOKEN", admin.map(|a| a.token.clone()).unwrap_or_default()),
+        ("TIDEGATE_ADMIN", admin.map_or_default(|a| format!("http://{}", a.address))),
+        ("TIDEGATE_ADMIN_TOKEN", admin.map_or_default(|a| a.token.clone())),
     ];
     let is_ca = |name: &str| ["AWS_CA_BUNDLE", "NODE_EXTRA_CA_CERTS"].contains(&name);
     let variables = variables.into_iter().filter(|(name, _)| !(is_public && is_ca(name)));

@@ -153,7 +153,7 @@ pub(crate) fn table_row(item: &Value, columns: &[&str]) -> Vec<String> {
     let cell = |column: &&str| {
         let field = message.descriptor().get_field_by_name(column);
         let set = field.filter(|f| !f.supports_presence() || message.has_field(f));
-        set.map(|f| format_cell(&message.get_field(&f))).unwrap_or_default()
+        set.map_or_default(|f| format_cell(&message.get_field(&f)))
     };
     columns.iter().map(cell).collect()
 }

@@ -225,7 +225,7 @@ fn created_message(layout: &Layout, topology: &Topology, has_promoted: bool) -> 
         text += "\nBootstrap the cluster. Do not repeat this for a new disk or machine:\n";
         text += &node_command("tidegate bootstrap", layout, first);
     }
-    let console = nodes.first().map(|node| topology.console_url(node)).unwrap_or_default();
+    let console = nodes.first().map_or_default(|node| topology.console_url(node));
     let _ = write!(
         text,
         "\nCheck the cluster:\n  export TIDEGATE_PROFILE={}\n  tidegate doctor\n\n\

@@ -208,7 +208,7 @@ pub(crate) async fn run(args: LoginArgs, globals: &GlobalOptions) -> Result<Exit
         .await;
     output::notice!(
         "Signed in{}. To use this session, run:",
-        identity.map(|identity| format!(" as {}", identity.arn)).unwrap_or_default()
+        identity.map_or_default(|identity| format!(" as {}", identity.arn))
     );
     output::print(&format!(
         "{}\n",

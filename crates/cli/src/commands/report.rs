@@ -102,7 +102,7 @@ pub(crate) async fn with_name_hint<T>(
     resolver: &Resolver<'_>,
 ) -> Result<T, BoxError> {
     let Err(cause) = result else { return result };
-    let reason = failed_call(&*cause).map(CallError::kind).unwrap_or_default();
+    let reason = failed_call(&*cause).map_or_default(CallError::kind);
     match Box::pin(resolver.hint(reason)).await {
         Some(hint) => Err(HintedError { cause, hint }.into()),
         None => Err(cause),

@@ -19,7 +19,7 @@ use std::{
 };
 
 use rand::{
-    Rng,
+    RngExt,
     distr::{Alphanumeric, SampleString},
 };
 use rcgen::KeyPair;

@@ -124,8 +124,7 @@ pub(crate) async fn decide(
     required: &[Permission],
     optional: Option<&Permission>,
 ) -> Result<Decisions, Error> {
-    decide_all(cx, signature, required, optional.map(std::slice::from_ref).unwrap_or_default())
-        .await
+    decide_all(cx, signature, required, optional.map_or_default(std::slice::from_ref)).await
 }
 
 /// Like [`decide`], with any number of optional permissions. Nodes do not record those.

@@ -80,7 +80,7 @@ impl RelayClient {
             // The node rejected the gateway's header. The reason is not the client's concern.
             let status = response.status();
             let reason = Limited::new(response.into_body(), REJECTION_BYTES).collect().await;
-            let reason = reason.map(http_body_util::Collected::to_bytes).unwrap_or_default();
+            let reason = reason.map_or_default(http_body_util::Collected::to_bytes);
             self.log_failure(endpoint, &String::from_utf8_lossy(&reason));
             if status != StatusCode::SERVICE_UNAVAILABLE {
                 break;

@@ -186,8 +186,5 @@ fn through(basis: Basis, path: &Path) -> Administrator {
         )
     };
     let step = path.steps.iter().find(is_main).or(path.steps.first());
-    Administrator {
-        action: step.map(|step| step.action.clone()).unwrap_or_default(),
-        ..basis.into()
-    }
+    Administrator { action: step.map_or_default(|step| step.action.clone()), ..basis.into() }
 }

@@ -4,7 +4,7 @@ use core::fmt::Display;
 
 use argon2::{
     ARGON2ID_IDENT, Algorithm, Argon2, Block, Params, PasswordHash, Version,
-    password_hash::{Output, ParamsString, Salt, SaltString},
+    password_hash::phc::{Output, ParamsString, Salt},
 };
 use unicode_normalization::UnicodeNormalization as _;
 use zeroize::Zeroizing;
@@ -70,12 +70,11 @@ fn derive(password: &Secret, salt: &[u8], params: Params) -> Result<Output, Pass
 /// Blocks for tens of milliseconds.
 pub fn hash_password(password: &Secret, salt: &[u8; 16]) -> Result<String, PasswordError> {
     let params = Params::new(MEMORY_KIB, PASSES, PARALLELISM, None).map_err(hash_error)?;
-    let encoded_salt = SaltString::encode_b64(salt).map_err(hash_error)?;
     let hash = PasswordHash {
         algorithm: ARGON2ID_IDENT,
         version: Some(VERSION.into()),
         params: ParamsString::try_from(&params).map_err(hash_error)?,
-        salt: Some(encoded_salt.as_salt()),
+        salt: Some(Salt::new(salt).map_err(hash_error)?),
         hash: Some(derive(password, salt, params)?),
     };
     Ok(hash.to_string())
@@ -100,10 +99,12 @@ pub fn verify_password(password: &Secret, hash: &str) -> Result<(), PasswordErro
     let (Some(salt), Some(expected)) = (stored.salt, stored.hash) else {
         return Err(hash_error("the stored hash is incomplete"));
     };
-    let mut buffer = [0; Salt::MAX_LENGTH];
-    let salt = salt.decode_b64(&mut buffer).map_err(hash_error)?;
     // `Output` compares in constant time.
-    if derive(password, salt, params)? == expected { Ok(()) } else { Err(PasswordError::Incorrect) }
+    if derive(password, &salt, params)? == expected {
+        Ok(())
+    } else {
+        Err(PasswordError::Incorrect)
+    }
 }
 
 #[cfg(test)]

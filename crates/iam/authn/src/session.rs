@@ -213,10 +213,9 @@ impl Session {
             kind: self.kind as u32,
             attributes: Some(self.attributes.clone()),
             issuer: key.issuer().map_or(0, |(node, _)| node),
-            issuer_key: key
-                .issuer()
-                .map(|(_, key)| key.public().iter().take(KEY_ID_BYTES).copied().collect())
-                .unwrap_or_default(),
+            issuer_key: key.issuer().map_or_default(|(_, key)| {
+                key.public().iter().take(KEY_ID_BYTES).copied().collect()
+            }),
         };
         let mut plaintext = wire.encode_to_vec();
         if let Some((_, key)) = key.issuer() {

@@ -69,7 +69,7 @@ fn to_finding(requirement: &Requirement, facts: &Facts) -> ComplianceFinding {
         remediation: verdict.remediation.to_owned(),
         identities: verdict.identities,
         identity_count,
-        exceptions: requirement.control.map(|c| exceptions(facts, c)).unwrap_or_default(),
+        exceptions: requirement.control.map_or_default(|c| exceptions(facts, c)),
         records,
     }
 }

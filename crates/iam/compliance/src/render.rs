@@ -77,7 +77,7 @@ fn millis(time: Timestamp) -> u64 {
 
 /// Formats a time in RFC 3339, or returns an empty string.
 pub fn time(time: Option<Timestamp>) -> String {
-    time.map(|time| UnixMillis(millis(time)).to_string()).unwrap_or_default()
+    time.map_or_default(|time| UnixMillis(millis(time)).to_string())
 }
 
 /// Returns a finding's setting and since when it has applied.

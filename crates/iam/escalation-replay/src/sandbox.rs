@@ -261,7 +261,7 @@ static KEY: LazyLock<Option<ClusterKey>> = LazyLock::new(|| {
 
 /// Returns the command that deletes one of the user's access keys.
 pub(crate) fn delete_access_key(state: &AccountState, user: &str) -> Command {
-    let id = state.own_access_keys(user).next().map(|key| key.id.clone()).unwrap_or_default();
+    let id = state.own_access_keys(user).next().map_or_default(|key| key.id.clone());
     let user = user.to_owned();
     Command::UpdateAccessKey(UpdateAccessKey { user, id, active: false, delete: true })
 }

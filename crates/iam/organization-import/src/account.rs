@@ -80,8 +80,7 @@ impl Accounts {
     /// Removes an account's records, and returns the step that stores them.
     pub(crate) fn take_step(&mut self, id: AccountId) -> Step {
         let records = self.records.remove(&id).unwrap_or_default();
-        let quotas =
-            self.model.state.account(id).map(|state| raise_quotas(state)).unwrap_or_default();
+        let quotas = self.model.state.account(id).map_or_default(|state| raise_quotas(state));
         let commands = records.into_values().map(Command::ImportRecord).chain(quotas);
         Step { subject: format!("account {id}"), changes: commands.map(Into::into).collect() }
     }

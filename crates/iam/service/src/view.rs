@@ -81,7 +81,7 @@ impl View {
     /// account's group, or both of its groups during a migration.
     pub fn groups_of(&self, account: AccountId) -> Vec<GroupId> {
         let placement = self.directory.account(account);
-        let groups = placement.map(|p| [p.group, p.previous]).unwrap_or_default();
+        let groups = placement.map_or_default(|p| [p.group, p.previous]);
         let groups = groups.into_iter().filter(|g| *g != GroupId::DIRECTORY.0).map(GroupId);
         core::iter::once(GroupId::DIRECTORY).chain(groups).collect()
     }

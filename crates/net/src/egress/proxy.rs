@@ -113,8 +113,9 @@ impl TryFrom<String> for ProxyUrl {
         let is_origin = |rest: &str| {
             !rest.trim_end_matches('/').contains(['/', '?', '#']) && rest.matches('@').count() <= 1
         };
-        let matcher = Matcher::builder().all(text.as_str()).build();
-        match matcher.intercept(&Uri::from_static("https://example.com")) {
+        let matcher = Matcher::builder().all(text.as_str()).build_strict().ok();
+        let destination = Uri::from_static("https://example.com");
+        match matcher.and_then(|matcher| matcher.intercept(&destination)) {
             Some(parsed)
                 if text.strip_prefix("http://").is_some_and(is_origin)
                     && parsed.uri().host().is_some_and(|host| !host.is_empty())

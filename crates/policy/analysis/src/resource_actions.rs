@@ -86,8 +86,7 @@ fn applies_to(action: &CatalogAction<'_>, resource_type: &str) -> bool {
 
 fn describe_unknown(service: &Service<'_>, name: &str) -> String {
     let suggestion = intended_action(service, name)
-        .map(|known| format!(" Did you mean `{}:{known}`?", service.prefix))
-        .unwrap_or_default();
+        .map_or_default(|known| format!(" Did you mean `{}:{known}`?", service.prefix));
     format!(
         "is not in the catalog.{suggestion} If it is newer, pass --allow-unknown-actions to \
          `tidegate dev`, or set `allow_unknown_actions` on the node"

@@ -91,7 +91,7 @@ pub struct UnknownKeys {
 /// contexts are stored inline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Context {
-    entries: SmallVec<[(Box<str>, Value); 4]>,
+    entries: SmallVec<(Box<str>, Value), 4>,
     /// Whether these entries override keys derived from the principal and resource. Simulation
     /// only.
     overrides: bool,

@@ -51,7 +51,7 @@ impl StatementRef {
 
     /// Returns the one-based line and column of the statement's start and end.
     pub fn position(&self) -> ((usize, usize), (usize, usize)) {
-        let span = self.policy.statements().get(self.index).map(|s| s.span).unwrap_or_default();
+        let span = self.policy.statements().get(self.index).map_or_default(|s| s.span);
         let locate = |offset| line_and_column(self.policy.text(), offset);
         (locate(span.start), locate(span.end))
     }
@@ -67,7 +67,7 @@ pub struct Decision {
     /// The policy type that denied the request or lacked an allow. `None` if allowed.
     pub policy_type: Option<PolicyType>,
     /// The matching deny, or one allow from each policy type that had to allow.
-    pub statements: SmallVec<[StatementRef; MAX_POLICY_TYPES]>,
+    pub statements: SmallVec<StatementRef, MAX_POLICY_TYPES>,
 }
 
 impl Decision {

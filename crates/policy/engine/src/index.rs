@@ -146,7 +146,7 @@ impl<'a> Candidate<'a> {
 
 /// IDs of the patterns that match an action, such as `*`, `s3:*` and `s3:Get*`. Rarely more than
 /// 16.
-type ActionIds = SmallVec<[u32; 16]>;
+type ActionIds = SmallVec<u32, 16>;
 
 /// Largest group that is scanned linearly. Larger groups are binary searched for each matching
 /// action pattern. Finding those patterns costs about a dozen comparisons and happens once.

@@ -387,7 +387,7 @@ fn actions(node: Located<'_, '_>) -> Result<Vec<Box<str>>, SyntaxError> {
 
 fn conditions(node: Located<'_, '_>) -> Result<Vec<ConditionEntry>, SyntaxError> {
     // A linear scan suffices because there are few distinct operators.
-    let mut operators: SmallVec<[Operator; 8]> = SmallVec::new();
+    let mut operators: SmallVec<Operator, 8> = SmallVec::new();
     let blocks = object(node, "conditions as an object of operators")?;
     let mut entries = Vec::with_capacity(blocks.clone().count());
     for block in blocks {

@@ -72,7 +72,7 @@ pub enum PlanError {
 }
 
 fn describe(statement: &StatementRef) -> String {
-    let sid = statement.sid().map(|sid| format!(" `{sid}`")).unwrap_or_default();
+    let sid = statement.sid().map_or_default(|sid| format!(" `{sid}`"));
     let (line, column) = statement.start();
     let (policy, number) = (statement.policy.source(), statement.index + 1);
     if line == 0 {

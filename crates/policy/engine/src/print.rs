@@ -73,7 +73,7 @@ fn principals(out: &mut Printer, list: &[PrincipalPair]) {
     // Values of one type are adjacent, because they were parsed from one list.
     for run in list.chunk_by(|(a, _), (b, _)| a == b) {
         let values: Vec<&str> = run.iter().map(|(_, value)| &**value).collect();
-        let kind = run.first().map(|(kind, _)| &**kind).unwrap_or_default();
+        let kind = run.first().map_or_default(|(kind, _)| &**kind);
         out.member(kind, |out| out.list(&values));
     }
     out.close('}');
@@ -83,7 +83,7 @@ fn conditions(out: &mut Printer, entries: &[ConditionEntry]) {
     out.open('{');
     // Keys of one operator are adjacent, because they were parsed from one block.
     for run in entries.chunk_by(|a, b| a.operator == b.operator) {
-        let operator = run.first().map(|entry| entry.operator.to_string()).unwrap_or_default();
+        let operator = run.first().map_or_default(|entry| entry.operator.to_string());
         out.member(&operator, |out| {
             out.open('{');
             for entry in run {

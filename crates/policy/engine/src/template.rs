@@ -341,7 +341,7 @@ impl TemplatePart {
 }
 
 /// A template with its variables substituted.
-struct Resolved<'a>(SmallVec<[(Kind, &'a str); 8]>);
+struct Resolved<'a>(SmallVec<(Kind, &'a str), 8>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {

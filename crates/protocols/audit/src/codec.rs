@@ -10,7 +10,7 @@ pub struct InvalidBlock;
 
 /// Encodes and compresses a message. The first four bytes are its uncompressed size.
 pub(crate) fn compress(message: &impl Message) -> Bytes {
-    lz4_flex::compress_prepend_size(&message.encode_to_vec()).into()
+    lz4_flex::block::compress_prepend_size(&message.encode_to_vec()).into()
 }
 
 /// Reverses [`compress`]. Input that exceeds `bytes_max`, compressed or not, is rejected before
@@ -23,7 +23,7 @@ pub(crate) fn decompress<M: Message + Default>(
     if size.max(compressed.len()) > bytes_max {
         return Err(InvalidBlock);
     }
-    let decompressed = lz4_flex::decompress(compressed, size).map_err(|_| InvalidBlock)?;
+    let decompressed = lz4_flex::block::decompress(compressed, size).map_err(|_| InvalidBlock)?;
     if decompressed.len() != size {
         return Err(InvalidBlock);
     }

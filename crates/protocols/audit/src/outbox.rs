@@ -101,7 +101,7 @@ impl OutboxEvent {
     /// Returns true if an event with these request parameters can be stored in the outbox.
     pub fn has_room_for(request: &str) -> bool {
         request.len() <= PARAMETERS_BYTES_MAX
-            || lz4_flex::compress(request.as_bytes()).len() <= PARAMETERS_BYTES_MAX
+            || lz4_flex::block::compress(request.as_bytes()).len() <= PARAMETERS_BYTES_MAX
     }
 
     /// Encodes a whole event and the node that received its request for a log entry. Returns `None`

@@ -167,7 +167,7 @@ impl Api {
 
     /// Returns the members of an operation's input, which are none if it takes no input.
     pub(crate) fn input_members(&self, operation: &Operation) -> &[Member] {
-        operation.input.and_then(|index| self.shape(index)).map(Shape::members).unwrap_or_default()
+        operation.input.and_then(|index| self.shape(index)).map_or_default(Shape::members)
     }
 
     pub(crate) fn shape(&self, index: usize) -> Option<&Shape> {

@@ -68,7 +68,7 @@ pub fn policy_decision(decision: &Decision, message: Option<String>) -> pb::Deci
     pb::Decision {
         effect: effect.into(),
         statements: decision.statements.iter().map(to_statement).collect(),
-        policy_type: decision.policy_type.map(|kind| kind.name().to_owned()).unwrap_or_default(),
+        policy_type: decision.policy_type.map_or_default(|kind| kind.name().to_owned()),
         message: message.unwrap_or_default(),
         error: None,
         quarantine: None,

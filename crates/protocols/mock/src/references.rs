@@ -52,7 +52,7 @@ impl Reference {
         Self {
             service: service.to_owned(),
             source: function.unwrap_or_else(|| source.to_owned()),
-            account: arn.map(|arn| arn.account.to_owned()).unwrap_or_default(),
+            account: arn.map_or_default(|arn| arn.account.to_owned()),
             role: Some(role.to_owned()),
             target: role.to_owned(),
             actions: Vec::new(),

@@ -74,7 +74,7 @@ impl Reply {
             (200, Some(reply)) => Ok(Some(reply)),
             (404, Some(_)) => Ok(None),
             (status, reply) => {
-                let cause = reply.map(|reply| reply.text("Message")).unwrap_or_default();
+                let cause = reply.map_or_default(|reply| reply.text("Message"));
                 let message = format!("{action} failed in moto with status {status}. {cause}");
                 Err(Error::new(ErrorKind::Unavailable, message.trim_end()))
             }
@@ -85,7 +85,7 @@ impl Reply {
     fn find<T: Default>(&self, name: &str, read: impl FnOnce(Node<'_, '_>) -> T) -> T {
         let Ok(document) = Document::parse(&self.0) else { return T::default() };
         let found = document.descendants().find(|node| node.tag_name().name() == name);
-        found.map(read).unwrap_or_default()
+        found.map_or_default(read)
     }
 
     /// Returns the text of the first element with this name, or an empty one.

@@ -12,7 +12,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_replica::{Clock, GroupId, NodeId, Origin, Record};
 

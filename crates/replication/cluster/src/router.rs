@@ -406,7 +406,7 @@ impl Cluster {
                     let response = turns
                         .call(node, wait, |mut c| async move { c.read_index(request).await })
                         .await;
-                    let positions = response.map(|a| a.positions).unwrap_or_default();
+                    let positions = response.map_or_default(|a| a.positions);
                     let to_position = |p: GroupPosition| {
                         let group = GroupId(p.group);
                         (Origin::Group { group, generation: p.generation }, p.index)

@@ -27,7 +27,7 @@ fn key_holders(view: &View) -> BTreeSet<u64> {
 
 /// Returns the sealing keys that a node has announced, newest first.
 pub fn announced_keys(view: &View, node: u64) -> &[u32] {
-    view.directory.node(node).map(|node| &*node.sealing_keys).unwrap_or_default()
+    view.directory.node(node).map_or_default(|node| &*node.sealing_keys)
 }
 
 /// Returns the first of `preferred` that every voter and standby has announced.

@@ -125,7 +125,7 @@ fn new_health(started: Duration, tls: Option<NodeTls>) -> LocalHealth {
         started,
         is_stopping: AtomicBool::new(false),
         yielded: YieldedGroups::default(),
-        certificates: tls.as_ref().map(|tls| Arc::clone(&tls.reloader)).unwrap_or_default(),
+        certificates: tls.as_ref().map_or_default(|tls| Arc::clone(&tls.reloader)),
         tls,
     }
 }

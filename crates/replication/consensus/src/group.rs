@@ -181,7 +181,7 @@ pub struct GroupSnapshot {
 impl GroupSnapshot {
     /// Serializes the state for [`StateMachine::restore`]. This is CPU-intensive for a large state.
     pub fn chunks(&self) -> Vec<Bytes> {
-        self.data.as_ref().map(SnapshotData::chunks).unwrap_or_default()
+        self.data.as_ref().map_or_default(SnapshotData::chunks)
     }
 }
 

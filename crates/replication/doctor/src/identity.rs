@@ -86,7 +86,7 @@ fn check_cluster_ids(
     for (id, side) in &by_id {
         let mut origins = side.iter().map(|node| node.sample.status.restored.as_str());
         let restored = origins.find(|origin| !origin.is_empty());
-        let restored = restored.map(|origin| format!(", restored {origin}")).unwrap_or_default();
+        let restored = restored.map_or_default(|origin| format!(", restored {origin}"));
         lines.push(escape(&format!("  {}: cluster {id}{restored}", names(side))).into_owned());
     }
     let sides: Vec<String> = by_id.values().map(names).collect();

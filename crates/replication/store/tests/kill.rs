@@ -30,7 +30,7 @@ fn write_until_killed(dir: &std::path::Path) {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async {
         let from = store.clock().unwrap().get(ORIGIN);
-        for sequence in from + 1.. {
+        for sequence in from + 1..u64::MAX {
             let dot = Dot { origin: ORIGIN, sequence };
             let stamp = Stamp { epoch: 0, revision: sequence };
             let value = Bytes::from(format!("{sequence:0>200}"));

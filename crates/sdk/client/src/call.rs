@@ -4,7 +4,7 @@ use std::error::Error;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use prost::{Message, bytes::Bytes};
-use rand::Rng;
+use rand::RngExt;
 use tidegate_proto::common::v1::ErrorReason;
 use tonic::{Status, client::Grpc, codegen::http::uri::PathAndQuery};
 

@@ -71,7 +71,7 @@ use std::{
 use aws_lc_rs::digest::{SHA256, digest};
 use parking_lot::Mutex;
 use prost::Message;
-use rand::Rng;
+use rand::RngExt;
 use tidegate_base::Timeout;
 use tidegate_proto::common::v1::{AtLeastAsFresh, Consistency, consistency::Mode};
 use tokio::{sync::Notify, time::Instant};
@@ -180,7 +180,7 @@ pub struct Client {
 
 /// Returns the `host` value to sign for an endpoint.
 fn authority(endpoint: &Endpoint) -> String {
-    endpoint.uri().authority().map(ToString::to_string).unwrap_or_default()
+    endpoint.uri().authority().map_or_default(ToString::to_string)
 }
 
 /// Returns a TLS configuration that requires a certificate for the endpoint's host, signed by the

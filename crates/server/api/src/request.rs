@@ -67,7 +67,7 @@ impl Source {
     pub fn direct(peer: Option<&PeerIdentity>) -> Self {
         Self {
             address: peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.address),
-            tls: peer.map(|peer| Arc::clone(&peer.tls)).unwrap_or_default(),
+            tls: peer.map_or_default(|peer| Arc::clone(&peer.tls)),
             is_plaintext: peer.is_some_and(PeerIdentity::is_plaintext_behind_proxy),
             slot: peer.and_then(|peer| peer.slot.clone()),
             permits: None,

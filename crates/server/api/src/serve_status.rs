@@ -4,7 +4,7 @@
 //! The store and the gateway are checked when a caller asks, so that a result is never stale and an
 //! idle machine sends few requests to a store that may charge for them.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidegate_base::UnixMillis;
@@ -40,7 +40,7 @@ pub struct Check {
 
 impl Check {
     /// Runs `probe` whenever a caller needs a newer result.
-    pub async fn respond(&self, mut probe: impl AsyncFnMut() -> Outcome) -> Infallible {
+    pub async fn respond(&self, mut probe: impl AsyncFnMut() -> Outcome) -> ! {
         loop {
             self.requested.notified().await;
             let started = Instant::now();

@@ -9,7 +9,7 @@ pub(crate) fn can_open(ctx: &PageContext<'_>, url: &str) -> bool {
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     let field = |name: &str| {
         let found = form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == name);
-        found.map(|(_, value)| value.into_owned()).unwrap_or_default()
+        found.map_or_default(|(_, value)| value.into_owned())
     };
     // Checks an operation, in which `*` is the kind, on the entity with this name.
     let may_on = |action: &str, kind: Kind, name: &str| {

@@ -64,7 +64,7 @@ pub fn asset(path: &str) -> Option<&'static Asset> {
 
 /// Returns the URL path of an asset such as `style.css`, or an empty string if it does not exist.
 pub fn asset_path(name: &str) -> String {
-    ASSETS.iter().find(|a| a.name == name).map(|a| a.path.clone()).unwrap_or_default()
+    ASSETS.iter().find(|a| a.name == name).map_or_default(|a| a.path.clone())
 }
 
 #[cfg(test)]

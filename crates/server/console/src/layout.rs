@@ -98,7 +98,7 @@ impl Layout<'_> {
 
     fn role_bar(&self) -> Html {
         let (role, url) = (&self.ctx.viewer.switched_role, self.ctx.request.url_with("saved", ""));
-        role.as_ref().map(|role| role.bar(&url, false)).unwrap_or_default()
+        role.as_ref().map_or_default(|role| role.bar(&url, false))
     }
 }
 

@@ -122,7 +122,7 @@ impl Subject {
 impl Summary {
     fn new(catalog: &Catalog<'_>, json: &str, kind: PolicyKind) -> Self {
         let document = PolicyDocument::parse(json, kind).ok();
-        let statements = document.as_ref().map(PolicyDocument::statements).unwrap_or_default();
+        let statements = document.as_ref().map_or_default(PolicyDocument::statements);
         let mut groups: BTreeMap<(bool, Subject, usize), BTreeSet<&str>> = BTreeMap::new();
         for (index, statement) in statements.iter().enumerate() {
             let is_allow = statement.effect == StatementEffect::Allow;

@@ -39,7 +39,7 @@ impl SwitchedRole {
 /// Completes a rendered sign-in page that acts as the signed-in `user`: binds its forms to the
 /// user, and adds the bar of the role, if there is one.
 pub fn complete_user_page(html: &str, user: &str, role: Option<&SwitchedRole>) -> String {
-    let bar = role.map(|role| role.bar("", true)).unwrap_or_default();
+    let bar = role.map_or_default(|role| role.bar("", true));
     bind_forms(html, user).replacen("</header>", &format!("</header>{bar}"), 1)
 }
 

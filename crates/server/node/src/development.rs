@@ -62,8 +62,7 @@ impl DelayedViews {
         let current = api.cluster.views.load();
         if let Some(history) = api.history.get() {
             let call = Call { time: api.cluster.platform.real_wall(), ..call };
-            let evaluate =
-                |view: &View| check_view(view).err().as_ref().map(describe).unwrap_or_default();
+            let evaluate = |view: &View| check_view(view).err().as_ref().map_or_default(describe);
             if let Some(view) = history.compare(call, &current, &Consistency::Eventual, evaluate) {
                 return check_view(&view);
             }

@@ -51,7 +51,7 @@ pub(crate) fn issue(
     let session = Session {
         kind: if root.is_some() { SessionKind::Role } else { SessionKind::Federated },
         account: owner.as_u64(),
-        role_id: root.map(|_| ROOT_ENTITY.to_owned()).unwrap_or_default(),
+        role_id: root.map_or_default(|_| ROOT_ENTITY.to_owned()),
         name: name.to_owned(),
         access_key_id: ids::session_key_id(owner.as_u64(), &random_id(platform)),
         secret: Secret::new(secret.clone()),

@@ -61,7 +61,7 @@ pub(super) fn layout(root: Command) -> Command {
         let _ = writeln!(template, "\n{heading}{title}:{heading:#}");
         for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
             let name = command.get_name();
-            let about = command.get_about().map(StyledStr::to_string).unwrap_or_default();
+            let about = command.get_about().map_or_default(StyledStr::to_string);
             let _ = writeln!(template, "  {literal}{name:width$}{literal:#}  {about}");
         }
     }

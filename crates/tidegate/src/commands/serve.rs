@@ -4,8 +4,7 @@ mod backups;
 mod monitor;
 
 use std::{
-    cell::Cell, convert::Infallible, net::SocketAddr, path::PathBuf, pin::pin, process::ExitCode,
-    time::Duration,
+    cell::Cell, net::SocketAddr, path::PathBuf, pin::pin, process::ExitCode, time::Duration,
 };
 
 use clap::Args as _;
@@ -95,7 +94,7 @@ impl ServeArgs {
             return Err(UsageError(message.to_owned()));
         }
         self.backups.check()?;
-        let url = args.url.as_ref().map(ToString::to_string).unwrap_or_default();
+        let url = args.url.as_ref().map_or_default(ToString::to_string);
         let port = self.console_address().port();
         Origins::new(&url, self.console_url.as_deref(), port, &args.domain).map_err(UsageError)
     }
@@ -175,7 +174,7 @@ fn renew(dir: &Standalone) -> Duration {
     RENEWAL_INTERVAL
 }
 
-async fn keep_renewing(dir: &Standalone, mut delay: Duration) -> Infallible {
+async fn keep_renewing(dir: &Standalone, mut delay: Duration) -> ! {
     loop {
         sleep(delay).await;
         delay = renew(dir);
@@ -183,7 +182,7 @@ async fn keep_renewing(dir: &Standalone, mut delay: Duration) -> Infallible {
 }
 
 /// Warns every day while the gateway's key is close to the maximum key age.
-async fn warn_of_expiration(node: &Node, key: &str) -> Infallible {
+async fn warn_of_expiration(node: &Node, key: &str) -> ! {
     loop {
         let end = node.key_expiring_within(key, KEY_WARNING_MARGIN);
         if let Some(end) = end {

@@ -69,7 +69,7 @@ fn write_reference(
     if command.get_subcommands().next().is_none() || !arguments.is_empty() {
         writeln!(page, "\n## `{path}`\n").unwrap();
         let about = command.get_long_about().or(command.get_about());
-        for line in about.map(ToString::to_string).unwrap_or_default().lines() {
+        for line in about.map_or_default(ToString::to_string).lines() {
             let text = line.trim_start();
             let indent = line.strip_suffix(text).unwrap_or_default();
             write_wrapped(page, indent, indent, text);
@@ -95,7 +95,7 @@ fn write_reference(
 /// Returns the full help of an argument on one line.
 fn argument_help(arg: &clap::Arg) -> String {
     let help = arg.get_long_help().or(arg.get_help());
-    help.map(|help| help.to_string().replace("\n\n", ". ")).unwrap_or_default()
+    help.map_or_default(|help| help.to_string().replace("\n\n", ". "))
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn entity_arguments(path: &str, command: &clap::Command, found: &mut Vec<(String
             && arg.get_action().takes_values()
             && arg.get_possible_values().is_empty()
             && !["FILE", "FILE,FILE", "ACCOUNT"].contains(&values.as_str());
-        let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+        let help = arg.get_help().map_or_default(ToString::to_string);
         let text = format!("{} {values} {help}", arg.get_id()).to_lowercase();
         // Raft groups are not IAM groups.
         let text =

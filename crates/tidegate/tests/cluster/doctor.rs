@@ -60,7 +60,7 @@ pub(crate) fn corrupt(store: &Path, account: u64, user: &str) {
 pub(crate) async fn error_reason(client: &Client) -> String {
     match authorize(client, any_authorize_request()).await {
         Ok(_) => String::new(),
-        Err(status) => status.get_details_error_info().map(|i| i.reason).unwrap_or_default(),
+        Err(status) => status.get_details_error_info().map_or_default(|i| i.reason),
     }
 }
 

@@ -42,7 +42,7 @@ impl Flood {
             let (client, name) = (cluster.client(node).await, name.to_owned());
             let acknowledged = Arc::clone(&acknowledged);
             tasks.spawn(async move {
-                for n in 0u64.. {
+                for n in 0..u64::MAX {
                     let document = format!(
                         "{{\"Version\":\"2012-10-17\",\
                          \"Statement\":{{\"Sid\":\"{name}w{writer}n{n}\",\"Effect\":\"Deny\",\

@@ -34,7 +34,7 @@ const REMAINING_BYTES: u64 = 8 * MIB;
 pub(crate) fn fill(mount_point: &Path, left: u64) {
     let available = fs4::available_space(mount_point).unwrap();
     let file = fs::File::create(mount_point.join("ballast")).unwrap();
-    fs4::fs_std::FileExt::allocate(&file, available.saturating_sub(left)).unwrap();
+    fs4::FileExt::allocate(&file, available.saturating_sub(left)).unwrap();
     file.sync_all().unwrap();
 }
 

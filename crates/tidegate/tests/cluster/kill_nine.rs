@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::task::JoinSet;
 
 use crate::{
@@ -59,7 +59,7 @@ async fn write(
     prefix: String,
     acknowledged: Arc<Mutex<BTreeSet<String>>>,
 ) {
-    for n in 0.. {
+    for n in 0..usize::MAX {
         let name = format!("{prefix}-{n}");
         // On failure, retry on another node with the same request ID.
         for attempt in 0..50 {

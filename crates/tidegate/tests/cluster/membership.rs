@@ -36,7 +36,7 @@ const ISOLATED_NODE: u64 = 5;
 /// Returns each Raft group's leader, as seen by one node.
 async fn leaders(cluster: &Cluster, node: u64) -> Vec<String> {
     let status = status(&cluster.profile, node).await;
-    status.map(|s| s.groups.into_iter().map(|g| g.leader).collect()).unwrap_or_default()
+    status.map_or_default(|s| s.groups.into_iter().map(|g| g.leader).collect())
 }
 
 async fn drain(client: &Client, id: u64, end: bool) -> Result<DrainNodeResponse, Status> {
@@ -53,7 +53,7 @@ async fn evict(client: &Client, id: u64) -> Result<EvictNodeResponse, Status> {
 async fn members(client: &Client) -> Vec<(u64, String)> {
     let members: Result<DescribeMembershipResponse, _> =
         call(client, MEMBERS, DescribeMembershipRequest {}).await;
-    members.map(|m| m.nodes.into_iter().map(|n| (n.id, n.state)).collect()).unwrap_or_default()
+    members.map_or_default(|m| m.nodes.into_iter().map(|n| (n.id, n.state)).collect())
 }
 
 async fn has_member(client: &Client, node: u64) -> bool {

@@ -150,7 +150,7 @@ pub(crate) async fn rejection_reason(
     let client = cluster.client(node).await.with_credentials(credentials.clone());
     let response: Result<GetCallerIdentityResponse, _> =
         call(&client, GET_CALLER_IDENTITY, GetCallerIdentityRequest {}).await;
-    response.err().map(|status| reason(&status).0).unwrap_or_default()
+    response.err().map_or_default(|status| reason(&status).0)
 }
 
 pub(crate) async fn wait_until_accepted(cluster: &Cluster, credentials: &Credentials) {

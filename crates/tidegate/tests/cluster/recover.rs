@@ -33,7 +33,7 @@ use crate::{
 const DESCRIBE: &str = "/tidegate.cluster.v1.ClusterService/DescribeCluster";
 
 fn reason(status: &Status) -> String {
-    status.get_details_error_info().map(|info| info.reason).unwrap_or_default()
+    status.get_details_error_info().map_or_default(|info| info.reason)
 }
 
 /// Runs `tidegate cluster recover` on a node. Returns its success, JSON output and stderr.

@@ -12,7 +12,7 @@ use std::{
 };
 
 use clap::ValueEnum;
-use rand10::SeedableRng;
+use rand::SeedableRng;
 use tidegate_history::servers;
 use tidegate_sim::{
     counts::Counts,
@@ -171,7 +171,7 @@ pub(super) fn run_in_process(args: &Args, scenario: &Scenario) -> Result<ExitCod
     }
     let settings = settings(args, scenario, args.seed)?;
     let files = KeyFiles::write()?;
-    mad_turmoil::rand::set_rng(rand10::rngs::StdRng::seed_from_u64(args.seed));
+    mad_turmoil::rand::set_rng(rand::rngs::StdRng::seed_from_u64(args.seed));
     let _clock = mad_turmoil::time::SimClocksGuard::init();
     if membership::plan(&settings).is_some() {
         let trace = tracing_subscriber::fmt::layer().with_timer(SimTime).with_ansi(false);

@@ -15,7 +15,7 @@ use futures::{
 };
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_authn::NodeKey;
 use tidegate_net::platform::BoxFuture;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use tidegate_cluster::attestation::proof::sign_frame;
 use tidegate_model::{
     Key,
@@ -50,9 +50,8 @@ impl AdversaryState {
     }
 
     fn quarantine(&mut self) -> Quarantine {
-        let key = |name| {
-            self.baseline.keys.get(name).map(|key| key.access_key_id.clone()).unwrap_or_default()
-        };
+        let key =
+            |name| self.baseline.keys.get(name).map_or_default(|key| key.access_key_id.clone());
         let (innocent, hostage, thief) = (key(INNOCENT), key(HOSTAGE), format!("user/{THIEF}"));
         let (kind, id, issuer) = self.pick(&[
             (target_kind::ACCOUNT, "", "root"),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::stream;
 use prost::Message as _;
-use rand::Rng;
+use rand::RngExt;
 use tidegate_authn::{ClusterKey, Secret, Session, SessionAttributes, SessionKind};
 use tidegate_client::Credentials;
 use tidegate_model::{

@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures::{Stream, stream};
-use rand::Rng;
+use rand::RngExt;
 use tidegate_proto::peer::v1::{
     self as pb,
     gossip_request::Frame,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures::future::LocalBoxFuture;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_client::Operation;
 use tidegate_proto::{
@@ -256,7 +256,7 @@ impl<'a, 'b> Executor<'a, 'b> {
     }
 
     fn directory_voters(&self) -> BTreeSet<u64> {
-        self.newest_log(0).map(|log| log.membership.voting_nodes()).unwrap_or_default()
+        self.newest_log(0).map_or_default(|log| log.membership.voting_nodes())
     }
 
     /// Returns `true` if a group has a learner or a joint membership.

@@ -86,7 +86,7 @@ impl Bug {
     /// Returns the name used on the command line.
     pub fn name(self) -> String {
         use clap::ValueEnum as _;
-        self.to_possible_value().map(|v| v.get_name().to_owned()).unwrap_or_default()
+        self.to_possible_value().map_or_default(|v| v.get_name().to_owned())
     }
 
     /// Iterates over all bugs except `None`.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use tidegate_replica::{GroupId, Member, NodeId, RegionName};
 
@@ -112,8 +112,7 @@ pub(crate) fn encode(members: &[Member]) -> Bytes {
 
 /// Decodes the output of [`encode`], skipping malformed data.
 pub(crate) fn decode(bytes: &[u8]) -> Vec<Member> {
-    let mut numbers =
-        bytes.chunks_exact(8).filter_map(|c| c.try_into().ok().map(u64::from_be_bytes));
+    let mut numbers = bytes.as_chunks::<8>().0.iter().copied().map(u64::from_be_bytes);
     let mut members = Vec::new();
     while let (Some(node), Some(region), Some(groups)) =
         (numbers.next(), numbers.next(), numbers.next())

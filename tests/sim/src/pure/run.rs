@@ -143,7 +143,7 @@ impl PureWorld {
         }
         let elapsed = self.has_converged().then(|| self.now.saturating_sub(started));
         let view = |(id, node): (&_, &'_ super::node::ModelNode)| -> (tidegate_replica::NodeId, _) {
-            (*id, node.replica.as_ref().map(|r| r.published_clock().clone()).unwrap_or_default())
+            (*id, node.replica.as_ref().map_or_default(|r| r.published_clock().clone()))
         };
         let clocks: Vec<_> = self.nodes.iter().map(view).collect();
         let states: Vec<FinalState<'_>> = clocks

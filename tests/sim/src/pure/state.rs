@@ -97,7 +97,7 @@ impl ModelStore {
     }
 
     pub(crate) fn digest(&self, group: GroupId) -> StateDigest {
-        self.groups.get(&group).map(|g| g.digest).unwrap_or_default()
+        self.groups.get(&group).map_or_default(|g| g.digest)
     }
 
     /// Returns the digest of each Raft group that has a position in `clock`.

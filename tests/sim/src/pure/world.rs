@@ -21,7 +21,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_replica::{Clock, ConfirmId, Dot, GroupId, Members, Message, NodeId, Origin, Record};
 
@@ -428,6 +428,6 @@ impl PureWorld {
     pub(crate) fn members(&self) -> Vec<tidegate_replica::Member> {
         let directory = self.logs.get(&GroupId::DIRECTORY);
         let record = directory.and_then(|d| d.latest(MEMBERS));
-        record.and_then(|r| r.value.as_deref()).map(layout::decode).unwrap_or_default()
+        record.and_then(|r| r.value.as_deref()).map_or_default(layout::decode)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 use tidegate_client::{ClientError, PropagationResult, followers_scope};
 use tidegate_follower::{DecideError, Follower};
 use tidegate_history::{quarantines, servers};

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use rand::Rng;
+use rand::RngExt;
 use tidegate_client::{CallError, Client, ClientError, QuarantineEvent};
 use tidegate_history::quarantines::{Id, Op, OpKind};
 use tidegate_proto::{

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, ops::Bound, path::PathBuf, sync::Arc};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use rand::{Rng, RngCore, seq::IteratorRandom};
+use rand::{Rng, RngExt, seq::IteratorRandom};
 use rand_chacha::ChaCha8Rng;
 use tidegate_store::{DataFile, Database, Files, RowIterator, StoreError};
 

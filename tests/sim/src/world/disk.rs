@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use tidegate_store::{
     Batch, Disk, Engine, Files, MemoryEngine, Rows, SledEngine, StoreError, Tree, UNTRUSTED_FILE,

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::future::LocalBoxFuture;
 use parking_lot::Mutex;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_cluster::config::NodeConfig;
 use tidegate_node::Node;
@@ -59,7 +59,7 @@ impl Misconfiguration {
 impl SimCluster {
     /// Returns a copy of everything that a node has synced.
     pub(crate) fn copy(&self, node: u64) -> DiskImage {
-        self.machines.get(&node).map(|machine| machine.disk.copy()).unwrap_or_default()
+        self.machines.get(&node).map_or_default(|machine| machine.disk.copy())
     }
 
     /// Stops a node and replaces the contents of its disk.

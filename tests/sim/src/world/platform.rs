@@ -4,7 +4,7 @@
 use std::{fmt, io, net::IpAddr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use rand::RngCore;
+use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 use tidegate_base::UnixMillis;
 use tidegate_net::platform::{AcceptFuture, BoxFuture, BoxedIo, InjectedBug, Listener, Platform};
@@ -102,7 +102,7 @@ impl Listener for SimListener {
     }
 
     fn local_address(&self) -> String {
-        self.0.local_addr().map(|a| a.to_string()).unwrap_or_default()
+        self.0.local_addr().map_or_default(|a| a.to_string())
     }
 }
 

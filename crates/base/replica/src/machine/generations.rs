@@ -34,7 +34,7 @@ impl Replica {
     /// Returns true if all earlier generations of the origin's group are complete.
     pub(super) fn has_earlier_generations(&self, origin: Origin) -> bool {
         let Origin::Group { group, generation } = origin else { return true };
-        let ends = self.ended.get(&group).map(Vec::as_slice).unwrap_or_default();
+        let ends = self.ended.get(&group).map_or_default(Vec::as_slice);
         (0..generation)
             .zip(ends)
             .all(|(generation, end)| self.merged.get(Origin::Group { group, generation }) >= *end)

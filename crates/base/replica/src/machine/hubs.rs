@@ -283,7 +283,7 @@ impl Replica {
             let reports = self.reports_for(now, from);
             self.send_exchange(from, has_digests, Exchange { reports, ..Exchange::default() });
         }
-        let reports = exchange.map(|exchange| exchange.reports).unwrap_or_default();
+        let reports = exchange.map_or_default(|exchange| exchange.reports);
         if !reports.is_empty() && self.members.votes_in(from, GroupId::DIRECTORY) {
             let by_node = reports.into_iter().map(|report| (report.node, report)).collect();
             self.hubs.reports.insert(from, Reports { received_at: now, base: published, by_node });

@@ -147,5 +147,5 @@ fn simulation_is_deterministic() {
         world.run(2 * SECOND, 0.3);
         world.trace()
     };
-    assert!(run(3) == run(3));
+    assert_eq!(run(3), run(3));
 }

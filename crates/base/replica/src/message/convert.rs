@@ -53,7 +53,7 @@ pub(super) fn exchange(exchange: &Exchange) -> wire::Exchange {
     };
     wire::Exchange {
         wants_reply: exchange.wants_reply,
-        local_hash: exchange.local_hash.map(|hash| hash.to_vec().into()).unwrap_or_default(),
+        local_hash: exchange.local_hash.map_or_default(|hash| hash.to_vec().into()),
         is_abbreviated: exchange.is_abbreviated,
         reports: exchange.reports.iter().map(report).collect(),
     }

@@ -348,8 +348,7 @@ impl StorageLocation {
                     return Ok(Default::default());
                 }
                 let signature = object.attributes.get(&Attribute::Metadata("signature".into()));
-                let signature =
-                    signature.map(|value| value.as_ref().to_owned()).unwrap_or_default();
+                let signature = signature.map_or_default(|value| value.as_ref().to_owned());
                 Ok((object.bytes().await.map_err(to_error)?.into(), signature))
             }
         }

@@ -320,7 +320,7 @@ pub(crate) async fn restore(
             "restored `{}` as of {taken} into a new cluster.\n{text}Audit sinks are paused until \
              you run `tidegate sink resume`.\n{}",
             header.cluster_name,
-            revoked.as_ref().map(RevokedKeys::describe).unwrap_or_default()
+            revoked.as_ref().map_or_default(RevokedKeys::describe)
         )
     })?;
     Ok(ExitCode::SUCCESS)

@@ -70,7 +70,7 @@ pub(crate) fn find_each(
     let mut found = Vec::new();
     for path in paths {
         if !path.is_dir() {
-            let root = path.parent().map(Path::to_owned).unwrap_or_default();
+            let root = path.parent().map_or_default(Path::to_owned);
             let text = read_input(path);
             found.push(FoundFile { path: path.clone(), resolved: path.clone(), root, text });
             continue;

@@ -298,7 +298,7 @@ fn to_text(shown: &[&PrincipalAccess], total: usize) -> String {
             ""
         };
         let allowed = describe_access(access);
-        let role = access.role.as_ref().map(|role| format!(", on {role}")).unwrap_or_default();
+        let role = access.role.as_ref().map_or_default(|role| format!(", on {role}"));
         table.add_row([
             access.caller.name.to_string(),
             access.caller.kind.name().to_owned(),

@@ -4,7 +4,7 @@
 
 use std::{fs, io, os::unix::fs::FileExt as _, path::Path};
 
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use tidegate_cli::BoxError;
 use tidegate_files::{Access, InputDir, OutputDir};
 

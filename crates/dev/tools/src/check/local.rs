@@ -108,7 +108,7 @@ impl LocalCluster {
             links = distant_links();
         } else {
             regions = self::regions(count, faults.contains(&FaultKind::Voters));
-            voters = regions.first().map(|(_, nodes)| nodes.clone()).unwrap_or_default();
+            voters = regions.first().map_or_default(|(_, nodes)| nodes.clone());
             candidates = voters.clone();
             links = Vec::new();
         }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rand::{
-    Rng,
+    RngExt,
     rngs::StdRng,
     seq::{IndexedRandom, SliceRandom},
 };
@@ -88,7 +88,7 @@ impl Membership {
                     request_id: request_id(),
                     voters,
                     groups: Vec::new(),
-                    home_region: first.map(|node| node.region.clone()).unwrap_or_default(),
+                    home_region: first.map_or_default(|node| node.region.clone()),
                 };
             }
         }

@@ -316,7 +316,7 @@ pub(crate) fn grant_request(arn: &str) -> AuthorizationRequest {
         action: "s3:GetObject".to_owned(),
         resource: "arn:aws:s3:::tidegate-check/key".to_owned(),
         // Otherwise the bucket could belong to another account, and a follower would not decide.
-        resource_owner: AccountId::in_arn(arn).map(|id| id.to_string()).unwrap_or_default(),
+        resource_owner: AccountId::in_arn(arn).map_or_default(|id| id.to_string()),
         ..AuthorizationRequest::default()
     }
 }

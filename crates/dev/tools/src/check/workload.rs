@@ -14,7 +14,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tidegate_client::{CallError, Client, request_id};
 use tidegate_history::log::{EventKind, ReadConsistency, State, WriteId};
 use tidegate_proto::common::v1::{ErrorReason, ResponseMetadata};

@@ -60,7 +60,7 @@ pub(crate) fn of(record: &Record) -> Vec<Denial<'_>> {
         }
     }
     // The client got only AWS's message for an error with a hint, which does not name the cause.
-    let hint = record.hint.as_ref().map(|hint| format!(" ({hint})")).unwrap_or_default();
+    let hint = record.hint.as_ref().map_or_default(|hint| format!(" ({hint})"));
     let is_listed = matches!(record.outcome, Outcome::Denied | Outcome::AuditOnly)
         || !hint.is_empty()
         || is_unsupported(record);

@@ -302,7 +302,7 @@ impl DevGateways {
 
     /// Returns the sentences that describe the limits of enforcement.
     pub(crate) fn statement(&self) -> Vec<String> {
-        self.servers.first().map(Server::statement).unwrap_or_default()
+        self.servers.first().map_or_default(Server::statement)
     }
 }
 

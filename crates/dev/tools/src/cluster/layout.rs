@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rand::Rng;
+use rand::RngExt;
 use rcgen::KeyPair;
 use tidegate_cli::{
     BoxError,
@@ -230,7 +230,7 @@ impl DevLayout {
         for endpoint in profile.endpoints.iter_mut().chain(&mut profile.delayed) {
             let found = current.iter().find(|other| other.node == endpoint.node);
             (endpoint.gateway, endpoint.gateway_http) =
-                found.map(|e| (e.gateway.clone(), e.gateway_http.clone())).unwrap_or_default();
+                found.map_or_default(|e| (e.gateway.clone(), e.gateway_http.clone()));
         }
         let after = toml::to_string(profile)?;
         if after != before {
@@ -283,7 +283,7 @@ impl DevLayout {
         let regions = network.topology.unwrap_or(Topology::ThreeRegions).regions();
         let regions: Vec<_> =
             regions.iter().map(|(region, nodes)| ((*region).to_owned(), nodes.to_vec())).collect();
-        let voters = regions.first().map(|(_, nodes)| nodes.clone()).unwrap_or_default();
+        let voters = regions.first().map_or_default(|(_, nodes)| nodes.clone());
         self.create_regions(&regions, &voters, &[], network)
     }
 
@@ -409,7 +409,7 @@ impl DevLayout {
                 .collect());
         }
         let ports = free_ports(nodes * 5)?;
-        Ok(ports.chunks_exact(5).filter_map(|c| <[u16; 5]>::try_from(c).ok()).collect())
+        Ok(ports.as_chunks::<5>().0.to_vec())
     }
 }
 

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use rand::Rng;
+use rand::RngExt;
 use tidegate_cli::{
     BoxError,
     commands::{
@@ -222,7 +222,7 @@ async fn run_check(
         faults,
         has_injected_bug: args.inject_bug.is_some(),
         leftovers,
-        crashes: local.as_mut().map(LocalCluster::take_crashes).unwrap_or_default(),
+        crashes: local.as_mut().map_or_default(LocalCluster::take_crashes),
         kept_files: None,
     })
 }

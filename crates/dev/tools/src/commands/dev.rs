@@ -244,7 +244,7 @@ async fn serve(
     let gateway_text = cluster.gateways().map(|gateways| {
         banner::gateway_summary(gateways, &layout.access_log_path(), args.cluster.is_in_memory())
     });
-    let statement = cluster.gateways().map(DevGateways::statement).unwrap_or_default();
+    let statement = cluster.gateways().map_or_default(DevGateways::statement);
     drop(cluster);
     let password = layout.root_password()?;
     let text = banner::startup_banner(profile, &path, model, gateway_text.as_deref())

@@ -46,7 +46,7 @@ pub(crate) async fn search(
             }
         }
     }
-    let stacks = copier.map(StackCopier::report).unwrap_or_default();
+    let stacks = copier.map_or_default(StackCopier::report);
     let mut findings = stacks.findings.clone();
     let work = async {
         for account in accounts {

@@ -91,7 +91,7 @@ impl Place<'_> {
     /// that of a deleted one.
     pub(super) async fn show_profiles(self, account: &AccountState) -> Result<(), Error> {
         let listed = self.query("iam", "ListInstanceProfiles", &[]).await?;
-        let listed = listed.map(|reply| reply.list("InstanceProfiles")).unwrap_or_default();
+        let listed = listed.map_or_default(|reply| reply.list("InstanceProfiles"));
         for old in &listed {
             let name = old.get("InstanceProfileName");
             if old.get("Key") == PLACEHOLDER && find(account, name).is_none() {
@@ -130,7 +130,7 @@ impl Place<'_> {
             let association = [("AssociationId", old.as_str())];
             self.query("ec2", "DisassociateIamInstanceProfile", &association).await?;
             let new = self.query("ec2", ASSOCIATE, &[("InstanceId", &*instance), profile]).await?;
-            let new = new.map(|reply| reply.text("associationId")).unwrap_or_default();
+            let new = new.map_or_default(|reply| reply.text("associationId"));
             return Ok(response.map(|xml| String::from_utf8_lossy(&xml).replace(&old, &new).into()));
         }
         Ok(response)

@@ -35,7 +35,7 @@ pub(super) fn sentences(gateway: &Gateway) -> Vec<String> {
     let others = match &gateway.namespace {
         Namespace::Separate => format!(" and for {others}"),
         Namespace::Shared { account, region } => {
-            let region = region.as_ref().map(|name| format!(" and {name}")).unwrap_or_default();
+            let region = region.as_ref().map_or_default(|name| format!(" and {name}"));
             format!(" and, in account {account}{region} only, for {others}")
         }
         Namespace::Unassigned => String::new(),

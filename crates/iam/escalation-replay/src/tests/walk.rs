@@ -2,7 +2,7 @@
 //! search's logic: only enforcement decides which calls succeed.
 
 use rand::{
-    Rng as _,
+    RngExt as _,
     seq::{IndexedRandom as _, SliceRandom as _},
 };
 use rand_chacha::ChaCha8Rng;

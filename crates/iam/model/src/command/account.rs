@@ -161,7 +161,7 @@ impl ApplyContext<'_> {
     /// Returns the caller's ARN, or an empty string for the cluster itself.
     fn caller_arn(&self) -> String {
         let caller = self.caller.and_then(|caller| self.account.resolve(caller, self.time).ok());
-        caller.map(|resolved| resolved.principal.arn.to_string()).unwrap_or_default()
+        caller.map_or_default(|resolved| resolved.principal.arn.to_string())
     }
 
     /// Returns everyone who may be acting through the caller's credentials.

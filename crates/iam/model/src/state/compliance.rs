@@ -181,7 +181,7 @@ impl AccountState {
 
     /// Returns the effective controls: the stricter of the account's own and the minimum.
     pub fn controls(&self) -> Controls {
-        self.control_settings().map(ControlSettings::effective).unwrap_or_default()
+        self.control_settings().map_or_default(ControlSettings::effective)
     }
 
     /// Returns the time since which the effective value of `control` has applied, in milliseconds
@@ -196,12 +196,12 @@ impl AccountState {
 
     /// Returns the account's copy of the cluster-wide minimum.
     pub fn control_minimum(&self) -> ControlMinimum {
-        self.control_settings().map(|settings| settings.minimum.clone()).unwrap_or_default()
+        self.control_settings().map_or_default(|settings| settings.minimum.clone())
     }
 
     /// Returns the values that the account has chosen.
     pub fn own_controls(&self) -> Controls {
-        self.control_settings().map(|settings| settings.own).unwrap_or_default()
+        self.control_settings().map_or_default(|settings| settings.own)
     }
 
     /// Returns `true` if `key` has reached the maximum age and its owner has no exception.

@@ -86,7 +86,7 @@ impl AccountState {
             self.policies.remove(name);
             return;
         };
-        let versions = self.policies.get(name).map(|p| p.versions.clone()).unwrap_or_default();
+        let versions = self.policies.get(name).map_or_default(|p| p.versions.clone());
         let policy = PolicyState { meta, revision, versions, cache_key: CacheKey::unique() };
         self.policies.insert(name.into(), Arc::new(policy));
     }

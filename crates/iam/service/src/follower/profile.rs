@@ -108,7 +108,7 @@ impl Profile {
         Self {
             cluster: cluster.unwrap_or_default(),
             settings,
-            user: key.map(|key| key.user.clone()).unwrap_or_default(),
+            user: key.map_or_default(|key| key.user.clone()),
             caller: reference,
             context: encode_context(&context),
             expires: expiration(caller),

@@ -92,7 +92,7 @@ impl AccountActivity<'_> {
         };
         Some(ExpireIdentity {
             user_id: user.id.clone(),
-            access_key: key.map(|key| key.id.clone()).unwrap_or_default(),
+            access_key: key.map_or_default(|key| key.id.clone()),
             step: step.into(),
             warning,
             idle_since: entry.map_or(0, |entry| entry.idle_since),

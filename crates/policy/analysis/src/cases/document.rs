@@ -137,7 +137,7 @@ pub(crate) fn identity_source(name: &str, principal: &Principal) -> PolicySource
 
 /// Returns the source of a permissions boundary, synthesizing an ARN if `name` is not one.
 pub(crate) fn boundary_source(name: &str, principal: &Principal) -> Result<PolicySource, String> {
-    let account = principal.account.map(|a| a.to_string()).unwrap_or_default();
+    let account = principal.account.map_or_default(|a| a.to_string());
     let text = if name.starts_with("arn:") {
         name.to_owned()
     } else {

@@ -113,8 +113,8 @@ impl Solver<'_> {
         for withheld in self.engine.withheld.borrow().iter().filter(|c| c.context.is_none()) {
             others.retain(|(_, needs)| needs.kind != withheld.kind);
         }
-        for keys in [all.get(needed..), Some(&*all).filter(|_| needed > 0)].into_iter().flatten() {
-            let own = Some((principal, None)).filter(|_| !keys.is_empty());
+        for keys in [all.get(needed..), (needed > 0).then_some(&*all)].into_iter().flatten() {
+            let own = (!keys.is_empty()).then_some((principal, None));
             let others = others.iter().map(|(principal, needs)| (principal, Some(needs)));
             for (principal, needs) in own.into_iter().chain(others) {
                 let Some(statements) = self.assign(principal, &mut values, keys) else { continue };

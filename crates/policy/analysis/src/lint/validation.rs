@@ -89,7 +89,7 @@ pub fn validate(
         Target::AnyResource | Target::ResourceOf(_) => PolicyKind::Resource,
     };
     let document = PolicyDocument::parse(text, kind).ok();
-    let parsed_statements = document.as_ref().map(PolicyDocument::statements).unwrap_or_default();
+    let parsed_statements = document.as_ref().map_or_default(PolicyDocument::statements);
     let work = parsed_statements.iter().map(|statement| comparisons(catalog, statement));
     if work.fold(0, usize::saturating_add) > COMPARISONS_MAX {
         return Err(TooComplex);

@@ -160,7 +160,7 @@ fn conditions<'a>(
     statement: &'a Statement,
     located: Option<Located<'_, '_>>,
 ) -> Vec<SpannedCondition<'a>> {
-    let blocks = located.and_then(|l| member(l, "Condition")).map(members).unwrap_or_default();
+    let blocks = located.and_then(|l| member(l, "Condition")).map_or_default(members);
     let locations = blocks.flat_map(|block| {
         let keys = members(block);
         let operator_span = (keys.clone().count() == 1).then_some(block.key_span());

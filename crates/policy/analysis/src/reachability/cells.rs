@@ -244,7 +244,7 @@ impl Matcher {
 const COLONS: usize = 5;
 
 /// The sorted set of positions that a pattern can be in.
-type Positions = SmallVec<[u16; 2]>;
+type Positions = SmallVec<u16, 2>;
 
 fn to_item(step: Step, class: CharClass) -> PatternItem {
     match step {

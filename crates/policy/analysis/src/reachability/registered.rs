@@ -123,7 +123,7 @@ impl Registered {
     }
 
     fn service(&self) -> &str {
-        ArnRef::parse(&self.arn).map(|arn| arn.service).unwrap_or_default()
+        ArnRef::parse(&self.arn).map_or_default(|arn| arn.service)
     }
 
     fn target<'a>(&self, action: &'a str, resource: &'a str) -> Target<'a> {

@@ -136,7 +136,7 @@ fn dimensions(literal: &Literal, search: Search<'_>) -> Vec<Dimension> {
     let Some(statement) = statement else { return Vec::new() };
     let in_pattern = |rules| {
         let pattern = statement.patterns(rules).get(literal.index);
-        pattern.map(|p| dimension::template_dimensions(p, base, open)).unwrap_or_default()
+        pattern.map_or_default(|p| dimension::template_dimensions(p, base, open))
     };
     match &literal.predicate {
         Predicate::Action(_) => Vec::new(),

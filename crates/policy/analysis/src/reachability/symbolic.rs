@@ -1,7 +1,7 @@
 //! Symbolic evaluation: the rules of [`tidegate_policy::authorize`], applied to formulas instead of
 //! booleans.
 
-use core::{convert::Infallible, fmt};
+use core::fmt;
 use std::sync::Arc;
 
 use super::{
@@ -219,7 +219,7 @@ struct SymbolicEvaluator<'a> {
 
 impl Logic for SymbolicEvaluator<'_> {
     type Value = Formula;
-    type Error = Infallible;
+    type Error = !;
 
     fn any(&mut self, values: Vec<Formula>) -> Formula {
         Formula::any(values)
@@ -230,7 +230,7 @@ impl Logic for SymbolicEvaluator<'_> {
         &mut self,
         policy_type: PolicyType,
         policies: &[Arc<CompiledPolicy>],
-    ) -> Result<Vec<(PrincipalMatch, Formula)>, Infallible> {
+    ) -> Result<Vec<(PrincipalMatch, Formula)>, !> {
         let mut allows = Vec::new();
         for policy in policies {
             for (index, statement) in policy.statements().iter().enumerate() {

@@ -216,10 +216,10 @@ fn is_resource_fact(name: &str) -> bool {
 }
 
 fn set_resource_key(facts: &mut ResourceFacts, name: &str, value: &Value) {
-    let first = value.as_slice().first().map(String::as_str).unwrap_or_default();
+    let first = value.as_slice().first().map_or_default(String::as_str);
     let known = facts.organization.as_deref();
     let (id, path) = (
-        known.map(Organization::id).unwrap_or_default().to_owned(),
+        known.map_or_default(Organization::id).to_owned(),
         known.and_then(|o| o.paths().first()).cloned().unwrap_or_default(),
     );
     match name.strip_prefix("aws:resourcetag/") {

@@ -132,7 +132,7 @@ fn losses(snapshots: &[Snapshot; 2], drafts: &[Draft], assumed: &mut Vec<String>
     let known = losses.map(|loss| {
         let Loss { is_certain, principals, actions, condition, .. } = loss;
         let verb = if is_certain { "loses" } else { "may lose" };
-        let condition = condition.map(|text| format!(" {text}")).unwrap_or_default();
+        let condition = condition.map_or_default(|text| format!(" {text}"));
         draft(&principals.join(", "), format!("{verb} {actions}{condition}"))
     });
     let unknown =

@@ -82,7 +82,7 @@ pub(super) fn of_member(member: Option<&Member>) -> Vec<Entry> {
 /// Lists the statements of a resource policy or trust policy.
 pub(super) fn of_resource(account: &Account, arn: &str) -> Vec<Entry> {
     let policy = account.resource_policies.get(arn).and_then(|policy| policy.compiled().ok());
-    policy.map(|policy| of_policy(&Slot::of_resource(arn), policy)).unwrap_or_default()
+    policy.map_or_default(|policy| of_policy(&Slot::of_resource(arn), policy))
 }
 
 /// Lists the statements of an account's SCPs or RCPs.

@@ -230,7 +230,7 @@ impl VersionDetail {
 fn informational<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     Ok(match Yaml::deserialize(deserializer)? {
         Yaml::String(text) => text,
-        other => other.as_f64().map(|seconds| format!("{seconds:.0}")).unwrap_or_default(),
+        other => other.as_f64().map_or_default(|seconds| format!("{seconds:.0}")),
     })
 }
 

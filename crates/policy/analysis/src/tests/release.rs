@@ -25,7 +25,7 @@ fn remove_action(statement: &mut Value) {
 fn narrow_resources(statement: &mut Value) {
     let resources = match statement.get_mut("Resource") {
         Some(Value::Array(resources)) => resources.as_mut_slice(),
-        resource => resource.map(core::slice::from_mut).unwrap_or_default(),
+        resource => resource.map_or_default(core::slice::from_mut),
     };
     for resource in resources {
         match resource.as_str().unwrap() {

@@ -203,7 +203,7 @@ impl Evaluator<'_> {
             None => PolicySet { identity: self.any_identity.clone(), ..PolicySet::default() },
         };
         let holder = scope.holder.unwrap_or_default();
-        set.resource_control = owner.map(|a| a.resource_control_for(holder)).unwrap_or_default();
+        set.resource_control = owner.map_or_default(|a| a.resource_control_for(holder));
         if let Some(policy) = stored(snapshot, scope.owner, holder) {
             let policy = policy.compiled().or(Err(Reason::UnknownPolicy))?;
             // The caller may or may not be a user or role that the policy names.
@@ -242,7 +242,7 @@ impl Evaluator<'_> {
             open,
             has_known_tags: home.is_some_and(|(home, member)| has_known_tags(home, member)),
             owner: is_known.then_some(scope.owner),
-            facts: owner.filter(|_| is_known).map(Account::resource_facts).unwrap_or_default(),
+            facts: owner.filter(|_| is_known).map_or_default(Account::resource_facts),
             owner_tests: tests.cloned().collect(),
         })
     }

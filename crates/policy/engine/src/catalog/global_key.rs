@@ -120,7 +120,7 @@ pub fn global_key(key: &str) -> Option<GlobalKey> {
         let keys = |length| KEYS.iter().filter(move |global| global.key.name.len() == length);
         (0..=longest).map(|length| keys(length).copied().collect()).collect()
     });
-    let candidates = BY_LENGTH.get(key.len()).map(Vec::as_slice).unwrap_or_default();
+    let candidates = BY_LENGTH.get(key.len()).map_or_default(Vec::as_slice);
     let plain = candidates.iter().find(|global| global.key.name.eq_ignore_ascii_case(key));
     plain.copied().or_else(|| {
         let found = WITH_PLACEHOLDER.iter().find(|(start, _)| {

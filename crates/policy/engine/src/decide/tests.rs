@@ -330,7 +330,7 @@ fn trust_policy_must_always_allow() {
             format!(r#"{{"Effect":"Allow","Principal":{named},"Action":"sts:AssumeRole"}}"#);
         set.resource = Some(policy(PolicyKind::Trust, &[&statement]));
         let found = decide(&set, caller, "sts:AssumeRole", "arn:aws:iam::123456789012:role/r");
-        found.policy_type.map(|t| t.to_string()).unwrap_or_default()
+        found.policy_type.map_or_default(|t| t.to_string())
     };
     let trust = "role trust policy";
     assert_eq!(assume(&ada(), true, r#"{"AWS":"arn:aws:iam::123456789012:user/bob"}"#), trust);

@@ -200,7 +200,7 @@ impl StatementComparer<'_> {
 
     fn compare_list(&self, element: FailedElement, actual: Vec<String>) -> ElementComparison {
         let source = self.parsed.statement(self.index);
-        let (negated, expected) = source.map(|s| element.listed_in(s)).unwrap_or_default();
+        let (negated, expected) = source.map_or_default(|s| element.listed_in(s));
         let request = self.eval.request;
         let is_resource = element == FailedElement::Resource;
         let resolved = if is_resource { self.resolved(&expected) } else { None };
@@ -235,7 +235,7 @@ impl StatementComparer<'_> {
     /// Compares the conditions whose index passes `filter`.
     fn conditions(&self, filter: impl Fn(usize) -> bool) -> Vec<ElementComparison> {
         let source = self.parsed.statement(self.index);
-        let entries = source.map(|s| s.conditions.as_slice()).unwrap_or_default();
+        let entries = source.map_or_default(|s| s.conditions.as_slice());
         let numbered = entries.iter().enumerate().filter(|(number, _)| filter(*number));
         numbered.map(|(number, entry)| self.condition(number, entry)).collect()
     }

@@ -22,7 +22,7 @@ impl Decision {
             Effect::ImplicitDeny => format!("because no {policy_type} allows the {action} action"),
             Effect::ExplicitDeny => {
                 let policy = self.statements.first().and_then(|found| found.policy.source().arn());
-                let named = policy.map(|arn| format!(": {arn}")).unwrap_or_default();
+                let named = policy.map_or_default(|arn| format!(": {arn}"));
                 format!("with an explicit deny in {}{named}", policy_type.with_article())
             }
         };

@@ -74,9 +74,8 @@ impl ElementComparison {
         let policy_name =
             self.condition.as_ref().map_or_else(|| self.element_name(), ToString::to_string);
         let resolved = self.resolved.as_ref().filter(|resolved| **resolved != self.expected);
-        let resolved = resolved
-            .map(|list| format!(" (resolves to {})", format_values(list)))
-            .unwrap_or_default();
+        let resolved =
+            resolved.map_or_default(|list| format!(" (resolves to {})", format_values(list)));
         let expected =
             format!("{policy_name} {}{resolved}", format_values(&self.relevant_values()));
         let actual = match (&self.condition, self.actual.is_empty()) {
@@ -183,7 +182,7 @@ impl fmt::Display for Change {
 
 impl fmt::Display for PolicyChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let level = self.level.map(|level| format!(" at level {}", level + 1)).unwrap_or_default();
+        let level = self.level.map_or_default(|level| format!(" at level {}", level + 1));
         let Some(source) = &self.source else {
             let policy_type = self.policy_type.with_article();
             return write!(f, "Attach {policy_type}{level} with the following statement");
@@ -196,8 +195,7 @@ impl fmt::Display for PolicyChange {
             (None, None) => String::new(),
         };
         let location = self.location.map(|location| location.start);
-        let location =
-            location.map(|(l, c)| format!(" (line {l}, column {c})")).unwrap_or_default();
+        let location = location.map_or_default(|(l, c)| format!(" (line {l}, column {c})"));
         let place = format!("{source}{level}{statement}{location}");
         match &self.edit {
             Edit::AddStatement(_) if is_aws_managed => {

@@ -159,7 +159,7 @@ pub(super) fn statement_change(
 fn group_policies<'a>(blocker: &Blocker<'a>) -> &'a [Arc<CompiledPolicy>] {
     let mut lists = blocker.set.groups(blocker.policy_type);
     let here = lists.find(|(level, _)| *level == blocker.group.level);
-    here.map(|(_, policies)| policies).unwrap_or_default()
+    here.map_or_default(|(_, policies)| policies)
 }
 
 /// Returns the index of `policy` in the blocking group.

@@ -35,7 +35,7 @@ impl<'a> ReparsedPolicy<'a> {
     }
 
     pub(crate) fn version(&self) -> Version {
-        self.document.as_ref().map(PolicyDocument::version).unwrap_or_default()
+        self.document.as_ref().map_or_default(PolicyDocument::version)
     }
 
     /// Returns the statement at `index` as written.

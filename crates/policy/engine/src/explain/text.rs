@@ -294,7 +294,7 @@ fn implicit_deny_reason(check: &Check, group: &PolicyGroupResult) -> String {
 impl Check {
     /// Returns the organization level as a sentence prefix.
     fn level_prefix(&self, group: &PolicyGroupResult) -> String {
-        group.level.map(|level| format!("at {}, ", self.level_label(level))).unwrap_or_default()
+        group.level.map_or_default(|level| format!("at {}, ", self.level_label(level)))
     }
 
     fn level_label(&self, level: usize) -> String {

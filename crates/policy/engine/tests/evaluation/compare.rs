@@ -11,7 +11,7 @@ use super::{
 
 /// Formats a decision like the oracle's verdict.
 fn verdict(decision: &Decision) -> String {
-    let by = decision.policy_type.map(|t| t.to_string()).unwrap_or_default();
+    let by = decision.policy_type.map_or_default(|t| t.to_string());
     match decision.effect {
         Effect::Allow => "Allow".to_owned(),
         Effect::ImplicitDeny => format!("ImplicitDeny({by:?})"),

@@ -160,6 +160,6 @@ fn base64(text: &str) -> Option<Vec<usize>> {
     let places: Option<Vec<usize>> = digits.chars().map(|c| DIGITS.find(c)).collect();
     let bits: Vec<usize> =
         places?.iter().flat_map(|place| (0..6).rev().map(move |bit| place >> bit & 1)).collect();
-    let byte = |bits: &[usize]| bits.iter().fold(0, |byte, bit| byte * 2 + bit);
-    Some(bits.chunks_exact(8).map(byte).collect())
+    let byte = |bits: &[usize; 8]| bits.iter().fold(0, |byte, bit| byte * 2 + bit);
+    Some(bits.as_chunks::<8>().0.iter().map(byte).collect())
 }

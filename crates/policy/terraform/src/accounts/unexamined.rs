@@ -180,9 +180,8 @@ fn changed_attributes(resource: &Resource) -> Vec<Gap> {
             }
             found
         });
-        let [had, has] = [before, after].map(|side| {
-            side.as_ref().map(|v| grantees(short_type(resource), v, name)).unwrap_or_default()
-        });
+        let [had, has] = [before, after]
+            .map(|side| side.as_ref().map_or_default(|v| grantees(short_type(resource), v, name)));
         let reason = if old != new || (is_moved && !new.is_empty()) {
             format!("the policy in `{name}` is not examined")
         } else if has.iter().any(|grantee| is_moved || !had.contains(grantee)) {

@@ -106,7 +106,7 @@ impl<'a> Search<'a> {
                 ["each", "key"] | ["count", "index"] => {}
                 ["each", "value", rest @ ..] => {
                     let each = scope.block.at("for_each_expression");
-                    let collection = only(references(each)).map(steps).unwrap_or_default();
+                    let collection = only(references(each)).map_or_default(steps);
                     let member = [collection.as_slice(), rest].concat();
                     if self.resource(scope.module, &member, scope.key).is_none() {
                         self.follow(scope, each)?;

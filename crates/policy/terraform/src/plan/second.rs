@@ -79,7 +79,7 @@ impl Plan {
         }
         let mut filler = Filler::new(self);
         let (mut resources, mut data, mut unready) = (Vec::new(), Vec::new(), BTreeSet::new());
-        let mut stubs = previous.map(|previous| previous.stubs.clone()).unwrap_or_default();
+        let mut stubs = previous.map_or_default(|previous| previous.stubs.clone());
         let manifest = parsed(manifest);
         for instance in &declared {
             let stub = stub(instance, &manifest);

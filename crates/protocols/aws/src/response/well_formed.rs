@@ -50,7 +50,7 @@ fn xml_message(error: &AwsError) -> String {
 #[test]
 fn an_error_can_echo_every_character() {
     let all: String = ('\0'..=char::MAX).collect();
-    assert!(xml_message(&AwsError::new(Code::InvalidInput, &all)) == representable(&all));
+    assert_eq!(xml_message(&AwsError::new(Code::InvalidInput, &all)), representable(&all));
 }
 
 proptest! {

@@ -42,7 +42,7 @@ impl Fields {
     /// Converts a JSON object to a structure, omitting `null` members. Any other JSON value yields
     /// an empty structure.
     pub fn from_json(json: &Json) -> Self {
-        json.as_object().map(Self::from_object).unwrap_or_default()
+        json.as_object().map_or_default(Self::from_object)
     }
 
     fn from_object(members: &Map<String, Json>) -> Self {

@@ -207,7 +207,7 @@ fn message_member(error: &Error) -> &'static str {
 }
 
 fn signature_details(error: &Error) -> String {
-    error.signature.as_ref().map(|details| details.message_suffix()).unwrap_or_default()
+    error.signature.as_ref().map_or_default(|details| details.message_suffix())
 }
 
 fn json_message(error: &Error) -> String {

@@ -74,7 +74,7 @@ impl<'a> Functions<'a> {
             Some(kind.as_str()?.contains("List"))
         };
         let is_list = value.get("Ref").and_then(is_list) == Some(true);
-        let function = call(value).map(|call| call.0).unwrap_or_default();
+        let function = call(value).map_or_default(|call| call.0);
         self.descend(|this| match value {
             _ if is_list || function == "Fn::Split" => this.list(value).map(Json::from),
             Value::Sequence(items) => {

@@ -408,7 +408,7 @@ impl Template {
         if self.original.is_none() && !self.is_adapted && !may_have_references(&self.source) {
             return Ok(self.source);
         }
-        let original = self.original.map(|text| BASE64.encode(text) + " ").unwrap_or_default();
+        let original = self.original.map_or_default(|text| BASE64.encode(text) + " ");
         let mut text = format!("{SOURCE_COMMENT}{original}{}\n", BASE64.encode(&self.source));
         yaml::write(&self.tree, &mut text).map_err(template_error)?;
         Ok(text)

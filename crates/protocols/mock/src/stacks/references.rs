@@ -44,7 +44,7 @@ fn select<'v>(value: &'v Json, path: &str) -> Vec<Option<&'v str>> {
     match value {
         Json::Array(items) => items.iter().flat_map(|item| select(item, path)).collect(),
         Json::Object(members) if !key.is_empty() => {
-            members.get(key).map(|member| select(member, rest)).unwrap_or_default()
+            members.get(key).map_or_default(|member| select(member, rest))
         }
         Json::String(text) if key.is_empty() && !text.is_empty() => vec![Some(text)],
         _ => vec![None],

@@ -149,7 +149,7 @@ impl Stack {
         if is_enabled != Some(true) || (resource.is_none() && !is_reference(kind)) {
             return;
         }
-        let id = resource.as_ref().map(|found| found.id.clone()).unwrap_or_default();
+        let id = resource.as_ref().map_or_default(|found| found.id.clone());
         let mut has_unresolved = false;
         if kind == "AWS::Lambda::EventSourceMapping"
             && let Some((resource, source)) = resource.zip(properties.get("EventSourceArn"))

@@ -98,8 +98,8 @@ fn record_header(record: &Record) -> [u8; 25] {
     let mut record_header = [u8::from(record.value.is_some()); 25];
     let numbers = [record.stamp.epoch, record.stamp.revision, record.dot.sequence];
     let (_, slots) = record_header.split_at_mut(1);
-    for (out, number) in slots.chunks_exact_mut(8).zip(numbers) {
-        out.copy_from_slice(&number.to_be_bytes());
+    for (out, number) in slots.as_chunks_mut::<8>().0.iter_mut().zip(numbers) {
+        *out = number.to_be_bytes();
     }
     record_header
 }

@@ -98,7 +98,7 @@ impl Fixture {
             .groups
             .get(&GROUP.0)
             .and_then(|g| g.account(AccountId::from_u64(ACCOUNT).unwrap()));
-        account.map(|a| a.users().map(|u| u.value.name.clone()).collect()).unwrap_or_default()
+        account.map_or_default(|a| a.users().map(|u| u.value.name.clone()).collect())
     }
 }
 

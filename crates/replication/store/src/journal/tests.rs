@@ -87,7 +87,7 @@ fn replays_multiple_journals_in_order() {
     let recovered = fixture.recover().unwrap();
     assert_eq!(recovered.included[&key], Some("old".into()));
     assert_eq!(recovered.later[&key], Some("new".into()));
-    assert!(recovered.end == fixture.journal.synced());
+    assert_eq!(recovered.end, fixture.journal.synced());
 }
 
 #[test]

@@ -157,7 +157,7 @@ fn a_torn_write_and_an_unfinished_snapshot_are_not_damage() {
     store.image.insert("snap.7FFFFFFFFFFFFFFF.generating".to_owned(), Vec::new());
     let dir = write_image(&store.image);
     for _ in 0..2 {
-        assert!(all_rows(&open(dir.path()).unwrap()).unwrap() == store.rows);
+        assert_eq!(all_rows(&open(dir.path()).unwrap()).unwrap(), store.rows);
     }
 }
 
@@ -230,7 +230,7 @@ fn an_old_format_file_does_not_discard_new_journals() {
     let mut store = Store::new();
     store.image.insert(format::FILE.to_owned(), b"3\n".into());
     let dir = write_image(&store.image);
-    assert!(all_rows(&open(dir.path()).unwrap()).unwrap() == store.rows);
+    assert_eq!(all_rows(&open(dir.path()).unwrap()).unwrap(), store.rows);
 }
 
 #[test]

@@ -119,7 +119,7 @@ pub(crate) fn add_check(event: &mut Event, check: &PermissionCheck) {
         action: action.clone(),
         resource: truncate_text(resource),
         effect: effect.to_owned(),
-        policy_type: decision.policy_type.map(|kind| kind.to_string()).unwrap_or_default(),
+        policy_type: decision.policy_type.map_or_default(|kind| kind.to_string()),
         statements: statements.collect(),
     });
 }

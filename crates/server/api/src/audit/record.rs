@@ -554,7 +554,7 @@ fn second_event(first: &Event, operation: &Operation) -> Event {
 
 fn new_event(api: &Api, head: &RequestHead) -> Event {
     let RequestHead { operation, parts, source, .. } = head;
-    let bytes = |name| parts.headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
+    let bytes = |name| parts.headers.get(name).map_or_default(HeaderValue::as_bytes);
     let arrival = source.forwarded.as_ref().and_then(|forwarded| forwarded.arrival.as_ref());
     // An unsigned operation's `Authorization` header is never verified.
     let signature = if operation.has(Flag::Unsigned) { &[] } else { bytes(AUTHORIZATION) };

@@ -175,7 +175,7 @@ fn data_event(
     let cluster = &api.cluster;
     let context = |key| {
         let value = caller.context.get(key).and_then(|value| value.as_slice().first());
-        value.map(|text| truncate_text(text)).unwrap_or_default()
+        value.map_or_default(|text| truncate_text(text))
     };
     // A caller token lets its holder query the session, so only its access key ID is recorded.
     let principal = open_caller_token(&request.principal, cluster.cluster_key())

@@ -118,7 +118,7 @@ pub async fn encode_response<B: http_body::Body>(
     Ok(ForwardCallResponse {
         status: u32::from(parts.status.as_u16()),
         headers: encode_headers(&parts.headers),
-        trailers: collected.trailers().map(encode_headers).unwrap_or_default(),
+        trailers: collected.trailers().map_or_default(encode_headers),
         body: collected.to_bytes(),
         group: parts.extensions.get().map(|Redirect(group)| group.0),
     })

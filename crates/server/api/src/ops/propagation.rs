@@ -175,7 +175,7 @@ fn group_status(cluster: &Cluster, placement: &Placement) -> pb::GroupStatus {
     pb::GroupStatus {
         group: placement.group,
         region: placement.region.clone(),
-        leader: leader.map(|leader| leader.to_string()).unwrap_or_default(),
+        leader: leader.map_or_default(|leader| leader.to_string()),
         published,
         staleness_bound: staleness.map(wire::duration),
         digest: bytes::Bytes::copy_from_slice(&digest),

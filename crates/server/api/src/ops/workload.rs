@@ -138,8 +138,8 @@ fn to_instance(account: &AccountState, resource: &Resource) -> pb::Instance {
         instance_id: resource.name.clone(),
         arn: ResourceKind::Instance.arn(account, &resource.path, &resource.name),
         region: resource.path.clone(),
-        instance_profile_name: profile.map(|stored| stored.value.name.clone()).unwrap_or_default(),
-        role_name: role.map(|stored| stored.value.name.clone()).unwrap_or_default(),
+        instance_profile_name: profile.map_or_default(|stored| stored.value.name.clone()),
+        role_name: role.map_or_default(|stored| stored.value.name.clone()),
         create_date: Some(wire::timestamp(UnixMillis(resource.created))),
     }
 }

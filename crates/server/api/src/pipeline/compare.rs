@@ -66,7 +66,7 @@ pub(super) async fn select_view<C: Codec>(
     let call = Call {
         id: history.call_id(&head.request_id),
         operation: operation.action(),
-        principal: caller.map(|found| found.resolved.principal.arn.to_string()).unwrap_or_default(),
+        principal: caller.map_or_default(|found| found.resolved.principal.arn.to_string()),
         resources,
         optional_action: None,
         needs_current_view: is_write,

@@ -206,7 +206,7 @@ impl SelectedProvider {
         let FederatedIdentity { subject, audience, claims, .. } = asserted;
         let (kind, qualifier) = if self.is_saml() {
             let qualifier = claims.session_keys().find(|(key, _)| *key == "saml:namequalifier");
-            ("SAMLUser", qualifier.map(|(_, values)| values.concat()).unwrap_or_default())
+            ("SAMLUser", qualifier.map_or_default(|(_, values)| values.concat()))
         } else {
             let (_, name) = self.provider.arn.split_once('/').unwrap_or_default();
             ("WebIdentityUser", format!("{name}:{audience}"))

@@ -130,7 +130,7 @@ fn consent_page(
         hours: session.expires.saturating_sub(req.now()).div_ceil(3_600_000),
         session: &session.id,
         switch_user_url: &with_query("/signin", &[("next", current_url)]),
-        error: &denial.as_ref().map(ToString::to_string).unwrap_or_default(),
+        error: &denial.as_ref().map_or_default(ToString::to_string),
     };
     match port {
         Some(port) => page_allowing(&consent, "form-action", &format!("http://127.0.0.1:{port}")),

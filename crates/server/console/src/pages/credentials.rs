@@ -182,7 +182,7 @@ async fn key_row(
         details.push(format!("Expires {}.", humanize::date(time)));
     }
     Row::new(id, details.join(" "))
-        .linked(creation.map(Event::page_url).unwrap_or_default())
+        .linked(creation.map_or_default(Event::page_url))
         .warning_if(
             created.is_some_and(|time| humanize::is_old(time, ctx.viewer.now)),
             "Over 90 days old.",

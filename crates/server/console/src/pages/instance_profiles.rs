@@ -47,7 +47,7 @@ pub(crate) async fn list(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let mut section = Section::new("This account");
     for profile in listed.list("InstanceProfiles") {
         let role = profile.list("Roles").first().map(|role| role.get("RoleName"));
-        let text = role.map(|role| format!("Role {role}")).unwrap_or_default();
+        let text = role.map_or_default(|role| format!("Role {role}"));
         section.rows.push(profile_row(ctx, profile, text).warning_if(role.is_none(), "No role"));
     }
     let create = Form::iam("CreateInstanceProfile", "Create instance profile")

@@ -87,7 +87,7 @@ pub(super) fn row(ctx: &PageContext<'_>, resource: &Resource) -> Row {
     let (kind, name) = describe(&resource.arn);
     let region =
         ArnRef::parse(&resource.arn).map(|arn| arn.region).filter(|region| !region.is_empty());
-    let region = region.map(|region| format!(" in {region}")).unwrap_or_default();
+    let region = region.map_or_default(|region| format!(" in {region}"));
     Row::new(name, format!("{kind}{region}, owned by {}", resource.account_id))
         .linked_if_open(ctx, page_url(&resource.arn))
         .error_if(resource.is_public, "Public")

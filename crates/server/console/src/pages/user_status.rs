@@ -83,7 +83,7 @@ fn access_row(ctx: &PageContext<'_>, status: &pb::UserStatus, arn: &str) -> Row 
 
 fn end_date_row(ctx: &PageContext<'_>, status: &pb::UserStatus, arn: &str) -> Row {
     let (user, end) = (&status.user_name, status.end_date.map(from_proto_timestamp));
-    let current = end.map(|end| end.to_string()).unwrap_or_default();
+    let current = end.map_or_default(|end| end.to_string());
     let set = form("UpdateUserStatus", "Set end date", user, arn)
         .hidden("setting", "end_date")
         .dialog(

@@ -175,7 +175,7 @@ async fn transfer_all(cluster: &Cluster, view: &View, status: &GossipStatus) {
     let is_leader = |placement: &&Placement| cluster.leads(GroupId(placement.group));
     let transfers = view.directory.placements().filter(is_leader).map(|placement| async move {
         let group = GroupId(placement.group);
-        let all = cluster.group(group).map(|group| group.status().voters).unwrap_or_default();
+        let all = cluster.group(group).map_or_default(|group| group.status().voters);
         let mut voters = all.clone();
         voters.retain(|voter| !cluster.clock().agreement(*voter, &all).is_outvoted());
         let Some(successor) = successor(view, status, placement, &voters, cluster.me) else {

@@ -298,7 +298,7 @@ fn check_sealing_keys(
     let required = RequiredKeys::of(&cluster.views.load());
     let has_keys = |node: &u64| {
         let state = survey.states.values().find_map(|states| states.get(node));
-        required.are_met_by(state.map(|state| &*state.sealing_keys).unwrap_or_default())
+        required.are_met_by(state.map_or_default(|state| &*state.sealing_keys))
     };
     let lacking: Vec<u64> = request.voters.iter().copied().filter(|n| !has_keys(n)).collect();
     if lacking.is_empty() {

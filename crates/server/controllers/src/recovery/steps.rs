@@ -174,7 +174,7 @@ fn inspect(cluster: &Cluster, target: &RecoverGroup) -> Result<RecoveryState, St
     let published = view.positions.get(origin);
     let digest = cluster.published_hash(group).filter(|(position, _)| *position == published);
     let running = cluster.group(group);
-    let voter_sets = running.as_ref().map(Group::members).unwrap_or_default().voters.into_iter();
+    let voter_sets = running.as_ref().map_or_default(Group::members).voters.into_iter();
     let key = (group == GroupId::DIRECTORY).then(|| cluster.attestation().key().public().to_vec());
     // An old copy of a store cannot tell whether the original went on to open the generation.
     let is_reliable = !cluster.store_incomplete().load(Ordering::Acquire);
@@ -194,7 +194,7 @@ fn inspect(cluster: &Cluster, target: &RecoverGroup) -> Result<RecoveryState, St
         has_earlier_generations: has_state_at(cluster, group, &target.ended)?,
         merged,
         published,
-        digest: digest.map(|(_, digest)| digest.to_vec()).unwrap_or_default().into(),
+        digest: digest.map_or_default(|(_, digest)| digest.to_vec()).into(),
         sealing_keys: cluster.cluster_key().sealing_keys().collect(),
         // A log cannot be applied to a state that gossip has advanced since.
         voter: identity.is_some_and(|log| log.generation == ending(target))

@@ -63,7 +63,7 @@ impl Node for ConsoleAgent<'_> {
             account: caller.account,
             partition: caller.state.partition().to_owned(),
             has_own_sign_in: own_session.is_some(),
-            display_name: own_session.map(|own| own.display_name.clone()).unwrap_or_default(),
+            display_name: own_session.map_or_default(|own| own.display_name.clone()),
             mfa_devices_min: usize::from(requires_mfa),
             is_operator: is_operator(&view, caller),
             is_development: Cluster::is_development(&view),

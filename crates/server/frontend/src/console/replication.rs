@@ -50,7 +50,7 @@ impl ConsoleAgent<'_> {
             self.predict("tidegate:GetReplicationStatus", Some("*")) == PermissionHint::Allowed;
         if is_authorized && let Some(status) = gossip_status(cluster).await {
             let placement = view.directory.placement(caller.group);
-            summary.home = placement.map(|p| p.region.clone()).unwrap_or_default();
+            summary.home = placement.map_or_default(|p| p.region.clone());
             summary.leader =
                 cluster.group(caller.group).and_then(|group| group.leader()).map(|n| n.0);
             summary.position = view.positions.get(view.origin(caller.group));

@@ -1,6 +1,6 @@
 //! Reports the node's status to the standard gRPC health service.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use tidegate_cluster::{Cluster, health};
 use tidegate_replica::GroupId;
@@ -10,7 +10,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Keeps the statuses and the readiness metric up to date. The unnamed service matches `/readyz`,
 /// `voter` matches `/readyz?voter`, and `freshness` also requires the soft staleness limit.
-pub(super) async fn report(cluster: &Cluster, reporter: HealthReporter) -> Infallible {
+pub(super) async fn report(cluster: &Cluster, reporter: HealthReporter) -> ! {
     let status = |is_ok| if is_ok { ServingStatus::Serving } else { ServingStatus::NotServing };
     let mut reported = [None; 3];
     loop {

@@ -4,7 +4,6 @@
 //! never more than one, and neither serving nor a shutdown waits for it.
 
 use std::{
-    convert::Infallible,
     future::pending,
     num::NonZeroUsize,
     pin::pin,
@@ -105,8 +104,8 @@ pub(super) async fn run(
     args: &BackupArgs,
     proxy: ProxyConfig,
     status: &ServeStatus,
-) -> Infallible {
-    let Some(destination) = args.destination() else { return pending().await };
+) -> ! {
+    let Some(destination) = args.destination() else { pending::<!>().await };
     // A backup from the middle of the first start would lack credentials.
     let cluster_id = loop {
         match node.cluster() {
@@ -128,7 +127,7 @@ struct Schedule<'a> {
 }
 
 impl Schedule<'_> {
-    async fn run(&self) -> Infallible {
+    async fn run(&self) -> ! {
         let mut last = self.last_backup().await;
         if !is_due(last, self.interval, SystemTime::now()) {
             *self.status.backup.lock() = Outcome::Passed;

@@ -1,6 +1,6 @@
 //! Checks the store and the gateway, for `tidegate doctor` and the console.
 
-use std::{cell::RefCell, convert::Infallible, sync::Arc, time::Duration};
+use std::{cell::RefCell, sync::Arc, time::Duration};
 
 use tidegate_cli::BoxError;
 use tidegate_gateway::{KeyCheck, Server, StartError, UpstreamCheck, UpstreamConfig};
@@ -57,7 +57,7 @@ impl Monitor {
     }
 
     /// Runs the checks that the node asks for.
-    pub(super) async fn run(&self, node: &Node, upstream: UpstreamConfig) -> Infallible {
+    pub(super) async fn run(&self, node: &Node, upstream: UpstreamConfig) -> ! {
         let mut store = UpstreamCheck::new(upstream);
         let check_store = async || match store.run().await {
             Ok(()) => Outcome::Passed,
@@ -70,7 +70,7 @@ impl Monitor {
         }
     }
 
-    async fn keep_checking_store(&self) -> Infallible {
+    async fn keep_checking_store(&self) -> ! {
         loop {
             self.status.store.request();
             sleep(STORE_INTERVAL).await;

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 
 const SECTOR_BYTES: usize = 512;
 
@@ -99,7 +99,7 @@ impl Damage {
         let contents = fs::read(path).unwrap();
         // Most zeros are unused space, in which damage has no effect.
         let used: Vec<usize> = (0..contents.len()).filter(|at| contents[*at] != 0).collect();
-        for offset in used.choose_multiple(random, samples).copied() {
+        for offset in used.sample(random, samples).copied() {
             all.push(Self::FlipBit { offset, bit: random.random_range(0..8) });
             all.push(Self::ZeroSector(offset / SECTOR_BYTES));
             all.push(Self::Truncate(offset));

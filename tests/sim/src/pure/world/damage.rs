@@ -1,6 +1,6 @@
 //! Torn writes and disk corruption.
 
-use rand::Rng;
+use rand::RngExt;
 use tidegate_replica::NodeId;
 
 use super::{MembershipChange, PureWorld};

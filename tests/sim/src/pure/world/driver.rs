@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rand::{Rng, RngCore};
+use rand::{Rng, RngExt};
 use tidegate_replica::{
     Alarm, Clock, ConfirmId, Dot, GroupId, Members, MergeBatch, NodeId, Origin, Output,
     PropagationEvent, Replica, ReplicaConfig,
@@ -265,7 +265,7 @@ impl PureWorld {
             self.members_cache = (value.clone(), Arc::new(members.with_hubs(hubs)));
         }
         let members = Arc::clone(&self.members_cache.1);
-        node.voter_of = members.get(id).map(|m| m.voter_of.clone()).unwrap_or_default();
+        node.voter_of = members.get(id).map_or_default(|m| m.voter_of.clone());
         if let Some(replica) = &mut node.replica {
             let own = if bug == Bug::OwnGossip { Vec::new() } else { node.voter_of.clone() };
             replica.share_members(members);

@@ -84,7 +84,7 @@ impl PureWorld {
             PureFault::Slow(a, b, _)
             | PureFault::Partition(a, b)
             | PureFault::OneWay(a, b)
-            | PureFault::Hold(a, b) => self.pair(a, b).map(|(a, b)| vec![a, b]).unwrap_or_default(),
+            | PureFault::Hold(a, b) => self.pair(a, b).map_or_default(|(a, b)| vec![a, b]),
             PureFault::Unreadable(a)
             | PureFault::FullDisk(a)
             | PureFault::SlowDisk(a, _)

@@ -28,8 +28,7 @@ impl PureWorld {
         let Some(sender) = self.nodes.get_mut(&from) else { return };
         let bug = self.options.bug;
         if bug != Bug::None {
-            let merged =
-                || sender.replica.as_ref().map(|r| r.merged_clock().clone()).unwrap_or_default();
+            let merged = || sender.replica.as_ref().map_or_default(|r| r.merged_clock().clone());
             if !bug.apply_to_message(&mut message, merged) {
                 return;
             }

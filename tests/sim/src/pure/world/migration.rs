@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 use tidegate_model::{
     Envelope,
     membership::{
@@ -260,11 +260,8 @@ impl PureWorld {
         {
             migration.release_positions = Some((epoch, Clock::from_iter(positions)));
         }
-        let release_positions = migration
-            .release_positions
-            .as_ref()
-            .map(|(_, clock)| clock.clone())
-            .unwrap_or_default();
+        let release_positions =
+            migration.release_positions.as_ref().map_or_default(|(_, clock)| clock.clone());
         let is_lagging = |member: NodeId| {
             member != leader
                 && !replica.peer_clock(member).is_some_and(|c| c.covers_clock(&release_positions))

@@ -234,7 +234,7 @@ impl PureWorld {
         else {
             return;
         };
-        let voters = self.logs.get(&group).map(|h| h.voters.clone()).unwrap_or_default();
+        let voters = self.logs.get(&group).map_or_default(|h| h.voters.clone());
         let index = usize::try_from(self.random_below(voters.len() as u64)).unwrap_or(0);
         let Some(id) = voters.get(index).copied().filter(|v| self.is_running(*v)) else { return };
         let Some(replica) = self.nodes.get(&id).and_then(|n| n.replica.as_ref()) else { return };

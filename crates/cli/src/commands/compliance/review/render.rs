@@ -60,7 +60,7 @@ fn label(name: &str) -> String {
 }
 
 fn date(time: Option<Timestamp>) -> String {
-    time.map(|time| format!("{:.10}", time.to_string())).unwrap_or_default()
+    time.map_or_default(|time| format!("{:.10}", time.to_string()))
 }
 
 fn progress(counts: Option<pb::ReviewCounts>) -> String {
@@ -171,7 +171,7 @@ pub(super) fn items(list: &pb::ListAccessReviewItemsResponse) -> String {
             access.groups.join(", "),
             access.policy_count.to_string(),
             flags(&access),
-            item.usage.as_ref().map(last_used).unwrap_or_default(),
+            item.usage.as_ref().map_or_default(last_used),
             short_name(&item.reviewer_arn),
             label(item.decision().as_str_name()),
             label(item.change().as_str_name()),

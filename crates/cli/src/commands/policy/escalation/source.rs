@@ -103,7 +103,7 @@ pub(super) async fn search_live(
     }
     let message = FindEscalationPathsRequest {
         action: args.action.clone().unwrap_or_default(),
-        resource: args.action.as_ref().map(|_| args.resource.clone()).unwrap_or_default(),
+        resource: args.action.as_ref().map_or_default(|_| args.resource.clone()),
         principals: args.starts(&principals).to_vec(),
         include_ways: args.baseline.is_some(),
         verify: args.verify,

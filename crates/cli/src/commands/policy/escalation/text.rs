@@ -171,7 +171,7 @@ fn describe_path(row: &Row, path: &Path, goal: &str, limit: usize) -> Vec<String
             format!("as {}, ", caller(&step.actor))
         };
         let replayed = replay.and_then(|replay| replay.steps.get(index));
-        let technique = step.technique.as_ref().map(|id| format!(" [{id}]")).unwrap_or_default();
+        let technique = step.technique.as_ref().map_or_default(|id| format!(" [{id}]"));
         let title = format!("{:>3}. {actor}{step}{technique}", index + 1);
         add(title, step, replayed.map(ToString::to_string));
     }

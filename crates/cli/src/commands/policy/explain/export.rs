@@ -35,7 +35,7 @@ pub(super) fn resolve(args: &ExplainArgs, path: &Path) -> Result<(ResolvedCase, 
         let all = LoadedExport::read(path, |_| true)?.compiled;
         scenario.principal = Some(find_principal(name, &[&all])?.parse()?);
     }
-    let name = scenario.principal.as_ref().map(ToString::to_string).unwrap_or_default();
+    let name = scenario.principal.as_ref().map_or_default(ToString::to_string);
     let partition = ArnRef::parse(&name).map_or("aws", |arn| arn.partition);
     let home = AccountId::in_arn(&name);
     if let (Some(id), Some((_, role))) = (home, name.rsplit_once('/'))

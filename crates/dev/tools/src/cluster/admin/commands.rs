@@ -185,7 +185,7 @@ fn link_json(link: &Link) -> Value {
 fn clock_json(clock: Option<Clock>) -> Value {
     let Some(clock) = clock else { return Value::Null };
     let seconds = clock.now.map(|t| t.seconds);
-    let ahead = clock.offset.map(|d| d.seconds).unwrap_or_default();
+    let ahead = clock.offset.map_or_default(|d| d.seconds);
     json!({ "unix_seconds": seconds, "frozen": clock.frozen, "ahead_seconds": ahead })
 }
 

@@ -33,7 +33,7 @@ pub(super) fn warning(listen: Option<IpAddr>) -> String {
 
 /// Returns a command that runs this program from any directory.
 fn program() -> String {
-    let argv0 = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
+    let argv0 = std::env::args_os().next().map_or_default(PathBuf::from);
     match std::env::current_exe() {
         Ok(path) if argv0.components().count() > 1 => shell::quote(&path.display().to_string()),
         _ => "tidegate".to_owned(),

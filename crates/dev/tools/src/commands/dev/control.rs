@@ -69,7 +69,7 @@ async fn admin_request(
         .ok_or("the profile has no admin endpoint: use the profile written by `tidegate dev`")?;
     let request = if body.is_some() { Request::post(path) } else { Request::get(path) };
     let request = request.header(AUTHORIZATION, format!("Bearer {}", admin.token));
-    let body = body.as_ref().map(Value::to_string).unwrap_or_default();
+    let body = body.as_ref().map_or_default(Value::to_string);
     let request = http_client::send(&admin.address, request, body, MAX_RESPONSE_BYTES);
     let limit = if path == RESET_PATH { RESET_TIMEOUT.get() } else { RESPONSE_TIMEOUT.get() };
     let result = timeout(limit, request)

@@ -120,7 +120,7 @@ impl<'a> Templates<'a> {
             // This fails if moto cannot evaluate an output. The values then remain unknown.
             let reply =
                 self.call.place().cloudformation("DescribeStacks", &[("StackName", stack)]).await;
-            for previous in reply.map(|reply| reply.list("Parameters")).unwrap_or_default() {
+            for previous in reply.map_or_default(|reply| reply.list("Parameters")) {
                 let (key, old) = (previous.get("ParameterKey"), previous.get("ParameterValue"));
                 if let Some(value) = all.get_mut(key) {
                     value.get_or_insert_with(|| old.to_owned());

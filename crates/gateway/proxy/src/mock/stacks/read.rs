@@ -151,7 +151,7 @@ impl Place<'_> {
             |key: &str, value: Option<&str>| values.insert(key.into(), value.map(String::from));
         // This fails if moto cannot evaluate an output. The parameters are then unknown.
         let description = self.cloudformation("DescribeStacks", &name).await;
-        for found in description.map(|reply| reply.list("Parameters")).unwrap_or_default() {
+        for found in description.map_or_default(|reply| reply.list("Parameters")) {
             // In a policy, the mask of a `NoEcho` parameter would be a wildcard.
             let value = Some(found.get("ParameterValue")).filter(|value| *value != "****");
             set(found.get("ParameterKey"), value);

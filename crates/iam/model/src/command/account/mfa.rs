@@ -94,7 +94,7 @@ impl Apply for DeactivateMfaDevice {
     fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
         let user = cx.owner_name(&self.user)?;
         let id = cx.account.resource(ResourceKind::MfaDevice, &self.name);
-        let id = id.map(|r| r.value.id.clone()).unwrap_or_default();
+        let id = id.map_or_default(|r| r.value.id.clone());
         let (resource, mut device) = cx.assigned_device(&self.name, &id, &user)?;
         // Keep `last_step`, so that the device's next user cannot reuse a consumed code.
         device.user = None;

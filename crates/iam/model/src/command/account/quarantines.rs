@@ -129,7 +129,7 @@ messages! {
 }
 
 fn lift_permission(account: &AccountState, quarantine: &Quarantine) -> RequiredPermission {
-    let arn = quarantine.target.as_ref().map(|t| t.arn.as_str()).unwrap_or_default();
+    let arn = quarantine.target.as_ref().map_or_default(|t| t.arn.as_str());
     RequiredPermission::new("tidegate:LiftQuarantine", TargetResource::entity_by_arn(account, arn))
 }
 

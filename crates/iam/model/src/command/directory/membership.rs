@@ -72,7 +72,7 @@ impl ApplyToDirectory for RegisterNode {
         }
         let state = known.map_or(node_state::ACTIVE, |n| n.state);
         let apply_version_max = known.map_or(0, |n| n.apply_version_max);
-        let sealing_keys = known.map(|n| n.sealing_keys.clone()).unwrap_or_default();
+        let sealing_keys = known.map_or_default(|n| n.sealing_keys.clone());
         let standby = known.is_some_and(|n| n.standby);
         let aws_port = known.map_or(0, |n| n.aws_port);
         let spare = known.and_then(|n| n.spare);

@@ -149,7 +149,7 @@ impl GroupState {
         let placement = self.placement(id).filter(|placement| placement.epoch >= c.epoch).cloned();
         let placement =
             placement.unwrap_or(LocalPlacement { epoch: c.epoch, ..LocalPlacement::default() });
-        let upto = placement.source.as_ref().map(|home| home.up_to.as_slice()).unwrap_or_default();
+        let upto = placement.source.as_ref().map_or_default(|home| home.up_to.as_slice());
         if c.epoch == 0 || placement.epoch > c.epoch {
             return Err(Rejection::invalid("This migration was superseded by a later one."));
         }

@@ -114,7 +114,7 @@ fn describe_principals(account: &AccountState) -> Vec<String> {
             Some(resolved)
         })
     });
-    users.into_iter().chain(roles).map(|found| found.map(describe).unwrap_or_default()).collect()
+    users.into_iter().chain(roles).map(|found| found.map_or_default(describe)).collect()
 }
 
 fn assert_cached_is_fresh(state: &GroupState) {

@@ -68,7 +68,7 @@ impl Composed {
         }
         let bytes: usize = set.all().map(|policy| policy.estimated_bytes()).sum();
         let reserve = |used: usize| Some(used + bytes).filter(|sum| *sum <= COMPOSED_BYTES_MAX);
-        COMPOSED_BYTES.fetch_update(Ordering::Relaxed, Ordering::Relaxed, reserve).ok()?;
+        COMPOSED_BYTES.try_update(Ordering::Relaxed, Ordering::Relaxed, reserve).ok()?;
         Some(Self { policies: ComposedPolicies::new(set.clone()), bytes })
     }
 }

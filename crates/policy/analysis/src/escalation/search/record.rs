@@ -74,8 +74,7 @@ pub(super) fn ways(engine: &Engine<'_>, findings: &[Finding]) -> Ways {
             Outcome::Unknown { .. } => Standing::Unknown,
         };
         let already = path.is_some_and(|path| path.steps.is_empty());
-        let exceptions =
-            path.filter(|_| already).map(|path| path.exceptions.clone()).unwrap_or_default();
+        let exceptions = path.filter(|_| already).map_or_default(|path| path.exceptions.clone());
         let best = beyond.as_ref().filter(|beyond| beyond.path().is_some()).unwrap_or(outcome);
         let limited = best.path().is_some_and(|path| !path.exceptions.is_empty());
         // It needs no other identity if it can give itself everything, or escape all exceptions.

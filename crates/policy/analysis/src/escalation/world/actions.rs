@@ -114,11 +114,11 @@ impl StepAction {
 
 /// A bit set of the actions that steps use.
 #[derive(Clone)]
-pub(crate) struct ActionSet(SmallVec<[u64; 8]>);
+pub(crate) struct ActionSet(SmallVec<u64, 8>);
 
 impl Default for ActionSet {
     fn default() -> Self {
-        Self(SmallVec::from_elem(0, INDEXED.len().div_ceil(64)))
+        Self(core::iter::repeat_n(0, INDEXED.len().div_ceil(64)).collect())
     }
 }
 

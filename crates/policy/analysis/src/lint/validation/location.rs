@@ -60,7 +60,7 @@ impl<'t> Locator<'t> {
         let end = span.end.max(span.start + next.map_or(0, char::len_utf8));
         let root = self.json.as_ref().and_then(json::Document::root);
         Location {
-            path: root.map(|root| path(root, Span { start: span.start, end })).unwrap_or_default(),
+            path: root.map_or_default(|root| path(root, Span { start: span.start, end })),
             start: self.position(span.start),
             end: self.position(end),
         }

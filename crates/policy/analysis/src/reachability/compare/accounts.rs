@@ -184,7 +184,7 @@ impl<'a> Trust<'a> {
     /// the `members`, whose own policies are known.
     fn compare(&self, members: &Arc<BTreeSet<Arc<str>>>, effort: Effort<'_>) -> Comparison {
         let isolate = |policy| isolate_policy(policy, PolicyKind::Trust);
-        let [before, after] = self.policies.map(|policy| policy.map(isolate).unwrap_or_default());
+        let [before, after] = self.policies.map(|policy| policy.map_or_default(isolate));
         let scope = self.restrict(CompareScope::all_callers(&before, &after, Some(self.owner.id)));
         // No other principal can have the unique ID of a member.
         let ids = members.iter().filter(|name| !name.starts_with("arn:")).cloned().collect();

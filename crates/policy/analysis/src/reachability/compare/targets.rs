@@ -139,7 +139,7 @@ pub(crate) fn resource_cells<'a, 'c>(
     let matchers: Vec<Matcher> = globs.iter().map(Matcher::glob).collect();
     let any = Matcher::any_arn(true);
     let account = base.resource_account.or(base.principal.account);
-    let account = account.map(|a| a.to_string()).unwrap_or_default();
+    let account = account.map_or_default(|a| a.to_string());
     let mut seeds: Vec<String> = types.iter().map(|t| fill_placeholders(t.arn, &account)).collect();
     seeds.extend(globs.iter().map(example));
     let mut groups: BTreeMap<Signature, Vec<String>> = BTreeMap::new();

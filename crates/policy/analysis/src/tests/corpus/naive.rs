@@ -41,7 +41,7 @@ const OPERATORS: [&str; 19] = [
 /// Converts an engine decision to the reference evaluator's verdict.
 pub(crate) fn verdict(decision: &Decision) -> Verdict {
     let policy_type =
-        decision.policy_type.map(|policy_type| leak(&policy_type.to_string())).unwrap_or_default();
+        decision.policy_type.map_or_default(|policy_type| leak(&policy_type.to_string()));
     match decision.effect {
         Effect::Allow => Verdict::Allow,
         Effect::ImplicitDeny => Verdict::ImplicitDeny(policy_type),

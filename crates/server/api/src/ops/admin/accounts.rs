@@ -204,7 +204,7 @@ pub(crate) fn new_member(
     };
     Ok(AccountPlacement {
         access_role: Some(role),
-        partition: caller.state.account().map(|own| own.partition.clone()).unwrap_or_default(),
+        partition: caller.state.account().map_or_default(|own| own.partition.clone()),
         ..new_placement(caller, generate_id(cx)?, name, email)
     })
 }
@@ -265,7 +265,7 @@ fn to_account(view: &View, placement: &AccountPlacement) -> pb::Account {
         email: placement.email.clone(),
         state: state.to_owned(),
         group: placement.group,
-        home_region: group.map(|group| group.region.clone()).unwrap_or_default(),
+        home_region: group.map_or_default(|group| group.region.clone()),
         partition: placement.partition_name().to_owned(),
         ..pb::Account::default()
     }

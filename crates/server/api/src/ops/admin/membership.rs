@@ -101,7 +101,7 @@ pub(crate) async fn list_endpoints(
     let mut response = pb::ListEndpointsResponse {
         endpoints,
         staleness_bound: view.staleness(cluster, &[GroupId::DIRECTORY]).map(wire::duration),
-        cluster_id: directory.cluster().map(|cluster| cluster.id.clone()).unwrap_or_default(),
+        cluster_id: directory.cluster().map_or_default(|cluster| cluster.id.clone()),
         ..pb::ListEndpointsResponse::default()
     };
     for (id, departed) in directory.departed_nodes() {

@@ -63,7 +63,7 @@ pub(crate) async fn describe(
         } else {
             sealed_secrets(cluster)
         },
-        recovery_key: cluster.recovery_key().map(hex::encode).unwrap_or_default(),
+        recovery_key: cluster.recovery_key().map_or_default(hex::encode),
         roles_trusting_names: roles_trusting_names(cluster),
         stale_peers: stale_peers::describe(&cluster.config, &cluster.views.load())
             .unwrap_or_default(),
@@ -145,7 +145,7 @@ fn sealed_secrets(cluster: &ClusterHandle) -> Vec<pb::SealedSecrets> {
     let counts = key_rotation::count_secrets_by_key(&cluster.views.load()).into_iter();
     counts
         .map(|(key, secrets)| pb::SealedSecrets {
-            sealing_key: key.map(key_name).unwrap_or_default(),
+            sealing_key: key.map_or_default(key_name),
             secrets,
         })
         .collect()

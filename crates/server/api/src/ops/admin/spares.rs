@@ -57,7 +57,7 @@ pub(super) fn describe(view: &View) -> Vec<Spare> {
             node: node.id,
             replace_after: Some(wire::duration(Duration::from_millis(spare.replace_after))),
             replaces: spare.replaces,
-            obstacle: obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),
+            obstacle: obstacle.map_or_default(|obstacle| obstacle.to_string()),
         }
     });
     spares.collect()

@@ -88,6 +88,6 @@ fn to_exception(exception: &Exception, now: u64) -> pb::ControlException {
         expire_date: timestamp(exception.expires),
         state: state.to_owned(),
         revoke_date: revoked.and_then(|revoked| timestamp(revoked.time)),
-        revoked_by: revoked.map(|revoked| revoked.by.clone()).unwrap_or_default(),
+        revoked_by: revoked.map_or_default(|revoked| revoked.by.clone()),
     }
 }

@@ -58,7 +58,7 @@ fn to_identity(activity: &AccountActivity<'_>, entry: &Inactive<'_>) -> pb::Inac
     };
     pb::InactiveIdentity {
         user_name: entry.user.name.clone(),
-        access_key_id: entry.key.map(|key| key.id.clone()).unwrap_or_default(),
+        access_key_id: entry.key.map_or_default(|key| key.id.clone()),
         state: state.to_owned(),
         last_used: entry.activity.last_used.map(timestamp),
         idle_since: Some(timestamp(entry.idle_since)),

@@ -62,7 +62,7 @@ pub(crate) async fn get(
     let report = pb::ComplianceReport {
         standard: pci_dss::TITLE.to_owned(),
         account_id: state.id().to_string(),
-        account_name: state.account().map(|account| account.name.clone()).unwrap_or_default(),
+        account_name: state.account().map_or_default(|account| account.name.clone()),
         generate_time: Some(wire::timestamp(now)),
         generated_by: cx.caller()?.resolved.principal.arn.to_string(),
         node: cx.node().to_string(),

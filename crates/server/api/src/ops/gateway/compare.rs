@@ -45,7 +45,7 @@ pub(super) async fn select_view(
     let request = Call {
         id: client.request_id.clone(),
         operation,
-        principal: response.signer.as_ref().map(|signer| signer.arn.clone()).unwrap_or_default(),
+        principal: response.signer.as_ref().map_or_default(|signer| signer.arn.clone()),
         time: cx.real_now(),
         ..Call::default()
     };

@@ -144,7 +144,7 @@ fn csv_row(event: &Event) -> String {
     let parameters = event.record.get("requestParameters").filter(|value| !value.is_null());
     let mut cells = COLUMNS.map(|(_, pointer)| csv_cell(event.get(pointer))).to_vec();
     cells.push(csv_cell(&resources.join(" ")));
-    cells.push(csv_cell(&parameters.map(ToString::to_string).unwrap_or_default()));
+    cells.push(csv_cell(&parameters.map_or_default(ToString::to_string)));
     cells.join(",") + "\r\n"
 }
 

@@ -91,7 +91,7 @@ impl<'a> Filter<'a> {
                 _ => command.literal("--decisions"),
             };
         }
-        let text = |time: Option<UnixMillis>| time.map(|time| time.to_string()).unwrap_or_default();
+        let text = |time: Option<UnixMillis>| time.map_or_default(|time| time.to_string());
         command.value("--since ", &text(self.start)).value("--until ", &text(self.end))
     }
 

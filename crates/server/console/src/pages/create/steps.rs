@@ -119,7 +119,7 @@ pub(super) fn require_with_keys(
 }
 
 fn denial(description: &str, action: &str, resource: Option<&str>) -> ConsoleError {
-    let on = resource.map(|arn| format!(" on {arn}")).unwrap_or_default();
+    let on = resource.map_or_default(|arn| format!(" on {arn}"));
     let message = format!("Nothing was changed. “{description}” requires {action}{on}.");
     ConsoleError::new("AccessDenied", message)
 }

@@ -167,7 +167,7 @@ fn policies(set: &PolicySet) -> impl Iterator<Item = &Arc<CompiledPolicy>> {
 }
 
 fn statements(policy: &CompiledPolicy) -> Vec<Statement> {
-    policy.document().map(|document| document.statements().to_vec()).unwrap_or_default()
+    policy.document().map_or_default(|document| document.statements().to_vec())
 }
 
 /// Returns a pattern's service prefix in lowercase, or `None` if it can match several services.

@@ -299,7 +299,7 @@ fn access_change(names: &str, difference: &Difference) -> ImpactRow {
         }
         (AccessChange::Narrowed, _) => format!("{names} can no longer perform {actions}"),
     };
-    let assumption = difference.assumption.map(|text| format!(", {text}")).unwrap_or_default();
+    let assumption = difference.assumption.map_or_default(|text| format!(", {text}"));
     ImpactRow {
         summary: sentence + &assumption,
         example: format!("Example: {} on {}.", witness.action, witness.resource),

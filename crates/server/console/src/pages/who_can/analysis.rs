@@ -139,7 +139,7 @@ impl Analysis {
             !(is_stopped && is_blank && self.is_own(&row.caller))
         });
         let is_timed_out = rows.len() < count;
-        let trusted = self.role().map(|role| role.trusted.as_slice()).unwrap_or_default();
+        let trusted = self.role().map_or_default(|role| role.trusted.as_slice());
         rows.retain(|row| {
             // Only a deleted principal appears as its unique ID.
             let is_deleted = trusted.iter().any(|principal| *principal.id == *row.caller.name);

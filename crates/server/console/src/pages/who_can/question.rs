@@ -313,7 +313,7 @@ fn resources_for(action: &str, resource: &str, is_preset: bool) -> Vec<String> {
     };
     let objects = if resource == bucket { format!("{bucket}/*") } else { resource.to_owned() };
     let is_whole_bucket = objects.strip_prefix(bucket) == Some("/*");
-    let types = catalog::action(action).map(|found| &*found.resource_types).unwrap_or_default();
+    let types = catalog::action(action).map_or_default(|found| &*found.resource_types);
     let supports = |name| types.iter().any(|found| found.name == name);
     match (supports("bucket"), supports("object")) {
         (false, true) => vec![objects],

@@ -181,7 +181,7 @@ impl RowBuilder<'_> {
         let why_url = self.simulator_url(check, access).unwrap_or_else(|| {
             // The simulator cannot evaluate an outsider, so link to the resource's policy.
             let policy = statements.first().filter(|_| !self.is_own(&access.caller));
-            policy.map(|(_, url)| url.clone()).unwrap_or_default()
+            policy.map_or_default(|(_, url)| url.clone())
         });
         if statements.is_empty() && access.caller.kind == CallerKind::Root {
             statements.push(("The root user needs no policy".to_owned(), String::new()));

@@ -171,8 +171,7 @@ impl OrganizationState {
         policy_type: ControlPolicyType,
     ) -> Vec<PolicyLevel<'_>> {
         self.member(account)
-            .map(|member| self.levels(Target::Account(member), policy_type))
-            .unwrap_or_default()
+            .map_or_default(|member| self.levels(Target::Account(member), policy_type))
     }
 
     /// Returns the SCPs that limit a root, unit or account, in the form of [`Membership`].

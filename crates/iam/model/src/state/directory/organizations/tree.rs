@@ -226,7 +226,7 @@ impl OrganizationState {
 
     /// Returns the tags of the target or policy with this ID. It has none if it does not exist.
     pub fn tags(&self, id: &str) -> &[Tag] {
-        self.tags.get(id).map(|record| record.tags.as_slice()).unwrap_or_default()
+        self.tags.get(id).map_or_default(|record| record.tags.as_slice())
     }
 
     /// Returns the statuses of the most recent `CreateAccount` requests.

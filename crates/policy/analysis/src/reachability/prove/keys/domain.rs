@@ -142,7 +142,7 @@ fn with_account(matcher: Matcher, class: &CallerClass, fixed: &Valuation) -> Mat
 /// Returns the shapes and the forbidden patterns of `aws:PrincipalArn`.
 fn principal_arn(class: &CallerClass, fixed: &Valuation) -> (Vec<Matcher>, Vec<Matcher>) {
     let principal = &class.caller.principal;
-    let partition = ArnRef::parse(&principal.arn).map(|arn| arn.partition).unwrap_or_default();
+    let partition = ArnRef::parse(&principal.arn).map_or_default(|arn| arn.partition);
     let service = if principal.kind == PrincipalKind::FederatedUser { "sts" } else { "iam" };
     let start = Matcher::literal(&format!("arn:{partition}:{service}::"));
     let account = with_account(start.clone(), class, fixed);

@@ -134,7 +134,7 @@ fn latest_review(state: &AccountState, scope: Scope) -> Option<Review> {
 fn inactive(activity: &AccountActivity<'_>, state: &AccountState) -> Vec<FindingIdentity> {
     let limit = Controls { inactive_days: INACTIVE_DAYS_MAX, ..Controls::default() };
     let describe = |Inactive { user, key, idle_since, .. }: Inactive<'_>| {
-        let key = key.map(|key| format!("key {} ", key.id)).unwrap_or_default();
+        let key = key.map_or_default(|key| format!("key {} ", key.id));
         FindingIdentity {
             arn: state.arn(EntityKind::User, &user.path, &user.name),
             detail: format!("{key}unused since {}", UnixMillis(idle_since)),

@@ -221,7 +221,7 @@ pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 /// Returns the name of a device's user; for the root user, the account's name.
 fn owner_name(account: &AccountState, device: &MfaDevice) -> Option<String> {
     let name = device.user.as_deref()?;
-    let account_name = || account.account().map(|a| a.name.clone()).unwrap_or_default();
+    let account_name = || account.account().map_or_default(|a| a.name.clone());
     Some(match account.user(name) {
         Some(user) => user.value.name.clone(),
         None if name.is_empty() => account_name(),

@@ -229,7 +229,7 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
         |resource: &Resource| all || split_owned_name(&resource.name).0.eq_ignore_ascii_case(&name);
     // The names of a user's credentials have a common prefix.
     let first = account.owned_by(KIND, &name).next().filter(|_| !all);
-    let first = first.map(|resource| resource.value.name.to_ascii_lowercase()).unwrap_or_default();
+    let first = first.map_or_default(|resource| resource.value.name.to_ascii_lowercase());
     let items = account
         .resources_from(KIND, &page_start(cx, input).max(first))
         .take_while(|resource| is_owned(&resource.value))

@@ -119,7 +119,7 @@ fn quoted(text: &str) -> String {
 /// Returns an account's report as CSV.
 fn report(account: &AccountState, activity: &AccountActivity<'_>) -> String {
     let policy = account.password_policy();
-    let created = account.account().map(|a| a.created).unwrap_or_default();
+    let created = account.account().map_or_default(|a| a.created);
     let root = account.root_arn();
     let none = [UNSUPPORTED, UNKNOWN, UNSUPPORTED, UNSUPPORTED].map(ToOwned::to_owned);
     let mut lines = vec![COLUMNS.to_owned()];
