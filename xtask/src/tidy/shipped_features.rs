@@ -29,7 +29,9 @@ fn parse(tree: &str) -> BTreeMap<&str, BTreeSet<BTreeSet<&str>>> {
     let mut packages: BTreeMap<_, BTreeSet<BTreeSet<_>>> = BTreeMap::new();
     let lines = tree.lines().filter_map(|line| line.rsplit_once(']')?.0.rsplit_once(" ["));
     for (package, features) in lines {
-        packages.entry(package).or_default().insert(features.split_terminator(',').collect());
+        // `default` only enables other features, which are listed too.
+        let features = features.split_terminator(',').filter(|feature| *feature != "default");
+        packages.entry(package).or_default().insert(features.collect());
     }
     packages
 }
@@ -60,6 +62,8 @@ mod tests {
             // Packages and versions that are not shipped do not matter.
             ("a v1 []", "a v1 []\na v2 [x]\nb v1 [x]", 0),
             ("a v1 [x]", "a v1 [x,y] (*)", 1),
+            ("a v1 [x]", "a v1 [default,x]", 0),
+            ("a v1 [x]", "a v1 [default,x,y]", 1),
             // The binary gains a feature that only build scripts had.
             ("a v1 []\na v1 [x]", "a v1 [x]", 1),
         ] {

@@ -143,7 +143,7 @@ fn machine_key(directory: &NodeDirectory) -> Result<String, BoxError> {
             .map_err(|_| format!("`{}` is not a PEM private key", path.display()))?;
         Holder::New(key.subject_public_key_info())
     } else {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         directory.write(NODE_KEY, &key.serialize_pem())?;
         Holder::New(key.subject_public_key_info())
     };

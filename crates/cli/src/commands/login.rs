@@ -185,8 +185,10 @@ pub(crate) async fn run(args: LoginArgs, globals: &GlobalOptions) -> Result<Exit
         "codeVerifier": verifier,
         "redirectUri": redirect_uri,
     });
-    let (key, tokens) =
-        (hex::encode(rcgen::KeyPair::generate()?.serialize_der()), path.with_extension("tokens"));
+    let (key, tokens) = (
+        hex::encode(rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_der()),
+        path.with_extension("tokens"),
+    );
     let endpoints = template
         .endpoints_to_save()
         .into_iter()

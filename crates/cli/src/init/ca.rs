@@ -52,7 +52,7 @@ pub(super) fn is_valid_for(pem: &str, margin: Duration) -> bool {
 impl Ca {
     /// Generates a CA. Also returns its private key in PEM format.
     pub(super) fn generate(cluster: &str, days: u32) -> Result<(Self, String), BoxError> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let mut params = params(&format!("Tidegate CA for {cluster}"), Vec::new(), days)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

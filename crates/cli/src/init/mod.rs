@@ -211,7 +211,7 @@ impl Layout {
                 KeyPair::from_pem(&read_in(&self.dir, &path)?)
                     .map_err(|_| format!("`{}` is not a PEM private key", path.display()))?
             } else {
-                let key = KeyPair::generate()?;
+                let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
                 new_keys.add(name, key.serialize_pem());
                 key
             };
@@ -252,7 +252,7 @@ fn add_node_files(
     config: String,
 ) -> Result<(), BoxError> {
     let path = |name: &str| format!("n{}/{name}", node.id);
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     files.add(path("node.toml"), config);
     files.add(path("ca.pem"), ca.bundle());
     files.add(path("node.pem"), ca.issue(topology, node, &key)?);

@@ -90,8 +90,15 @@ mod tests {
     #[test]
     fn proof_is_bound_to_key_url_and_time() {
         let [ours, other] = [(); 2].map(|()| {
-            sign_dpop(&rcgen::KeyPair::generate().unwrap().serialize_der(), "u", "1", 1_000)
-                .unwrap()
+            sign_dpop(
+                &rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+                    .unwrap()
+                    .serialize_der(),
+                "u",
+                "1",
+                1_000,
+            )
+            .unwrap()
         });
         assert_ne!(verify_dpop(&ours, "u", 1_300).unwrap(), verify_dpop(&other, "u", 700).unwrap());
         assert_eq!(verify_dpop(&ours, "v", 1_000), None);

@@ -15,7 +15,7 @@ struct Ca {
 
 impl Ca {
     fn new(name: &str) -> Self {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -24,7 +24,7 @@ impl Ca {
 
     /// Returns a certificate for `nodes` that expires at the end of `year`, and its key.
     fn issue(&self, nodes: &[u64], year: i32) -> (String, String) {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let names: Vec<_> = nodes.iter().map(|node| node_name("test", NodeId(*node))).collect();
         let mut params = CertificateParams::new(names).unwrap();
         params.not_after = date_time_ymd(year, 12, 31);

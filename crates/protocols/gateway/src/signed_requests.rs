@@ -40,7 +40,7 @@ pub(crate) fn head(text: &str) -> Parts {
     let mut request =
         http::Request::builder().method(method).uri(target.trim_end_matches(" HTTP/1.1"));
     for (name, value) in lines.map(|line| line.split_once(':').unwrap()) {
-        request = request.header(name, value.trim());
+        request = request.header(name, value.trim().as_bytes());
     }
     request.body(()).unwrap().into_parts().0
 }

@@ -25,7 +25,7 @@ pub(crate) fn full(status: StatusCode, content_type: &'static str, body: String)
 
 /// Sets a header, unless `value` is not valid in one.
 pub(crate) fn set_header(response: &mut Response, name: &'static str, value: &str) {
-    if let Ok(value) = HeaderValue::try_from(value) {
+    if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
         response.headers_mut().insert(name, value);
     }
 }

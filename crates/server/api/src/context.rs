@@ -370,7 +370,7 @@ impl Context {
 
     /// Adds a header to the response. An invalid value is omitted.
     pub fn set_header(&self, name: HeaderName, value: &str) {
-        if let Ok(value) = HeaderValue::from_str(value) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             self.state.lock().headers.insert(name, value);
         }
     }

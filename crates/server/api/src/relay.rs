@@ -77,7 +77,7 @@ fn signed_request(header: &RelayHeader, parts: &Parts) -> Result<Parts, ApiError
     };
     let mut request = Request::post(RELAY_PATH);
     for (name, value) in header.grpc_headers(&relayed) {
-        request = request.header(name, value);
+        request = request.header(name, value.as_bytes());
     }
     Ok(request.body(()).map_err(ApiError::internal)?.into_parts().0)
 }

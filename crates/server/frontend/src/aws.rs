@@ -263,7 +263,7 @@ fn new_request_id(api: &Api) -> String {
 }
 
 fn set_header(response: &mut HttpResponse, name: &'static str, value: String) {
-    if let Ok(value) = HeaderValue::try_from(value) {
+    if let Ok(value) = HeaderValue::try_from(value.into_bytes()) {
         response.headers_mut().insert(HeaderName::from_static(name), value);
     }
 }

@@ -205,7 +205,8 @@ impl Server {
             }
             Reply::Download { name, content_type, body } => {
                 let mut response = response(StatusCode::OK, content_type, body);
-                let value = HeaderValue::try_from(format!("attachment; filename=\"{name}\""));
+                let value =
+                    HeaderValue::try_from(format!("attachment; filename=\"{name}\"").into_bytes());
                 let value = value.unwrap_or(HeaderValue::from_static("attachment"));
                 response.headers_mut().insert(header::CONTENT_DISPOSITION, value);
                 response
@@ -277,7 +278,8 @@ fn text_response(status: StatusCode, text: impl Into<Bytes>) -> HttpResponse {
 
 fn see_other(location: String) -> HttpResponse {
     let mut response = text_response(StatusCode::SEE_OTHER, "");
-    let location = HeaderValue::try_from(location).unwrap_or(HeaderValue::from_static("/"));
+    let location =
+        HeaderValue::try_from(location.into_bytes()).unwrap_or(HeaderValue::from_static("/"));
     response.headers_mut().insert(header::LOCATION, location);
     response
 }

@@ -62,7 +62,7 @@ impl Signer<'_> {
             .header(header::CONTENT_TYPE, content_type)
             .header("grpc-timeout", format!("{}S", self.timeout.as_secs()));
         for (name, value) in headers {
-            request = request.header(name, value);
+            request = request.header(name, value.as_bytes());
         }
         for agent in self.browser.headers.get_all(header::USER_AGENT) {
             request = request.header(header::USER_AGENT, agent);

@@ -131,7 +131,7 @@ pub(super) async fn post(
         .header("host", url.authority().map_or("", |host| host.as_str()))
         .header("content-type", "application/json");
     if !target.secret.is_empty() {
-        request = request.header("authorization", format!("Bearer {}", target.secret));
+        request = request.header("authorization", format!("Bearer {}", target.secret).into_bytes());
     }
     with_timeout(egress.send(&url, request, batch.into())).await
 }

@@ -101,7 +101,7 @@ pub(crate) struct DevCa {
 impl DevCa {
     /// Creates a CA and writes `ca.pem` and `ca.key` to `dir`.
     pub(crate) fn create(dir: &Path, names: &PermittedNames) -> Result<Self, PkiError> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         write(dir, "ca.pem", &ca_certificate(&key, names)?)?;
         write(dir, "ca.key", &key.serialize_pem())?;
         Self::open(dir)
@@ -147,7 +147,7 @@ impl DevCa {
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         // RFC 5280, section 4.2.1.1. Python 3.13 rejects certificates without this extension.
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let certificate = params.signed_by(&key, &self.issuer)?;
         write(&self.dir, &format!("n{number}/node.pem"), &certificate.pem())?;
         Ok(write(&self.dir, &format!("n{number}/node.key"), &key.serialize_pem())?)
@@ -161,7 +161,7 @@ impl DevCa {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let chain = PemFile::from_text("certificate", &params.signed_by(&key, &self.issuer)?.pem());
         Ok(chain.with_key(&PemFile::from_text("key", &key.serialize_pem()))?)
     }

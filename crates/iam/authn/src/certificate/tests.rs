@@ -21,8 +21,11 @@ fn params_for(name: &str, is_ca: bool) -> CertificateParams {
 }
 
 fn test_chain() -> TestChain {
-    let (root_key, middle_key, key) =
-        (KeyPair::generate().unwrap(), KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+    let (root_key, middle_key, key) = (
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+    );
     let root_params = params_for("root", true);
     let root = root_params.self_signed(&root_key).unwrap();
     let root_issuer = Issuer::new(root_params, root_key);
@@ -45,7 +48,7 @@ fn parses_validity_and_checks_key() {
     assert!(leaf.not_before < leaf.not_after, "{leaf:?}");
     assert_eq!(leaf.fingerprint.len(), 64);
     assert_eq!(leaf.check_key(&certs.key), Ok(()));
-    let other = KeyPair::generate().unwrap().serialize_pem();
+    let other = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
     assert_eq!(leaf.check_key(&other), Err(CertificateError::KeyMismatch));
     for broken in ["", "none", &certs.leaf, &certs.key.replace("PRIVATE", "ENCRYPTED PRIVATE")] {
         assert_eq!(leaf.check_key(broken), Err(CertificateError::MalformedKey), "{broken}");
@@ -74,7 +77,9 @@ fn chain_must_be_ordered_from_issuer_to_root() {
     assert_eq!(chain(&[]), Err(CertificateError::Malformed));
     assert_eq!(chain(&["x"]), Err(CertificateError::Malformed));
     // A matching issuer name is not enough; the signature must verify.
-    let forged =
-        params_for("middle", true).self_signed(&KeyPair::generate().unwrap()).unwrap().pem();
+    let forged = params_for("middle", true)
+        .self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+        .unwrap()
+        .pem();
     assert_eq!(chain(&[&forged]), Err(CertificateError::BrokenChain(0)));
 }

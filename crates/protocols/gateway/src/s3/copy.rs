@@ -72,9 +72,9 @@ impl StreamedCopy<'_> {
         for (name, value) in &self.forward.head.headers {
             request = match name.strip_prefix(SOURCE_PREFIX) {
                 Some(name) if name.starts_with("if-") || name == "range" => {
-                    request.header(name, value)
+                    request.header(name, value.as_bytes())
                 }
-                Some(name) => request.header(format!("x-amz-{name}"), value),
+                Some(name) => request.header(format!("x-amz-{name}"), value.as_bytes()),
                 None => request,
             };
         }
@@ -115,7 +115,7 @@ impl StreamedCopy<'_> {
                     Some("checksum-algorithm" | "metadata-directive" | "tagging-directive")
                 );
             if !is_for_copy && (replaces || !is_metadata(name)) {
-                request = request.header(name, value);
+                request = request.header(name, value.as_bytes());
             }
         }
         for (name, value) in source {

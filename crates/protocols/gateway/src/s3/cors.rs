@@ -123,7 +123,9 @@ impl Rules {
             (header::ACCESS_CONTROL_MAX_AGE, list("MaxAgeSeconds")),
         ];
         let present = headers.into_iter().filter(|(_, value)| !value.is_empty());
-        present.map(|(name, value)| Some((name, HeaderValue::try_from(value).ok()?))).collect()
+        present
+            .map(|(name, value)| Some((name, HeaderValue::from_bytes(value.as_bytes()).ok()?)))
+            .collect()
     }
 }
 

@@ -176,7 +176,7 @@ fn headers(fields: &Fields) -> Result<HeaderMap, Error> {
         };
         let invalid = || invalid_argument(format!("The field {name:?} is repeated or not valid"));
         let header = HeaderName::try_from(name).map_err(|_| invalid())?;
-        let value = HeaderValue::try_from(value).map_err(|_| invalid())?;
+        let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| invalid())?;
         if headers.insert(header, value).is_some() {
             return Err(invalid());
         }

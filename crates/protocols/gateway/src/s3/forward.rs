@@ -105,7 +105,7 @@ impl Forward {
         let target = encode_target(head.bucket(), head.key(), parameters);
         let mut request = http::Request::builder().method(method).uri(target);
         for (name, value) in &head.headers {
-            request = request.header(name, value);
+            request = request.header(name, value.as_bytes());
         }
         if let Some(source) = &head.source {
             request = request.header("x-amz-copy-source", source.encode());

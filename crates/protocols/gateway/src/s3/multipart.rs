@@ -131,7 +131,7 @@ fn upload_request(head: &Head, method: Method, query: &[(&str, &str)]) -> http::
     let is_key = |name: &str| name.starts_with("x-amz-server-side-encryption-customer-");
     let headers = head.headers.iter().filter(|(name, _)| is_key(name));
     headers.fold(Request::builder().method(method).uri(target), |request, (name, value)| {
-        request.header(name, value)
+        request.header(name, value.as_bytes())
     })
 }
 

@@ -146,7 +146,7 @@ fn normalized(raw: &Parts, query: &Query, params: &BTreeMap<&str, String>) -> Re
         |name: &str| CONTENT_HEADERS.into_iter().find(|known| known.eq_ignore_ascii_case(name));
     for (name, value) in params {
         if let Some(name) = content_header(name) {
-            let value = HeaderValue::from_str(value.trim_ascii());
+            let value = HeaderValue::from_bytes(value.trim_ascii().as_bytes());
             let value = value.map_err(|_| invalid(format!("`{name}` is not valid as a header")))?;
             head.headers.entry(name).or_insert(value);
         }

@@ -406,7 +406,7 @@ impl Request {
             Encoding::Rest(route) => {
                 let mut head = http::Request::builder().method(&route.method).uri(&route.target);
                 for (name, value) in &route.headers {
-                    head = head.header(*name, value);
+                    head = head.header(*name, value.as_bytes());
                 }
                 let (content_type, body) = match &route.payload {
                     rest::Payload::Empty => return finish(head, Bytes::new()),

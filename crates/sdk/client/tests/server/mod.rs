@@ -35,12 +35,12 @@ pub(crate) struct TestCa {
 /// Returns the CA shared by all servers.
 pub(crate) fn test_ca() -> &'static TestCa {
     static CA: LazyLock<TestCa> = LazyLock::new(|| {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         let certificate = params.self_signed(&key).unwrap().pem();
         let issuer = Issuer::new(params, key);
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let leaf = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
         let leaf = leaf.signed_by(&key, &issuer).unwrap();
         TestCa { certificate, identity: Identity::from_pem(leaf.pem(), key.serialize_pem()) }

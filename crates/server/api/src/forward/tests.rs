@@ -13,7 +13,7 @@ use crate::{
 #[test]
 fn a_request_round_trips() {
     let request = Request::post("http://node:1/a.B/C?x=%20y")
-        .header("authorization", "AWS4-HMAC-SHA256 …")
+        .header("authorization", "AWS4-HMAC-SHA256 …".as_bytes())
         .header("x-twice", "a")
         .header("x-twice", "b");
     let (parts, ()) = request.body(()).unwrap().into_parts();

@@ -32,7 +32,7 @@ impl Reply {
         };
         let is_url = |text: &&String| {
             let scheme = |uri: Uri| matches!(uri.scheme_str(), Some("http" | "https"));
-            HeaderValue::from_str(text).is_ok() && text.parse().is_ok_and(scheme)
+            HeaderValue::from_bytes(text.as_bytes()).is_ok() && text.parse().is_ok_and(scheme)
         };
         let redirect = fields.get("success_action_redirect").or_else(|| fields.get("redirect"));
         Self { bucket, key, path, status, redirect: redirect.filter(is_url).cloned() }
@@ -60,7 +60,9 @@ impl Reply {
         }
         headers.remove(CONTENT_LENGTH);
         headers.remove(CONTENT_TYPE);
-        headers.extend(HeaderValue::try_from(location).ok().map(|value| (LOCATION, value)));
+        headers.extend(
+            HeaderValue::from_bytes(location.as_bytes()).ok().map(|value| (LOCATION, value)),
+        );
         response.headers_mut().extend(headers);
         response
     }

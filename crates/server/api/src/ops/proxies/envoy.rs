@@ -160,7 +160,7 @@ impl ClientRequest {
         };
         // A header that HTTP does not allow counts as missing.
         let parse = |(reported, name): (&str, &'static str)| {
-            let value = HeaderValue::from_str(self.headers.get(reported)?).ok()?;
+            let value = HeaderValue::from_bytes(self.headers.get(reported)?.as_bytes()).ok()?;
             Some((HeaderName::from_static(name), value))
         };
         let names = forwarded::HEADERS.map(|name| (name, name)).into_iter();

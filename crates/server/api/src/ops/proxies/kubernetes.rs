@@ -195,7 +195,8 @@ fn signed_request(token: &str, name: &str) -> Result<Parts, &'static str> {
     check_query(url.query().unwrap_or_default())?;
     // Clients omit the default port from the header that they sign.
     let host = host.as_str().strip_suffix(":443").unwrap_or(host.as_str());
-    let request = Request::get(target.as_str()).header(HOST, host).header(CLUSTER_HEADER, name);
+    let request =
+        Request::get(target.as_str()).header(HOST, host).header(CLUSTER_HEADER, name.as_bytes());
     let (parts, ()) = request.body(()).map_err(|_| NOT_A_URL)?.into_parts();
     match read_aws_signature(&parts, &[]) {
         Ok(signature) if signature.signs_header(CLUSTER_HEADER) => Ok(parts),
