@@ -9,6 +9,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 use serde_json::{Value, json};
 use tidegate_authn::{ROOT_RECOVERY_PURPOSE, payload_hash, pkce_challenge};
 use tidegate_base::shell;
@@ -185,10 +186,8 @@ pub(crate) async fn run(args: LoginArgs, globals: &GlobalOptions) -> Result<Exit
         "codeVerifier": verifier,
         "redirectUri": redirect_uri,
     });
-    let (key, tokens) = (
-        hex::encode(rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_der()),
-        path.with_extension("tokens"),
-    );
+    let key = hex::encode(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?.serialize_der());
+    let tokens = path.with_extension("tokens");
     let endpoints = template
         .endpoints_to_save()
         .into_iter()

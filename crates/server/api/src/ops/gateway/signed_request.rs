@@ -112,7 +112,7 @@ pub(crate) async fn verify(
 fn to_head(signed: &pb::SignedRequest) -> Result<Parts, http::Error> {
     let mut head = http::Request::builder().method(&*signed.method).uri(&*signed.target);
     for header in &signed.headers {
-        head = head.header(&*header.name, header.value.as_bytes());
+        head = head.header(&*header.name, &*header.value);
     }
     Ok(head.body(())?.into_parts().0)
 }
