@@ -9,8 +9,8 @@ import (
 // headStart is how long an address has before the next one is tried too (RFC 8305, section 5).
 const headStart = 250 * time.Millisecond
 
-// dialFirst connects to whichever address of a host accepts first. A net.Dialer tries the addresses
-// of one family in turn, so a silent one would take longer than a call waits for a node.
+// dialFirst connects to whichever address of a host accepts first. Within an address family,
+// net.Dialer tries them in turn, so a silent one would take longer than a call waits for a node.
 func dialFirst(ctx context.Context, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()

@@ -83,7 +83,8 @@ def entities(*content: str, attributes="") -> str:
     return f"{start}{''.join(content)}</EntitiesDescriptor>"
 
 
-def test_metadata_can_be_wrapped_with_service_providers(iam, anonymous, provider):
+def test_metadata_can_be_wrapped_with_service_providers(cluster, iam, anonymous, provider):
+    cluster.wait_for_apply_version()
     other = SamlProvider()
     service = other.metadata.replace("IDPSSODescriptor", "SPSSODescriptor")
 
