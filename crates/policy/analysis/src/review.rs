@@ -34,7 +34,7 @@ mod resources;
 mod statements;
 mod unreadable;
 
-pub use change::{Change, Gap, Origin, UnplacedPolicy};
+pub use change::{Change, DisabledPublicAccessBlock, Origin, UnexaminedChange, UnplacedPolicy};
 pub use draft::Kind;
 pub use finding::{Acceptance, Finding, ListedStatement};
 pub use placeholders::{PlaceholderKind, Placeholders, UNKNOWN_ACCOUNT};
@@ -75,7 +75,7 @@ pub fn review(change: &Change, now: UnixMillis) -> Review {
     }
     drafts.extend(guardrails::examine(change, &known.snapshots, &mut known.assumptions));
     drafts.extend(known.drafts);
-    drafts.extend(change.gaps.iter().map(Draft::from));
+    drafts.extend(change.unexamined.iter().map(Draft::from));
     drafts.sort_by_key(|draft| draft.kind);
     let redactor = Redactor::new(change, &sensitive);
     let assumptions = change.assumptions.iter().chain(&known.assumptions);

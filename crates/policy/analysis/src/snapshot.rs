@@ -17,6 +17,7 @@ mod member;
 mod policy;
 mod resolve;
 mod slot;
+mod workload;
 
 pub use account::{Account, PolicyLevels};
 pub use details::{
@@ -29,6 +30,7 @@ pub(crate) use member::{ANY_SESSION, Attachment};
 pub use member::{Group, Member};
 pub use policy::{StoredPolicy, Unknown};
 pub(crate) use slot::Slot;
+pub use workload::Workload;
 
 /// One account, or the active accounts of an organization.
 #[derive(Clone, Debug, Default)]

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidegate_base::AccountId;
 use tidegate_policy_analysis::{
     export::{ExportError, OrganizationExport},
-    review::{Change, Gap, UNKNOWN_ACCOUNT},
+    review::{Change, UNKNOWN_ACCOUNT, UnexaminedChange},
     snapshot::{Account, AccountDetails, AccountError, Snapshot},
 };
 
@@ -85,7 +85,7 @@ pub fn apply(resources: Resources, base: Base) -> Result<Change, ApplyError> {
         details::import(*id, details, &mut facts);
     }
     let edits = instances.iter().map(|resource| read(resource, &instances)).collect();
-    change.gaps.extend(instances.iter().filter_map(destroyed_replacement));
+    change.unexamined.extend(instances.iter().filter_map(destroyed_replacement));
     let mut transition = Transition::new(facts, edits, &mut change);
     unseen::complete(&mut transition, &mut change);
     unexamined::report(&transition, &mut change);
@@ -115,8 +115,8 @@ pub fn apply(resources: Resources, base: Base) -> Result<Change, ApplyError> {
     add_assumptions(&planned, &exports, &mut change.assumptions);
     change.origins.sort();
     change.origins.dedup();
-    change.gaps.sort();
-    change.gaps.dedup();
+    change.unexamined.sort();
+    change.unexamined.dedup();
     Ok(change)
 }
 
@@ -136,7 +136,7 @@ fn read<'a>(resource: &'a Resource, all: &[Resource]) -> Edit<'a> {
 
 /// Reports a policy, attachment or membership that is created again before it is destroyed. Both
 /// are the same object in AWS, so it ends up deleted, although the plan shows it.
-fn destroyed_replacement(resource: &Resource) -> Option<Gap> {
+fn destroyed_replacement(resource: &Resource) -> Option<UnexaminedChange> {
     let (before, after) = (resource.before.as_ref()?, resource.after.as_ref()?.as_object()?);
     let is_link =
         ["_policy", "_attachment", "_membership"].iter().any(|e| resource.kind.ends_with(e));

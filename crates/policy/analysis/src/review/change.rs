@@ -21,7 +21,9 @@ pub struct Change {
     /// The sources of the differences between the snapshots.
     pub origins: Vec<Origin>,
     /// The changes that the snapshots do not express.
-    pub gaps: Vec<Gap>,
+    pub unexamined: Vec<UnexaminedChange>,
+    /// The Block Public Access settings that are switched off.
+    pub disabled_public_access_blocks: Vec<DisabledPublicAccessBlock>,
     pub unplaced: Vec<UnplacedPolicy>,
     /// The ARNs of the users, roles and groups that may have more policies than the input shows.
     pub partial: BTreeSet<String>,
@@ -39,7 +41,7 @@ pub struct Change {
 impl Change {
     /// Returns `true` if the snapshots express the whole change.
     pub fn is_complete(&self) -> bool {
-        self.gaps.is_empty() && self.unplaced.is_empty()
+        self.unexamined.is_empty() && self.unplaced.is_empty()
     }
 }
 
@@ -58,13 +60,23 @@ pub struct Origin {
 
 /// A change that may affect access, and that cannot be analyzed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Gap {
+pub struct UnexaminedChange {
     pub address: String,
     /// A lowercase clause that says what was not examined, and what to do about it.
     pub reason: String,
     /// Everything that changes, if it is known. It is never printed, but an acceptance is bound to
     /// it. A gap without it cannot be accepted.
     pub content: Option<String>,
+}
+
+/// Settings of S3 Block Public Access, or of a similar feature, that a change switches off.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DisabledPublicAccessBlock {
+    pub address: String,
+    /// The ARN of the resource that the settings protected, or the ID of the account.
+    pub resource: String,
+    /// The names of the settings, such as `block_public_policy`.
+    pub settings: BTreeSet<String>,
 }
 
 /// A changed SCP or RCP whose accounts are not all in the input.

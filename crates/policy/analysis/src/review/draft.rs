@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{change::Gap, statements::Entry};
+use super::{change::UnexaminedChange, statements::Entry};
 use crate::{escalation::Rule, snapshot::Slot};
 
 /// The kind of a finding, from the most to the least serious.
@@ -84,8 +84,8 @@ impl Draft {
     }
 }
 
-impl From<&Gap> for Draft {
-    fn from(gap: &Gap) -> Self {
+impl From<&UnexaminedChange> for Draft {
+    fn from(gap: &UnexaminedChange) -> Self {
         Self {
             addresses: [gap.address.clone()].into(),
             details: vec![gap.reason.clone()],

@@ -7,7 +7,7 @@ use tidegate_policy::{
 };
 
 use super::{
-    change::{Change, Gap, UnplacedPolicy},
+    change::{Change, UnexaminedChange, UnplacedPolicy},
     draft::{Draft, Kind},
     placeholders::Placeholders,
     statements::{self, Edit, Entry, account_pairs, edited, may_allow_more},
@@ -95,7 +95,11 @@ fn unplaced(policy: &UnplacedPolicy) -> Vec<Draft> {
     });
     let [Ok(old), Ok(new)] = compiled else {
         let reason = "the policy is invalid or known only after apply".to_owned();
-        return vec![Draft::from(&Gap { address: address.clone(), reason, content: None })];
+        return vec![Draft::from(&UnexaminedChange {
+            address: address.clone(),
+            reason,
+            content: None,
+        })];
     };
     let slot = Slot::new(*kind, target, "");
     let mut drafts = BTreeMap::new();

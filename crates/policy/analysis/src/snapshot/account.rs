@@ -16,6 +16,7 @@ use super::{
     facts::Facts,
     member::{ANY_SESSION, Attachment, Group, Member},
     policy::{StoredPolicy, Unknown},
+    workload::Workload,
 };
 
 /// Organization policies by level, as in [`PolicySet`].
@@ -37,6 +38,8 @@ pub struct Account {
     pub managed_policies: Arc<BTreeMap<String, Versions>>,
     /// The policies of the account's resources by ARN, including the trust policies of its roles.
     pub resource_policies: BTreeMap<String, StoredPolicy>,
+    /// The workloads whose roles are known, by ARN. The account can have others.
+    pub workloads: BTreeMap<String, Workload>,
     /// The lists that the account's export lacks, such as `RoleDetailList`.
     pub omitted: Vec<&'static str>,
     /// `None` for an export. Escalation steps that depend on these facts are then conditional.
@@ -68,6 +71,7 @@ impl Account {
             groups: Vec::new(),
             managed_policies: Arc::default(),
             resource_policies: BTreeMap::new(),
+            workloads: BTreeMap::new(),
             omitted: Vec::new(),
             facts: None,
             is_management: false,
@@ -230,6 +234,7 @@ impl Account {
         for (arn, policy) in &self.resource_policies {
             (arn, policy.text()).hash(hasher);
         }
+        self.workloads.hash(hasher);
         for level in self.service_control.iter().chain(&self.resource_control) {
             level.iter().map(|policy| policy.text()).collect::<Vec<_>>().hash(hasher);
         }

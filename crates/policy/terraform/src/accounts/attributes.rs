@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use tidegate_policy::{PolicyDocument, PolicyKind};
-use tidegate_policy_analysis::review::{Gap, Placeholders};
+use tidegate_policy_analysis::review::{Placeholders, UnexaminedChange};
 
 use crate::resource::Resource;
 
@@ -80,7 +80,7 @@ pub(super) fn has_deny(policy: &str) -> bool {
 }
 
 /// Returns a gap, which can be accepted only if `content` is known.
-pub(super) fn gap(resource: &Resource, reason: &str, content: Option<String>) -> Gap {
+pub(super) fn gap(resource: &Resource, reason: &str, content: Option<String>) -> UnexaminedChange {
     let content = content.filter(|content| !Placeholders::is_arbitrary(content));
-    Gap { address: resource.address.clone(), reason: reason.to_owned(), content }
+    UnexaminedChange { address: resource.address.clone(), reason: reason.to_owned(), content }
 }

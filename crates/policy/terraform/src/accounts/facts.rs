@@ -381,7 +381,7 @@ impl<'a> Transition<'a> {
                     let reason = "it already exists with another policy, which remains if its \
                                   creation fails; import it, or update the export";
                     let content = canonical(old) + &canonical(&fact.value);
-                    change.gaps.push(gap(edit.resource, reason, Some(content)));
+                    change.unexamined.push(gap(edit.resource, reason, Some(content)));
                 }
             }
         }
@@ -399,7 +399,7 @@ impl<'a> Transition<'a> {
         for edit in self.edits.iter().filter(|edit| edit.written().any(is_contested)) {
             let reason = "another resource sets a different policy or value on the same object, \
                           and either may win; keep only one";
-            change.gaps.push(gap(edit.resource, reason, None));
+            change.unexamined.push(gap(edit.resource, reason, None));
         }
     }
 

@@ -247,7 +247,7 @@ impl Tree {
             let address = &edit.resource.address;
             for fact in plan.changes(edit).filter(|fact| fact.object.account.is_none()) {
                 if let Some((reason, content)) = self.problem(plan, fact) {
-                    change.gaps.push(gap(edit.resource, reason, content));
+                    change.unexamined.push(gap(edit.resource, reason, content));
                 }
                 let Fact { object, item, .. } = fact;
                 let (id, mut targets) = if object.kind == Kind::Guardrail {

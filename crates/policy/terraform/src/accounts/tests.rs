@@ -91,7 +91,8 @@ fn applies_resources() {
         assert!(before == after || !change.origins.is_empty(), "{case}");
         let mut found: Vec<_> = before.difference(&after).map(|s| format!("-{s}")).collect();
         found.extend(after.difference(&before).map(|s| format!("+{s}")));
-        let gaps = change.gaps.iter().map(|g| if g.content.is_some() { "gap" } else { "unknown" });
+        let gaps =
+            change.unexamined.iter().map(|g| if g.content.is_some() { "gap" } else { "unknown" });
         found.extend(gaps.map(str::to_owned));
         found.extend(change.partial.iter().map(|arn| format!("partial:{}", iam_arn::name(arn))));
         found.extend(change.unplaced.iter().map(|policy| format!("unplaced:{}", policy.target)));

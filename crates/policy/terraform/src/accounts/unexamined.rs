@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use tidegate_base::AccountId;
-use tidegate_policy_analysis::review::{Change, Gap, Placeholders};
+use tidegate_policy_analysis::review::{Change, Placeholders, UnexaminedChange};
 
 use super::{
     attributes::{canonical, first, gap, list, short_type, strings, text},
@@ -87,9 +87,9 @@ pub(super) fn report(plan: &Transition<'_>, change: &mut Change) {
         }
         if let Some(reason) = reason_for_type(resource, plan) {
             let sides = [&resource.before, &resource.after].map(|side| settings(side.as_ref()));
-            change.gaps.push(gap(resource, reason, Some(json!(sides).to_string())));
+            change.unexamined.push(gap(resource, reason, Some(json!(sides).to_string())));
         } else if resource.after.is_some() || is_detached(resource, &destroyed) {
-            change.gaps.extend(changed_attributes(resource));
+            change.unexamined.extend(changed_attributes(resource));
         }
     }
 }
@@ -163,7 +163,7 @@ fn reason_for_type(resource: &Resource, plan: &Transition<'_>) -> Option<&'stati
     }
 }
 
-fn changed_attributes(resource: &Resource) -> Vec<Gap> {
+fn changed_attributes(resource: &Resource) -> Vec<UnexaminedChange> {
     let Resource { before, after, .. } = resource;
     let values = after.as_ref().or(before.as_ref());
     let names = values.and_then(Value::as_object).into_iter().flat_map(|values| values.keys());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use tidegate_policy::iam_arn;
-use tidegate_policy_analysis::review::{Change, Gap, Placeholders};
+use tidegate_policy_analysis::review::{Change, Placeholders, UnexaminedChange};
 
 use super::{
     attributes::{canonical, gap, has_deny},
@@ -18,13 +18,17 @@ const TRUST_NO_ONE: &str = r#"{"Version": "2012-10-17", "Statement":
 /// Adds stubs and stand-ins, and reports the changes that depend on something unseen.
 pub(super) fn complete(plan: &mut Transition<'_>, change: &mut Change) {
     for edit in &plan.edits {
-        change.gaps.extend(unknown_target(plan, edit).map(|why| gap(edit.resource, why, None)));
+        change
+            .unexamined
+            .extend(unknown_target(plan, edit).map(|why| gap(edit.resource, why, None)));
     }
     add_stubs(plan, change);
     for edit in &plan.edits {
-        change.gaps.extend(plan.changes(edit).filter_map(|fact| unseen_effect(plan, edit, fact)));
-        change.gaps.extend(dropped_denies(plan, edit));
-        change.gaps.extend(unseen_removals(plan, edit, &change.partial));
+        change
+            .unexamined
+            .extend(plan.changes(edit).filter_map(|fact| unseen_effect(plan, edit, fact)));
+        change.unexamined.extend(dropped_denies(plan, edit));
+        change.unexamined.extend(unseen_removals(plan, edit, &change.partial));
     }
     add_stand_ins(plan, change);
 }
@@ -124,7 +128,7 @@ fn unique_id(object: &Object) -> String {
 }
 
 /// Returns a gap if a changed fact involves policies or holders that are not in the input.
-fn unseen_effect(plan: &Transition<'_>, edit: &Edit<'_>, fact: &Fact) -> Option<Gap> {
+fn unseen_effect(plan: &Transition<'_>, edit: &Edit<'_>, fact: &Fact) -> Option<UnexaminedChange> {
     let Transition { exported, before, after, created, edits } = plan;
     let Fact { object, slot, item, .. } = fact;
     let (reason, content) = match (object.kind, slot) {
@@ -159,7 +163,7 @@ fn unseen_effect(plan: &Transition<'_>, edit: &Edit<'_>, fact: &Fact) -> Option<
 }
 
 /// Returns a gap if `edit` recreates an object, and nothing restores a policy that limits it.
-fn dropped_denies(plan: &Transition<'_>, edit: &Edit<'_>) -> Option<Gap> {
+fn dropped_denies(plan: &Transition<'_>, edit: &Edit<'_>) -> Option<UnexaminedChange> {
     let object = &edit.written().find(|fact| fact.slot == Slot::Exists)?.object;
     let is_new = edit.resource.before.is_none() || edit.resource.is_replaced;
     if !is_new || plan.created.contains(object) {
@@ -180,7 +184,7 @@ fn unseen_removals(
     plan: &Transition<'_>,
     edit: &Edit<'_>,
     partial: &BTreeSet<String>,
-) -> Option<Gap> {
+) -> Option<UnexaminedChange> {
     let list = edit.enforced().find(|list| matches!(list.slot, Slot::Inline | Slot::Attached))?;
     let arn = plan.arn(&list.object);
     let is_listed = edit.before.exclusive.iter().any(|old| old.object == list.object);
