@@ -13,6 +13,7 @@ mod files;
 pub mod generate;
 mod lint;
 mod organization;
+mod progress;
 mod registry;
 mod review;
 mod scenario;

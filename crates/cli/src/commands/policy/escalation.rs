@@ -3,7 +3,6 @@
 
 mod baseline;
 mod mermaid;
-mod progress;
 mod results;
 mod source;
 mod text;

@@ -10,13 +10,14 @@ use tidegate_proto::iam::v1::{
     FindEscalationPathsRequest, analysis_service_client::AnalysisServiceClient,
 };
 
-use super::{EscalationArgs, progress, results::Results};
+use super::{EscalationArgs, results::Results};
 use crate::{
     clock,
     commands::{
         BoxError, GlobalOptions, connect,
         policy::{
             account::require_organization, assumptions::Assumptions, organization::find_principal,
+            progress,
         },
         report::usage_error,
     },
