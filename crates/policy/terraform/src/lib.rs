@@ -5,13 +5,15 @@
 //!
 //! # Invariants
 //!
-//! - A value that is not known is a placeholder. It is never omitted or guessed.
+//! - A value that is not known is an [`Unknown`]. It is never omitted or guessed.
 //! - A changed attribute that holds a policy is either in the snapshots or reported as a gap.
 
 mod accounts;
 mod plan;
 mod resource;
+mod value;
 
 pub use accounts::{ApplyError, Base, apply};
 pub use plan::{Plan, PlanError, SecondPlan};
 pub use resource::{Resource, Resources};
+pub use value::{Segment, Text, Unknown, UnknownKind, Value};

@@ -16,6 +16,7 @@ mod providers;
 mod second;
 #[cfg(test)]
 mod tests;
+mod untyped;
 mod value;
 
 pub use parse::{Plan, PlanError};

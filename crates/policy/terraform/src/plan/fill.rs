@@ -7,9 +7,10 @@ use tidegate_policy_analysis::review::{PlaceholderKind, Placeholders};
 
 use super::instance::{DOCUMENT, Instance, holds_policy};
 use super::parse::Plan;
+use super::untyped::Resource;
 use super::value::{Json, UNKNOWN, collect_marked, has_marked_unknown};
 use super::{document, identifiers, links};
-use crate::resource::{Resource, Resources};
+use crate::resource::Resources;
 
 /// The longest chain of unknown values that is followed.
 const DEPTH_MAX: usize = 32;
@@ -38,7 +39,8 @@ impl Plan {
             if instance.may_hide_blocks() {
                 filler.assumptions.insert(NO_HIDDEN_BLOCKS);
             }
-            instances.push(Resource { after, ..instance.resource.clone() });
+            instances
+                .push(Resource { after, ..instance.resource.clone() }.typed(&filler.placeholders));
         }
         let mut assumptions: Vec<_> = self.assumptions.iter().cloned().collect();
         assumptions.extend(filler.assumptions.into_iter().map(String::from));

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::untyped::Resource;
 use super::value::{Json, UNKNOWN};
-use crate::resource::Resource;
 
 pub(super) const DOCUMENT: &str = "aws_iam_policy_document";
 

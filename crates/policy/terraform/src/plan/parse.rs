@@ -10,8 +10,8 @@ use tidegate_policy_analysis::review::{Placeholders, UNKNOWN_ACCOUNT};
 use super::config::{Config, without_keys};
 use super::instance::Instance;
 use super::providers;
+use super::untyped::Resource;
 use super::value::{self, Json, collect_marked};
-use crate::resource::Resource;
 
 /// Error returned for a plan that cannot be reviewed. It never quotes an attribute's value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -44,7 +44,9 @@ fn plan(attribute: &str, references: &[&str]) -> Plan {
 fn check(plan: &Plan, attribute: &str, expected: Option<&str>) {
     let resources = plan.resources();
     let instance = resources.instances.iter().find(|i| i.kind == "aws_x_policy").unwrap();
-    let text = resources.placeholders.display(instance.after.as_ref().unwrap()[attribute].text());
+    let text = resources
+        .placeholders
+        .display(&instance.after.as_ref().unwrap().get(attribute).text().unwrap().render());
     assert!(text.contains(expected.unwrap_or("<aws_x_policy.x.")), "{attribute}: {text}");
 }
 
