@@ -1,4 +1,4 @@
-# Ways to run code as a role through an AWS service. `src/escalation/services.rs` describes the
+# Techniques that run code as a role through a service. `src/escalation/services.rs` describes the
 # fields. An ID that ends in a number is from pathfinding.cloud; see NOTICE.
 #
 # The search reports the first step that works, so a step precedes those that need only some of its

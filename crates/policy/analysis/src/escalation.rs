@@ -7,7 +7,7 @@
 //! | `permit` | whether a caller can make one call, and with which values |
 //! | `steps` | the hops and changes that are possible with given credentials |
 //! | `search` | an upper bound that proves "no path", and the search for a shortest path |
-//! | `ways`, `widening` | every way into a privileged identity, and the new or wider ones |
+//! | `surface`, `widening` | the statements that all paths consist of, and how they became wider |
 //!
 //! # Invariants
 //!
@@ -23,7 +23,7 @@ mod report;
 mod search;
 mod services;
 mod steps;
-mod ways;
+mod surface;
 mod widening;
 mod world;
 
@@ -35,8 +35,8 @@ pub use report::{
 };
 pub use search::{admits_anyone, search, search_with_progress};
 pub use services::{ServiceStep, service_steps};
-pub(crate) use ways::Rule;
-pub use ways::Ways;
+pub use surface::AttackSurface;
+pub(crate) use surface::Rule;
 pub use widening::{Widening, widenings};
 pub use world::STEP_ACTIONS;
 

@@ -55,10 +55,10 @@ pub(super) struct EscalationArgs {
     /// Replay each path's IAM and STS calls on an in-memory copy
     #[arg(long)]
     verify: bool,
-    /// Fail only on the ways to the goal that are new or wider than in this file
+    /// Fail only on the escalation paths that are new or wider than in this file
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
-    /// Write the current ways to the --baseline file
+    /// Write the current escalation paths to the --baseline file
     #[arg(long, requires = "baseline", conflicts_with = "principal")]
     update_baseline: bool,
     /// Also accept the unknown results, until their principals gain a step or a caller
@@ -137,13 +137,14 @@ pub(super) async fn run(
     };
     check_principals(&principals, &results)?;
     if let Some((mut baseline, path)) = baseline.zip(args.baseline.as_ref()) {
-        let ways = results.ways.take().ok_or("the node does not support baselines; upgrade it")?;
+        let surface =
+            results.surface.take().ok_or("the node does not support baselines; upgrade it")?;
         if args.update_baseline {
-            baseline.update(&results, &ways, args.accept_unknown, path)?;
+            baseline.update(&results, &surface, args.accept_unknown, path)?;
             notice!("wrote `{}`", path.display());
         }
         let should_continue = || args.deadline.is_none_or(|limit| started.elapsed() < *limit);
-        baseline.apply(&mut results, &ways, args, &principals, &should_continue);
+        baseline.apply(&mut results, &surface, args, &principals, &should_continue);
     }
     match (args.format, globals.output) {
         (Some(Format::Mermaid), _) => print(&mermaid::render(&results))?,

@@ -81,7 +81,7 @@ enum FailOn {
     Public,
     /// New access for another account, a federated identity or anyone
     External,
-    /// A new administrator, or a new way to become one
+    /// A new administrator, or a new escalation path to administrator
     Administrator,
     /// New access for a role that outsiders can assume
     Indirect,

@@ -43,8 +43,8 @@ pub(super) struct Engine<'a> {
     /// The entities that can lose their names, with the other ARNs that each can get. It is empty
     /// except while the upper bound examines renaming.
     pub(super) aliases: RefCell<BTreeMap<Rc<str>, BTreeSet<Rc<str>>>>,
-    /// The conditions that no caller can meet. It is empty except during a search for a way around
-    /// the conditions of existing access, which shares no identities or hops with other searches.
+    /// The conditions that no caller can meet. It is empty except during a search for a path that
+    /// avoids the conditions of existing access, which shares no identities or hops with others.
     pub(super) withheld: RefCell<Vec<Condition>>,
     identities: Cache<IdentityKey, Rc<Identity>>,
     pub(super) hops: Cache<(IdentityKey, HopKind), Rc<[Hop]>>,

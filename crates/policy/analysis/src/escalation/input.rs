@@ -32,8 +32,8 @@ pub struct Options {
     pub roles_only: bool,
     /// Whether the report must not contain text from SCPs and RCPs.
     pub hide_guardrails: bool,
-    /// Whether to fill in [`super::Report::ways`], which needs a search from all principals.
-    pub include_ways: bool,
+    /// Whether to fill in [`super::Report::surface`], which needs a search from all principals.
+    pub include_surface: bool,
     pub now: UnixMillis,
     /// The value of `aws:RequestedRegion` for IAM, and the first one tried for other services.
     pub region: String,
@@ -50,7 +50,7 @@ impl Options {
             principals: BTreeSet::new(),
             roles_only: false,
             hide_guardrails: false,
-            include_ways: false,
+            include_surface: false,
             now,
             region: "us-east-1".to_owned(),
             work_limit: 1_000_000,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use tidegate_policy::iam_arn;
 
-use super::{Call, Goal, Ways};
+use super::{AttackSurface, Call, Goal};
 
 /// The result for each starting principal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,9 +20,9 @@ pub struct Report {
     pub unread: BTreeMap<String, String>,
     /// The entrances of the roles that meet the goal or have a path, starting with the public ones.
     pub entrances: Vec<Entrance>,
-    /// Every way to the goal, if [`super::Options::include_ways`] is set.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ways: Option<Ways>,
+    /// The attack surface, if [`super::Options::include_surface`] is set.
+    #[serde(default, rename = "ways", skip_serializing_if = "Option::is_none")]
+    pub surface: Option<AttackSurface>,
 }
 
 impl Report {

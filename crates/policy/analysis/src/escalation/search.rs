@@ -45,7 +45,7 @@ const SMALL_BOUND_WORK: usize = 1_000;
 const CERTAIN_ONWARD_WORK: usize = 100_000;
 /// The work for replacing a path that escapes some exceptions with one that escapes all.
 const FULL_ACCESS_WORK: usize = 100_000;
-/// The searches for a way around the conditions of one principal's existing access.
+/// The searches for a path that avoids the conditions of one principal's existing access.
 const BYPASS_SEARCHES_MAX: usize = 16;
 /// The multiple of the work limit that a shared bound can use.
 const SHARED_WORK_FACTOR: usize = 4;
@@ -95,8 +95,8 @@ pub fn search_with_progress(
         goal: options.goal.clone(),
         not_examined: core::mem::take(&mut search.not_examined).into_iter().collect(),
         entrances: search.entrances(&findings),
-        ways: (options.include_ways && options.principals.is_empty())
-            .then(|| record::ways(engine, &findings)),
+        surface: (options.include_surface && options.principals.is_empty())
+            .then(|| record::attack_surface(engine, &findings)),
         findings,
         unread: input.unread.iter().map(|(id, why)| (id.to_string(), why.clone())).collect(),
     }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::LazyLock};
 use serde::Deserialize;
 use tidegate_policy::catalog::{self, ResourceType};
 
-/// A way to obtain a role's credentials through a service.
+/// A technique for obtaining a role's credentials through a service.
 #[derive(Clone, Debug)]
 pub struct ServiceStep {
     /// The step's name in `docs/reference/escalation-steps.md`. Steps that differ only in their

@@ -6,7 +6,7 @@ use super::{Limit, Outcome, STEP_ACTIONS};
 
 mod scenario;
 mod services;
-mod ways;
+mod surface;
 
 use scenario::Scenario;
 

@@ -1,4 +1,4 @@
-//! Finds the ways into privileged identities that are new or wider than before (ADR 48).
+//! Finds the escalation paths that are new or wider than before (ADR 48).
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -9,7 +9,7 @@ use tidegate_policy::{PolicyKind, PolicySet, iam_arn, with_rcp_full_access};
 
 use super::{
     ALLOW_ALL, Goal,
-    ways::{Guardrails, Privileged, Rule, Rules, Standing, UNLISTED_ACTION, Ways},
+    surface::{AttackSurface, Guardrails, Privileged, Rule, Rules, Standing, UNLISTED_ACTION},
     world::Policy,
 };
 use crate::{
@@ -25,7 +25,7 @@ mod scope;
 
 use scope::{Requests, SESSION_ACTIONS};
 
-/// A change that was not proved to leave the ways to the goal as narrow as they were.
+/// A change that was not proved to leave the paths to the goal as narrow as they were.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Widening {
     /// The ARN of the identity that changed, or a phrase for several identities.
@@ -50,12 +50,12 @@ impl Widening {
     }
 }
 
-/// Compares the ways to `goal` in two versions of some accounts. Unless `principals` is empty, only
-/// the identities that they may be able to use are compared. Once `should_continue` returns
+/// Compares the paths to `goal` in two versions of some accounts. Unless `principals` is empty,
+/// only the identities that they may be able to use are compared. Once `should_continue` returns
 /// `false`, the rest is unknown.
 pub fn widenings(
-    old: &Ways,
-    new: &Ways,
+    old: &AttackSurface,
+    new: &AttackSurface,
     goal: &Goal,
     principals: &[String],
     should_continue: &dyn Fn() -> bool,
@@ -73,7 +73,7 @@ pub fn widenings(
     let mut all = Vec::new();
     for (arn, trust) in trusts.into_iter().take_while(|_| should_continue()) {
         let Some(found) = worst(trust.into_iter().chain(comparer.identity(arn))) else { continue };
-        let [before, after] = [old, new].map(|ways| describe(ways, arn));
+        let [before, after] = [old, new].map(|surface| describe(surface, arn));
         let (removed, added) = (Vec::from_iter(&before - &after), Vec::from_iter(&after - &before));
         all.push(Widening { subject: arn.to_owned(), removed, added, ..found });
     }
@@ -99,18 +99,18 @@ fn worst(mut changes: impl Iterator<Item = Widening>) -> Option<Widening> {
     }
 }
 
-fn guardrails<'a>(ways: &'a Ways, arn: &str) -> &'a Guardrails {
+fn guardrails<'a>(surface: &'a AttackSurface, arn: &str) -> &'a Guardrails {
     static NONE: Guardrails =
         Guardrails { scps: BTreeSet::new(), rcps: Rules::new(), hidden: None };
-    AccountId::digits_in_arn(arn).and_then(|id| ways.guardrails.get(id)).unwrap_or(&NONE)
+    AccountId::digits_in_arn(arn).and_then(|id| surface.guardrails.get(id)).unwrap_or(&NONE)
 }
 
 /// Returns one line for each statement and attribute that applies to an identity.
-fn describe(ways: &Ways, arn: &str) -> BTreeSet<String> {
-    let (shared, mut lines) = (guardrails(ways, arn), BTreeSet::new());
+fn describe(surface: &AttackSurface, arn: &str) -> BTreeSet<String> {
+    let (shared, mut lines) = (guardrails(surface, arn), BTreeSet::new());
     let mut lists = vec![("RCP", &shared.rcps)];
     lists.extend(shared.scps.iter().map(|level| ("SCP", level)));
-    if let Some(one) = ways.identities.get(arn) {
+    if let Some(one) = surface.identities.get(arn) {
         lists.extend([("trust", &one.trust), ("policy", &one.permissions)]);
         lists.extend(one.boundary.iter().map(|rules| ("boundary", rules)));
         lines.extend(one.attributes.iter().map(|(name, value)| format!("{name}: {value}")));
@@ -123,8 +123,8 @@ fn describe(ways: &Ways, arn: &str) -> BTreeSet<String> {
 }
 
 struct Comparer<'a> {
-    old: &'a Ways,
-    new: &'a Ways,
+    old: &'a AttackSurface,
+    new: &'a AttackSurface,
     goal: &'a Goal,
     /// The attributes that both versions test.
     attributes: BTreeSet<String>,
@@ -136,9 +136,13 @@ struct Comparer<'a> {
 impl Comparer<'_> {
     /// Compares who can assume a role, if the caller's own policies allow it.
     fn trust(&self, arn: &str) -> Option<Widening> {
-        let [old, new] = [self.old, self.new].map(|ways| {
-            let trust = Some(&ways.identities.get(arn)?.trust);
-            Some(Policies { trust, rcps: Some(&guardrails(ways, arn).rcps), ..Policies::default() })
+        let [old, new] = [self.old, self.new].map(|surface| {
+            let trust = Some(&surface.identities.get(arn)?.trust);
+            Some(Policies {
+                trust,
+                rcps: Some(&guardrails(surface, arn).rcps),
+                ..Policies::default()
+            })
         });
         let sides = [old?, new.filter(|_| iam_arn::has_type(arn, "role"))?];
         let found =
@@ -182,7 +186,7 @@ impl Comparer<'_> {
             (self.attributes.iter().any(differs), "an attribute that a policy tests has changed"),
         ];
         let changes = changes.into_iter().filter(|c| c.0).map(|c| Widening::found(c.1));
-        // A missing policy can turn any change into a wider way.
+        // A missing policy can turn any change into a wider path.
         let is_changed = old != new || guardrails(self.old, arn) != guardrails(self.new, arn);
         let unreadable = new.unreadable.iter().filter(|_| is_changed).map(Widening::unknown);
         worst(self.permissions(arn, old, new).into_iter().chain(changes).chain(unreadable))
@@ -190,10 +194,10 @@ impl Comparer<'_> {
 
     /// Compares the steps that an identity can take, and its access to the goal itself.
     fn permissions(&self, arn: &str, old: &Privileged, new: &Privileged) -> Option<Widening> {
-        let [before, after] = [(self.old, old), (self.new, new)].map(|(ways, one)| Policies {
+        let [before, after] = [(self.old, old), (self.new, new)].map(|(surface, one)| Policies {
             permissions: Some(&one.permissions),
             boundary: one.boundary.as_ref(),
-            scps: Some(&guardrails(ways, arn).scps),
+            scps: Some(&guardrails(surface, arn).scps),
             ..Policies::default()
         });
         // A full administrator has nothing to gain in its own account.
@@ -217,8 +221,10 @@ impl Comparer<'_> {
             found.extend(self.exceptions(arn, old, [before, after]));
         }
         if let Goal::Access { action, resource } = self.goal {
-            let guarded = [(self.old, before), (self.new, after)]
-                .map(|(ways, side)| Policies { rcps: Some(&guardrails(ways, arn).rcps), ..side });
+            let guarded = [(self.old, before), (self.new, after)].map(|(surface, side)| Policies {
+                rcps: Some(&guardrails(surface, arn).rcps),
+                ..side
+            });
             // The resource can belong to an account that the RCPs do not govern.
             for sides in [[before, after], guarded] {
                 found.extend(self.compare(

@@ -23,10 +23,10 @@ pub(super) fn examine(
     if account_pairs(snapshots).all(|[old, new]| SearchInput::of(old) == SearchInput::of(new)) {
         return Default::default();
     }
-    let options = Options { include_ways: true, ..Options::new(Goal::Administrator, now) };
+    let options = Options { include_surface: true, ..Options::new(Goal::Administrator, now) };
     let [mut old, mut new] = snapshots.each_ref().map(|input| search(input, &options, &|| true));
     let [before, after] =
-        [&mut old, &mut new].map(|report| report.ways.take().unwrap_or_default().within_input());
+        [&mut old, &mut new].map(|report| report.surface.take().unwrap_or_default().within_input());
     let mut drafts = Vec::new();
     for widening in widenings(&before, &after, &options.goal, &[], &|| true) {
         let kind = if widening.is_unknown { Kind::Unknown } else { Kind::Administrator };
@@ -49,7 +49,7 @@ pub(super) fn examine(
         if let Some(limit) =
             limit(finding).filter(|_| !was_unknown && !drafts.iter().any(is_listed))
         {
-            let detail = format!("it may have a way to administrator: {limit}");
+            let detail = format!("it may have an escalation path to administrator: {limit}");
             drafts.push(draft(Kind::Unknown, &finding.principal, snapshots).with_detail(detail));
         }
     }

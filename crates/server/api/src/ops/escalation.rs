@@ -47,7 +47,7 @@ pub(crate) async fn find_paths(
     let goal = parse_goal(&request, names)?;
     let options = Options {
         principals: request.principals.into_iter().collect(),
-        include_ways: request.include_ways,
+        include_surface: request.include_ways,
         hide_guardrails: !cx.revalidate(&view)?.can_read_guardrails(&view),
         ..Options::new(goal, cx.now())
     };

@@ -1,10 +1,10 @@
-//! The file of accepted ways to the goal (ADR 48).
+//! The file of accepted escalation paths (ADR 48).
 
 use std::{collections::BTreeSet, mem, path::Path};
 
 use serde::{Deserialize, Serialize};
 use tidegate_base::{AccountId, text::escape_multiline};
-use tidegate_policy_analysis::escalation::{NotExamined, StartKind, Ways, widenings};
+use tidegate_policy_analysis::escalation::{AttackSurface, NotExamined, StartKind, widenings};
 
 use super::{
     EscalationArgs,
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{BoxError, commands::report::usage_error, files};
 
-const ACCEPTED: &str = "every way that the baseline holds was reviewed and is acceptable";
+const ACCEPTED: &str = "every path in the baseline was reviewed and is acceptable";
 const UNKNOWN: &str = "the principals in the baseline's `unknown` list were reviewed by hand";
 const HIDDEN: &str = "the SCPs and RCPs, which you may not read, are unchanged if their checksum \
                       is, and no tag that only they test has changed";
@@ -22,7 +22,8 @@ const HIDDEN: &str = "the SCPs and RCPs, which you may not read, are unchanged i
 #[serde(deny_unknown_fields)]
 pub(super) struct Baseline {
     goal: String,
-    ways: Ways,
+    #[serde(rename = "ways")]
+    surface: AttackSurface,
     #[serde(default)]
     not_examined: BTreeSet<NotExamined>,
     /// The principals whose unknown result is accepted.
@@ -51,15 +52,15 @@ impl Baseline {
         Ok(baseline)
     }
 
-    /// Accepts exactly `ways` and the unexamined steps in `results`, and writes the file.
+    /// Accepts exactly `surface` and the unexamined steps in `results`, and writes the file.
     pub(super) fn update(
         &mut self,
         results: &Results,
-        ways: &Ways,
+        surface: &AttackSurface,
         accept_unknown: bool,
         path: &Path,
     ) -> Result<(), BoxError> {
-        self.ways.clone_from(ways);
+        self.surface.clone_from(surface);
         let outsiders = outsiders(results);
         self.not_examined =
             results.crossings().filter(|step| !outsiders.contains(&step.from)).cloned().collect();
@@ -76,21 +77,21 @@ impl Baseline {
         let is_external = matches!(row.kind, StartKind::Federated | StartKind::Outside);
         row.is_acceptable_unknown()
             && self.unknown.contains(&row.principal)
-            && (is_external || self.ways.contains(&row.principal))
+            && (is_external || self.surface.contains(&row.principal))
     }
 
-    /// Compares `ways` with the accepted ones, and marks the results that no change concerns.
+    /// Compares `surface` with the accepted one, and marks the results that no change concerns.
     pub(super) fn apply(
         &self,
         results: &mut Results,
-        ways: &Ways,
+        surface: &AttackSurface,
         args: &EscalationArgs,
         principals: &[String],
         should_continue: &dyn Fn() -> bool,
     ) {
         let outsiders = outsiders(results);
         select(results, principals);
-        let changes = widenings(&self.ways, ways, &args.goal(), principals, should_continue);
+        let changes = widenings(&self.surface, surface, &args.goal(), principals, should_continue);
         let changed: BTreeSet<&String> = changes.iter().map(|change| &change.subject).collect();
         for row in &mut results.rows {
             row.accepted = self.accepts_unknown(row)
@@ -106,12 +107,12 @@ impl Baseline {
         results.assumptions = mem::take(&mut results.assumptions)
             .and(ACCEPTED)
             .and_all((!self.unknown.is_empty()).then_some(UNKNOWN))
-            .and_all(ways.has_hidden_guardrails().then_some(HIDDEN));
-        results.baseline = Some(Comparison { new, changes, is_outdated: self.ways != *ways });
+            .and_all(surface.has_hidden_guardrails().then_some(HIDDEN));
+        results.baseline = Some(Comparison { new, changes, is_outdated: self.surface != *surface });
     }
 }
 
-/// Returns the principals of other accounts. The ways already cover the roles that trust them.
+/// Returns the principals of other accounts. The surface covers the roles that trust them.
 fn outsiders(results: &Results) -> BTreeSet<String> {
     let rows = results.rows.iter().filter(|row| row.kind == StartKind::Outside);
     rows.map(|row| row.principal.clone()).collect()

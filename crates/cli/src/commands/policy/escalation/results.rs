@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use tidegate_base::AccountId;
 use tidegate_escalation_replay::Replay;
 use tidegate_policy_analysis::escalation::{
-    Entrance, Finding, Limit, NotExamined, Outcome, Path, Report, StartKind, StatementId, Ways,
-    Widening,
+    AttackSurface, Entrance, Finding, Limit, NotExamined, Outcome, Path, Report, StartKind,
+    StatementId, Widening,
 };
 
 use super::EscalationArgs;
@@ -36,7 +36,7 @@ pub(super) struct Results {
     pub(super) notes: Vec<String>,
     pub(super) gaps: Gaps,
     pub(super) entrances: Vec<Entrance>,
-    pub(super) ways: Option<Ways>,
+    pub(super) surface: Option<AttackSurface>,
     pub(super) assumptions: Assumptions,
     pub(super) baseline: Option<Comparison>,
 }
@@ -47,7 +47,7 @@ pub(super) struct Comparison {
     /// The number of changes, unknown results and unexamined steps that it does not accept.
     pub(super) new: usize,
     pub(super) changes: Vec<Widening>,
-    /// Whether an update would change the recorded ways.
+    /// Whether an update would change the recorded surface.
     pub(super) is_outdated: bool,
 }
 
@@ -156,7 +156,7 @@ impl Results {
             notes,
             gaps: Gaps(is_export.then(|| unread.collect())),
             entrances: report.entrances,
-            ways: report.ways,
+            surface: report.surface,
             assumptions: assumptions.and_all(ASSUMPTIONS),
             baseline: None,
         }
@@ -179,12 +179,12 @@ impl Results {
         }
     }
 
-    /// Returns the ways that are new or wider than in the baseline.
+    /// Returns the paths that are new or wider than in the baseline.
     pub(super) fn changes(&self) -> impl Iterator<Item = &Widening> {
         self.baseline.iter().flat_map(|comparison| &comparison.changes)
     }
 
-    /// Returns `true` if there is a way to the goal that no baseline accepts. Without a baseline,
+    /// Returns `true` if there is a path to the goal that no baseline accepts. Without a baseline,
     /// meeting the goal already is not one.
     pub(super) fn has_finding(&self) -> bool {
         if self.baseline.is_some() {

@@ -49,7 +49,7 @@ pub(super) fn search_files(args: &EscalationArgs, path: &Path) -> Result<Searche
     let mut options = Options::new(args.goal(), now);
     options.account = args.in_account;
     options.principals = args.starts(&principals).iter().cloned().collect();
-    options.include_ways = args.baseline.is_some();
+    options.include_surface = args.baseline.is_some();
     options.work_limit = args.work_limit.unwrap_or(options.work_limit);
     let report = progress::search(&input, &options, args.deadline.map(Duration::from));
     let assumptions = match input.accounts.values().next() {

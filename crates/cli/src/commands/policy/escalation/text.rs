@@ -228,7 +228,7 @@ fn totals(results: &Results) -> Vec<String> {
             lines.push(format!("baseline: review the unknown results, then pass {flags}"));
         }
         if comparison.is_outdated && comparison.new == 0 {
-            lines.push("baseline: an accepted way has changed or is gone; update the file".into());
+            lines.push("baseline: an accepted path has changed or is gone; update the file".into());
         }
     }
     lines

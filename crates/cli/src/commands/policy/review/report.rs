@@ -29,7 +29,7 @@ const WRAP_LEN: usize = 100;
 const TITLES: [(Kind, &str); 7] = [
     (Kind::Public, "Newly public"),
     (Kind::External, "Newly open to another account or a federated identity"),
-    (Kind::Administrator, "New way to administrator"),
+    (Kind::Administrator, "New escalation path to administrator"),
     (Kind::Indirect, "New access for a role that outsiders can assume"),
     (Kind::Unknown, "Unknown or not examined"),
     (Kind::Access, "Other new access"),

@@ -8,7 +8,7 @@ use tidegate_policy::{
 };
 
 use crate::{
-    escalation::{Entrance, engine::Engine, ways::Rule, world::Entity},
+    escalation::{Entrance, engine::Engine, surface::Rule, world::Entity},
     glob::Glob,
     reachability::{
         Outcome,

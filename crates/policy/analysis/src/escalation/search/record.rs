@@ -1,4 +1,4 @@
-//! Records the [`Ways`] of a finished search.
+//! Records the [`AttackSurface`] of a finished search.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,14 +16,16 @@ use crate::{
         service_steps,
         services::passing_actions,
         steps::Scope,
-        ways::{Guardrails, Privileged, Rule, Rules, Standing, UNLISTED_ACTION, Ways, merge},
+        surface::{
+            AttackSurface, Guardrails, Privileged, Rule, Rules, Standing, UNLISTED_ACTION, merge,
+        },
         world::{Account, Entity, Identity, Kind, Policy, PolicyStatement, UNMODELED},
     },
     glob::Glob,
 };
 
 /// The approximate size at which no more identities are recorded.
-const WAYS_BYTES_MAX: usize = 16 << 20;
+const SURFACE_BYTES_MAX: usize = 16 << 20;
 /// The least work for one actor. A record must be complete even if its search was cut off.
 const ACTOR_WORK_MIN: usize = 100_000;
 
@@ -39,8 +41,8 @@ struct Recorder<'a> {
     limit: Option<Limit>,
 }
 
-/// Returns the ways into the principals of `findings`, which must cover all principals.
-pub(super) fn ways(engine: &Engine<'_>, findings: &[Finding]) -> Ways {
+/// Returns the attack surface for `findings`, which must cover all principals.
+pub(super) fn attack_surface(engine: &Engine<'_>, findings: &[Finding]) -> AttackSurface {
     let mut recorder =
         Recorder { engine, found: BTreeMap::new(), independent: BTreeSet::new(), limit: None };
     let entity = |arn: &str| engine.account(AccountId::in_arn(arn)?)?.entities.get(arn);
@@ -171,7 +173,7 @@ impl Recorder<'_> {
                 }
                 let edits = edits(engine, editor, target);
                 // A principal that controls the account gains nothing from one more identity that
-                // its patterns happen to match. A trust policy that names it is a way of its own.
+                // its patterns happen to match. A trust policy that names it is a path of its own.
                 let is_blanket = editor.entity.arn != *start && edits.iter().all(|p| p == "*");
                 let is_redundant = is_certain && AccountId::in_arn(start) == Some(target.account)
                     || (is_certain || is_blanket) && controlled.contains(&target.account);
@@ -254,13 +256,14 @@ impl Recorder<'_> {
         all.iter().map(|pattern| Glob::new(pattern)).collect()
     }
 
-    fn finish(mut self) -> Ways {
-        let (engine, actions, mut ways) = (self.engine, self.relevant_actions(), Ways::default());
+    fn finish(mut self) -> AttackSurface {
+        let (engine, actions, mut surface) =
+            (self.engine, self.relevant_actions(), AttackSurface::default());
         let accounts = engine.accounts.by_id.values();
-        ways.other_calls =
+        surface.other_calls =
             accounts.clone().map(|a| (a.id.to_string(), engine.reaches(a))).collect();
-        ways.guardrails = accounts.map(|a| (a.id.to_string(), guardrails(engine, a))).collect();
-        ways.guardrails.retain(|_, guardrails| *guardrails != Guardrails::default());
+        surface.guardrails = accounts.map(|a| (a.id.to_string(), guardrails(engine, a))).collect();
+        surface.guardrails.retain(|_, guardrails| *guardrails != Guardrails::default());
         let (mut cache, mut bytes) = (BTreeMap::new(), 0);
         for (name, (entity, mut one)) in self.found {
             let granted = entity.grants.iter().map(|grant| &grant.policy);
@@ -286,18 +289,18 @@ impl Recorder<'_> {
             one.instance_profile = entity.has_instance_profile;
             one.attributes = attributes(engine, &entity);
             bytes += serde_json::to_vec(&one).map_or(0, |json| json.len());
-            if bytes > WAYS_BYTES_MAX || !engine.meter.poll() {
+            if bytes > SURFACE_BYTES_MAX || !engine.meter.poll() {
                 self.limit = Some(Limit::Work);
                 break;
             }
-            ways.identities.insert(name, one);
+            surface.identities.insert(name, one);
         }
-        let tested = ways.tested_attributes();
-        for one in ways.identities.values_mut() {
+        let tested = surface.tested_attributes();
+        for one in surface.identities.values_mut() {
             one.attributes.retain(|name, _| tested.contains(name));
         }
         let limit = engine.meter.is_stopped().then_some(Limit::Stopped).or(self.limit);
-        Ways { incomplete: limit.map(|limit| limit.to_string()), ..ways }
+        AttackSurface { incomplete: limit.map(|limit| limit.to_string()), ..surface }
     }
 }
 

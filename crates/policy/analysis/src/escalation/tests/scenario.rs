@@ -71,8 +71,8 @@ impl Scenario {
             ["work", limit] => self.options.work_limit = limit.parse().unwrap(),
             ["roles-only"] => self.options.roles_only = true,
             ["hide-guardrails"] => self.options.hide_guardrails = true,
-            ["ways"] => {
-                self.options.include_ways = true;
+            ["surface"] => {
+                self.options.include_surface = true;
                 self.options.principals.clear();
             }
             ["export"] => self.is_export = true,

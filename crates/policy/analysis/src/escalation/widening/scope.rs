@@ -9,7 +9,7 @@ use crate::escalation::{
     STEP_ACTIONS, ServiceStep, service_steps,
     services::{is_read, passing_actions, resource_types},
     steps::pass_role::{is_modeled, split, write_actions},
-    ways::{Privileged, Rule, Standing, Ways},
+    surface::{AttackSurface, Privileged, Rule, Standing},
     world::UNMODELED,
 };
 
@@ -85,13 +85,13 @@ fn allowed(one: &Privileged, action: &str) -> Vec<String> {
     allows.filter(|rule| rule.covers(&action)).flat_map(Rule::resource_bounds).collect()
 }
 
-fn neighbors<'a>(ways: &'a Ways, arn: &str) -> Vec<(&'a String, &'a Privileged)> {
+fn neighbors<'a>(surface: &'a AttackSurface, arn: &str) -> Vec<(&'a String, &'a Privileged)> {
     let account = AccountId::in_arn(arn);
-    ways.identities.iter().filter(|(other, _)| AccountId::in_arn(other) == account).collect()
+    surface.identities.iter().filter(|(other, _)| AccountId::in_arn(other) == account).collect()
 }
 
 /// Returns the steps of `one`, apart from assuming a privileged role.
-pub(super) fn steps(ways: &Ways, arn: &str, one: &Privileged) -> Vec<Requests> {
+pub(super) fn steps(surface: &AttackSurface, arn: &str, one: &Privileged) -> Vec<Requests> {
     let actions = STEP_ACTIONS.iter().copied().filter(|action| !SESSION_ACTIONS.contains(action));
     let (entering, mut changing): (Vec<_>, Vec<_>) =
         actions.partition(|action| ENTERING.iter().any(|end| action.ends_with(end)));
@@ -103,7 +103,7 @@ pub(super) fn steps(ways: &Ways, arn: &str, one: &Privileged) -> Vec<Requests> {
         patterns.map(|p| if p.contains(":policy/") { "*".to_owned() } else { p }).collect()
     };
     let (roles, others) = (editable(&["Role"]), editable(&["User", "Group"]));
-    let neighbors = neighbors(ways, arn);
+    let neighbors = neighbors(surface, arn);
     let targets = |is_role: bool| {
         let all = neighbors.iter().map(|(arn, _)| *arn);
         all.filter(move |arn| iam_arn::has_type(arn, "role") == is_role)
@@ -121,7 +121,8 @@ pub(super) fn steps(ways: &Ways, arn: &str, one: &Privileged) -> Vec<Requests> {
     // The attacker's other credentials are known only for an identity that starts a path.
     if one.access != Standing::Indirect {
         let start = [arn.to_owned()];
-        let others = reachable(ways, &start).into_iter().filter_map(|a| ways.identities.get(a));
+        let others =
+            reachable(surface, &start).into_iter().filter_map(|a| surface.identities.get(a));
         let held: Vec<_> = others.filter(|other| !other.already).chain([one]).collect();
         for (kind, obtaining) in OBTAINING {
             let ends = [format!("{kind}Policy"), format!("{kind}PermissionsBoundary")];
@@ -137,12 +138,12 @@ pub(super) fn steps(ways: &Ways, arn: &str, one: &Privileged) -> Vec<Requests> {
 /// Returns the calls of `one` that would make its result unknown if it had no path. There can be
 /// thousands, so one action stands for all that the same `rules` cover.
 pub(super) fn other_calls(
-    ways: &Ways,
+    surface: &AttackSurface,
     arn: &str,
     one: &Privileged,
     rules: &BTreeSet<&Rule>,
 ) -> Requests {
-    let reaches = AccountId::digits_in_arn(arn).and_then(|id| ways.other_calls.get(id));
+    let reaches = AccountId::digits_in_arn(arn).and_then(|id| surface.other_calls.get(id));
     let classes = UNMODELED.iter().filter(|c| reaches.is_none_or(|all| all.contains(&c.reach)));
     let has_resource = |action: &&String| {
         let fits =
@@ -150,7 +151,7 @@ pub(super) fn other_calls(
         allowed(one, action).iter().any(fits)
     };
     let unmodeled = classes.flat_map(|class| &class.members).filter(has_resource).cloned();
-    let (passable, mut roles) = (allowed(one, "iam:PassRole"), neighbors(ways, arn));
+    let (passable, mut roles) = (allowed(one, "iam:PassRole"), neighbors(surface, arn));
     roles.retain(|(role, _)| passable.iter().any(|pattern| wildcard_matches(pattern, role)));
     let trust = roles.iter().flat_map(|(_, role)| &role.trust).filter(|rule| rule.is_allow());
     let services: BTreeSet<_> = trust.flat_map(Rule::services).collect();
@@ -199,15 +200,15 @@ fn service_actions(one: &Privileged, services: &BTreeSet<&str>) -> Vec<String> {
 }
 
 /// Returns a superset of the privileged identities that `starts` are or can use.
-pub(super) fn reachable<'a>(ways: &'a Ways, starts: &'a [String]) -> BTreeSet<&'a str> {
+pub(super) fn reachable<'a>(surface: &'a AttackSurface, starts: &'a [String]) -> BTreeSet<&'a str> {
     let mut pending: Vec<&str> = starts.iter().map(String::as_str).collect();
     let mut reached: BTreeSet<_> = pending.iter().copied().collect();
     while let Some(arn) = pending.pop() {
-        let (one, account) = (ways.identities.get(arn), AccountId::digits_in_arn(arn));
+        let (one, account) = (surface.identities.get(arn), AccountId::digits_in_arn(arn));
         let patterns =
             one.into_iter().flat_map(|one| STEP_ACTIONS.iter().flat_map(|a| allowed(one, a)));
         let patterns: BTreeSet<_> = patterns.collect();
-        for (target, other) in &ways.identities {
+        for (target, other) in &surface.identities {
             let is_local = AccountId::digits_in_arn(target) == account;
             let names = |name: &str| {
                 let home = AccountId::digits_in_arn(name).unwrap_or(name);

@@ -1,5 +1,6 @@
-//! Every way into the identities that meet a goal or can reach it (ADR 48).
+//! The attack surface of a goal: the statements that all escalation paths consist of (ADR 48).
 //!
+//! An identity is *privileged* if it meets the goal, may be able to reach it, or is part of a path.
 //! The form does not depend on the order, the `Sid` or the location of a statement.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +19,7 @@ pub(super) const UNLISTED_ACTION: &str = "any:thing";
 /// The privileged identities, with the statements that decide who can become them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Ways {
+pub struct AttackSurface {
     /// Users, roles, groups and policies by ARN. A stored policy version has its ID appended.
     pub(super) identities: BTreeMap<String, Privileged>,
     /// The organization's policies, by account ID.
@@ -69,7 +70,7 @@ pub(super) struct Privileged {
     pub(super) permissions: Rules,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) boundary: Option<Rules>,
-    /// The values of [`Ways::tested_attributes`].
+    /// The values of [`AttackSurface::tested_attributes`].
     #[serde(skip_serializing_if = "is_default")]
     pub(super) attributes: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "is_default")]
@@ -98,7 +99,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-impl Ways {
+impl AttackSurface {
     /// Returns `true` if the statements of a user or role are recorded.
     pub fn contains(&self, arn: &str) -> bool {
         self.identities.contains_key(arn)

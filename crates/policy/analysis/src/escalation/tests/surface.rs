@@ -1,7 +1,7 @@
-//! Compares the ways before and after an edit, and lists entrances.
+//! Compares the attack surface before and after an edit, and lists entrances.
 
 use super::{edit, scenario::Scenario};
-use crate::escalation::{Report, Ways, widenings};
+use crate::escalation::{AttackSurface, Report, widenings};
 
 const ACCOUNT: &str = "\
 role/api: allow *; trust GITHUB if SUB StringLike repo:acme/api:*
@@ -65,17 +65,17 @@ fn survey(text: &str) -> Report {
     let text = text.replace("GITHUB", &format!("oidc-provider/{issuer}"));
     let text = text.replace("SUB", &format!("{issuer}:sub"));
     let text = text.replace("COGNITO", "cognito-identity.amazonaws.com");
-    Scenario::parse(&format!("{text}\nsearch: export; ways")).report()
+    Scenario::parse(&format!("{text}\nsearch: export; surface")).report()
 }
 
 /// Checks each line of `edits`, and returns the file for `account`.
 fn check(account: &str, edits: &str, principals: &[String]) -> String {
-    let file = serde_json::to_string(&survey(account).ways).unwrap();
-    let old: Ways = serde_json::from_str(&file).unwrap();
+    let file = serde_json::to_string(&survey(account).surface).unwrap();
+    let old: AttackSurface = serde_json::from_str(&file).unwrap();
     let failed = edits.lines().filter_map(|line| {
         let (edits, expected) = line.split_once(" => ").unwrap();
         let new = survey(&edits.split(" & ").fold(account.to_owned(), edit));
-        let found = widenings(&old, &new.ways.unwrap(), &new.goal, principals, &|| true);
+        let found = widenings(&old, &new.surface.unwrap(), &new.goal, principals, &|| true);
         let is_right = match expected {
             "none" => found.is_empty(),
             "unknown" => found.iter().any(|one| one.is_unknown),
@@ -89,7 +89,7 @@ fn check(account: &str, edits: &str, principals: &[String]) -> String {
 }
 
 #[test]
-fn only_new_and_wider_ways_are_reported() {
+fn only_new_and_wider_paths_are_reported() {
     check(ACCOUNT, EDITS, &[]);
 }
 
@@ -102,7 +102,7 @@ fn a_principal_selects_the_identities_that_it_can_use() {
 }
 
 #[test]
-fn policies_that_a_principal_can_attach_or_restore_are_ways() {
+fn policies_that_a_principal_can_attach_or_restore_are_recorded() {
     let account = "user/a: allow iam:PutUserPolicy,iam:SetDefaultPolicyVersion; attach policy/own\n\
                    user/a: allow iam:AttachUserPolicy if iam:PolicyARN ArnLike policy/team-*\n\
                    policy/own: allow s3:GetObject";
@@ -128,7 +128,7 @@ fn an_action_goal_compares_the_access_itself() {
 }
 
 #[test]
-fn an_administrator_gains_ways_only_into_other_accounts() {
+fn an_administrator_gains_paths_only_into_other_accounts() {
     let account = "user/a: allow *\nb:role/b: allow *; trust root\n\
                    scp: allow *; deny sts:AssumeRole; deny iam:CreateRole";
     check(account, "~ sts:AssumeRole -> s3:* => a\n~ iam:CreateRole -> s3:* => none", &[]);
@@ -169,7 +169,7 @@ fn a_conditional_administrator_is_compared_on_all_actions() {
 }
 
 #[test]
-fn ways_into_unread_accounts_are_compared() {
+fn paths_into_unread_accounts_are_compared() {
     let account = "role/hop: allow sts:AssumeRole on c:role/admin; trust root";
     let edits = "+ role/hop: trust GITHUB => hop\n+ role/hop: allow s3:GetObject => none\n\
                  + user/a: allow sts:AssumeRole on role/hop => unknown";
@@ -246,8 +246,8 @@ fn an_unknown_principal_is_compared_too() {
 
 #[test]
 fn a_stopped_comparison_is_unknown() {
-    let Report { ways, goal, .. } = survey(DEPLOYER);
-    let found = widenings(&Ways::default(), &ways.unwrap(), &goal, &[], &|| false);
+    let Report { surface, goal, .. } = survey(DEPLOYER);
+    let found = widenings(&AttackSurface::default(), &surface.unwrap(), &goal, &[], &|| false);
     assert!(found.iter().map(|one| one.is_unknown).eq([true]));
 }
 
