@@ -22,6 +22,7 @@
       actions: [lambda:CreateFunction]
       needs: a way to invoke the new function
       can_provide: true
+  set_role: [lambda:UpdateFunctionConfiguration, lambda:CreateFunction]
   existing:
     - id: lambda-004
       actions: [lambda:UpdateFunctionCode, lambda:InvokeFunction]
@@ -61,6 +62,11 @@
     - id: ec2-replace-profile
       actions: [ec2:ReplaceIamInstanceProfileAssociation]
       needs: access to an instance
+  set_role:
+    - ec2:AssociateIamInstanceProfile
+    - ec2:ReplaceIamInstanceProfileAssociation
+    - ec2:CreateLaunchTemplateVersion
+    - iam:AddRoleToInstanceProfile
   existing:
     - id: ec2-002
       actions: [ec2:ModifyInstanceAttribute, ec2:StopInstances, ec2:StartInstances]
@@ -142,6 +148,10 @@
       needs: a stack
     - id: cloudcontrol-create
       actions: [cloudformation:CreateResource]
+  set_role:
+    - cloudformation:UpdateStack
+    - cloudformation:CreateChangeSet
+    - cloudformation:CreateStack
   existing:
     - id: cloudformation-002
       actions: [cloudformation:UpdateStack]
@@ -160,6 +170,11 @@
     - id: codebuild-change-role
       actions: [codebuild:UpdateProject, codebuild:StartBuild]
       needs: a project
+  set_role:
+    - codebuild:UpdateProject
+    - codebuild:CreateProject
+    - codebuild:StartBuild
+    - codebuild:StartBuildBatch
   existing:
     - id: codebuild-002
       actions: [codebuild:StartBuild]
@@ -202,6 +217,7 @@
     - id: ecs-create-service
       actions: [ecs:CreateService]
       needs: a cluster, and a task definition that has the role and runs the caller's code
+  set_role: [ecs:RunTask, ecs:StartTask, ecs:CreateService, ecs:UpdateService]
   existing:
     - id: ecs-006
       types: [task, cluster]
@@ -226,6 +242,7 @@
       types: [job-queue]
       actions: [batch:RegisterJobDefinition, batch:SubmitJob]
       needs: a job queue
+  set_role: [batch:RegisterJobDefinition]
   existing:
     - id: batch-002
       types: [job-definition]
@@ -251,6 +268,7 @@
       types: [job]
       actions: [glue:UpdateJob, glue:CreateTrigger]
       needs: a job
+  set_role: [glue:CreateDevEndpoint]
   existing:
     - id: glue-002
       actions: [glue:UpdateDevEndpoint]
@@ -272,6 +290,12 @@
     - id: sagemaker-008
       actions: [sagemaker:UpdateCluster]
       needs: a HyperPod cluster in which a node is added or replaced
+  set_role:
+    - sagemaker:UpdateNotebookInstance
+    - sagemaker:CreateNotebookInstance
+    - sagemaker:UpdateUserProfile
+    - sagemaker:CreateUserProfile
+    - sagemaker:UpdateDomain
   existing:
     - id: sagemaker-004
       actions: [sagemaker:CreatePresignedNotebookInstanceUrl]
@@ -301,6 +325,7 @@
   pass_role:
     - id: apprunner-001
       actions: [apprunner:CreateService]
+  set_role: [apprunner:UpdateService, apprunner:CreateService]
   existing:
     - id: apprunner-002
       actions: [apprunner:UpdateService]
@@ -328,6 +353,11 @@
         - bedrock-agentcore:CreateBrowser
         - bedrock-agentcore:StartBrowserSession
         - bedrock-agentcore:ConnectBrowserAutomationStream
+  set_role:
+    - bedrock-agentcore:UpdateAgentRuntime
+    - bedrock-agentcore:CreateAgentRuntime
+    - bedrock-agentcore:CreateCodeInterpreter
+    - bedrock-agentcore:CreateBrowser
   existing:
     - id: bedrock-002
       types: [code-interpreter-custom]
@@ -409,6 +439,7 @@
       actions: [ssm:CreateDocument, ssm:StartAutomationExecution]
     - id: ssm-activation
       actions: [ssm:CreateActivation]
+  set_role: [ssm:UpdateManagedInstanceRole]
   existing:
     - id: ssm-hybrid-session
       types: [managed-instance]
@@ -426,6 +457,7 @@
       actions: [states:CreateStateMachine, states:StartExecution]
     - id: stepfunctions-test
       actions: [states:TestState]
+  set_role: [states:UpdateStateMachine, states:CreateStateMachine]
   existing:
     - id: stepfunctions-002
       actions: [states:UpdateStateMachine, states:StartExecution]

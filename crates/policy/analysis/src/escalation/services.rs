@@ -27,6 +27,10 @@ pub struct ServiceStep {
     pub(super) resource_types: Vec<&'static ResourceType<'static>>,
     /// The names of the types whose ARN is `aws:SourceArn` when the service assumes the role.
     pub(super) source_types: Vec<String>,
+    /// The actions that give a workload another role, or recreate it with one.
+    pub(super) set_role: Vec<String>,
+    /// The service principals of all steps that share `id`.
+    pub(super) trusts: Vec<String>,
     passed_to: String,
 }
 
@@ -51,6 +55,10 @@ struct Section {
     source_types: Vec<String>,
     /// The steps that pass the role to a resource.
     pass_role: Vec<Row>,
+    /// The actions that give the resource of an `existing` step another role, or recreate it with
+    /// one. They also need `iam:PassRole`.
+    #[serde(default)]
+    set_role: Vec<String>,
     /// The steps that enter a resource that already has the role.
     #[serde(default)]
     existing: Vec<Row>,
@@ -73,36 +81,53 @@ struct Row {
 
 impl Row {
     fn resource_types(&self) -> Vec<&'static ResourceType<'static>> {
-        let all = || self.actions.iter().rev().flat_map(|action| resource_types(action));
-        let default = all().find(|(_, is_required)| *is_required && self.types.is_empty());
-        let named = self.types.iter().filter_map(|name| all().find(|(kind, _)| kind.name == name));
-        named.chain(default).map(|(kind, _)| kind).collect()
+        let supported = || self.actions.iter().rev().flat_map(|action| resource_types(action));
+        if self.types.is_empty() {
+            let required = supported().find(|(_, is_required)| *is_required);
+            return required.map(|(kind, _)| kind).into_iter().collect();
+        }
+        let find = |name: &String| supported().map(|(kind, _)| kind).find(|kind| kind.name == name);
+        self.types.iter().filter_map(find).collect()
     }
 }
 
 impl Section {
     /// Returns one step for each row, trusted service and value of `iam:PassedToService`.
     fn steps(&self) -> Vec<ServiceStep> {
-        let passing = self.pass_role.iter().map(|row| (row, true));
         let mut steps = Vec::new();
-        for (row, pass_role) in passing.chain(self.existing.iter().map(|row| (row, false))) {
+        for row in &self.pass_role {
             for service in &self.trusts {
-                let other = self.also_passed_to.iter().filter(|to| pass_role && *to != service);
-                steps.extend([service].into_iter().chain(other).map(|passed_to| ServiceStep {
-                    id: row.id.clone(),
-                    service: service.clone(),
-                    actions: row.actions.clone(),
-                    pass_role,
-                    instance_profile: self.instance_profile,
-                    needs: row.needs.clone(),
-                    is_guess: row.needs.is_some() && !row.can_provide,
-                    resource_types: row.resource_types(),
-                    source_types: self.source_types.clone(),
-                    passed_to: passed_to.clone(),
-                }));
+                let step = ServiceStep { pass_role: true, ..self.step(row, service) };
+                steps.push(step.clone());
+                if let Some(other) = &self.also_passed_to
+                    && other != service
+                {
+                    steps.push(ServiceStep { passed_to: other.clone(), ..step });
+                }
             }
         }
+        for row in &self.existing {
+            steps.extend(self.trusts.iter().map(|service| self.step(row, service)));
+        }
         steps
+    }
+
+    /// Returns the step for a row that does not pass the role.
+    fn step(&self, row: &Row, service: &str) -> ServiceStep {
+        ServiceStep {
+            id: row.id.clone(),
+            service: service.to_owned(),
+            actions: row.actions.clone(),
+            pass_role: false,
+            instance_profile: self.instance_profile,
+            needs: row.needs.clone(),
+            is_guess: row.needs.is_some() && !row.can_provide,
+            resource_types: row.resource_types(),
+            source_types: self.source_types.clone(),
+            set_role: self.set_role.clone(),
+            trusts: self.trusts.clone(),
+            passed_to: service.to_owned(),
+        }
     }
 }
 
@@ -152,7 +177,8 @@ pub(super) static PRINCIPALS: LazyLock<BTreeMap<String, Vec<String>>> = LazyLock
 /// Returns lowercase patterns for the actions that may hand a role to a service principal. For an
 /// unknown principal, they cover all actions.
 pub(super) fn passing_actions(principal: &str) -> Vec<String> {
-    let (name, mut patterns) = (principal.to_ascii_lowercase(), Vec::new());
+    let name = principal.to_ascii_lowercase();
+    let mut patterns = Vec::new();
     let mut is_known = false;
     for label in name.split('.').take_while(|label| *label != "amazonaws") {
         let others = PRINCIPALS.get(label);
@@ -160,6 +186,8 @@ pub(super) fn passing_actions(principal: &str) -> Vec<String> {
         patterns.push(format!("{label}:*"));
         patterns.extend(others.into_iter().flatten().cloned());
     }
-    patterns.extend((!is_known).then(|| "*:*".to_owned()));
+    if !is_known {
+        patterns.push("*:*".to_owned());
+    }
     patterns
 }

@@ -22,6 +22,7 @@ mod create;
 mod credentials;
 mod equivalence;
 mod improve;
+mod joint;
 mod managed;
 pub(super) mod pass_role;
 mod prepare;
@@ -29,6 +30,7 @@ mod rename;
 mod resources;
 mod run_code;
 mod tags;
+mod workloads;
 
 pub(super) use equivalence::Calls;
 pub(super) use managed::PolicyClasses;

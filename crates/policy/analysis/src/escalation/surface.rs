@@ -75,6 +75,9 @@ pub(super) struct Privileged {
     pub(super) attributes: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) instance_profile: bool,
+    /// The ARNs of the workloads that are known to run as this role.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) workloads: BTreeSet<String>,
     /// The reasons why some of its policies are missing.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) unreadable: BTreeSet<String>,

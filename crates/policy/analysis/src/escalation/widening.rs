@@ -62,8 +62,15 @@ pub fn widenings(
 ) -> Vec<Widening> {
     // An attribute that only one version tests has any value in the proofs.
     let attributes = &old.tested_attributes() & &new.tested_attributes();
-    let mut comparer =
-        Comparer { old, new, goal, attributes, opened: BTreeSet::new(), should_continue };
+    let mut comparer = Comparer {
+        old,
+        new,
+        goal,
+        attributes,
+        opened: BTreeSet::new(),
+        new_links: new_links(old, new),
+        should_continue,
+    };
     let reachable = scope::reachable(new, principals);
     let arns = new.identities.keys().map(String::as_str);
     let arns = arns.filter(|arn| principals.is_empty() || reachable.contains(arn));
@@ -122,6 +129,25 @@ fn describe(surface: &AttackSurface, arn: &str) -> BTreeSet<String> {
     lines
 }
 
+/// A link from a workload to a privileged role that only the new version has.
+struct NewLink<'a> {
+    workload: &'a str,
+    role: &'a str,
+}
+
+fn new_links<'a>(old: &AttackSurface, new: &'a AttackSurface) -> Vec<NewLink<'a>> {
+    let mut links = Vec::new();
+    for (role, identity) in &new.identities {
+        let earlier = old.identities.get(role);
+        for workload in &identity.workloads {
+            if earlier.is_none_or(|earlier| !earlier.workloads.contains(workload)) {
+                links.push(NewLink { workload, role });
+            }
+        }
+    }
+    links
+}
+
 struct Comparer<'a> {
     old: &'a AttackSurface,
     new: &'a AttackSurface,
@@ -130,6 +156,7 @@ struct Comparer<'a> {
     attributes: BTreeSet<String>,
     /// The roles that are reported for their trust, which is not repeated for each caller.
     opened: BTreeSet<&'a str>,
+    new_links: Vec<NewLink<'a>>,
     should_continue: &'a dyn Fn() -> bool,
 }
 
@@ -189,7 +216,34 @@ impl Comparer<'_> {
         // A missing policy can turn any change into a wider path.
         let is_changed = old != new || guardrails(self.old, arn) != guardrails(self.new, arn);
         let unreadable = new.unreadable.iter().filter(|_| is_changed).map(Widening::unknown);
-        worst(self.permissions(arn, old, new).into_iter().chain(changes).chain(unreadable))
+        let allowed = self.permissions(arn, old, new).into_iter();
+        let linked = self.linked_workloads(arn, old, new);
+        worst(allowed.chain(linked).chain(changes).chain(unreadable))
+    }
+
+    /// Checks whether an identity can enter a workload that was given a privileged role.
+    fn linked_workloads(&self, arn: &str, old: &Privileged, new: &Privileged) -> Option<Widening> {
+        if *self.goal == Goal::Administrator && old.has_goal() && old.exceptions.is_empty() {
+            return None;
+        }
+        let nothing = Rules::new();
+        let before = Policies { permissions: Some(&nothing), ..Policies::default() };
+        let after = Policies {
+            permissions: Some(&new.permissions),
+            boundary: new.boundary.as_ref(),
+            scps: Some(&guardrails(self.new, arn).scps),
+            ..Policies::default()
+        };
+        let account = AccountId::in_arn(arn);
+        let links = self.new_links.iter();
+        let links =
+            links.filter(|link| link.role != arn && AccountId::in_arn(link.role) == account);
+        worst(links.filter_map(|NewLink { workload, role }| {
+            let requests = scope::entering(new, workload)?;
+            let found = self.compare([before, after], Some(arn), None, &[requests])?;
+            let reason = format!("it can run code in {workload}, which now has the role {role}");
+            Some(if found.is_unknown { found } else { Widening::found(reason) })
+        }))
     }
 
     /// Compares the steps that an identity can take, and its access to the goal itself.

@@ -9,6 +9,7 @@ mod entity;
 mod identity;
 mod load;
 mod policy;
+mod workloads;
 
 pub(super) use accounts::{Account, Accounts};
 pub use actions::STEP_ACTIONS;
@@ -17,6 +18,7 @@ pub(super) use classification::Reach;
 pub(super) use entity::{Change, Entity, Grant, Kind};
 pub(super) use identity::{Identity, IdentityKey, Memo, Origin, Session};
 pub(super) use policy::{Policy, PolicyStatement};
+pub(super) use workloads::{Workloads, unqualified};
 
 /// An overlay on the input.
 #[derive(Clone, Default)]

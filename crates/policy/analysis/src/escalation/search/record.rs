@@ -287,6 +287,12 @@ impl Recorder<'_> {
             one.unreadable =
                 entity.policies().chain(&entity.trust).filter_map(|p| p.problem.clone()).collect();
             one.instance_profile = entity.has_instance_profile;
+            if entity.kind == Kind::Role
+                && let Some(home) = engine.account(entity.account)
+            {
+                let links = home.workloads.of_role(&entity).iter();
+                one.workloads = links.map(|link| link.workload.clone()).collect();
+            }
             one.attributes = attributes(engine, &entity);
             bytes += serde_json::to_vec(&one).map_or(0, |json| json.len());
             if bytes > SURFACE_BYTES_MAX || !engine.meter.poll() {

@@ -1,4 +1,4 @@
-//! Making a service run code with a role, by the rows of [`service_steps`].
+//! Making a service run code with a role. Each *row* of [`service_steps`] is one technique.
 
 use core::cell::OnceCell;
 use std::{
@@ -8,7 +8,10 @@ use std::{
 
 use tidegate_policy::{Organization, Principal};
 
-use super::{Actor, Calls, Hop, Move, Scope, resources::Requests};
+use super::{
+    Hop, Scope,
+    resources::{Candidates, Requests, Sources},
+};
 use crate::escalation::{
     Call, ConditionKind, ServiceStep, Step,
     engine::Engine,
@@ -16,137 +19,116 @@ use crate::escalation::{
     report::Doubt,
     service_steps,
     services::is_federated,
-    world::{ActionSet, Entity, Identity, Kind, Origin, StepAction, World},
+    world::{Entity, Identity, Kind, Origin},
 };
+
+/// The service steps that one actor has found so far.
+#[derive(Default)]
+struct Found {
+    steps: Vec<(Rc<Entity>, Step)>,
+    /// The least doubt among the steps to each form of a role.
+    doubts: BTreeMap<*const Entity, Doubt>,
+    /// The cases in which [`Engine::role_calls`] failed. Many rows share each.
+    rejected: BTreeSet<RoleRequirement>,
+}
+
+/// The input of [`Engine::role_calls`], apart from the actor.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RoleRequirement {
+    role: *const Entity,
+    service: &'static str,
+    passed_to: Option<&'static str>,
+    instance_profile: bool,
+}
 
 impl Engine<'_> {
     /// Returns a hop to each role by the first row that works, and a second one if a later row
     /// avoids the first one's guess.
     pub(super) fn service_hops(&self, actor: &Identity, scope: Scope<'_>) -> Vec<Hop> {
-        let (mut steps, mut reached) = (Vec::new(), BTreeMap::new());
-        let mut rejected = BTreeSet::new();
         let may_pass = actor.may("iam:PassRole");
-        for row in service_steps().iter().filter(|row| may_pass || !row.pass_role) {
-            if !row.actions.iter().all(|action| actor.may(action)) {
-                continue;
-            }
-            let roles = match scope {
-                Scope::Input => self.accounts.trusting(&row.service),
-                Scope::Altered(entities) => entities,
-            };
-            self.meter.spend(roles.len() / 64);
-            let least = if row.is_guess { Doubt::Guess } else { Doubt::Condition };
-            let (calls, passed_to) = (OnceCell::new(), row.pass_role.then(|| row.passed_to()));
-            for role in roles.iter().filter(|role| role.account == actor.entity.account) {
-                let key = (Rc::as_ptr(role), &row.service, passed_to, row.instance_profile);
-                let known = reached.get(&key.0).copied().unwrap_or(Doubt::Unlisted);
-                if known <= least || rejected.contains(&key) || !may_trust(role, row) {
-                    continue;
-                }
-                let Some(calls) = calls.get_or_init(|| self.requests(&[actor], row, None)) else {
-                    break;
-                };
-                let Some(for_role) = self.role_calls(actor, row, role) else {
-                    rejected.insert(key);
-                    continue;
-                };
-                let Some(calls) = self.with_trust(&[actor], row, role, calls) else { continue };
-                let step = service_step(actor, row, role, &for_role, &calls);
-                if step.doubt() < known {
-                    reached.insert(key.0, step.doubt());
-                    steps.push((Rc::clone(role), step));
-                }
+        let mut found = Found::default();
+        for row in service_steps() {
+            if (may_pass || !row.pass_role) && row.actions.iter().all(|action| actor.may(action)) {
+                self.add_row_steps(&mut found, actor, row, scope);
             }
         }
         if may_pass {
-            steps.extend(
-                self.unlisted_steps(actor, scope, |r| reached.contains_key(&Rc::as_ptr(r))),
-            );
+            let is_reached = |role: &Rc<Entity>| found.doubts.contains_key(&Rc::as_ptr(role));
+            found.steps.extend(self.unlisted_steps(actor, scope, is_reached));
         }
-        let hop =
-            |(role, step)| Self::hop(vec![step], self.identity(&role, Origin::Service.into()));
-        steps.into_iter().filter_map(hop).collect()
-    }
 
-    /// Returns the steps in which one identity makes a row's first call and passes the role, and
-    /// others make the remaining calls, such as invoking the function.
-    pub(crate) fn joint_service_steps(&self, world: &World, held: &[Actor]) -> Vec<Move> {
-        let mut active = self.representatives(held, Calls::All);
-        active.sort_by_key(|(_, actor)| actor.entity.account);
-        let teams = active.chunk_by(|a, b| a.1.entity.account == b.1.entity.account);
-        // The roles that need no further hop.
-        let mut reached: BTreeSet<_> = held.iter().map(|(_, a)| Rc::clone(&a.entity.arn)).collect();
-        let mut moves = Vec::new();
-        for team in teams.filter(|team| team.len() > 1 && self.meter.spend(team.len())) {
-            let mut together = ActionSet::default();
-            for (_, actor) in team {
-                together.add(&actor.actions);
-            }
-            let may = |action: &String| together.contains(&StepAction::new(action)) == Some(true);
-            for row in service_steps() {
-                if row.actions.len() > 1 && row.actions.iter().all(may) {
-                    moves.extend(
-                        self.joint_steps(world, team, row, &mut reached).into_iter().flatten(),
-                    );
-                }
-            }
-        }
-        moves
-    }
-
-    fn joint_steps(
-        &self,
-        world: &World,
-        team: &[Actor],
-        row: &ServiceStep,
-        reached: &mut BTreeSet<Rc<str>>,
-    ) -> Option<Vec<Move>> {
-        let ((first, rest), account) = (row.actions.split_first()?, team.first()?.1.entity.account);
-        let roles = self.accounts.trusting(&row.service).iter().filter(|role| {
-            role.account == account && !reached.contains(&role.arn) && !world.is_replaced(&role.arn)
+        let hops = found.steps.into_iter().filter_map(|(role, step)| {
+            Self::hop(vec![step], self.identity(&role, Origin::Service.into()))
         });
-        let roles: Vec<_> = roles.collect();
-        roles.first()?;
-        let helpers = team.iter().filter(|(_, actor)| rest.iter().any(|action| actor.may(action)));
-        let (helpers, mut moves) = (helpers.collect::<Vec<_>>(), Vec::new());
-        for leader @ (number, actor) in team.iter().filter(|(_, actor)| actor.may(first)) {
-            if row.pass_role && !actor.may("iam:PassRole")
-                || !self.meter.spend(helpers.len() / 16)
-                || self.requests(&[actor], row, None).is_some()
+        hops.collect()
+    }
+
+    /// Adds the steps by `row` that are less doubtful than those found before.
+    fn add_row_steps(
+        &self,
+        found: &mut Found,
+        actor: &Identity,
+        row: &'static ServiceStep,
+        scope: Scope<'_>,
+    ) {
+        let roles = match scope {
+            Scope::Input => self.accounts.trusting(&row.service),
+            Scope::Altered(entities) => entities,
+        };
+        self.meter.spend(roles.len() / 64);
+
+        let team = [actor];
+        let search = RowSearch::new(self, &team, row);
+        for role in roles.iter().filter(|role| role.account == actor.entity.account) {
+            let earlier = found.doubts.get(&Rc::as_ptr(role)).copied().unwrap_or(Doubt::Unlisted);
+            let must_guess = row.is_guess && self.linked_workloads(row, role).next().is_none();
+            let best_possible = if must_guess { Doubt::Guess } else { Doubt::Condition };
+            let requirement = RoleRequirement {
+                role: Rc::as_ptr(role),
+                service: &row.service,
+                passed_to: row.pass_role.then(|| row.passed_to()),
+                instance_profile: row.instance_profile,
+            };
+            if earlier <= best_possible
+                || found.rejected.contains(&requirement)
+                || !may_trust(role, row)
             {
                 continue;
             }
-            let members = [leader].into_iter().chain(helpers.iter().copied());
-            let (numbers, members): (Vec<usize>, Vec<&Identity>) =
-                members.map(|(number, member)| (*number, &**member)).unzip();
-            let calls = OnceCell::new();
-            for role in &roles {
-                let Some(for_role) = self.role_calls(actor, row, role) else { continue };
-                let Some(calls) = calls.get_or_init(|| self.requests(&members, row, None)) else {
-                    break;
-                };
-                let Some(calls) = self.with_trust(&members, row, role, calls) else { continue };
-                let callers = calls.callers.iter().filter_map(|n| numbers.get(*n).copied());
-                moves.extend(reached.insert(Rc::clone(&role.arn)).then(|| Move {
-                    acts: vec![(*number, service_step(actor, row, role, &for_role, &calls))],
-                    helpers: callers.collect(),
-                    obtains: self.identity(&world.current(role), Origin::Service.into()),
-                    ..Move::default()
-                }));
+            if !search.is_possible() {
+                break;
+            }
+
+            let Some(role_calls) = self.role_calls(actor, row, role) else {
+                found.rejected.insert(requirement);
+                continue;
+            };
+            let Some(requests) = search.requests_for(role) else { continue };
+            let step = row.merge(actor, role, &role_calls, &requests);
+            if step.doubt() < earlier {
+                found.doubts.insert(Rc::as_ptr(role), step.doubt());
+                found.steps.push((Rc::clone(role), step));
             }
         }
-        Some(moves)
     }
 
     /// Returns the requests that give the role to the service.
-    fn role_calls(&self, actor: &Identity, row: &ServiceStep, role: &Entity) -> Option<Vec<Step>> {
-        let mut calls = Vec::new();
-        if row.pass_role {
-            calls.push(self.pass_role(actor, role, row.passed_to())?);
+    pub(super) fn role_calls(
+        &self,
+        actor: &Identity,
+        row: &ServiceStep,
+        role: &Entity,
+    ) -> Option<Vec<Step>> {
+        let lacks_profile = row.instance_profile && !role.has_instance_profile;
+        if !row.pass_role {
+            // An instance that is known to have the role has a profile, whether or not it is listed.
+            let is_usable = !lacks_profile || self.linked_workloads(row, role).next().is_some();
+            return is_usable.then(Vec::new);
         }
-        if row.instance_profile && !role.has_instance_profile {
+
+        let mut calls = vec![self.pass_role(actor, role, row.passed_to())?];
+        if lacks_profile {
             let action = "iam:AddRoleToInstanceProfile";
-            row.pass_role.then_some(())?;
             let mut add = self.permit_somewhere(actor, action)?;
             let text = format!("an empty instance profile for {action}");
             add.conditions.push(ConditionKind::Data.needs(text));
@@ -158,26 +140,6 @@ impl Engine<'_> {
     pub(super) fn pass_role(&self, actor: &Identity, role: &Entity, to: &str) -> Option<Step> {
         let attempt = Attempt::on("iam:PassRole", role).with("iam:PassedToService", Some(to));
         Some(self.permit(actor, &attempt)?.step)
-    }
-
-    /// Adds the service's request to assume `role` to `calls`. If the trust policy tests
-    /// `aws:SourceArn`, the resource is chosen again.
-    fn with_trust(
-        &self,
-        team: &[&Identity],
-        row: &ServiceStep,
-        role: &Entity,
-        calls: &Requests,
-    ) -> Option<Requests> {
-        let service = service_identity(&row.service, role);
-        let attempt = Self::assume_request(&service, role);
-        let sources = self.listed_values(&service, &attempt, "aws:SourceArn");
-        if !sources.is_empty() {
-            return self.requests(team, row, Some((role, &sources)));
-        }
-        let mut calls = calls.clone();
-        calls.steps.push(self.service_assumes(&row.service, role, None)?);
-        Some(calls)
     }
 
     /// Finds a request in which a service assumes `role` for the resource `source`, or for any.
@@ -198,15 +160,110 @@ impl Engine<'_> {
     }
 }
 
+/// The search for the requests of one row by one team. It caches what does not depend on the role.
+pub(super) struct RowSearch<'a> {
+    engine: &'a Engine<'a>,
+    team: &'a [&'a Identity],
+    row: &'a ServiceStep,
+    /// Whether some workloads have known roles, so that the two caches can differ.
+    may_refute: bool,
+    on_any: OnceCell<Option<Requests>>,
+    on_unlisted: OnceCell<Option<Requests>>,
+}
+
+impl<'a> RowSearch<'a> {
+    pub(super) fn new(
+        engine: &'a Engine<'a>,
+        team: &'a [&'a Identity],
+        row: &'a ServiceStep,
+    ) -> Self {
+        let home = team.first().and_then(|leader| leader.home.as_ref());
+        let may_refute = home.is_some_and(|home| home.workloads.may_refute(row));
+        Self {
+            engine,
+            team,
+            row,
+            may_refute,
+            on_any: OnceCell::new(),
+            on_unlisted: OnceCell::new(),
+        }
+    }
+
+    /// Returns `false` if the team cannot make the row's calls on any resource.
+    pub(super) fn is_possible(&self) -> bool {
+        self.cached(Candidates::All).is_some()
+    }
+
+    /// Returns requests on a resource that may have any role.
+    pub(super) fn unlisted_requests(&self) -> Option<&Requests> {
+        self.cached(Candidates::Unlisted)
+    }
+
+    fn cached(&self, candidates: Candidates) -> Option<&Requests> {
+        let is_narrower = self.may_refute && candidates == Candidates::Unlisted;
+        let cache = if is_narrower { &self.on_unlisted } else { &self.on_any };
+        cache.get_or_init(|| self.engine.requests(self.team, self.row, candidates, None)).as_ref()
+    }
+
+    /// Finds the requests that make the service run code as `role`, including its own request to
+    /// assume the role.
+    pub(super) fn requests_for(&self, role: &Entity) -> Option<Requests> {
+        let Self { engine, team, row, .. } = *self;
+        if let Some(confirmed) = engine.linked_requests(team, row, role) {
+            return Some(confirmed);
+        }
+        if !self.may_refute {
+            return self.with_trust(role, Candidates::All);
+        }
+        if let Some(guessed) = self.with_trust(role, Candidates::Unlisted) {
+            return Some(guessed);
+        }
+
+        // The team can only enter workloads that have other roles, so it must change one.
+        let change = engine.role_change(team, row, role)?;
+        let mut requests = self.with_trust(role, Candidates::All)?;
+        requests.callers.push(change.caller);
+        requests.steps.extend(change.steps);
+        Some(requests)
+    }
+
+    /// Adds the service's request to assume `role` to the cached requests. If the trust policy
+    /// tests `aws:SourceArn`, the resource is chosen again.
+    fn with_trust(&self, role: &Entity, candidates: Candidates) -> Option<Requests> {
+        let Self { engine, team, row, .. } = *self;
+        let cached = self.cached(candidates)?;
+
+        let service = service_identity(&row.service, role);
+        let attempt = Engine::assume_request(&service, role);
+        let patterns = engine.listed_values(&service, &attempt, "aws:SourceArn");
+        if !patterns.is_empty() {
+            let sources = Sources { role, patterns: &patterns };
+            return engine.requests(team, row, candidates, Some(sources));
+        }
+
+        let mut requests = cached.clone();
+        requests.steps.push(engine.service_assumes(&row.service, role, None)?);
+        Some(requests)
+    }
+}
+
 fn service_identity(service: &str, role: &Entity) -> Rc<Identity> {
-    let principal = if is_federated(service) { Principal::federated } else { Principal::service };
-    Identity::external(Entity::new(Kind::Other, role.account, service), principal(service))
+    let principal = if is_federated(service) {
+        Principal::federated(service)
+    } else {
+        Principal::service(service)
+    };
+    Identity::external(Entity::new(Kind::Other, role.account, service), principal)
 }
 
 /// Returns `false` if the role's trust policy cannot name the row's service.
 fn may_trust(role: &Entity, row: &ServiceStep) -> bool {
+    // The roles of the input were selected by the services that they trust.
+    if role.is_original {
+        return true;
+    }
     let text = role.trust.as_ref().map_or("", |trust| trust.text());
-    role.is_original || text.contains(&row.service) || row.pass_role && text.contains("\"*\"")
+    text.contains(&row.service) || row.pass_role && text.contains("\"*\"")
 }
 
 impl Step {
@@ -228,33 +285,49 @@ impl Step {
     }
 }
 
-/// Merges the requests that a row needs into one step.
-fn service_step(
-    actor: &Identity,
-    row: &ServiceStep,
-    role: &Entity,
-    for_role: &[Step],
-    calls: &Requests,
-) -> Step {
-    let passing = row.pass_role.then(|| "iam:PassRole".to_owned());
-    let actions: Vec<String> = passing.into_iter().chain(row.actions.iter().cloned()).collect();
-    let mut step = Step::merging(actor, role, for_role.iter().chain(&calls.steps));
-    let resource = calls.resource.clone();
-    step.conditions.push(ConditionKind::Service.needs(format!("{} to run code", row.service)));
-    if let Some(needs) = row.needs.as_ref().filter(|_| row.is_guess) {
-        let existing = resource.as_ref().filter(|_| !row.pass_role);
-        let text = existing.map_or_else(|| needs.clone(), |arn| format!("{needs} ({arn})"));
-        step.conditions.push(ConditionKind::Data.needs(text));
-    } else {
-        step.conditions.extend(row.needs.iter().map(|text| ConditionKind::Service.needs(text)));
-        // The caller creates the resource, so its attributes are not guesses.
-        let attributes = step.conditions.iter_mut().filter(|c| c.is_guess() && c.context.is_some());
-        attributes.for_each(|condition| condition.kind = ConditionKind::Context);
-    }
-    Step {
-        action: row.actions.first().cloned().unwrap_or_default(),
-        call: Call::Service { service: row.service.clone(), actions, resource },
-        technique: Some(row.id.clone()),
-        ..step
+impl ServiceStep {
+    /// Merges the requests that the row needs into one step.
+    pub(super) fn merge(
+        &self,
+        actor: &Identity,
+        role: &Entity,
+        role_calls: &[Step],
+        requests: &Requests,
+    ) -> Step {
+        let mut step = Step::merging(actor, role, role_calls.iter().chain(&requests.steps));
+        step.conditions.push(ConditionKind::Service.needs(format!("{} to run code", self.service)));
+
+        if self.is_guess
+            && let Some(needs) = &self.needs
+        {
+            let text = match &requests.resource {
+                Some(existing) if !self.pass_role => format!("{needs} ({existing})"),
+                _ => needs.clone(),
+            };
+            let kind =
+                if requests.is_linked { ConditionKind::Service } else { ConditionKind::Data };
+            step.conditions.push(kind.needs(text));
+        } else {
+            // The caller creates the resource, so its attributes are not guesses.
+            for condition in &mut step.conditions {
+                if condition.is_guess() && condition.context.is_some() {
+                    condition.kind = ConditionKind::Context;
+                }
+            }
+            step.conditions
+                .extend(self.needs.iter().map(|text| ConditionKind::Service.needs(text)));
+        }
+
+        let mut actions = self.actions.clone();
+        if self.pass_role {
+            actions.insert(0, "iam:PassRole".to_owned());
+        }
+        let resource = requests.resource.clone();
+        Step {
+            action: self.actions.first().cloned().unwrap_or_default(),
+            call: Call::Service { service: self.service.clone(), actions, resource },
+            technique: Some(self.id.clone()),
+            ..step
+        }
     }
 }

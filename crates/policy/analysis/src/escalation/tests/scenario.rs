@@ -8,7 +8,7 @@ use tidegate_policy::{CompiledPolicy, Organization, PolicyDocument, PolicyKind, 
 
 use crate::{
     escalation::{Goal, Options, Outcome, Report, search},
-    snapshot::{AccountDetails, Facts, PolicyLevels, Tag},
+    snapshot::{AccountDetails, Facts, PolicyLevels, Tag, Workload},
 };
 
 /// 2026-01-01T00:00:00Z.
@@ -20,6 +20,8 @@ pub(super) struct Scenario {
     is_export: bool,
     is_stopped: bool,
     is_management: bool,
+    /// Whether trust policies spell each dot as a JSON escape.
+    is_escaped: bool,
 }
 
 #[derive(Default)]
@@ -27,6 +29,7 @@ struct Account {
     /// The authorization details of each entity, by its short name.
     entities: BTreeMap<String, Value>,
     facts: Facts,
+    workloads: BTreeMap<String, Workload>,
     service_control: PolicyLevels,
     resource_control: PolicyLevels,
 }
@@ -40,6 +43,7 @@ impl Scenario {
             is_export: false,
             is_stopped: false,
             is_management: false,
+            is_escaped: false,
         };
         for line in text.lines() {
             let (subject, clauses) = line.split_once(": ").unwrap_or((line, ""));
@@ -75,6 +79,7 @@ impl Scenario {
                 self.options.include_surface = true;
                 self.options.principals.clear();
             }
+            ["escaped"] => self.is_escaped = true,
             ["export"] => self.is_export = true,
             ["management"] => self.is_management = true,
             ["operator"] => self.accounts.values_mut().for_each(|a| a.facts.is_operator = true),
@@ -90,7 +95,13 @@ impl Scenario {
     }
 
     pub(super) fn report(self) -> Report {
-        let accounts = self.accounts.into_iter().map(|(id, account)| {
+        let accounts = self.accounts.into_iter().map(|(id, mut account)| {
+            if self.is_escaped {
+                let entities = account.entities.values_mut();
+                for trust in entities.filter_map(|role| role.get_mut("AssumeRolePolicyDocument")) {
+                    *trust = trust.to_string().replace('.', r"\u002e").into();
+                }
+            }
             let list = |kind: &str| -> Vec<&Value> {
                 account.entities.iter().filter(|e| e.0.starts_with(kind)).map(|e| e.1).collect()
             };
@@ -103,6 +114,7 @@ impl Scenario {
             let details = AccountDetails::parse(&details.to_string()).unwrap();
             crate::snapshot::Account {
                 organization: Some(Arc::new(Organization::new("o-ours", "o-ours/r-root/"))),
+                workloads: account.workloads,
                 service_control: account.service_control,
                 resource_control: account.resource_control,
                 is_management: self.is_management && id == split("root").0,
@@ -116,7 +128,15 @@ impl Scenario {
 
 impl Account {
     fn add(&mut self, subject: &str, clauses: &[Vec<&str>]) {
-        let (name, arn) = (split(subject).1, expand(subject));
+        let name = split(subject).1;
+        let arn = expand(subject);
+        if let [clause] = clauses
+            && let ["runs", service, "as", roles] = clause[..]
+        {
+            let roles = roles.split(',').map(expand).collect();
+            self.workloads.insert(arn, Workload { service: service.to_owned(), roles });
+            return;
+        }
         let entity = self.entities.entry(name.to_owned()).or_insert_with(
             || json!({ "Arn": arn, "GroupName": name.rsplit('/').next().unwrap() }),
         );
@@ -264,6 +284,8 @@ fn expand(word: &str) -> String {
     let kinds = ["user/", "group/", "role/", "policy/", "mfa/", "oidc-provider/", "saml-provider/"];
     if name == "root" || kinds.iter().any(|kind| name.starts_with(kind)) {
         format!("arn:aws:iam::{account}:{name}")
+    } else if name.starts_with("function:") {
+        format!("arn:aws:lambda:eu-west-1:{account}:{name}")
     } else {
         word.to_owned()
     }

@@ -116,6 +116,33 @@ fn every_step_keeps_its_resource() {
 }
 
 #[test]
+fn a_known_link_decides_every_step_into_an_existing_resource() {
+    for step in service_steps().iter().filter(|step| !step.pass_role) {
+        let works = scenario(step);
+        let arn = shown_resource(&works).unwrap().replace('*', "docs");
+        let supports = |a: &&String| resource_types(a).any(|(t, _)| t == step.resource_types[0]);
+        let action = step.actions.iter().find(supports).unwrap();
+        let only_arn = format!("user/eve: deny {action} on !{arn}");
+        let search = |role: &str, more: &str| {
+            let link = format!("{arn}: runs {} as {role}", step.service);
+            Scenario::parse(&format!("{works}\n{link}\n{more}")).search()
+        };
+
+        assert_eq!(search("role/app", &only_arn), Outcome::NoPath, "{}", step.id);
+        assert!(matches!(search("role/admin", &only_arn), Outcome::Conditional(_)), "{}", step.id);
+        assert!(matches!(search("role/app", "user/eve"), Outcome::Possible(_)), "{}", step.id);
+
+        assert!(!step.set_role.is_empty(), "{}", step.id);
+        for change in &step.set_role {
+            assert!(catalog::action(change).is_some(), "{change}");
+            let helper = format!("role/helper: trust user/eve; allow iam:PassRole,{change}");
+            let outcome = search("role/app", &format!("{only_arn}\n{helper}"));
+            assert!(outcome.path().is_some(), "{} with {change}: {outcome:?}", step.id);
+        }
+    }
+}
+
+#[test]
 fn a_resource_from_a_hidden_scp_is_not_shown() {
     let scenario = "user/eve: allow codebuild:StartBuild\n\
         role/admin: allow *; trust codebuild.amazonaws.com\n\

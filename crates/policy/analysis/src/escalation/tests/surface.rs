@@ -245,6 +245,23 @@ fn an_unknown_principal_is_compared_too() {
 }
 
 #[test]
+fn a_new_link_to_a_privileged_role_is_a_new_path() {
+    let account = "\
+role/admin: allow *; trust lambda.amazonaws.com; trust user/second; trust user/denied
+role/app: trust lambda.amazonaws.com
+user/only: allow lambda:UpdateFunctionCode on function:worker
+user/any: allow lambda:UpdateFunctionCode on function:work*
+user/second: allow lambda:UpdateFunctionCode on function:worker
+user/denied: allow lambda:UpdateFunctionCode; deny lambda:* on function:*
+function:worker: runs lambda.amazonaws.com as role/app";
+    let edits = "~ as role/app -> as role/admin => only\n~ as role/app -> as role/admin => any\n\
+                 ~ as role/app -> as role/admin => second\n~ as role/app -> as role/web => none\n\
+                 + function:other: runs lambda.amazonaws.com as role/admin => none\n\
+                 + user/new: allow lambda:UpdateFunctionCode on function:worker => none";
+    check(account, edits, &[]);
+}
+
+#[test]
 fn a_stopped_comparison_is_unknown() {
     let Report { surface, goal, .. } = survey(DEPLOYER);
     let found = widenings(&AttackSurface::default(), &surface.unwrap(), &goal, &[], &|| false);

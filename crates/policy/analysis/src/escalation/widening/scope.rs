@@ -199,6 +199,22 @@ fn service_actions(one: &Privileged, services: &BTreeSet<&str>) -> Vec<String> {
     service_steps().iter().filter(is_possible).flat_map(|step| step.actions.clone()).collect()
 }
 
+/// Returns the requests with which `one` may start to run code in an existing workload.
+pub(super) fn entering(one: &Privileged, workload: &str) -> Option<Requests> {
+    let mut actions = BTreeSet::new();
+    for row in service_steps().iter().filter(|row| !row.pass_role) {
+        if let Some(first) = row.actions.first()
+            && !allowed(one, first).is_empty()
+            && row.resource_types.iter().any(|kind| kind.can_match(workload))
+        {
+            actions.insert(first);
+        }
+    }
+    // The second pattern covers the versions and aliases of a function.
+    let resources = [workload.to_owned(), format!("{workload}:*")];
+    (!actions.is_empty()).then(|| Requests::new(actions, resources))
+}
+
 /// Returns a superset of the privileged identities that `starts` are or can use.
 pub(super) fn reachable<'a>(surface: &'a AttackSurface, starts: &'a [String]) -> BTreeSet<&'a str> {
     let mut pending: Vec<&str> = starts.iter().map(String::as_str).collect();

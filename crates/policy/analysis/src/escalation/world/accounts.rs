@@ -13,7 +13,7 @@ use tidegate_policy::{
     internals::{Key, literal_head},
 };
 
-use super::{Entity, Kind, Policy, PolicyStatement, load::Loader};
+use super::{Entity, Kind, Policy, PolicyStatement, Workloads, load::Loader};
 use crate::{
     escalation::services::{is_federated, passing_actions, service_steps},
     reachability::caller::{has_not_principal, principal_entries},
@@ -41,6 +41,7 @@ pub(crate) struct Account {
     pub(crate) entities: BTreeMap<Rc<str>, Rc<Entity>>,
     /// The same, by kind and lowercase name.
     pub(super) by_name: BTreeMap<(Kind, String), Rc<Entity>>,
+    pub(crate) workloads: Workloads,
     /// The cached sample of the actions that the SCPs leave open.
     pub(crate) open_actions: OnceCell<Vec<String>>,
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, rc::Rc, sync::Arc};
 
 use tidegate_policy::{CompiledPolicy, PolicyKind, PrincipalKind, iam_arn, with_rcp_full_access};
 
-use super::{Account, Entity, Grant, Kind, Policy};
+use super::{Account, Entity, Grant, Kind, Policy, Workloads};
 use crate::{
     escalation::Limit,
     snapshot::{self, Attachment, Member, PolicyLevels, StoredPolicy, Unknown},
@@ -40,6 +40,7 @@ impl<'a> Loader<'a> {
             is_iam_delegate: input.facts.as_ref().is_some_and(|facts| facts.is_iam_delegate),
             entities: BTreeMap::new(),
             by_name: BTreeMap::new(),
+            workloads: Workloads::new(input),
             open_actions: OnceCell::new(),
         };
         for (arn, versions) in &*input.managed_policies {
