@@ -18,14 +18,12 @@ mod condition_key;
 mod decode;
 mod definition;
 mod extended;
-mod global_key;
 mod service;
 
 pub use arn_pattern::ArnPattern;
 pub use condition_key::{ConditionKey, ValueType, condition_key, is_key_prefix};
 pub use definition::{DefinitionError, ServiceDefinition, ServiceDefinitions};
 pub use extended::Catalog;
-pub use global_key::{GlobalKey, Presence, global_key, global_keys};
 pub use service::{AccessLevel, ActionResource, CatalogAction, ResourceType, Service};
 
 /// Tidegate's own actions, in the same format. `cargo xtask generate` derives them from `proto/`.

@@ -5,6 +5,7 @@ use tidegate_base::parse_date;
 use crate::{
     Operator, Request, TagKeyCase, base64,
     document::ConditionEntry,
+    global_keys,
     injected_bugs::{Bug, bug},
     key::{Key, Values},
     network::{Network, parse_address, parse_zero_padded},
@@ -305,7 +306,9 @@ impl Condition {
 
     /// Returns `true` if the request values are keys of IAM tags.
     pub(crate) fn compares_iam_tag_keys(&self, request: &Request<'_>) -> bool {
-        let is_listed = |name: &str| matches!(name, "aws:tagkeys" | "sts:transitivetagkeys");
+        let is_listed = |name: &str| {
+            name == "sts:transitivetagkeys" || global_keys::is(name, global_keys::TAG_KEYS)
+        };
         request.context.tag_key_case().is_some()
             && matches!(&self.key, Key::Context(name) if is_listed(name))
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use crate::{ProviderClaims, catalog};
+use crate::{ProviderClaims, catalog, global_keys};
 
 /// The value or values of a condition key. Numbers, booleans and dates use policy syntax.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +52,8 @@ impl From<Vec<String>> for Value {
 }
 
 /// The prefixes of the condition keys for which a request can have several tags.
-const TAG_PREFIXES: [&str; 3] = ["aws:RequestTag", "aws:ResourceTag", "iam:ResourceTag"];
+const TAG_PREFIXES: [&str; 3] =
+    [global_keys::REQUEST_TAG, global_keys::RESOURCE_TAG, "iam:ResourceTag/"];
 
 /// How the target of a request treats tag keys that differ only in case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -178,8 +179,7 @@ impl Context {
 
     /// Returns `true` if [`Self::add`] keeps several values for the condition key `key`.
     pub fn is_tag_key(key: &str) -> bool {
-        let prefix = key.split_once('/').map_or("", |(prefix, _)| prefix);
-        TAG_PREFIXES.iter().any(|tag| tag.eq_ignore_ascii_case(prefix))
+        TAG_PREFIXES.iter().any(|prefix| global_keys::is(key, prefix))
     }
 
     /// Returns `true` if any tag key has more than one value.

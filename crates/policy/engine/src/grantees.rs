@@ -7,14 +7,12 @@ use std::collections::BTreeSet;
 
 use crate::{
     AccountId, Arn, ConditionEntry, PolicyDocument, PrincipalBlock, StatementEffect,
+    global_keys::{self, Origin, Source},
     operator::{Comparison, Qualifier},
 };
 
-/// Condition keys that name the account that a request comes from.
-const ACCOUNT_KEYS: [&str; 4] =
-    ["aws:PrincipalAccount", "aws:SourceAccount", "aws:SourceOwner", "kms:CallerAccount"];
-/// Condition keys whose value is an ARN in that account.
-const ARN_KEYS: [&str; 2] = ["aws:PrincipalArn", "aws:SourceArn"];
+/// The key that KMS sets to the caller's account.
+const KMS_CALLER_ACCOUNT: &str = "kms:CallerAccount";
 
 impl PolicyDocument {
     /// Returns the principals of the `Allow` statements, except services and `owner` as a whole.
@@ -55,14 +53,29 @@ fn limits_to(entry: &ConditionEntry, owner: AccountId) -> bool {
     {
         return false;
     }
-    let is_among = |keys: &[&str]| keys.iter().any(|known| known.eq_ignore_ascii_case(key));
     // A wildcard or a variable before the account could match another account's ID.
     let is_owners_arn = |value: &str| {
         let literal = value.split(['*', '?', '$']).next().unwrap_or_default();
         AccountId::digits_in_arn(literal) == Some(owner.as_str())
     };
-    is_among(&ACCOUNT_KEYS) && values.iter().all(|value| &**value == owner.as_str())
-        || is_among(&ARN_KEYS) && values.iter().all(|value| is_owners_arn(value))
+    match requester_origin(key) {
+        Some(Origin::Account) => values.iter().all(|value| &**value == owner.as_str()),
+        Some(Origin::Arn) => values.iter().all(|value| is_owners_arn(value)),
+        _ => false,
+    }
+}
+
+/// Returns what `key` identifies, if it describes the caller or the source that a service acts for.
+/// The owner of a network does not count, because others can send requests through it.
+fn requester_origin(key: &str) -> Option<Origin> {
+    if key.eq_ignore_ascii_case(KMS_CALLER_ACCOUNT) {
+        return Some(Origin::Account);
+    }
+    let global = global_keys::lookup(key)?;
+    match global.source {
+        Source::Principal | Source::ServiceSource => global.origin,
+        _ => None,
+    }
 }
 
 #[cfg(test)]

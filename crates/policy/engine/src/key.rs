@@ -4,7 +4,8 @@
 use core::fmt;
 
 use crate::{
-    AccountId, Organization, Principal, PrincipalKind, Request, SessionContext, Value,
+    AccountId, Organization, Principal, PrincipalKind, Request, Value,
+    global_keys::{self, GlobalKey, Source},
     injected_bugs::{Bug, bug},
 };
 
@@ -42,19 +43,10 @@ pub enum Key {
     Context(Box<str>),
 }
 
-/// Context keys that are always multivalued (AWS, "Multivalued context keys").
-const MULTIVALUED: [&str; 6] = [
-    "aws:calledvia",
-    "aws:sourceorgpaths",
-    "aws:tagkeys",
-    "aws:vpceorgpaths",
-    "dynamodb:attributes",
-    "sts:transitivetagkeys",
-];
+/// The service keys that are always multivalued (AWS, "Multivalued context keys"), in lowercase.
+const MULTIVALUED_SERVICE_KEYS: [&str; 2] = ["dynamodb:attributes", "sts:transitivetagkeys"];
 
-const RESOURCE_TAG_PREFIX: &str = "aws:resourcetag/";
-
-/// The key that lists the services that forwarded a request, in order.
+/// [`global_keys::CALLED_VIA`] in lowercase, which is faster to look up in a context.
 const CALLED_VIA: &str = "aws:calledvia";
 
 /// The values of one key in one request.
@@ -89,47 +81,82 @@ impl Key {
     /// Parses a condition key name, ignoring case.
     pub fn new(name: &str) -> Self {
         let name = name.to_ascii_lowercase();
-        match name.as_str() {
-            "aws:principalarn" => Self::PrincipalArn,
-            "aws:principalaccount" => Self::PrincipalAccount,
-            "aws:principalorgid" => Self::PrincipalOrgId,
-            "aws:principalorgpaths" => Self::PrincipalOrgPaths,
-            "aws:principaltype" => Self::PrincipalType,
-            "aws:principalisawsservice" => Self::PrincipalIsService,
-            "aws:principalservicename" => Self::PrincipalServiceName,
-            "aws:principalservicenameslist" => Self::PrincipalServiceNames,
-            "aws:userid" => Self::UserId,
-            "aws:username" => Self::Username,
-            "aws:resourceaccount" => Self::ResourceAccount,
-            "aws:calledviafirst" => Self::CalledViaFirst(name.into()),
-            "aws:calledvialast" => Self::CalledViaLast(name.into()),
-            "aws:resourceorgid" => Self::ResourceOrgId(name.into()),
-            "aws:resourceorgpaths" => Self::ResourceOrgPaths(name.into()),
-            session if SessionContext::is_session_key(session) => Self::Session(name.into()),
-            _ => Self::with_tag(name),
+        let Some(global) = global_keys::lookup_plain(&name) else { return Self::with_tag(name) };
+        if global.source == Source::Session {
+            return Self::Session(name.into());
+        }
+        match global.name {
+            global_keys::PRINCIPAL_ARN => Self::PrincipalArn,
+            global_keys::PRINCIPAL_ACCOUNT => Self::PrincipalAccount,
+            global_keys::PRINCIPAL_ORG_ID => Self::PrincipalOrgId,
+            global_keys::PRINCIPAL_ORG_PATHS => Self::PrincipalOrgPaths,
+            global_keys::PRINCIPAL_TYPE => Self::PrincipalType,
+            global_keys::PRINCIPAL_IS_AWS_SERVICE => Self::PrincipalIsService,
+            global_keys::PRINCIPAL_SERVICE_NAME => Self::PrincipalServiceName,
+            global_keys::PRINCIPAL_SERVICE_NAMES_LIST => Self::PrincipalServiceNames,
+            global_keys::USER_ID => Self::UserId,
+            global_keys::USERNAME => Self::Username,
+            global_keys::RESOURCE_ACCOUNT => Self::ResourceAccount,
+            global_keys::CALLED_VIA_FIRST => Self::CalledViaFirst(name.into()),
+            global_keys::CALLED_VIA_LAST => Self::CalledViaLast(name.into()),
+            global_keys::RESOURCE_ORG_ID => Self::ResourceOrgId(name.into()),
+            global_keys::RESOURCE_ORG_PATHS => Self::ResourceOrgPaths(name.into()),
+            _ => Self::Context(name.into()),
         }
     }
 
     /// Parses a tag key, or falls back to a context key.
     fn with_tag(name: String) -> Self {
-        if let Some(tag) = name.strip_prefix("aws:principaltag/") {
+        if let Some(tag) = global_keys::tag_name(&name, global_keys::PRINCIPAL_TAG) {
             return Self::PrincipalTag(tag.into());
         }
-        if name.starts_with(RESOURCE_TAG_PREFIX) {
+        if global_keys::is(&name, global_keys::RESOURCE_TAG) {
             Self::ResourceTag(name.into())
         } else {
             Self::Context(name.into())
         }
     }
 
+    /// Returns the key's row in the table of global keys, if it has one.
+    pub fn global(&self) -> Option<&'static GlobalKey> {
+        match self {
+            Self::PrincipalTag(_) | Self::ResourceTag(_) => {
+                global_keys::all().iter().find(|global| global.name == self.name_or_prefix())
+            }
+            _ => global_keys::lookup(self.name_or_prefix()),
+        }
+    }
+
     /// Returns `true` if the key is always multivalued and so cannot be used as a policy variable.
     pub fn is_multivalued(&self) -> bool {
+        let name = self.name_or_prefix();
+        match global_keys::lookup_plain(name) {
+            Some(global) => global.multivalued,
+            None => MULTIVALUED_SERVICE_KEYS.contains(&name),
+        }
+    }
+
+    /// Returns the key's name, but only the prefix of a principal or resource tag.
+    fn name_or_prefix(&self) -> &str {
         match self {
-            Self::PrincipalOrgPaths | Self::PrincipalServiceNames | Self::ResourceOrgPaths(_) => {
-                true
-            }
-            Self::Context(name) => MULTIVALUED.contains(&&**name),
-            _ => false,
+            Self::PrincipalArn => global_keys::PRINCIPAL_ARN,
+            Self::PrincipalAccount => global_keys::PRINCIPAL_ACCOUNT,
+            Self::PrincipalOrgId => global_keys::PRINCIPAL_ORG_ID,
+            Self::PrincipalOrgPaths => global_keys::PRINCIPAL_ORG_PATHS,
+            Self::PrincipalType => global_keys::PRINCIPAL_TYPE,
+            Self::PrincipalIsService => global_keys::PRINCIPAL_IS_AWS_SERVICE,
+            Self::PrincipalServiceName => global_keys::PRINCIPAL_SERVICE_NAME,
+            Self::PrincipalServiceNames => global_keys::PRINCIPAL_SERVICE_NAMES_LIST,
+            Self::PrincipalTag(_) => global_keys::PRINCIPAL_TAG,
+            Self::UserId => global_keys::USER_ID,
+            Self::Username => global_keys::USERNAME,
+            Self::ResourceAccount => global_keys::RESOURCE_ACCOUNT,
+            Self::ResourceOrgId(_) => global_keys::RESOURCE_ORG_ID,
+            Self::ResourceOrgPaths(_) => global_keys::RESOURCE_ORG_PATHS,
+            Self::ResourceTag(_) => global_keys::RESOURCE_TAG,
+            Self::CalledViaFirst(_) => global_keys::CALLED_VIA_FIRST,
+            Self::CalledViaLast(_) => global_keys::CALLED_VIA_LAST,
+            Self::Session(name) | Self::Context(name) => name,
         }
     }
 
@@ -263,7 +290,9 @@ impl Key {
 fn session<'a>(principal: &'a Principal, name: &str) -> Option<Values<'a>> {
     match &principal.session {
         Some(session) => session.get_lower(name).map(Values::from),
-        None if bug(Bug::MfaIsFalseForLongTermKeys) && name == "aws:multifactorauthpresent" => {
+        None if bug(Bug::MfaIsFalseForLongTermKeys)
+            && global_keys::is(name, global_keys::MULTI_FACTOR_AUTH_PRESENT) =>
+        {
             Some(Values::One("false"))
         }
         None => None,
@@ -293,33 +322,17 @@ fn is_service(principal: &Principal) -> Option<&'static str> {
 
 /// Extracts the tag key from an `aws:ResourceTag/` key.
 pub(crate) fn tag_key(name: &str) -> &str {
-    name.get(RESOURCE_TAG_PREFIX.len()..).unwrap_or_default()
+    name.get(global_keys::RESOURCE_TAG.len()..).unwrap_or_default()
 }
 
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::PrincipalArn => "aws:PrincipalArn",
-            Self::PrincipalAccount => "aws:PrincipalAccount",
-            Self::PrincipalOrgId => "aws:PrincipalOrgID",
-            Self::PrincipalOrgPaths => "aws:PrincipalOrgPaths",
-            Self::PrincipalType => "aws:PrincipalType",
-            Self::PrincipalIsService => "aws:PrincipalIsAWSService",
-            Self::PrincipalServiceName => "aws:PrincipalServiceName",
-            Self::PrincipalServiceNames => "aws:PrincipalServiceNamesList",
-            Self::UserId => "aws:userid",
-            Self::Username => "aws:username",
-            Self::ResourceAccount => "aws:ResourceAccount",
-            Self::ResourceOrgId(_) => "aws:ResourceOrgID",
-            Self::ResourceOrgPaths(_) => "aws:ResourceOrgPaths",
-            Self::PrincipalTag(tag) => return write!(f, "aws:PrincipalTag/{tag}"),
-            Self::CalledViaFirst(_) => "aws:CalledViaFirst",
-            Self::CalledViaLast(_) => "aws:CalledViaLast",
-            Self::ResourceTag(name) => {
-                return write!(f, "aws:ResourceTag/{}", tag_key(name));
-            }
-            Self::Session(name) | Self::Context(name) => name,
-        })
+        f.write_str(self.name_or_prefix())?;
+        match self {
+            Self::PrincipalTag(tag) => f.write_str(tag),
+            Self::ResourceTag(name) => f.write_str(tag_key(name)),
+            _ => Ok(()),
+        }
     }
 }
 

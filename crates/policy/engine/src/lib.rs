@@ -87,6 +87,7 @@ extern crate self as tidegate_policy;
 mod action;
 mod budget;
 mod context;
+pub mod global_keys;
 pub mod iam_arn;
 mod organization;
 mod principal;
@@ -105,6 +106,7 @@ mod operator;
 mod parse;
 mod principal_names;
 mod print;
+mod referenced_keys;
 
 // Compiled representation.
 mod action_matcher;

@@ -2,7 +2,10 @@
 
 use core::time::Duration;
 
-use crate::{Context, ProviderClaims, UnixMillis, Value};
+use crate::{
+    Context, ProviderClaims, UnixMillis, Value,
+    global_keys::{self, Source},
+};
 
 /// The condition keys of a session. Long-term credentials have none, so for them
 /// `aws:MultiFactorAuthPresent` is absent rather than false.
@@ -25,38 +28,15 @@ pub struct SessionContext {
     keys: Context,
 }
 
-/// The session keys, in lowercase (AWS, "Properties of the role session"), and
-/// Tidegate's own.
-const KEYS: [&str; 18] = [
-    "aws:assumedroot",
-    "aws:chatbotsourcearn",
-    "aws:ec2instancesourceprivateipv4",
-    "aws:ec2instancesourcevpc",
-    "aws:federatedprovider",
-    "aws:multifactorauthage",
-    "aws:multifactorauthpresent",
-    "aws:signinsessionarn",
-    "aws:sourceidentity",
-    "aws:tokenissuetime",
-    "ec2:roledelivery",
-    "ec2:sourceinstancearn",
-    "glue:credentialissuingservice",
-    "glue:roleassumedby",
-    "identitystore:userid",
-    "lambda:sourcefunctionarn",
-    "ssm:sourceinstancearn",
-    "tidegate:subject",
-];
-
 impl SessionContext {
     /// The condition key that identifies an application's user in a decision.
-    pub const SUBJECT_KEY: &'static str = "tidegate:Subject";
+    pub const SUBJECT_KEY: &'static str = global_keys::TIDEGATE_SUBJECT;
 
     /// Creates a session issued at `issued`, without MFA.
     pub fn new(issued: UnixMillis) -> Self {
         let keys = Context::default()
-            .with("aws:TokenIssueTime", issued.to_string())
-            .with("aws:MultiFactorAuthPresent", false);
+            .with(global_keys::TOKEN_ISSUE_TIME, issued.to_string())
+            .with(global_keys::MULTI_FACTOR_AUTH_PRESENT, false);
         Self { keys }
     }
 
@@ -69,22 +49,22 @@ impl SessionContext {
     /// Marks the session as authenticated with MFA `age` ago.
     #[must_use]
     pub fn with_mfa(mut self, age: Duration) -> Self {
-        self.keys.insert("aws:MultiFactorAuthPresent", true);
-        self.keys.insert("aws:MultiFactorAuthAge", age.as_secs().to_string());
+        self.keys.insert(global_keys::MULTI_FACTOR_AUTH_PRESENT, true);
+        self.keys.insert(global_keys::MULTI_FACTOR_AUTH_AGE, age.as_secs().to_string());
         self
     }
 
     /// Sets the source identity, which persists across role chaining.
     #[must_use]
     pub fn with_source_identity(mut self, name: &str) -> Self {
-        self.keys.insert("aws:SourceIdentity", name);
+        self.keys.insert(global_keys::SOURCE_IDENTITY, name);
         self
     }
 
     /// Sets the ARN or domain of the identity provider that authenticated the session.
     #[must_use]
     pub fn with_federated_provider(mut self, provider: &str) -> Self {
-        self.keys.insert("aws:FederatedProvider", provider);
+        self.keys.insert(global_keys::FEDERATED_PROVIDER, provider);
         self
     }
 
@@ -112,7 +92,7 @@ impl SessionContext {
     /// Marks the session as a member account's root session from `AssumeRoot`.
     #[must_use]
     pub fn with_assumed_root(mut self) -> Self {
-        self.keys.insert("aws:AssumedRoot", true);
+        self.keys.insert(global_keys::ASSUMED_ROOT, true);
         self
     }
 
@@ -131,20 +111,15 @@ impl SessionContext {
         self.keys.get_lower(key)
     }
 
-    /// Returns `true` if the lowercase `key` can only come from a session.
-    pub(crate) fn is_session_key(key: &str) -> bool {
-        KEYS.contains(&key)
+    /// Returns `true` if `key` can only come from a session.
+    fn is_session_key(key: &str) -> bool {
+        global_keys::lookup_plain(key).is_some_and(|global| global.source == Source::Session)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn keys_are_lowercase() {
-        assert!(KEYS.iter().all(|key| key.to_ascii_lowercase() == *key));
-    }
 
     #[test]
     fn mfa_present_is_false_without_mfa() {

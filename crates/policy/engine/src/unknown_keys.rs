@@ -121,7 +121,8 @@ impl Condition {
 }
 
 impl CompiledStatement {
-    fn resource_keys(&self) -> impl Iterator<Item = &Key> {
+    /// Iterates over the keys of the variables in the resource patterns.
+    pub(crate) fn resource_keys(&self) -> impl Iterator<Item = &Key> {
         let patterns = self.resources.iter().flat_map(|element| &element.patterns);
         let strict = self.strict_resources.as_deref().unwrap_or_default();
         patterns.chain(strict).flat_map(Template::variable_keys)

@@ -11,6 +11,7 @@ use tidegate_model::{RegisteredResource, registered_resource::ResourceArn};
 use tidegate_policy::{
     Action, Assumption, Budget, CompiledPolicy, Context, Decision, Effect, Guardrails, PolicySet,
     PolicyType, Principal, PrincipalKind, Request, ResourceFacts, UnknownKeys, catalog,
+    global_keys,
 };
 
 use super::{
@@ -69,7 +70,7 @@ pub fn check_gateway_key(name: &str) -> Result<(), ServiceError> {
         let service = key.split_once(':').map_or("", |(service, _)| service);
         !matches!(service, "aws" | "sts")
             && catalog::service(service).is_some()
-            && catalog::global_key(&key).is_none()
+            && global_keys::lookup(&key).is_none()
     };
     if is_tag || is_service_key() {
         return Ok(());

@@ -10,6 +10,7 @@ use super::{
 use tidegate_policy::{
     Operator,
     catalog::{self, Catalog, ConditionKey, ValueType},
+    global_keys,
     internals::{Comparison, Qualifier, is_valid_principal},
 };
 
@@ -89,7 +90,8 @@ fn report_unknown_key(
 /// Returns the known key with the same prefix that `name` is likely a typo of.
 fn suggest_key<'a>(catalog: &'a Catalog<'a>, prefix: &str, name: &str) -> Option<&'a str> {
     let keys: Vec<&str> = if prefix.eq_ignore_ascii_case("aws") {
-        catalog::global_keys().iter().map(|global| global.key.name).collect()
+        let current = global_keys::all().iter().filter(|global| !global.is_deprecated);
+        current.map(|global| global.condition_key().name).collect()
     } else {
         let keys = catalog.service(prefix).map(catalog::Service::condition_keys);
         keys.unwrap_or_default().iter().map(|key| key.name).collect()

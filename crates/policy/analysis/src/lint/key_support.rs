@@ -8,6 +8,7 @@ use super::{
 };
 use tidegate_policy::{
     catalog::{self, Catalog, CatalogAction, ConditionKey},
+    global_keys,
     internals::{Comparison, Qualifier},
 };
 
@@ -102,7 +103,7 @@ fn requires_key(condition: &SpannedCondition<'_>) -> bool {
 /// Returns `true` if the reference lists which actions support the key. Some service keys are not
 /// listed for any action.
 fn is_listed_by_action(catalog: &Catalog<'_>, known: &ConditionKey, key: &str) -> bool {
-    if catalog::global_key(key).is_some() {
+    if global_keys::lookup(key).is_some() {
         return PER_ACTION_GLOBAL_KEYS.contains(&known.name);
     }
     let service = known.name.split(':').next().and_then(|prefix| catalog.service(prefix));

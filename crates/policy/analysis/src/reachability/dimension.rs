@@ -12,7 +12,7 @@ use super::{
 use crate::glob::{Glob, Step};
 use tidegate_policy::{
     ConditionEntry, Value,
-    catalog::{self, Presence},
+    global_keys::{self, Presence},
     internals::{Comparison, Condition, Key, Qualifier, Template, TemplatePart, Truth},
 };
 
@@ -282,7 +282,7 @@ impl CandidateBuilder<'_> {
 
     fn is_always_present(&self) -> bool {
         let Dimension::Context(name) = self.dimension else { return false };
-        catalog::global_key(name).is_some_and(|global| global.presence == Presence::Always)
+        global_keys::lookup(name).is_some_and(|global| global.presence == Presence::Always)
     }
 
     /// Returns one value per cell, most readable first, and `true` if they are complete.

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::LazyLock};
 
 use tidegate_base::parse_date;
 
-use super::{SERVICES, global_key};
-use crate::{condition, network::parse_address, wildcard};
+use super::SERVICES;
+use crate::{condition, global_keys, network::parse_address, wildcard};
 
 /// Maximum key length in bytes, enough for a prefix plus a 128-character tag key. Keys can come
 /// from untrusted input.
@@ -143,8 +143,10 @@ pub fn condition_key(key: &str) -> Option<ConditionKey<'static>> {
     if key.len() > KEY_MAX {
         return None;
     }
-    if let Some(global) = global_key(key) {
-        return Some(global.key);
+    if let Some(global) = global_keys::lookup(key)
+        && !global.is_deprecated
+    {
+        return Some(global.condition_key());
     }
     let key = key.to_ascii_lowercase();
     if let Some(found) = INDEX.plain.get(&key) {

@@ -7,7 +7,10 @@ use std::{
 };
 
 use super::*;
-use crate::wildcard_matches;
+use crate::{
+    global_keys::{self, Presence},
+    wildcard_matches,
+};
 
 /// Counts the lines of one kind in the packed text.
 fn lines(kind: &str) -> usize {
@@ -221,15 +224,18 @@ fn services_agree_on_the_type_of_a_key() {
 #[test]
 fn global_keys_are_listed_once_and_agree_with_the_services() {
     let names: BTreeSet<_> =
-        global_keys().iter().map(|g| g.key.name.to_ascii_lowercase()).collect();
-    assert_eq!(names.len(), global_keys().len());
-    assert_eq!(global_key("aws:SecureTransport").unwrap().presence, Presence::Always);
-    assert_eq!(global_key("aws:MultiFactorAuthPresent").unwrap().presence, Presence::Sometimes);
+        global_keys::all().iter().map(|g| g.name.to_ascii_lowercase()).collect();
+    assert_eq!(names.len(), global_keys::all().len());
+    assert_eq!(global_keys::lookup("aws:SecureTransport").unwrap().presence, Presence::Always);
+    assert_eq!(
+        global_keys::lookup("aws:MultiFactorAuthPresent").unwrap().presence,
+        Presence::Sometimes
+    );
     for key in
         services().iter().flat_map(Service::condition_keys).filter(|k| k.name.starts_with("aws:"))
     {
-        let global = global_keys().iter().find(|g| g.key.name.eq_ignore_ascii_case(key.name));
-        let global = global.unwrap_or_else(|| panic!("{} is not in the table", key.name)).key;
+        let global = global_keys::lookup(key.name);
+        let global = global.unwrap_or_else(|| panic!("{} is not in the table", key.name));
         assert_eq!(
             (global.value_type, global.multivalued),
             (key.value_type, key.multivalued),

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::{PolicySource, StatementRef, document::StatementEffect};
+use crate::{PolicySource, StatementRef, document::StatementEffect, global_keys};
 
 use super::{
     Change, ConditionName, Edit, ElementComparison, FailedElement, Hint, KeySource, NearMiss,
@@ -257,7 +257,9 @@ impl fmt::Display for RequestChange {
         match self.key_source {
             KeySource::PrincipalTag => write!(f, "Tag the principal with {tag} = {value}"),
             KeySource::ResourceTag => write!(f, "Tag the resource with {tag} = {value}"),
-            KeySource::Session if key.eq_ignore_ascii_case("aws:MultiFactorAuthPresent") => {
+            KeySource::Session
+                if key.eq_ignore_ascii_case(global_keys::MULTI_FACTOR_AUTH_PRESENT) =>
+            {
                 write!(f, "Authenticate with MFA so that the request includes {key} = {value}")
             }
             KeySource::Session => write!(f, "Make the request from a session with {key} = {value}"),

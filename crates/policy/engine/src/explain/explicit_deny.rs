@@ -3,6 +3,7 @@
 
 use crate::{
     ActionBlock, PolicySource, PolicyType, ResourceBlock, Statement, document::StatementEffect,
+    global_keys,
 };
 
 use super::{
@@ -73,7 +74,7 @@ fn edits(
     };
     // If there is already a list of exempt principals, extend it instead.
     let listed = statement.conditions.iter().any(|entry| {
-        entry.key.eq_ignore_ascii_case("aws:PrincipalArn") && is_extensible(entry, true)
+        entry.key.eq_ignore_ascii_case(global_keys::PRINCIPAL_ARN) && is_extensible(entry, true)
     });
     if is_shared
         && !listed

@@ -7,6 +7,7 @@ use crate::{
     ActionBlock, CompiledPolicy, ConditionEntry, Operator, PolicyType, PrincipalBlock,
     PrincipalKind, Request, ResourceBlock, Statement, StatementRef,
     document::{PrincipalPair, Span, StatementEffect},
+    global_keys,
     operator::{Comparison, Qualifier},
 };
 
@@ -246,7 +247,7 @@ pub(super) fn caller_condition(operator: &str, request: &Request<'_>) -> Option<
     let entry = || {
         Some(ConditionEntry {
             operator: Operator::parse(operator)?,
-            key: "aws:PrincipalArn".into(),
+            key: global_keys::PRINCIPAL_ARN.into(),
             values: vec![(*caller.principal_arn).into()],
         })
     };

@@ -3,6 +3,7 @@
 
 use crate::{
     ConditionEntry, PolicySet, Request,
+    global_keys::{self, Source},
     key::Key,
     operator::{Comparison, Qualifier},
     statement::CompiledStatement,
@@ -99,13 +100,12 @@ type CandidateValue = (Option<String>, Option<String>);
 /// Returns the source of a key, or `None` for keys that cannot be chosen, such as identity and
 /// time.
 fn key_source(key: &str) -> Option<KeySource> {
-    let lower = key.to_ascii_lowercase();
     match Key::new(key) {
         Key::PrincipalTag(_) => Some(KeySource::PrincipalTag),
         Key::ResourceTag(..) => Some(KeySource::ResourceTag),
-        Key::Session(_) if lower == "aws:tokenissuetime" => None,
+        Key::Session(_) if global_keys::is(key, global_keys::TOKEN_ISSUE_TIME) => None,
         Key::Session(_) => Some(KeySource::Session),
-        Key::Context(_) if lower == "aws:currenttime" || lower == "aws:epochtime" => None,
+        Key::Context(_) if global_keys::source(key) == Some(Source::Clock) => None,
         Key::Context(_) => Some(KeySource::Request),
         _ => None,
     }

@@ -4,6 +4,7 @@ use super::{Grammar, SyntaxError, invalid_value, string};
 use crate::{
     LintCode,
     document::{ResourceBlock, StatementEffect, Version},
+    global_keys,
     json::{Json, Located},
 };
 
@@ -85,7 +86,7 @@ fn has_valid_variable_positions(resource: &str) -> bool {
     while let Some((before, tail)) = rest.split_once("${") {
         colons += before.bytes().filter(|b| *b == b':').count();
         let (key, after) = tail.split_once('}').unwrap_or((tail, ""));
-        let known = ["aws:PrincipalAccount", "aws:ResourceAccount"];
+        let known = [global_keys::PRINCIPAL_ACCOUNT, global_keys::RESOURCE_ACCOUNT];
         let is_region = colons == 3;
         if colons < COLONS
             && !is_region

@@ -5,7 +5,6 @@ use crate::{
     PolicyDocument, PolicyKind,
     document::{Statement, Version},
     key::Key,
-    template::variable_names,
 };
 
 /// A parsed key and its spelling in the policy.
@@ -70,16 +69,7 @@ fn names(documents: &[PolicyDocument]) -> Vec<String> {
 
 /// Returns the keys that a statement references, including duplicates.
 pub(super) fn referenced_keys(statement: &Statement, version: Version) -> Vec<NamedKey> {
-    let variables = version == Version::V2012;
-    let resources = if variables { statement.resources.listed() } else { &[] };
-    let mut keys: Vec<NamedKey> = resources.iter().flat_map(|text| in_text(text)).collect();
-    for condition in &statement.conditions {
-        keys.push(named_key(&condition.key));
-        if variables && condition.operator.supports_variables() {
-            keys.extend(condition.values.iter().flat_map(|text| in_text(text)));
-        }
-    }
-    keys
+    statement.referenced_keys(version).map(|name| (Key::new(name), name.into())).collect()
 }
 
 /// Adds a key unless it is already present.
@@ -87,14 +77,6 @@ pub(super) fn add(keys: &mut Vec<NamedKey>, (key, name): &NamedKey) {
     if keys.iter().all(|(known, _)| known != key) {
         keys.push((key.clone(), name.clone()));
     }
-}
-
-fn in_text(text: &str) -> impl Iterator<Item = NamedKey> {
-    variable_names(text).map(named_key)
-}
-
-fn named_key(name: &str) -> NamedKey {
-    (Key::new(name), name.into())
 }
 
 #[cfg(test)]
