@@ -1,193 +1,258 @@
-//! Translates the resources of IAM and IAM Identity Center into claims.
+//! Translates the resources of IAM into declarations.
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-use tidegate_policy::iam_arn;
-
+pub(super) use self::identity_center::PERMISSION_SET_PREFIX;
 use super::{
-    attributes::{first, is_written, list, short_type, sides, strings, text},
-    facts::{Claims, Kind, Object, Slot},
+    attributes::{first_string, is_written, string, strings, text},
+    state::{
+        Entry, ObjectId,
+        ObjectKind::{self, Group, Policy, Role, User},
+        Property,
+    },
+    transition::{Declarations, IdentityReference},
 };
-use crate::resource::Resource;
+use crate::{
+    resource::Resource,
+    value::{Text, Value},
+};
 
-/// The prefix of a role that stands for a permission set. No real name contains a tilde.
-pub(super) const PERMISSION_SET: &str = "permission-set~";
+mod identity_center;
 
-/// Adds the claims of one side of a resource. Returns `false` if its type is not modeled here.
-pub(super) fn read(
+/// Adds what one version of a resource declares. Returns `false` if it is not modeled here.
+pub(super) fn declare(
     resource: &Resource,
-    values: &Value,
+    attributes: &Value,
     all: &[Resource],
-    claims: &mut Claims,
+    declarations: &mut Declarations,
 ) -> bool {
-    let mut reader = Reader { resource, values, claims };
-    match short_type(resource).split_once('_') {
-        Some(("iam", name)) => reader.iam(name).is_some(),
-        Some(("ssoadmin", name)) if !resource.is_data => {
-            reader.identity_center(name, all).is_some()
+    let mut translator = Translator { resource, attributes, declarations };
+    if let Some(kind) = resource.kind.strip_prefix("aws_iam_").and_then(ObjectKind::from_arn_type) {
+        return translator.entity(kind);
+    }
+    if resource.is_data {
+        return false;
+    }
+    match resource.kind.as_str() {
+        "aws_iam_user_policy" => translator.inline_policy(User),
+        "aws_iam_group_policy" => translator.inline_policy(Group),
+        "aws_iam_role_policy" => translator.inline_policy(Role),
+        "aws_iam_user_policies_exclusive" => translator.exclusive_inline_policies(User),
+        "aws_iam_group_policies_exclusive" => translator.exclusive_inline_policies(Group),
+        "aws_iam_role_policies_exclusive" => translator.exclusive_inline_policies(Role),
+        "aws_iam_user_policy_attachments_exclusive" => translator.exclusive_attachments(User),
+        "aws_iam_group_policy_attachments_exclusive" => translator.exclusive_attachments(Group),
+        "aws_iam_role_policy_attachments_exclusive" => translator.exclusive_attachments(Role),
+        // `aws_iam_policy_attachment` reads all attachments, and detaches only those that it read.
+        "aws_iam_policy_attachment"
+        | "aws_iam_user_policy_attachment"
+        | "aws_iam_group_policy_attachment"
+        | "aws_iam_role_policy_attachment" => {
+            translator.attachments();
+            true
         }
-        _ => false,
+        "aws_iam_group_membership" | "aws_iam_user_group_membership" => {
+            translator.memberships();
+            true
+        }
+        "aws_iam_instance_profile" => {
+            translator.instance_profile();
+            true
+        }
+        _ => identity_center::declare(&mut translator, all),
     }
 }
 
-struct Reader<'a> {
+/// Returns the ARN of an entity in the account of `resource`. The path can be empty.
+pub(super) fn entity_arn(resource: &Resource, kind: ObjectKind, path: &Text, name: &Text) -> Text {
+    let Resource { partition, account, .. } = resource;
+    let prefix = format!("arn:{partition}:iam::{account}:{}/", kind.arn_type());
+    let path = text::strip_prefix(path, "/").unwrap_or_else(|| path.clone());
+
+    let mut arn = text::prefixed(&prefix, &path);
+    if !text::ends_with(&arn, "/") {
+        arn.push_str("/");
+    }
+    arn.push(name);
+    arn
+}
+
+/// One version of a resource, and the declarations that it is translated into.
+///
+/// The methods that return a `bool` return `false` if a required attribute is missing.
+struct Translator<'a> {
     resource: &'a Resource,
-    values: &'a Value,
-    claims: &'a mut Claims,
+    attributes: &'a Value,
+    declarations: &'a mut Declarations,
 }
 
-impl Reader<'_> {
-    fn arn(&self, kind: Kind, path: &str, name: &str) -> String {
-        let Resource { partition, account, .. } = self.resource;
-        let word = Kind::ENTITIES.iter().find(|e| e.0 == kind).map_or("", |e| e.1);
-        let path = path.strip_prefix('/').unwrap_or(path);
-        let slash = if path.is_empty() || path.ends_with('/') { "" } else { "/" };
-        format!("arn:{partition}:iam::{account}:{word}/{path}{slash}{name}")
-    }
-
-    fn refer(&mut self, kind: Kind, name: &str) -> Object {
-        let name = iam_arn::name(name);
-        let object = Object::new(Some(self.resource.account), kind, name);
-        self.claims.named.push((object.clone(), self.arn(kind, "/", name)));
+impl Translator<'_> {
+    /// Records a reference to a user, group or role, given by its name or ARN.
+    fn refer(&mut self, kind: ObjectKind, name_or_arn: &Text) -> ObjectId {
+        let name = text::base_name(name_or_arn);
+        let object = ObjectId::new(Some(self.resource.account), kind, &name);
+        let assumed_arn = entity_arn(self.resource, kind, &Text::default(), &name);
+        let reference = IdentityReference { object: object.clone(), assumed_arn };
+        self.declarations.references.push(reference);
         object
     }
 
-    fn iam(&mut self, type_name: &str) -> Option<()> {
-        let values = self.values;
-        let name = first(values, &["name"]).unwrap_or(&self.resource.address);
-        let (word, rest) = type_name.split_once('_').unwrap_or((type_name, ""));
-        let kind = Kind::of_entity(word);
-        let holder = first(values, &[word, &format!("{word}_name")]);
-        let plural = |word| [strings(values, word), strings(values, &format!("{word}s"))].concat();
-        match (word, rest) {
-            (_, "") => self.entity(kind?, first(values, &["name", "user_name", "group_name"])?),
-            _ if self.resource.is_data => {}
-            (_, "policy") => {
-                let holder = self.refer(kind?, holder?);
-                self.claims.own(&holder, Slot::Inline, name, text(values, "policy"));
-            }
-            // `aws_iam_policy_attachment` reads all holders, and detaches only those that it read.
-            ("policy", "attachment") | (_, "policy_attachment") => {
-                for (kind, word) in Kind::ENTITIES {
-                    for holder in plural(word) {
-                        let holder = self.refer(kind, holder);
-                        self.claims.own(&holder, Slot::Attached, text(values, "policy_arn"), "");
-                    }
-                }
-            }
-            (_, "policies_exclusive") => {
-                let holder = self.refer(kind?, holder?);
-                self.claims.limit(&holder, Slot::Inline, strings(values, "policy_names"));
-            }
-            (_, "policy_attachments_exclusive") => {
-                let holder = self.refer(kind?, holder?);
-                self.attach_all(&holder, "policy_arns", true);
-            }
-            ("group", "membership") | ("user", "group_membership") => {
-                for group in plural("group") {
-                    let group = self.refer(Kind::Group, group);
-                    for user in plural("user") {
-                        let user = self.refer(Kind::User, user);
-                        self.claims.own(&user, Slot::Group, &group.name, "");
-                    }
-                }
-            }
-            ("instance", "profile") => {
-                for role in plural("role") {
-                    let role = self.refer(Kind::Role, role);
-                    self.claims.own(&role, Slot::Profile, name, "");
-                }
-            }
-            _ => return None,
-        }
-        Some(())
+    /// Returns the one identity in an attribute such as `role` or `role_name`.
+    fn identity(&mut self, kind: ObjectKind) -> Option<ObjectId> {
+        let attribute = kind.arn_type();
+        let name = first_string(self.attributes, &[attribute, &format!("{attribute}_name")])?;
+        Some(self.refer(kind, &name))
     }
 
-    fn entity(&mut self, kind: Kind, name: &str) {
-        let Self { resource, values, .. } = *self;
+    /// Returns the names in an attribute such as `role` or `roles`.
+    fn identity_names(&self, kind: ObjectKind) -> Vec<Text> {
+        let attribute = kind.arn_type();
+        let mut names = strings(self.attributes, attribute);
+        names.extend(strings(self.attributes, &format!("{attribute}s")));
+        names
+    }
+
+    /// Returns the resource's `name`, or its address if it has none.
+    fn name(&self) -> Text {
+        first_string(self.attributes, &["name"])
+            .unwrap_or_else(|| self.resource.address.as_str().into())
+    }
+
+    fn inline_policy(&mut self, kind: ObjectKind) -> bool {
+        let Some(identity) = self.identity(kind) else { return false };
+        let document = string(self.attributes, "policy");
+        let entry = Entry::named(&identity, Property::InlinePolicies, self.name(), document);
+        self.declarations.manage(entry);
+        true
+    }
+
+    fn exclusive_inline_policies(&mut self, kind: ObjectKind) -> bool {
+        let Some(identity) = self.identity(kind) else { return false };
+        let names = strings(self.attributes, "policy_names");
+        self.declarations.restrict(&identity, Property::InlinePolicies, &names);
+        true
+    }
+
+    fn exclusive_attachments(&mut self, kind: ObjectKind) -> bool {
+        let Some(identity) = self.identity(kind) else { return false };
+        let attachments = self.attached_policies(&identity, "policy_arns");
+        self.declarations.manage_all(&identity, Property::AttachedPolicies, attachments);
+        true
+    }
+
+    fn attachments(&mut self) {
+        let arn = string(self.attributes, "policy_arn");
+        for kind in [User, Group, Role] {
+            for name in self.identity_names(kind) {
+                let identity = self.refer(kind, &name);
+                let entry = Entry::link(&identity, Property::AttachedPolicies, arn.clone());
+                self.declarations.manage(entry);
+            }
+        }
+    }
+
+    fn memberships(&mut self) {
+        for group_name in self.identity_names(Group) {
+            let group = self.refer(Group, &group_name);
+            for user_name in self.identity_names(User) {
+                let user = self.refer(User, &user_name);
+                self.declarations.manage(Entry::link(&user, Property::Groups, group.name.clone()));
+            }
+        }
+    }
+
+    fn instance_profile(&mut self) {
+        for role_name in self.identity_names(Role) {
+            let role = self.refer(Role, &role_name);
+            let entry = Entry::link(&role, Property::InstanceProfiles, self.name());
+            self.declarations.manage(entry);
+        }
+    }
+
+    /// Declares a user, group, role or managed policy.
+    fn entity(&mut self, kind: ObjectKind) -> bool {
+        let attributes = self.attributes;
+        let Some(name) = first_string(attributes, &["name", "user_name", "group_name"]) else {
+            return false;
+        };
         // The `arn` of a user or group is out of date when its name or path changes.
-        let built = self.arn(kind, text(values, "path"), name);
-        let arn = first(values, &["arn"]).filter(|_| kind == Kind::Policy).unwrap_or(&built);
-        let name = if kind == Kind::Policy { arn } else { name };
-        let object = Object::new(Some(resource.account), kind, name);
-        self.claims.own(&object, Slot::Exists, "", arn);
-        if let Some(document) = first(values, &["assume_role_policy", "policy"]) {
-            self.claims.own(&object, Slot::Document, "", document);
+        let mut arn = entity_arn(self.resource, kind, &string(attributes, "path"), &name);
+        if kind == Policy {
+            arn = first_string(attributes, &["arn"]).unwrap_or(arn);
         }
-        if !matches!(kind, Kind::User | Kind::Role) {
-            return;
-        }
-        let single = |names| first(values, names).map(|value| ("", value));
-        self.claims.fill(
-            &object,
-            Slot::UniqueId,
-            single(&["unique_id", "user_id"]).as_slice(),
-            false,
-        );
-        self.claims.fill(
-            &object,
-            Slot::Boundary,
-            single(&["permissions_boundary"]).as_slice(),
-            true,
-        );
-        let maps =
-            ["tags_all", "tags"].into_iter().filter_map(|name| values.get(name)?.as_object());
-        let tags = maps.flatten().filter_map(|(key, value)| Some((key.as_str(), value.as_str()?)));
-        let hidden = first(values, &["tags", "tags_all"]).map(|word| (word, word));
-        let tags: BTreeMap<_, _> = tags.chain(hidden).collect();
-        self.claims.fill(&object, Slot::Tag, &Vec::from_iter(tags), true);
+        let identifier = if kind == Policy { &arn } else { &name };
+        let object = ObjectId::new(Some(self.resource.account), kind, identifier);
 
-        self.attach_all(
-            &object,
-            "managed_policy_arns",
-            is_written(resource, "managed_policy_arns"),
-        );
-        let inline = list(values, "inline_policy").iter().filter_map(|block| {
-            Some((first(block, &["name"]).unwrap_or("inline_policy"), first(block, &["policy"])?))
-        });
-        let inline: Vec<_> = inline.collect();
-        self.claims.fill(&object, Slot::Inline, &inline, is_written(resource, "inline_policy"));
+        self.declarations.manage(Entry::single(&object, Property::Exists, arn));
+        if let Some(document) = first_string(attributes, &["assume_role_policy", "policy"]) {
+            self.declarations.manage(Entry::single(&object, Property::Document, document));
+        }
+        if matches!(kind, User | Role) {
+            self.principal_properties(&object);
+        }
+        true
     }
 
-    fn attach_all(&mut self, holder: &Object, attribute: &str, is_owned: bool) {
-        let arns: Vec<_> = strings(self.values, attribute).iter().map(|arn| (*arn, "")).collect();
-        self.claims.fill(holder, Slot::Attached, &arns, is_owned);
+    /// Declares the properties that only users and roles have.
+    fn principal_properties(&mut self, principal: &ObjectId) {
+        if let Some(id) = first_string(self.attributes, &["unique_id", "user_id"]) {
+            self.declarations.observed.push(Entry::single(principal, Property::UniqueId, id));
+        }
+
+        let boundary = first_string(self.attributes, &["permissions_boundary"])
+            .map(|arn| Entry::single(principal, Property::Boundary, arn));
+        self.declarations.manage_all(principal, Property::Boundary, boundary);
+
+        let tags = tags(self.attributes)
+            .into_iter()
+            .map(|(key, value)| Entry::named(principal, Property::Tags, key, value));
+        self.declarations.manage_all(principal, Property::Tags, tags);
+
+        // These two attributes mirror what other resources attach, unless the plan writes them.
+        let attached = self.attached_policies(principal, "managed_policy_arns");
+        if is_written(self.resource, "managed_policy_arns") {
+            self.declarations.manage_all(principal, Property::AttachedPolicies, attached);
+        } else {
+            self.declarations.observed.extend(attached);
+        }
+        let inline = self.inline_policy_blocks(principal);
+        if is_written(self.resource, "inline_policy") {
+            self.declarations.manage_all(principal, Property::InlinePolicies, inline);
+        } else {
+            self.declarations.observed.extend(inline);
+        }
     }
 
-    fn identity_center(&mut self, type_name: &str, all: &[Resource]) -> Option<()> {
-        let values = self.values;
-        let arn = first(values, &["permission_set_arn", "arn"])?;
-        let mut sets =
-            all.iter().filter(|r| r.kind == "aws_ssoadmin_permission_set").flat_map(sides);
-        let name = sets.find(|set| text(set, "arn") == arn).and_then(|set| first(set, &["name"]));
-        let name = format!("{PERMISSION_SET}{}", name.unwrap_or(iam_arn::name(arn)));
-        let policies = |block: &Value| -> Vec<String> {
-            let references = list(block, "customer_managed_policy_reference").iter();
-            let own = references.map(|r| self.arn(Kind::Policy, text(r, "path"), text(r, "name")));
-            own.chain(first(block, &["managed_policy_arn"]).map(str::to_owned)).collect()
-        };
-        let (slot, found) = match type_name {
-            "permission_set" => (Slot::Exists, vec![self.arn(Kind::Role, "/", &name)]),
-            "permission_set_inline_policy" => {
-                (Slot::Inline, vec![text(values, "inline_policy").into()])
-            }
-            "managed_policy_attachment" | "customer_managed_policy_attachment" => {
-                (Slot::Attached, policies(values))
-            }
-            "permissions_boundary_attachment" => {
-                (Slot::Boundary, policies(list(values, "permissions_boundary").first()?))
-            }
-            _ => return None,
-        };
-        let role = self.refer(Kind::Role, &name);
-        for value in &found {
-            match slot {
-                Slot::Attached => self.claims.own(&role, slot, value, ""),
-                Slot::Inline => self.claims.own(&role, slot, "AwsSSOInlinePolicy", value),
-                _ => self.claims.own(&role, slot, "", value),
+    fn attached_policies(&self, identity: &ObjectId, attribute: &str) -> Vec<Entry> {
+        let arns = strings(self.attributes, attribute).into_iter();
+        arns.map(|arn| Entry::link(identity, Property::AttachedPolicies, arn)).collect()
+    }
+
+    fn inline_policy_blocks(&self, role: &ObjectId) -> Vec<Entry> {
+        let mut entries = Vec::new();
+        for block in self.attributes.get("inline_policy").items() {
+            // An empty block only removes the other inline policies.
+            let Some(document) = first_string(block, &["policy"]) else { continue };
+            let name = first_string(block, &["name"]).unwrap_or_else(|| "inline_policy".into());
+            entries.push(Entry::named(role, Property::InlinePolicies, name, document));
+        }
+        entries
+    }
+}
+
+/// Returns the tags of a user or role, including the provider's default tags.
+fn tags(attributes: &Value) -> BTreeMap<Text, Text> {
+    let mut tags = BTreeMap::new();
+    for name in ["tags_all", "tags"] {
+        for (key, value) in attributes.get(name).as_object().into_iter().flatten() {
+            if let Some(value) = value.text() {
+                tags.insert(key.as_str().into(), value);
             }
         }
-        Some(())
     }
+    // A map that is unknown as a whole counts as one tag whose key and value are unknown.
+    if let Some(unknown) = first_string(attributes, &["tags", "tags_all"]) {
+        tags.insert(unknown.clone(), unknown);
+    }
+    tags
 }

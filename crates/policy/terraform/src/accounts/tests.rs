@@ -1,107 +1,247 @@
-//! Tests of applying resources to accounts.
+//! Runs the cases in `testdata/accounts`, which apply resources to a small export.
+//!
+//! Attributes are plain YAML with these tags:
+//!
+//! | tag | value |
+//! |--|--|
+//! | `!policy allow`, `deny` or `open` | a [`Policy`] |
+//! | `!unknown LABEL` | an unknown value that can be anything; it is expected as `<LABEL>` |
+//! | `!generated LABEL` | an unknown part of a name |
+//! | `!join [...]` | a concatenation |
 
-use serde_json::{Value, json};
-use tidegate_policy::iam_arn;
+use serde::Deserialize;
+use serde_json::json;
+use serde_yaml_ng::Value as Yaml;
+use tidegate_policy::{CompiledPolicy, PolicyKind, iam_arn};
+use tidegate_policy_analysis::{
+    review::{Placeholders, UNKNOWN_ACCOUNT},
+    snapshot::AccountDetails,
+};
 
-use super::*;
+use super::{attributes::policy, *};
+use crate::value::{Text, Unknown};
 
-const ID: &str = "111122223333";
+const ACCOUNT: &str = "111122223333";
 
-/// Parses JSON in which `ALLOW`, `DENY`, `OPEN` and `HIDDEN` stand for policies.
-fn parse(text: &str) -> Value {
-    let statements = [
-        ("ALLOW", json!({"Effect": "Allow", "Action": "*", "Resource": "*"})),
-        ("DENY", json!({"Effect": "Deny", "Action": "s3:*", "Resource": "*"})),
-        ("OPEN", json!({"Effect": "Allow", "Action": "sts:*", "Principal": {"AWS": "*"}})),
-    ];
-    let text = text.replace("HIDDEN", "\"tgzqa0123456789\"").replace("$ID", ID);
-    let text = statements.iter().fold(text, |text, (name, statement)| {
-        let policy = json!({"Version": "2012-10-17", "Statement": statement});
-        text.replace(name, &json!(policy.to_string()).to_string())
-    });
-    serde_json::from_str(&text).unwrap()
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Case {
+    name: String,
+    resources: Vec<CaseResource>,
+    expect: Outcome,
 }
 
-fn resource(line: &str) -> Resource {
-    let (action, rest) = line.split_once(' ').unwrap();
-    let (kind, values) = rest.split_once(' ').unwrap();
-    let (old, update) = values.split_once(" -> ").unwrap_or((values, "{}"));
-    let mut new = parse(old);
-    new.as_object_mut().unwrap().append(parse(update).as_object_mut().unwrap());
-    Resource {
-        address: kind.into(),
-        kind: format!("aws_{kind}"),
-        is_data: false,
-        is_replaced: false,
-        is_created_first: false,
-        account: ID.parse().unwrap(),
-        partition: "aws".into(),
-        region: "us-east-1".into(),
-        before: (action != "+").then(|| parse(old)),
-        after: (action != "-").then_some(new),
-        configured: BTreeSet::new(),
-    }
+/// A resource, which has exactly one of `create`, `destroy` and `existing`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CaseResource {
+    /// The type, which is also the address.
+    r#type: String,
+    create: Option<Yaml>,
+    destroy: Option<Yaml>,
+    existing: Option<Yaml>,
+    /// The attributes of an existing resource that change.
+    update: Option<Yaml>,
+    #[serde(default)]
+    replace: bool,
 }
 
-fn run(instances: Vec<Resource>) -> Result<Change, ApplyError> {
-    let export = parse(
-        r#"{"RoleDetailList": [{"Arn": "arn:aws:iam::$ID:role/App",
-              "AssumeRolePolicyDocument": OPEN,
-              "RolePolicyList": [{"PolicyName": "guard", "PolicyDocument": DENY}]}],
-            "UserDetailList": [{"Arn": "arn:aws:iam::$ID:user/ann", "GroupList": ["ops"]}],
-            "GroupDetailList": [{"Arn": "arn:aws:iam::$ID:group/ops",
-              "GroupPolicyList": [{"PolicyName": "all", "PolicyDocument": ALLOW}]}]}"#,
-    );
-    let details = Some(AccountDetails::parse(&export.to_string()).unwrap());
-    let context = Box::new(Account::empty(UNKNOWN_ACCOUNT.parse().unwrap(), "aws"));
-    apply(Resources { instances, ..Resources::default() }, Base::Account { details, context })
+/// A summary of a [`Change`].
+#[derive(Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Outcome {
+    removed: BTreeSet<AppliedPolicy>,
+    added: BTreeSet<AppliedPolicy>,
+    /// The unexamined changes, in the order of their addresses.
+    unexamined: Vec<Content>,
+    /// The names of the partial identities.
+    partial: Vec<String>,
+    /// The targets of the unplaced policies.
+    unplaced: Vec<String>,
 }
 
-/// Lists the effect of each statement with the name of its holder.
-fn statements(snapshot: &Snapshot) -> BTreeSet<String> {
-    let account = snapshot.accounts.values().next().unwrap();
-    let mut all = vec![("scp", account.service_control.concat())];
-    for member in &account.members {
-        all.push((
-            &member.arn,
-            account.policy_set(member, None).unwrap().identity.into_iter().collect(),
-        ));
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AppliedPolicy {
+    /// The name of a principal or resource, or `scp`.
+    subject: String,
+    policy: Policy,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Policy {
+    /// An identity policy that allows something.
+    Allow,
+    /// A policy that denies something.
+    Deny,
+    /// A resource policy that allows something.
+    Open,
+}
+
+/// Whether an unexamined change has content.
+#[derive(Debug, PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Content {
+    Known,
+    Undetermined,
+}
+
+impl Policy {
+    fn example(self) -> String {
+        let statement = match self {
+            Self::Allow => json!({"Effect": "Allow", "Action": "*", "Resource": "*"}),
+            Self::Deny => json!({"Effect": "Deny", "Action": "s3:*", "Resource": "*"}),
+            Self::Open => json!({"Effect": "Allow", "Action": "sts:*", "Principal": {"AWS": "*"}}),
+        };
+        json!({"Version": "2012-10-17", "Statement": statement}).to_string()
     }
-    for (arn, policy) in &account.resource_policies {
-        all.push((arn, vec![policy.compiled().unwrap().clone()]));
-    }
-    let mut found = BTreeSet::new();
-    for (arn, policies) in all {
-        let name = arn.rsplit([':', '/']).next().unwrap();
-        for policy in policies {
-            let kinds = ["Deny", "Principal", "Allow"];
-            let kind = kinds.iter().find(|word| policy.text().contains(**word)).unwrap();
-            found.insert(format!("{name}:{kind}"));
+
+    fn classify(compiled: &CompiledPolicy) -> Self {
+        let document = Text::from(compiled.text());
+        if policy::has_deny(&document) {
+            Self::Deny
+        } else if policy::is_valid(&document, PolicyKind::Identity) {
+            Self::Allow
+        } else {
+            Self::Open
         }
     }
-    found
+}
+
+fn to_value(yaml: &Yaml) -> Value {
+    match yaml {
+        Yaml::Sequence(items) => Value::List(items.iter().map(to_value).collect()),
+        Yaml::Mapping(fields) => attributes::json::object(
+            fields.iter().map(|(name, field)| (name.as_str().unwrap(), to_value(field))),
+        ),
+        Yaml::Tagged(tagged) if tagged.tag == "policy" => {
+            Policy::deserialize(&tagged.value).unwrap().example().as_str().into()
+        }
+        Yaml::Tagged(tagged) if tagged.tag == "unknown" => {
+            Unknown::any(tagged.value.as_str().unwrap()).into()
+        }
+        Yaml::Tagged(tagged) if tagged.tag == "generated" => {
+            Text::from(Unknown::name(tagged.value.as_str().unwrap())).into()
+        }
+        Yaml::Tagged(tagged) => {
+            assert_eq!(tagged.tag, "join");
+            let parts = to_value(&tagged.value);
+            parts.items().iter().map(|part| part.text().unwrap()).collect::<Text>().into()
+        }
+        scalar => Value::from(&serde_json::to_value(scalar).unwrap()),
+    }
+}
+
+impl CaseResource {
+    fn build(&self) -> Resource {
+        let before = self.destroy.as_ref().or(self.existing.as_ref()).map(to_value);
+        let mut after = self.create.as_ref().or(self.existing.as_ref()).map(to_value);
+        if let (Some(Value::Object(fields)), Some(update)) = (&mut after, &self.update) {
+            fields.extend(to_value(update).as_object().unwrap().clone());
+        }
+        Resource {
+            address: self.r#type.clone(),
+            kind: self.r#type.clone(),
+            is_data: false,
+            is_replaced: self.replace,
+            is_created_first: false,
+            account: ACCOUNT.parse().unwrap(),
+            partition: "aws".into(),
+            region: "us-east-1".into(),
+            before,
+            after,
+            configured: BTreeSet::new(),
+            fingerprint: format!("digest of {}", self.r#type),
+        }
+    }
+}
+
+fn run(resources: &[CaseResource]) -> Result<Change, ApplyError> {
+    let export = json!({
+        "RoleDetailList": [{
+            "Arn": format!("arn:aws:iam::{ACCOUNT}:role/App"),
+            "AssumeRolePolicyDocument": Policy::Open.example(),
+            "RolePolicyList": [{"PolicyName": "guard", "PolicyDocument": Policy::Deny.example()}],
+        }],
+        "UserDetailList": [{"Arn": format!("arn:aws:iam::{ACCOUNT}:user/ann"), "GroupList": ["ops"]}],
+        "GroupDetailList": [{
+            "Arn": format!("arn:aws:iam::{ACCOUNT}:group/ops"),
+            "GroupPolicyList": [{"PolicyName": "all", "PolicyDocument": Policy::Allow.example()}],
+        }],
+    });
+    let details = Some(AccountDetails::parse(&export.to_string()).unwrap());
+    let context = Box::new(Account::empty(UNKNOWN_ACCOUNT.parse().unwrap(), "aws"));
+
+    let instances: Vec<_> = resources.iter().map(CaseResource::build).collect();
+    let mut placeholders = Placeholders::default();
+    for unknown in instances.iter().flat_map(attributes::versions).flat_map(Value::unknowns) {
+        unknown.register(&mut placeholders);
+    }
+    let resources = Resources { instances, placeholders, ..Resources::default() };
+    apply(resources, Base::Account { details, context })
+}
+
+fn applied_policies(snapshot: &Snapshot) -> BTreeSet<AppliedPolicy> {
+    let account = snapshot.accounts.values().next().unwrap();
+    let mut applied = BTreeSet::new();
+    let mut add = |arn: &str, policy: &CompiledPolicy| {
+        let subject = arn.rsplit([':', '/']).next().unwrap().to_owned();
+        applied.insert(AppliedPolicy { subject, policy: Policy::classify(policy) });
+    };
+    for policy in account.service_control.iter().flatten() {
+        add("scp", policy);
+    }
+    for member in &account.members {
+        for policy in account.policy_set(member, None).unwrap().identity {
+            add(&member.arn, &policy);
+        }
+    }
+    for (arn, policy) in &account.resource_policies {
+        add(arn, policy.compiled().unwrap());
+    }
+    applied
+}
+
+fn summarize(change: &Change) -> Outcome {
+    let before = applied_policies(&change.before);
+    let after = applied_policies(&change.after);
+    assert!(before == after || !change.origins.is_empty(), "a change has no origin");
+
+    let unexamined = change.unexamined.iter().map(|unexamined| match unexamined.content {
+        Some(_) => Content::Known,
+        None => Content::Undetermined,
+    });
+    let partial = change.partial.iter().map(|arn| change.placeholders.display(iam_arn::name(arn)));
+    Outcome {
+        removed: &before - &after,
+        added: &after - &before,
+        unexamined: unexamined.collect(),
+        partial: partial.collect(),
+        unplaced: change.unplaced.iter().map(|policy| policy.target.clone()).collect(),
+    }
+}
+
+fn check(cases: &str) {
+    let mut failures = Vec::new();
+    for case in serde_yaml_ng::from_str::<Vec<Case>>(cases).unwrap() {
+        let found = summarize(&run(&case.resources).unwrap());
+        if found != case.expect {
+            failures
+                .push(format!("{}\n  expected {:?}\n  found {found:?}", case.name, case.expect));
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]
-fn applies_resources() {
-    for case in include_str!("../../testdata/accounts.txt").split("\n\n").skip(1) {
-        let (plan, expected) = case.split_once("\n=>").unwrap();
-        let change = run(plan.lines().skip(1).map(resource).collect()).unwrap();
-        let (before, after) = (statements(&change.before), statements(&change.after));
-        assert!(before == after || !change.origins.is_empty(), "{case}");
-        let mut found: Vec<_> = before.difference(&after).map(|s| format!("-{s}")).collect();
-        found.extend(after.difference(&before).map(|s| format!("+{s}")));
-        let gaps =
-            change.unexamined.iter().map(|g| if g.content.is_some() { "gap" } else { "unknown" });
-        found.extend(gaps.map(str::to_owned));
-        found.extend(change.partial.iter().map(|arn| format!("partial:{}", iam_arn::name(arn))));
-        found.extend(change.unplaced.iter().map(|policy| format!("unplaced:{}", policy.target)));
-        assert_eq!(found.join(" "), expected.trim(), "{case}");
-    }
+fn applies_policies() {
+    check(include_str!("../../testdata/accounts/policies.yaml"));
 }
 
 #[test]
 fn rejects_the_export_of_another_account() {
-    let user = resource(r#"~ iam_user {"name": "u", "arn": "arn:aws:iam::444455556666:user/u"}"#);
-    assert!(matches!(run(vec![user]), Err(ApplyError::OtherAccount(_))));
+    let user = "{type: aws_iam_user, existing: {name: u, arn: 'arn:aws:iam::444455556666:user/u'}}";
+    let resources = [serde_yaml_ng::from_str(user).unwrap()];
+    assert!(matches!(run(&resources), Err(ApplyError::OtherAccount(_))));
 }
