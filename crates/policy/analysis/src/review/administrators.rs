@@ -1,4 +1,4 @@
-//! Finds new administrators, and new or wider ways to become one.
+//! Finds new administrators, and new or wider escalation paths to administrator access.
 
 use std::{collections::BTreeSet, hash::Hasher};
 
@@ -6,58 +6,75 @@ use tidegate_base::{AccountId, UnixMillis};
 use tidegate_policy::PolicyKind;
 
 use super::{
-    draft::{Draft, Kind},
-    statements::{self, Edit, Entry, account_pairs},
+    finding::Kind,
+    raw_finding::RawFinding,
+    statements::{self, Diff, Edit, PolicyStatement},
+    versions::Versions,
 };
 use crate::{
     escalation::{Finding, Goal, Limit, Options, Outcome, Path, Report, search, widenings},
     snapshot::{Account, Snapshot},
 };
 
-/// Returns the findings, and the ARNs of the principals that were full administrators already.
-pub(super) fn examine(
-    snapshots: &[Snapshot; 2],
-    now: UnixMillis,
-) -> (Vec<Draft>, BTreeSet<String>) {
+/// The result of comparing the escalation paths of two snapshots.
+#[derive(Default)]
+pub(super) struct Escalations {
+    pub(super) findings: Vec<RawFinding>,
+    /// The ARNs of the principals that were full administrators before the change.
+    pub(super) existing_administrators: BTreeSet<String>,
+}
+
+/// Searches both snapshots for paths to administrator access, and compares the results.
+pub(super) fn examine(snapshots: Versions<&Snapshot>, now: UnixMillis) -> Escalations {
     // A search that reaches its limits must not fail a plan that changes none of its input.
-    if account_pairs(snapshots).all(|[old, new]| SearchInput::of(old) == SearchInput::of(new)) {
-        return Default::default();
+    if !snapshots.accounts().any(|accounts| accounts.map(SearchInput::of).is_changed()) {
+        return Escalations::default();
     }
-    let options = Options { include_surface: true, ..Options::new(Goal::Administrator, now) };
-    let [mut old, mut new] = snapshots.each_ref().map(|input| search(input, &options, &|| true));
-    let [before, after] =
-        [&mut old, &mut new].map(|report| report.surface.take().unwrap_or_default().within_input());
-    let mut drafts = Vec::new();
+    let options = Options { include_ways: true, ..Options::new(Goal::Administrator, now) };
+    let mut reports = snapshots.map(|snapshot| search(snapshot, &options, &|| true));
+    let before = reports.before.ways.take().unwrap_or_default().within_input();
+    let after = reports.after.ways.take().unwrap_or_default().within_input();
+
+    let mut findings = Vec::new();
     for widening in widenings(&before, &after, &options.goal, &[], &|| true) {
         let kind = if widening.is_unknown { Kind::Unknown } else { Kind::Administrator };
-        let mut draft = draft(kind, &widening.subject, snapshots);
-        let [earlier, path] = [&old, &new].map(|report| best_path(report, &widening.subject));
-        draft.bounds.extend(widening.added.into_iter().chain(widening.removed));
-        draft.is_open = !after.contains(&widening.subject);
-        if let Some(path) = path {
-            describe(&mut draft, path);
+        let mut finding = finding_for(kind, &widening.subject, snapshots);
+        finding.scope.extend(widening.added.into_iter().chain(widening.removed));
+        finding.is_unbounded = !after.contains(&widening.subject);
+
+        let paths = reports.as_ref().map(|report| best_path(report, &widening.subject));
+        if let Some(path) = paths.after {
+            describe(&mut finding, path);
         }
-        if earlier.is_some() || path.is_none() || widening.is_unknown {
-            draft.details.push(widening.reason);
+        let is_first_path = paths.before.is_none() && paths.after.is_some();
+        if !is_first_path || widening.is_unknown {
+            finding.details.push(widening.reason);
         }
-        drafts.push(draft);
+        findings.push(finding);
     }
-    for finding in &new.findings {
-        let is_listed = |draft: &Draft| draft.principal.as_ref() == Some(&finding.principal);
-        let earlier = old.finding(&finding.principal);
-        let was_unknown = earlier.is_some_and(|earlier| limit(earlier).is_some());
-        if let Some(limit) =
-            limit(finding).filter(|_| !was_unknown && !drafts.iter().any(is_listed))
-        {
-            let detail = format!("it may have an escalation path to administrator: {limit}");
-            drafts.push(draft(Kind::Unknown, &finding.principal, snapshots).with_detail(detail));
+    add_unfinished_searches(&mut findings, reports.as_ref(), snapshots);
+
+    let existing = reports.before.findings.into_iter().filter(is_full_administrator);
+    let existing_administrators = existing.map(|result| result.principal).collect();
+    Escalations { findings, existing_administrators }
+}
+
+/// Adds a finding for each other principal whose search reaches a limit only after the change.
+fn add_unfinished_searches(
+    findings: &mut Vec<RawFinding>,
+    reports: Versions<&Report>,
+    snapshots: Versions<&Snapshot>,
+) {
+    for result in &reports.after.findings {
+        let Some(limit) = reached_limit(result) else { continue };
+        let principal = &result.principal;
+        let was_unfinished = reports.before.finding(principal).and_then(reached_limit).is_some();
+        let is_reported = findings.iter().any(|found| found.principal.as_ref() == Some(principal));
+        if !was_unfinished && !is_reported {
+            let detail = format!("it may have a path to administrator: {limit}");
+            findings.push(finding_for(Kind::Unknown, principal, snapshots).with_detail(detail));
         }
     }
-    let is_full = |finding: &Finding| match &finding.outcome {
-        Outcome::Certain(path) => path.steps.is_empty() && path.exceptions.is_empty(),
-        _ => false,
-    };
-    (drafts, old.findings.into_iter().filter(is_full).map(|finding| finding.principal).collect())
 }
 
 /// Everything that a search reads from an account. Unlike a hash, it has no collisions.
@@ -82,53 +99,80 @@ impl Hasher for SearchInput {
     }
 }
 
-fn limit(finding: &Finding) -> Option<&Limit> {
-    let mut outcomes = [&finding.outcome].into_iter().chain(&finding.beyond).chain(&finding.onward);
-    outcomes.find_map(|o| if let Outcome::Unknown { reason } = o { Some(reason) } else { None })
+/// Returns `true` for an administrator that needs no step and has no exceptions.
+fn is_full_administrator(result: &Finding) -> bool {
+    match &result.outcome {
+        Outcome::Certain(path) => path.steps.is_empty() && path.exceptions.is_empty(),
+        _ => false,
+    }
 }
 
+/// Returns the limit that stopped any part of a principal's search.
+fn reached_limit(result: &Finding) -> Option<&Limit> {
+    let mut outcomes = [&result.outcome].into_iter().chain(&result.beyond).chain(&result.onward);
+    outcomes.find_map(|outcome| match outcome {
+        Outcome::Unknown { reason } => Some(reason),
+        _ => None,
+    })
+}
+
+/// Returns the path that gives a principal the most access.
 fn best_path<'a>(report: &'a Report, principal: &str) -> Option<&'a Path> {
-    let finding = report.finding(principal)?;
-    finding.beyond.as_ref().and_then(Outcome::path).or(finding.outcome.path())
+    let result = report.finding(principal)?;
+    result.beyond.as_ref().and_then(Outcome::path).or(result.outcome.path())
 }
 
-/// Creates a finding with the changes to everything that applies to an identity.
-fn draft(kind: Kind, arn: &str, snapshots: &[Snapshot; 2]) -> Draft {
-    let home = account_pairs(snapshots).find(|[a, _]| Some(a.id) == AccountId::in_arn(arn));
-    let Some(accounts) = home else { return Draft::new(kind, arn, Vec::new()) };
-    let marked = statements::mark(accounts.map(|account| {
-        let lists = [
-            statements::of_member(account.member(arn).as_ref()),
-            statements::of_resource(account, arn),
-            statements::of_guardrails(account, PolicyKind::ServiceControl),
-            statements::of_guardrails(account, PolicyKind::ResourceControl),
-        ];
-        lists.concat()
-    }));
-    let edited = statements::edited(&marked).filter(|e| e.edit == Edit::Added || !e.is_grant());
-    let [_, current] = &marked;
-    Draft::new(kind, arn, edited.collect()).bounded_by(current)
+/// Creates a finding that lists the added grants and the edited limits of an identity.
+fn finding_for(kind: Kind, arn: &str, snapshots: Versions<&Snapshot>) -> RawFinding {
+    let id = AccountId::in_arn(arn);
+    let Some(accounts) = snapshots.accounts().find(|accounts| Some(accounts.after.id) == id) else {
+        return RawFinding::new(kind, arn, Vec::new());
+    };
+    let diff = Diff::new(accounts.map(|account| statements_that_apply(account, arn)));
+    let listed = diff.edited().filter(|edited| edited.edit == Edit::Added || edited.is_limit());
+
+    let mut finding = RawFinding::new(kind, arn, listed.cloned().collect());
+    finding.add_to_scope(&diff.0.after);
+    finding
 }
 
-/// Adds the steps of a path, and lists the statements that it uses first. It omits the values of
-/// conditions, which can be derived from sensitive ones.
-fn describe(draft: &mut Draft, path: &Path) {
+/// Lists an identity's policies, its trust policy and the guardrails of its account.
+fn statements_that_apply(account: &Account, arn: &str) -> Vec<PolicyStatement> {
+    let mut all = statements::of_member(account.member(arn).as_ref());
+    all.extend(statements::of_resource(account, arn));
+    all.extend(statements::of_guardrails(account, PolicyKind::ServiceControl));
+    all.extend(statements::of_guardrails(account, PolicyKind::ResourceControl));
+    all
+}
+
+/// Adds the steps of a path to a finding, and moves the statements that the path uses to the front.
+///
+/// It omits the values of conditions, which can be derived from sensitive ones.
+fn describe(finding: &mut RawFinding, path: &Path) {
     let verb = if path.steps.is_empty() { "is" } else { "can become" };
     let exceptions = if path.exceptions.is_empty() { "" } else { " with exceptions" };
     let conditions = if path.conditions().is_empty() { "" } else { ", under conditions" };
-    draft.details.push(format!("it {verb} an administrator{exceptions}{conditions}"));
+    finding.details.push(format!("it {verb} an administrator{exceptions}{conditions}"));
+
     for (number, step) in (1..).zip(&path.steps) {
-        let guesses = step.conditions.iter().filter(|c| c.is_guess() && c.context.is_none());
-        let guesses: Vec<_> = guesses.map(|guess| format!("; {}", guess.phrase())).collect();
-        let (action, resource) = (&step.action, &step.resource);
-        draft.details.push(format!("step {number}: {action} on {resource}{}", guesses.concat()));
-        draft.related.insert(resource.clone());
+        let mut clauses = vec![format!("step {number}: {} on {}", step.action, step.resource)];
+        for condition in &step.conditions {
+            if condition.is_guess() && condition.context.is_none() {
+                clauses.push(condition.phrase());
+            }
+        }
+        finding.details.push(clauses.join("; "));
+        finding.related.insert(step.resource.clone());
     }
-    let used: Vec<_> = path.steps.iter().chain([&*path.end]).flat_map(|s| &s.statements).collect();
-    draft.related.extend(used.iter().map(|statement| statement.owner.clone()));
-    let is_used = |Entry { slot, reference, .. }: &Entry| {
-        let mut at_index = used.iter().filter(|used| used.index == reference.index);
-        at_index.any(|used| *used.policy.as_ref().unwrap_or(&used.owner) == slot.name)
+
+    let steps = path.steps.iter().chain([&*path.end]);
+    let used: Vec<_> = steps.flat_map(|step| &step.statements).collect();
+    finding.related.extend(used.iter().map(|used| used.owner.clone()));
+    let is_used = |statement: &PolicyStatement| {
+        used.iter().any(|used| {
+            let policy = used.policy.as_ref().unwrap_or(&used.owner);
+            used.index == statement.reference.index && *policy == statement.slot.name
+        })
     };
-    draft.entries.sort_by_key(|entry| entry.edit == Edit::Added && !is_used(entry));
+    finding.statements.sort_by_key(|listed| listed.edit == Edit::Added && !is_used(listed));
 }

@@ -1,149 +1,243 @@
-//! Finds the effects of changed SCPs and RCPs.
+//! Finds the effects of changed service control policies (SCPs) and resource control policies
+//! (RCPs).
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use tidegate_policy::{
-    PolicyKind, PolicySet, PolicySource, catalog::ServiceDefinitions, with_rcp_full_access,
+    CompiledPolicy, PolicyKind, PolicySet, PolicySource, catalog::ServiceDefinitions,
+    with_rcp_full_access,
 };
 
 use super::{
     change::{Change, UnexaminedChange, UnplacedPolicy},
-    draft::{Draft, Kind},
+    finding::Kind,
     placeholders::Placeholders,
-    statements::{self, Edit, Entry, account_pairs, edited, may_allow_more},
+    proof::may_allow_more,
+    raw_finding::RawFinding,
+    statements::{self, Diff, Edit},
+    versions::Versions,
 };
 use crate::{
-    reachability::{AccessChange, Loss, allow_all_policy, compare_organizations},
-    snapshot::{PolicyLevels, Slot, Snapshot, StoredPolicy},
+    reachability::{AccessChange, allow_all_policy, compare_organizations},
+    snapshot::{Account, PolicyLevels, Slot, Snapshot, StoredPolicy, Unknown},
 };
 
-const KINDS: [PolicyKind; 2] = [PolicyKind::ServiceControl, PolicyKind::ResourceControl];
 const LOOSENED: &str = "the guardrail is loosened, and the input lacks policies that it limits";
 
-/// Compares all guardrails, and adds to `assumed` what the list of losses relies on.
+/// Compares all guardrails, and adds to `assumptions` what the list of losses relies on.
 pub(super) fn examine(
     change: &Change,
-    snapshots: &[Snapshot; 2],
-    assumed: &mut Vec<String>,
-) -> Vec<Draft> {
-    // The accounts of one unit usually have the same change.
-    let mut groups = BTreeMap::<_, (_, Vec<_>)>::new();
-    for (accounts @ [account, _], kind) in
-        account_pairs(snapshots).flat_map(|pair| KINDS.map(|kind| (pair, kind)))
-    {
-        let [old, new] = accounts.map(|account| {
-            let levels = account.guardrails(kind).iter();
-            levels.map(|level| level.iter().map(|p| p.text()).collect()).collect::<Vec<Vec<_>>>()
-        });
-        // An export has no resource policies, which are what an RCP limits.
-        let is_seen = change.exported.contains(&account.id) && kind == PolicyKind::ServiceControl;
-        if old != new {
-            let (_, ids) =
-                groups.entry((kind, old, new, is_seen)).or_insert((accounts, Vec::new()));
-            ids.push(account.id.to_string());
+    snapshots: Versions<&Snapshot>,
+    assumptions: &mut Vec<String>,
+) -> Vec<RawFinding> {
+    let mut findings = Vec::new();
+    for (edit, accounts) in group_by_edit(change, snapshots) {
+        let ids: Vec<String> = accounts.iter().map(|both| both.after.id.to_string()).collect();
+        let Some(example) = accounts.first() else { continue };
+        let guardrails = Guardrails {
+            kind: edit.kind,
+            target: &format!("account {}", ids.join(", ")),
+            levels: example.map(|account| account.guardrails(edit.kind).clone()),
+            diff: Diff::new(example.map(|account| statements::of_guardrails(account, edit.kind))),
+        };
+        for mut finding in guardrails.compare(edit.has_all_limited_policies) {
+            finding.related.extend(ids.iter().cloned());
+            findings.push(finding);
         }
     }
-    let mut drafts = Vec::new();
-    for ((kind, _, _, is_seen), (accounts, ids)) in groups {
-        let entries = accounts.map(|account| statements::of_guardrails(account, kind));
-        let levels = accounts.map(|account| account.guardrails(kind).clone());
-        let found = compare(kind, &format!("account {}", ids.join(", ")), levels, entries, is_seen);
-        drafts.extend(found.map(|d| Draft { related: ids.iter().cloned().collect(), ..d }));
-    }
-    let mut all = losses(snapshots, &drafts, assumed);
-    all.extend(drafts.into_iter().chain(change.unplaced.iter().flat_map(unplaced)));
+
+    let mut all = losses(snapshots, &findings, assumptions);
+    all.extend(findings);
+    all.extend(change.unplaced.iter().flat_map(examine_unplaced));
     all
 }
 
-/// Compares guardrails on their own. `is_seen` is set if the input has all that they limit.
-fn compare(
+/// A change to the SCPs or RCPs of an account.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct GuardrailEdit<'a> {
     kind: PolicyKind,
-    target: &str,
-    levels: [PolicyLevels; 2],
-    entries: [Vec<Entry>; 2],
-    is_seen: bool,
-) -> impl Iterator<Item = Draft> + use<> {
-    let [before, after] = levels.map(|levels| {
-        let all = Vec::from_iter(allow_all_policy());
-        let open = PolicySet { identity: all.clone(), session: Some(all), ..PolicySet::default() };
-        if kind == PolicyKind::ServiceControl {
-            return PolicySet { service_control: levels, ..open };
+    /// The documents of each level.
+    documents: Versions<Vec<Vec<&'a str>>>,
+    /// Whether the input has all the policies that the guardrails limit.
+    has_all_limited_policies: bool,
+}
+
+/// Groups the accounts that have the same change, as those of one organizational unit usually do.
+fn group_by_edit<'a>(
+    change: &Change,
+    snapshots: Versions<&'a Snapshot>,
+) -> BTreeMap<GuardrailEdit<'a>, Vec<Versions<&'a Account>>> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for accounts in snapshots.accounts() {
+        for kind in [PolicyKind::ServiceControl, PolicyKind::ResourceControl] {
+            let documents = accounts.map(|account| documents_of(account.guardrails(kind)));
+            if !documents.is_changed() {
+                continue;
+            }
+            // An export has no resource policies, which are what an RCP limits.
+            let has_all_limited_policies =
+                change.exported.contains(&accounts.after.id) && kind == PolicyKind::ServiceControl;
+            let edit = GuardrailEdit { kind, documents, has_all_limited_policies };
+            groups.entry(edit).or_default().push(accounts);
         }
-        let resource_control = with_rcp_full_access(levels);
-        PolicySet { resource: allow_all_policy(), resource_control, ..open }
-    });
-    let marked = statements::mark(entries);
-    let [old, new] = &marked;
-    let draft = |kind| Draft::new(kind, target, edited(&marked).collect()).bounded_by(new);
-    // A value that is not known can turn the replacement of a Deny into nothing.
-    let is_open = new.iter().any(|entry| Placeholders::is_arbitrary(&entry.rule.to_string()))
-        && old.iter().any(|entry| entry.edit == Edit::Removed);
-    let gained = (is_open || may_allow_more(&after, &before)).then(|| {
-        if is_seen { draft(Kind::Access) } else { draft(Kind::Unknown).with_detail(LOOSENED) }
-    });
-    let lost = may_allow_more(&before, &after).then(|| draft(Kind::Lost));
-    gained.into_iter().chain(lost.map(|draft| draft.with_detail("its guardrails are tightened")))
-}
-
-/// Compares a policy whose level is not known. Its denies matter most if that level has
-/// `FullAWSAccess`, and its allows only if it does not.
-fn unplaced(policy: &UnplacedPolicy) -> Vec<Draft> {
-    let UnplacedPolicy { address, kind, target, versions } = policy;
-    let compiled = versions.each_ref().map(|text| {
-        let source = PolicySource::ServiceControl(address.as_str().into());
-        text.as_ref().map(|t| StoredPolicy::new(t, *kind, source).compiled().cloned()).transpose()
-    });
-    let [Ok(old), Ok(new)] = compiled else {
-        let reason = "the policy is invalid or known only after apply".to_owned();
-        return vec![Draft::from(&UnexaminedChange {
-            address: address.clone(),
-            reason,
-            content: None,
-        })];
-    };
-    let slot = Slot::new(*kind, target, "");
-    let mut drafts = BTreeMap::new();
-    for neighbor in [allow_all_policy(), None] {
-        let levels = [&old, &new].map(|p| vec![p.iter().chain(&neighbor).cloned().collect()]);
-        let entries =
-            [&old, &new].map(|p| p.iter().flat_map(|p| statements::of_policy(&slot, p)).collect());
-        drafts.extend(compare(*kind, target, levels, entries, false).map(|d| (d.kind, d)));
     }
-    drafts.into_values().map(|d| Draft { addresses: [address.clone()].into(), ..d }).collect()
+    groups
 }
 
-/// Lists what the existing principals lose to the guardrails that `drafts` report as tightened.
-fn losses(snapshots: &[Snapshot; 2], drafts: &[Draft], assumed: &mut Vec<String>) -> Vec<Draft> {
-    let tightened = || drafts.iter().filter(|draft| draft.kind == Kind::Lost);
-    if tightened().next().is_none() {
+fn documents_of(levels: &PolicyLevels) -> Vec<Vec<&str>> {
+    levels.iter().map(|level| level.iter().map(|policy| policy.text()).collect()).collect()
+}
+
+/// Both versions of the SCPs or RCPs that apply to some accounts.
+struct Guardrails<'a> {
+    kind: PolicyKind,
+    /// A noun phrase for the accounts.
+    target: &'a str,
+    levels: Versions<PolicyLevels>,
+    diff: Diff,
+}
+
+impl Guardrails<'_> {
+    /// Compares the guardrails on their own, as if all other policies allowed everything.
+    fn compare(&self, has_all_limited_policies: bool) -> Vec<RawFinding> {
+        let sets = self.levels.clone().map(|levels| limited_only_by(self.kind, levels));
+        let mut findings = Vec::new();
+        if self.replaces_with_unknown() || may_allow_more(&sets.after, &sets.before) {
+            if has_all_limited_policies {
+                findings.push(self.finding(Kind::Access));
+            } else {
+                findings.push(self.finding(Kind::Unknown).with_detail(LOOSENED));
+            }
+        }
+        if may_allow_more(&sets.before, &sets.after) {
+            findings.push(self.finding(Kind::Lost).with_detail("its guardrails are tightened"));
+        }
+        findings
+    }
+
+    /// Returns `true` if a statement is removed, and its replacement may have no effect because it
+    /// has a value that is not known.
+    fn replaces_with_unknown(&self) -> bool {
+        let Versions { before, after } = &self.diff.0;
+        before.iter().any(|statement| statement.edit == Edit::Removed)
+            && after.iter().any(|statement| Placeholders::has_arbitrary_value(&statement.parsed))
+    }
+
+    fn finding(&self, kind: Kind) -> RawFinding {
+        let mut finding = RawFinding::new(kind, self.target, self.diff.edited().cloned().collect());
+        finding.add_to_scope(&self.diff.0.after);
+        finding
+    }
+}
+
+/// Returns policies that allow every request that the given SCPs or RCPs allow.
+fn limited_only_by(kind: PolicyKind, levels: PolicyLevels) -> PolicySet {
+    let allow_all = Vec::from_iter(allow_all_policy());
+    let mut set =
+        PolicySet { identity: allow_all.clone(), session: Some(allow_all), ..PolicySet::default() };
+    if kind == PolicyKind::ServiceControl {
+        set.service_control = levels;
+    } else {
+        set.resource = allow_all_policy();
+        set.resource_control = with_rcp_full_access(levels);
+    }
+    set
+}
+
+/// Compares a policy whose neighbors at its level are not known.
+///
+/// Its denies matter most if that level has `FullAWSAccess`, and its allows only if it does not.
+/// Both cases are compared.
+fn examine_unplaced(policy: &UnplacedPolicy) -> Vec<RawFinding> {
+    let Ok(versions) = compile(policy) else {
+        let address = policy.address.clone();
+        let reason = "the policy is invalid or known only after apply".to_owned();
+        return vec![RawFinding::from(&UnexaminedChange { address, reason, content: None })];
+    };
+    let slot = Slot::new(policy.kind, &policy.target, "");
+    let list = |version: &Option<Arc<CompiledPolicy>>| {
+        version.as_ref().map_or_default(|compiled| statements::of_policy(&slot, compiled))
+    };
+
+    let mut by_kind = BTreeMap::new();
+    for neighbor in [allow_all_policy(), None] {
+        let one_level = |version: &Option<_>| version.iter().chain(&neighbor).cloned().collect();
+        let guardrails = Guardrails {
+            kind: policy.kind,
+            target: &policy.target,
+            levels: versions.as_ref().map(|version| vec![one_level(version)]),
+            diff: Diff::new(versions.as_ref().map(list)),
+        };
+        for mut finding in guardrails.compare(false) {
+            finding.addresses.insert(policy.address.clone());
+            by_kind.insert(finding.kind, finding);
+        }
+    }
+    by_kind.into_values().collect()
+}
+
+fn compile(policy: &UnplacedPolicy) -> Result<Versions<Option<Arc<CompiledPolicy>>>, Unknown> {
+    let compile_text = |text: &String| {
+        let source = PolicySource::ServiceControl(policy.address.as_str().into());
+        StoredPolicy::new(text, policy.kind, source).compiled().cloned()
+    };
+    let [before, after] = &policy.versions;
+    Ok(Versions {
+        before: before.as_ref().map(compile_text).transpose()?,
+        after: after.as_ref().map(compile_text).transpose()?,
+    })
+}
+
+/// Lists what the existing principals lose to the guardrails that `findings` report as tightened.
+fn losses(
+    snapshots: Versions<&Snapshot>,
+    findings: &[RawFinding],
+    assumptions: &mut Vec<String>,
+) -> Vec<RawFinding> {
+    let tightened: Vec<_> = findings.iter().filter(|finding| finding.kind == Kind::Lost).collect();
+    if tightened.is_empty() {
         return Vec::new();
     }
-    let guarded = account_pairs(snapshots).map(|[old, new]| {
-        let [scps, rcps] = KINDS.map(|kind| new.guardrails(kind).clone());
-        old.clone().in_organization(new.organization.clone(), scps, rcps)
-    });
-    let [before, _] = snapshots;
-    let after = Snapshot { unread: before.unread.clone(), ..guarded.collect() };
-    let result = compare_organizations([before, &after], None, &ServiceDefinitions::default());
-    let draft = |principals: &str, detail: String| Draft {
-        related: tightened().flat_map(|draft| draft.related.clone()).collect(),
-        sources: tightened().flat_map(|d| &d.entries).map(|entry| entry.rule.clone()).collect(),
-        ..Draft::new(Kind::Lost, principals, Vec::new()).with_detail(detail)
+    let mut template = RawFinding { kind: Kind::Lost, ..RawFinding::default() };
+    for finding in tightened {
+        template.related.extend(finding.related.iter().cloned());
+        template.quoted.extend(finding.statements.iter().map(|statement| statement.rule.clone()));
+    }
+    let loss_of = |principals: &[String], detail: String| RawFinding {
+        principal: Some(principals.join(", ")),
+        details: vec![detail],
+        ..template.clone()
     };
-    assumed.extend(result.assumptions.iter().map(ToString::to_string));
+
+    let after = with_only_new_guardrails(snapshots);
+    let services = ServiceDefinitions::default();
+    let comparison = compare_organizations([snapshots.before, &after], None, &services);
+    assumptions.extend(comparison.assumptions.iter().map(ToString::to_string));
+
+    let mut losses = Vec::new();
     // The finding for the guardrail itself stands for the losses that need a policy we cannot see.
-    let losses = result.losses().into_iter().filter(|loss| loss.assumption.is_none());
-    let known = losses.map(|loss| {
-        let Loss { is_certain, principals, actions, condition, .. } = loss;
-        let verb = if is_certain { "loses" } else { "may lose" };
-        let condition = condition.map_or_default(|text| format!(" {text}"));
-        draft(&principals.join(", "), format!("{verb} {actions}{condition}"))
+    for loss in comparison.losses().into_iter().filter(|loss| loss.assumption.is_none()) {
+        let verb = if loss.is_certain { "loses" } else { "may lose" };
+        let condition = loss.condition.map_or_default(|text| format!(" {text}"));
+        losses.push(loss_of(&loss.principals, format!("{verb} {}{condition}", loss.actions)));
+    }
+    for ((reason, direction), principals) in &comparison.unknown {
+        if *direction == AccessChange::Narrowed {
+            let principals: Vec<String> = principals.iter().cloned().collect();
+            losses.push(loss_of(&principals, format!("the loss is unknown: {reason}")));
+        }
+    }
+    losses
+}
+
+/// Returns the old snapshot under the new guardrails, so that no other change causes a loss.
+fn with_only_new_guardrails(snapshots: Versions<&Snapshot>) -> Snapshot {
+    let accounts = snapshots.accounts().map(|Versions { before, after }| {
+        before.clone().in_organization(
+            after.organization.clone(),
+            after.service_control.clone(),
+            after.resource_control.clone(),
+        )
     });
-    let unknown =
-        result.unknown.iter().filter(|((_, change), _)| *change == AccessChange::Narrowed);
-    let unknown = unknown.map(|((reason, _), subjects)| {
-        let subjects = subjects.iter().cloned().collect::<Vec<_>>().join(", ");
-        draft(&subjects, format!("the loss is unknown: {reason}"))
-    });
-    known.chain(unknown).collect()
+    Snapshot { unread: snapshots.before.unread.clone(), ..accounts.collect() }
 }

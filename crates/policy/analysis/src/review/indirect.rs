@@ -6,109 +6,104 @@ use tidegate_base::AccountId;
 use tidegate_policy::{PolicySet, iam_arn};
 
 use super::{
-    draft::{Draft, Kind},
-    identities::policy_set,
-    resources::outsiders,
-    statements::{Edit, account_pairs, prove},
+    finding::Kind,
+    proof::{is_possible, policy_set},
+    raw_finding::RawFinding,
+    resources,
+    statements::{Edit, PolicyStatement, resource_policy},
+    versions::Versions,
 };
 use crate::{
     glob::Glob,
-    reachability::{
-        Caller, Outcome, compare::literal_glob, documents::DocumentCache, prove::Query,
-    },
+    reachability::{Caller, compare::literal_glob, documents::DocumentCache, prove::Query},
     snapshot::{Account, Member, Snapshot},
 };
 
-/// Changes the kind of the new access that an outsider can use. The existing `administrators` have
-/// nothing to gain, so no chain passes through them.
+/// Changes the kind of the new access that an outsider can use to [`Kind::Indirect`].
+///
+/// The existing `administrators` have nothing to gain, so no chain of roles passes through them.
 pub(super) fn promote(
-    drafts: &mut Vec<Draft>,
-    snapshots: &[Snapshot; 2],
+    findings: &mut Vec<RawFinding>,
+    snapshots: Versions<&Snapshot>,
     administrators: &BTreeSet<String>,
 ) {
-    let ([_, after], mut cache, mut implied) = (snapshots, BTreeMap::new(), Vec::<Draft>::new());
-    for accounts in account_pairs(snapshots) {
-        implied.extend(drafts.iter().flat_map(|draft| unnamed_roles(accounts, draft)));
-    }
-    implied.retain(|new| !drafts.iter().any(|d| d.kind == new.kind && d.key() == new.key()));
-    for draft in drafts.iter_mut().chain(&mut implied).filter(|draft| draft.kind == Kind::Access) {
-        let Some(principal) = draft.principal.clone() else { continue };
-        let account = AccountId::in_arn(&principal).and_then(|id| after.accounts.get(&id));
-        let Some(account) = account.filter(|_| iam_arn::has_type(&principal, "role")) else {
-            continue;
-        };
-        let (mut seen, mut pending) = (administrators.clone(), vec![principal.clone()]);
-        while let Some(role) = pending.pop() {
-            if !seen.insert(role.clone()) {
-                continue;
-            }
-            let (entrances, callers) = cache
-                .entry(role.clone())
-                .or_insert_with(|| (outsiders(account, &role), callers(account, &role)));
-            pending.extend(callers.iter().cloned());
-            let through =
-                if role == principal { String::new() } else { format!(" through {role}") };
-            for entrance in &*entrances {
-                let name = entrance.principal.as_deref().unwrap_or_default();
-                *draft = Draft { kind: Kind::Indirect, ..core::mem::take(draft) }
-                    .with_detail(format!("{name} can assume it{through}"))
-                    .bounded_by(&entrance.entries);
-            }
+    let mut implied = Vec::new();
+    for accounts in snapshots.accounts() {
+        for finding in findings.iter() {
+            implied.extend(restate_for_unnamed_roles(accounts, finding));
         }
     }
-    drafts.extend(implied.into_iter().filter(|draft| draft.kind == Kind::Indirect));
+    implied.retain(|new| {
+        !findings.iter().any(|known| known.kind == new.kind && known.has_same_subject(new))
+    });
+
+    let mut graph =
+        TrustGraph { snapshot: snapshots.after, administrators, roles: BTreeMap::new() };
+    for finding in findings.iter_mut().chain(&mut implied) {
+        if finding.kind == Kind::Access {
+            graph.promote(finding);
+        }
+    }
+    findings.extend(implied.into_iter().filter(|finding| finding.kind == Kind::Indirect));
 }
 
-/// Restates new access to a resource for each role that gains it without being its `Principal`.
-///
-/// Other than in an existing trust policy, a grant to the whole account is left out. Every new key
-/// has one.
-fn unnamed_roles(accounts: [&Account; 2], draft: &Draft) -> Vec<Draft> {
-    const CALLER_KEYS: [&str; 3] = ["aws:principalarn", "aws:principaltag/", "aws:userid"];
-    let (Kind::Access, [Some(name), Some(arn)]) = (draft.kind, draft.key()) else {
-        return Vec::new();
-    };
-    let [old, new] = accounts.map(|account| {
-        account.resource_policies.get(arn).and_then(|policy| policy.compiled().ok()).cloned()
-    });
-    let ([_, account], is_role) = (accounts, iam_arn::has_type(arn, "role"));
-    let session = account.member(name).filter(|_| name.contains(":assumed-role/"));
-    let selects = draft.entries.iter().any(|entry| {
-        entry.edit == Edit::Removed
-            || entry.has_key(|key| CALLER_KEYS.iter().any(|k| key.starts_with(*k)))
-    });
-    let applies = if is_role { old.is_some() } else { selects || session.is_some() };
-    if !applies || old.is_none() && new.is_none() {
-        return Vec::new();
-    }
-    let target = Vec::from_iter(is_role.then(|| literal_glob(arn)));
-    let mut drafts = Vec::new();
-    for role in account.members.iter().filter(|m| m.is_any_session() && *m.arn != *arn) {
-        let [before, after] = [&old, &new].map(|policy| PolicySet {
-            resource: policy.clone(),
-            ..policy_set(account, Some(role))
-        });
-        let documents = DocumentCache::new(&[&before, &after]);
-        let query = Query {
-            denied_by: Some(&before),
-            resources: &target,
-            owner: Some(account.id),
-            policy_must_allow: is_role || arn.contains(":kms:"),
-            ..Query::new(&documents, &after)
-        };
-        let own = session.as_ref().filter(|s| s.principal.entity_arn == role.principal.entity_arn);
-        if prove(&query, &Caller::from_member(own.unwrap_or(role)).into()) != Outcome::Proved {
-            drafts.push(Draft { principal: Some(role.arn.to_string()), ..draft.clone() });
+/// The principals that can assume each role after the change, computed on demand.
+struct TrustGraph<'a> {
+    snapshot: &'a Snapshot,
+    administrators: &'a BTreeSet<String>,
+    roles: BTreeMap<String, TrustedBy>,
+}
+
+/// The principals that may be able to assume one role.
+struct TrustedBy {
+    /// One finding for each outsider, with the statements that admit it.
+    outsiders: Vec<RawFinding>,
+    /// The ARNs of the roles in the same account.
+    roles: Vec<String>,
+}
+
+impl TrustGraph<'_> {
+    /// Follows the chains of roles that lead to the principal of `finding`, and records each
+    /// outsider at the start of one.
+    fn promote(&mut self, finding: &mut RawFinding) {
+        let Some(principal) = finding.principal.clone() else { return };
+        let account = AccountId::in_arn(&principal).and_then(|id| self.snapshot.accounts.get(&id));
+        let Some(account) = account else { return };
+        if !iam_arn::has_type(&principal, "role") {
+            return;
+        }
+
+        let mut visited = BTreeSet::new();
+        let mut pending = vec![principal.clone()];
+        while let Some(role) = pending.pop() {
+            if self.administrators.contains(&role) || !visited.insert(role.clone()) {
+                continue;
+            }
+            let trusted_by = self.roles.entry(role.clone()).or_insert_with(|| TrustedBy {
+                outsiders: resources::outsiders(account, &role),
+                roles: roles_that_can_assume(account, &role),
+            });
+            pending.extend(trusted_by.roles.iter().cloned());
+
+            let through =
+                if role == principal { String::new() } else { format!(" through {role}") };
+            for outsider in &trusted_by.outsiders {
+                let name = outsider.principal.as_deref().unwrap_or_default();
+                finding.kind = Kind::Indirect;
+                finding.details.push(format!("{name} can assume it{through}"));
+                finding.add_to_scope(&outsider.statements);
+            }
         }
     }
-    drafts
 }
 
 /// Returns the roles of an account that may be able to assume `role`.
-fn callers(account: &Account, role: &str) -> Vec<String> {
+fn roles_that_can_assume(account: &Account, role: &str) -> Vec<String> {
     let Ok(trust) = account.trust(role) else { return Vec::new() };
     let can_assume = |member: &&Member| {
-        if trust.statements().iter().all(|s| s.match_principal(&member.principal, true).is_none()) {
+        let mut statements = trust.statements().iter();
+        if !statements.any(|statement| statement.match_principal(&member.principal, true).is_some())
+        {
             return false;
         }
         let set = PolicySet { resource: Some(trust.clone()), ..policy_set(account, Some(member)) };
@@ -120,8 +115,71 @@ fn callers(account: &Account, role: &str) -> Vec<String> {
             policy_must_allow: true,
             ..Query::new(&documents, &set)
         };
-        prove(&query, &Caller::from_member(member).into()) != Outcome::Proved
+        is_possible(&query, &Caller::from_member(member).into())
     };
     let roles = account.members.iter().filter(|member| member.is_any_session());
     roles.filter(can_assume).map(|member| member.arn.to_string()).collect()
+}
+
+/// Restates new access to a resource for each role that gains it without being its `Principal`.
+///
+/// A statement can select a role by a condition, or name one of its sessions. A grant to the whole
+/// account counts only in an existing trust policy, because every new key has such a grant.
+fn restate_for_unnamed_roles(
+    accounts: Versions<&Account>,
+    finding: &RawFinding,
+) -> Vec<RawFinding> {
+    let (Some(name), Some(arn)) = (&finding.principal, &finding.resource) else {
+        return Vec::new();
+    };
+    let policies = accounts.map(|account| resource_policy(account, arn).cloned());
+    if finding.kind != Kind::Access || (policies.before.is_none() && policies.after.is_none()) {
+        return Vec::new();
+    }
+
+    let account = accounts.after;
+    let is_trust_policy = iam_arn::has_type(arn, "role");
+    let session = if name.contains(":assumed-role/") { account.member(name) } else { None };
+    let can_affect_unnamed_roles = if is_trust_policy {
+        policies.before.is_some()
+    } else {
+        session.is_some() || finding.statements.iter().any(selects_callers)
+    };
+    if !can_affect_unnamed_roles {
+        return Vec::new();
+    }
+
+    let resources = if is_trust_policy { vec![literal_glob(arn)] } else { Vec::new() };
+    let mut restated = Vec::new();
+    for role in account.members.iter().filter(|member| member.is_any_session()) {
+        if *role.arn == **arn {
+            continue;
+        }
+        let own_policies = policy_set(account, Some(role));
+        let sets = policies.clone().map(|resource| PolicySet { resource, ..own_policies.clone() });
+        let documents = DocumentCache::new(&[&sets.before, &sets.after]);
+        let query = Query {
+            denied_by: Some(&sets.before),
+            resources: &resources,
+            owner: Some(account.id),
+            policy_must_allow: is_trust_policy || arn.contains(":kms:"),
+            ..Query::new(&documents, &sets.after)
+        };
+        let caller = match &session {
+            Some(session) if session.principal.entity_arn == role.principal.entity_arn => session,
+            _ => role,
+        };
+        if is_possible(&query, &Caller::from_member(caller).into()) {
+            restated.push(RawFinding { principal: Some(role.arn.to_string()), ..finding.clone() });
+        }
+    }
+    restated
+}
+
+/// Returns `true` if a statement of a resource policy can give access to some of the account's
+/// roles and not to others. A removed Deny can, and so can a condition on the caller.
+fn selects_callers(statement: &PolicyStatement) -> bool {
+    const CALLER_KEYS: [&str; 3] = ["aws:principalarn", "aws:principaltag/", "aws:userid"];
+    statement.edit == Edit::Removed
+        || statement.tests_key(|key| CALLER_KEYS.iter().any(|prefix| key.starts_with(*prefix)))
 }

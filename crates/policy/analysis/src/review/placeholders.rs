@@ -1,8 +1,12 @@
 //! Words that stand for values which are known only after a change is applied.
+//!
+//! The evaluator matches text, so an unknown part of a name or policy needs some. A placeholder is
+//! a word that no real name contains. Only this module knows its spelling.
 
 use std::collections::BTreeMap;
 
 use sha2::{Digest, Sha256};
+use tidegate_policy::{ConditionEntry, Statement};
 
 /// The ID that stands for an account which the input does not identify. AWS never assigns it.
 pub const UNKNOWN_ACCOUNT: &str = "000000000000";
@@ -28,7 +32,10 @@ impl Placeholders {
     /// Returns the placeholder for the value named `label`, such as `aws_kms_key.main.key_id`. It
     /// depends only on the arguments.
     pub fn insert(&mut self, kind: PlaceholderKind, label: &str) -> String {
-        let hash = Sha256::digest(label).iter().take(5).fold(0, |n, b| n << 8 | u64::from(*b));
+        let mut hash = 0;
+        for byte in Sha256::digest(label).into_iter().take(5) {
+            hash = hash << 8 | u64::from(byte);
+        }
         let letter = if kind == PlaceholderKind::Name { 'n' } else { 'a' };
         let word = format!("{PREFIX}{letter}{hash:010x}");
         self.0.insert(word.clone(), label.to_owned());
@@ -59,10 +66,28 @@ impl Placeholders {
         Self::find(text).any(|(_, kind)| kind == PlaceholderKind::Any)
     }
 
+    /// Returns `true` if the key or a value of a condition can be any text.
+    pub(super) fn is_arbitrary_condition(condition: &ConditionEntry) -> bool {
+        Self::is_arbitrary(&condition.key)
+            || condition.values.iter().any(|value| Self::is_arbitrary(value))
+    }
+
+    /// Returns `true` if any element of a statement has a value that can be any text.
+    pub(super) fn has_arbitrary_value(statement: &Statement) -> bool {
+        let principals = statement.principals.listed().iter().map(|(_, name)| name);
+        let mut values =
+            principals.chain(statement.actions.listed()).chain(statement.resources.listed());
+        values.any(|value| Self::is_arbitrary(value))
+            || statement.conditions.iter().any(Self::is_arbitrary_condition)
+    }
+
     /// Replaces each placeholder in `text` with its label in angle brackets.
     pub fn display(&self, text: &str) -> String {
-        Self::find(text).fold(text.to_owned(), |text, (word, _)| {
-            text.replace(word, &format!("<{}>", self.0.get(word).map_or("unknown", String::as_str)))
-        })
+        let mut shown = text.to_owned();
+        for (word, _) in Self::find(text) {
+            let label = self.0.get(word).map_or("unknown", String::as_str);
+            shown = shown.replace(word, &format!("<{label}>"));
+        }
+        shown
     }
 }

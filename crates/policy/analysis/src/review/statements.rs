@@ -1,18 +1,17 @@
-//! The statements of two versions, and the ones that make a difference.
+//! Lists the statements of two versions, and marks those that only one of them has.
+//!
+//! A *grant* is an Allow in an identity, resource or trust policy. Every other statement is a
+//! *limit*: a Deny, or any statement of a boundary, SCP or RCP.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use serde::{Deserialize, Serialize};
-use tidegate_policy::{CompiledPolicy, PolicyKind, PolicySet, PolicySource, StatementRef};
+use tidegate_policy::{CompiledPolicy, PolicyKind, PolicySource, Statement, StatementRef};
 
+use super::versions::{Direction, Versions};
 use crate::{
     escalation::Rule,
-    reachability::{
-        Outcome,
-        documents::DocumentCache,
-        prove::{Budget, CallerClass, Query, all_classes},
-    },
-    snapshot::{Account, Member, Slot, Snapshot},
+    snapshot::{Account, Member, Slot},
 };
 
 /// The effect of a change on one statement.
@@ -25,119 +24,157 @@ pub enum Edit {
     Kept,
 }
 
-/// A statement and its location.
+/// A statement, its location, and the effect of the change on it.
 #[derive(Clone, Debug)]
-pub(super) struct Entry {
+pub(super) struct PolicyStatement {
     pub(super) edit: Edit,
+    pub(super) parsed: Statement,
+    /// The canonical form, in which statements are compared and printed.
     pub(super) rule: Rule,
-    /// The part of the statement that the other version lacks.
+    /// The part of `rule` that the other version lacks. The report shows only this.
     pub(super) shown: Rule,
+    /// The policy that contains the statement.
     pub(super) slot: Slot,
-    pub(super) sid: Option<String>,
+    /// The statement's handle for the prover.
     pub(super) reference: StatementRef,
 }
 
-impl Entry {
+impl PolicyStatement {
     /// Returns `true` if the statement gives access, and `false` if it only limits access.
     pub(super) fn is_grant(&self) -> bool {
         use PolicyKind::{Identity, Resource, Trust};
         self.rule.is_allow() && matches!(self.slot.kind, Identity | Resource | Trust)
     }
 
-    /// Returns `true` if `test` holds for the lowercase key of a condition or variable.
-    pub(super) fn has_key(&self, test: impl Fn(&str) -> bool) -> bool {
-        self.rule.keys().any(|key| test(&key.to_lowercase()))
+    pub(super) fn is_limit(&self) -> bool {
+        !self.is_grant()
+    }
+
+    /// Returns `true` if `predicate` holds for the lowercase key of a condition or variable.
+    pub(super) fn tests_key(&self, predicate: impl Fn(&str) -> bool) -> bool {
+        self.rule.keys().any(|key| predicate(&key.to_lowercase()))
     }
 }
 
-/// Iterates over both versions of each account.
-pub(super) fn account_pairs([old, new]: &[Snapshot; 2]) -> impl Iterator<Item = [&Account; 2]> {
-    new.accounts.iter().filter_map(|(id, after)| Some([old.accounts.get(id)?, after]))
-}
-
 /// Lists a policy's statements. The substitute for an unreadable policy has none.
-pub(super) fn of_policy(slot: &Slot, policy: &Arc<CompiledPolicy>) -> Vec<Entry> {
-    let document = policy.document().filter(|_| !matches!(policy.source(), PolicySource::Input(_)));
-    let Some(document) = document else { return Vec::new() };
-    let entries = document.statements().iter().enumerate().map(|(index, statement)| {
-        let rule = Rule::new(statement, document.version());
-        Entry {
+pub(super) fn of_policy(slot: &Slot, policy: &Arc<CompiledPolicy>) -> Vec<PolicyStatement> {
+    if matches!(policy.source(), PolicySource::Input(_)) {
+        return Vec::new();
+    }
+    let Some(document) = policy.document() else { return Vec::new() };
+
+    let mut statements = Vec::new();
+    for (index, parsed) in document.statements().iter().enumerate() {
+        let rule = Rule::new(parsed, document.version());
+        statements.push(PolicyStatement {
             edit: Edit::Kept,
+            parsed: parsed.clone(),
             shown: rule.clone(),
             rule,
             slot: slot.clone(),
-            sid: statement.sid.as_deref().map(str::to_owned),
             reference: StatementRef { policy: Arc::clone(policy), index },
-        }
-    });
-    entries.collect()
+        });
+    }
+    statements
 }
 
 /// Lists the statements of a member's identity policies and boundary.
-pub(super) fn of_member(member: Option<&Member>) -> Vec<Entry> {
-    let slots = member.into_iter().flat_map(Member::slots);
-    slots.filter_map(|(slot, p)| Some(of_policy(&slot, p.compiled().ok()?))).flatten().collect()
+pub(super) fn of_member(member: Option<&Member>) -> Vec<PolicyStatement> {
+    let mut statements = Vec::new();
+    for (slot, policy) in member.into_iter().flat_map(Member::slots) {
+        if let Ok(compiled) = policy.compiled() {
+            statements.extend(of_policy(&slot, compiled));
+        }
+    }
+    statements
 }
 
 /// Lists the statements of a resource policy or trust policy.
-pub(super) fn of_resource(account: &Account, arn: &str) -> Vec<Entry> {
-    let policy = account.resource_policies.get(arn).and_then(|policy| policy.compiled().ok());
+pub(super) fn of_resource(account: &Account, arn: &str) -> Vec<PolicyStatement> {
+    let policy = resource_policy(account, arn);
     policy.map_or_default(|policy| of_policy(&Slot::of_resource(arn), policy))
 }
 
+/// Returns the policy of a resource or the trust policy of a role, if there is a valid one.
+pub(super) fn resource_policy<'a>(
+    account: &'a Account,
+    arn: &str,
+) -> Option<&'a Arc<CompiledPolicy>> {
+    account.resource_policies.get(arn)?.compiled().ok()
+}
+
 /// Lists the statements of an account's SCPs or RCPs.
-pub(super) fn of_guardrails(account: &Account, kind: PolicyKind) -> Vec<Entry> {
+pub(super) fn of_guardrails(account: &Account, kind: PolicyKind) -> Vec<PolicyStatement> {
     let slot = Slot::new(kind, account.id.as_str(), "");
-    let all = account.guardrails(kind).iter().flatten().flat_map(|p| of_policy(&slot, p));
-    // Every level has `RCPFullAWSAccess`.
-    all.filter(|entry| kind == PolicyKind::ServiceControl || !entry.rule.is_allow()).collect()
+    let policies = account.guardrails(kind).iter().flatten();
+    let mut statements: Vec<_> = policies.flat_map(|policy| of_policy(&slot, policy)).collect();
+    if kind == PolicyKind::ResourceControl {
+        // The only Allow is that of `RCPFullAWSAccess`, which every level has.
+        statements.retain(|statement| !statement.rule.is_allow());
+    }
+    statements
 }
 
-/// Marks the statements that only one version has. Their order and location do not matter.
-pub(super) fn mark([old, new]: [Vec<Entry>; 2]) -> [Vec<Entry>; 2] {
-    [(&old, &new, Edit::Removed), (&new, &old, Edit::Added)].map(|(own, other, edit)| {
-        let other: BTreeSet<_> = other.iter().map(|entry| (entry.slot.kind, &entry.rule)).collect();
-        let mut marked = own.clone();
-        for entry in &mut marked {
-            if !other.contains(&(entry.slot.kind, &entry.rule)) {
-                entry.edit = edit;
+/// The statements of both versions, each marked as added, removed or kept.
+pub(super) struct Diff(pub(super) Versions<Vec<PolicyStatement>>);
+
+impl Diff {
+    /// Compares two lists of statements. Their order and location do not matter.
+    pub(super) fn new(mut lists: Versions<Vec<PolicyStatement>>) -> Self {
+        mark_missing(&mut lists.before, &lists.after, Edit::Removed);
+        mark_missing(&mut lists.after, &lists.before, Edit::Added);
+        Self(lists)
+    }
+
+    /// Iterates over the added and then the removed statements.
+    pub(super) fn edited(&self) -> impl Iterator<Item = &PolicyStatement> {
+        let all = self.0.after.iter().chain(&self.0.before);
+        all.filter(|statement| statement.edit != Edit::Kept)
+    }
+
+    /// Returns the added and the removed limits.
+    pub(super) fn edited_limits(&self) -> Vec<PolicyStatement> {
+        self.edited().filter(|statement| statement.is_limit()).cloned().collect()
+    }
+
+    /// Iterates over the limits of the version that allows the requests which `direction` finds.
+    pub(super) fn limits(&self, direction: Direction) -> impl Iterator<Item = &PolicyStatement> {
+        self.0.allowing(direction).iter().filter(|statement| statement.is_limit())
+    }
+
+    /// Returns the grants that may allow a request which the other version denies.
+    ///
+    /// These are the edited grants, each reduced to the actions or resources that the other version
+    /// lacks. If the other version has stricter limits, any grant may allow more, so all are
+    /// returned in full.
+    pub(super) fn candidate_grants(
+        &self,
+        direction: Direction,
+        has_looser_limits: bool,
+    ) -> Vec<PolicyStatement> {
+        let grants = self.0.allowing(direction).iter().filter(|statement| statement.is_grant());
+        if has_looser_limits {
+            return grants.cloned().collect();
+        }
+
+        let mut candidates = Vec::new();
+        for grant in grants.filter(|grant| grant.edit != Edit::Kept) {
+            let mut candidate = grant.clone();
+            for other in self.0.denying(direction).iter().filter(|other| other.is_grant()) {
+                candidate.shown = candidate.shown.without(&other.rule);
             }
+            candidates.push(candidate);
         }
-        marked
-    })
+        candidates
+    }
 }
 
-/// Iterates over the added and then the removed statements.
-pub(super) fn edited([old, new]: &[Vec<Entry>; 2]) -> impl Iterator<Item = Entry> {
-    new.iter().chain(old).filter(|entry| entry.edit != Edit::Kept).cloned()
-}
-
-/// Iterates over the grants in `own` that may allow more than `other`. An unchanged one can do so
-/// only if a limit `is_lifted`.
-pub(super) fn candidates<'a>(
-    own: &'a [Entry],
-    other: &'a [Entry],
-    is_lifted: bool,
-) -> impl Iterator<Item = Entry> {
-    let grants = own.iter().filter(move |e| e.is_grant() && (is_lifted || e.edit != Edit::Kept));
-    grants.map(move |entry| {
-        let earlier = other.iter().filter(|e| e.is_grant() && !is_lifted);
-        Entry {
-            shown: earlier.fold(entry.rule.clone(), |r, e| r.without(&e.rule)),
-            ..entry.clone()
+/// Marks the statements that `others` lacks with `edit`.
+fn mark_missing(statements: &mut [PolicyStatement], others: &[PolicyStatement], edit: Edit) {
+    let others: BTreeSet<_> = others.iter().map(|other| (other.slot.kind, &other.rule)).collect();
+    for statement in statements {
+        if !others.contains(&(statement.slot.kind, &statement.rule)) {
+            statement.edit = edit;
         }
-    })
-}
-
-/// Searches for a request of one class of callers.
-pub(super) fn prove(query: &Query<'_>, class: &CallerClass) -> Outcome {
-    query.prove([class], &Budget::new(&|| true)).outcome()
-}
-
-/// Returns `true` unless `own` is proved to allow no request of any caller that `other` denies.
-pub(super) fn may_allow_more(own: &PolicySet, other: &PolicySet) -> bool {
-    let documents = DocumentCache::new(&[own, other]);
-    let query = Query { denied_by: Some(other), ..Query::new(&documents, own) };
-    all_classes(&documents.all(), &[], &[])
-        .is_none_or(|classes| classes.iter().any(|class| prove(&query, class) != Outcome::Proved))
+    }
 }

@@ -7,134 +7,214 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_policy::{PolicyKind, PolicySource};
 
-use super::{draft::Draft, placeholders::Placeholders, statements::account_pairs};
+use super::{
+    finding::Kind,
+    placeholders::Placeholders,
+    raw_finding::RawFinding,
+    statements::{self, PolicyStatement},
+    versions::Versions,
+};
 use crate::{
     escalation::ALLOW_ALL,
     snapshot::{Account, Slot, Snapshot, StoredPolicy},
 };
 
+/// The substitute for an identity policy.
 const ALLOW_NONE: &str = r#"{"Statement":{"Effect":"Allow","Action":"none:None","Resource":"*"}}"#;
+/// The substitute for a resource policy or trust policy.
 const ADMIT_NONE: &str =
     r#"{"Statement":{"Effect":"Deny","Principal":{"AWS":"*"},"Action":"sts:AssumeRole"}}"#;
 
-/// Snapshots without unknown policies, and what is to be said about those.
+/// Snapshots without unreadable policies, and the report about those policies.
 #[derive(Default)]
-pub(super) struct Known {
-    pub(super) snapshots: [Snapshot; 2],
-    pub(super) drafts: Vec<Draft>,
-    /// The users and roles that have a policy which was set aside.
+pub(super) struct Readable {
+    pub(super) snapshots: Versions<Snapshot>,
+    pub(super) findings: Vec<RawFinding>,
+    /// The users and roles that have an unchanged policy which was set aside.
     pub(super) partial: BTreeSet<String>,
     pub(super) assumptions: Vec<String>,
 }
 
-/// Replaces each policy that is unknown in either version with one that has no effect.
-pub(super) fn remove(snapshots: &[Snapshot; 2], sensitive: &BTreeSet<String>) -> Known {
-    let (mut known, mut removed, mut ignored) =
-        (Known::default(), BTreeSet::new(), BTreeSet::new());
-    for accounts @ [_, latest] in account_pairs(snapshots) {
-        let [old, new] = accounts.map(policies);
-        for key @ (subject, slot) in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
-            let versions = [&old, &new].map(|all| all.get(key).copied());
-            let [before, after] = versions.map(|p| p.filter(|policy| policy.compiled().is_err()));
+/// A policy's location, with the ARN of a member or resource that it applies to.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Placement<'a> {
+    subject: &'a str,
+    slot: Slot,
+}
+
+/// Replaces each policy that is unreadable in either version with one that has no effect.
+pub(super) fn set_aside(snapshots: Versions<&Snapshot>, sensitive: &BTreeSet<String>) -> Readable {
+    let mut readable = Readable::default();
+    // The old version of such a policy is set aside too, or all of its access would look lost.
+    let mut now_unreadable = BTreeSet::new();
+    let mut ignored = BTreeSet::new();
+    for accounts in snapshots.accounts() {
+        for (Placement { subject, slot }, versions) in policies(accounts) {
+            let unreadable = versions.map(|policy| policy.filter(|p| p.compiled().is_err()));
+            if unreadable.after.is_some() {
+                now_unreadable.insert(slot.clone());
+            }
+            let Some(policy) = unreadable.after.or(unreadable.before) else { continue };
+            let is_current = unreadable.after.is_some();
             // A policy that is gone matters only if it may have limited a remaining principal.
             let may_have_limited =
-                |_: &_| !slot.kind.has_principals() && latest.member(subject).is_some();
-            let Some(policy) = after.or(before.filter(may_have_limited)) else { continue };
-            removed.extend(after.map(|_| slot.clone()));
-            let [old_text, new_text] = versions.map(|policy| policy.map(StoredPolicy::text));
-            // A boundary grants nothing. The removal of an earlier one is examined on its own.
-            if old_text == new_text || slot.kind == PolicyKind::Boundary && new_text == Some(None) {
-                known.partial.insert((*subject).to_owned());
-                ignored.insert(if slot.name.is_empty() {
-                    slot.owner.clone()
-                } else {
-                    slot.name.clone()
-                });
+                || !slot.kind.has_principals() && accounts.after.member(subject).is_some();
+            if !is_current && !may_have_limited() {
+                continue;
+            }
+
+            if can_be_ignored(&slot, versions) {
+                readable.partial.insert(subject.to_owned());
+                ignored.insert(if slot.name.is_empty() { slot.owner } else { slot.name });
             } else {
-                known.drafts.push(draft(subject, slot, policy, after.is_some(), sensitive));
+                let detail = explain(&slot, policy, is_current, sensitive);
+                readable.findings.push(finding_for(subject, slot, policy).with_detail(detail));
             }
         }
-        known.drafts.extend(unknown_tags(latest, &new));
+        readable.findings.extend(unknown_tags(accounts.after));
     }
+
     if !ignored.is_empty() {
         let names = Vec::from_iter(ignored).join(", ");
-        known
-            .assumptions
-            .push(format!("these missing or invalid policies have no effect: {names}"));
+        let assumption = format!("these missing or invalid policies have no effect: {names}");
+        readable.assumptions.push(assumption);
     }
-    known.snapshots = snapshots.each_ref().map(|snapshot| {
-        snapshot.map_policies(&mut |slot, policy| {
-            let text = match slot.kind {
-                _ if policy.compiled().is_ok() && !removed.contains(slot) => return None,
-                PolicyKind::Identity => ALLOW_NONE,
-                PolicyKind::Boundary => ALLOW_ALL,
-                _ => ADMIT_NONE,
-            };
-            Some(StoredPolicy::new(text, slot.kind, PolicySource::Input("unreadable".into())))
-        })
-    });
-    known
+    readable.snapshots = snapshots.map(|snapshot| substitute(snapshot, &now_unreadable));
+    readable
 }
 
-/// An account's policies, by the member or resource that they apply to.
-type Policies<'a> = BTreeMap<(&'a str, Slot), &'a StoredPolicy>;
-
-fn policies(account: &Account) -> Policies<'_> {
-    let members = account.members.iter();
-    let of_members = members.flat_map(|m| m.slots().map(|(slot, p)| ((&*m.arn, slot), p)));
-    let resources = account.resource_policies.iter();
-    of_members.chain(resources.map(|(arn, p)| ((&**arn, Slot::of_resource(arn)), p))).collect()
+/// Returns both versions of each policy in an account. `None` means that the slot is empty.
+fn policies(
+    accounts: Versions<&Account>,
+) -> BTreeMap<Placement<'_>, Versions<Option<&StoredPolicy>>> {
+    let mut all = BTreeMap::<_, Versions<_>>::new();
+    for (placement, policy) in placements(accounts.before) {
+        all.entry(placement).or_default().before = Some(policy);
+    }
+    for (placement, policy) in placements(accounts.after) {
+        all.entry(placement).or_default().after = Some(policy);
+    }
+    all
 }
 
-fn draft(
-    subject: &str,
+fn placements(account: &Account) -> Vec<(Placement<'_>, &StoredPolicy)> {
+    let mut all = Vec::new();
+    for member in &account.members {
+        for (slot, policy) in member.slots() {
+            all.push((Placement { subject: &member.arn, slot }, policy));
+        }
+    }
+    for (arn, policy) in &account.resource_policies {
+        all.push((Placement { subject: arn, slot: Slot::of_resource(arn) }, policy));
+    }
+    all
+}
+
+/// Returns `true` if an unreadable policy cannot give new access.
+fn can_be_ignored(slot: &Slot, versions: Versions<Option<&StoredPolicy>>) -> bool {
+    // A boundary grants nothing. The removal of an earlier one is examined on its own.
+    let is_missing = versions.after.is_some_and(|policy| policy.text().is_none());
+    let is_unchanged = !versions.map(|policy| policy.map(StoredPolicy::text)).is_changed();
+    is_unchanged || (slot.kind == PolicyKind::Boundary && is_missing)
+}
+
+/// Returns a copy of `snapshot` in which the unreadable policies, and those in `slots`, have no
+/// effect.
+fn substitute(snapshot: &Snapshot, slots: &BTreeSet<Slot>) -> Snapshot {
+    snapshot.map_policies(&mut |slot, policy| {
+        if policy.compiled().is_ok() && !slots.contains(slot) {
+            return None;
+        }
+        let text = match slot.kind {
+            PolicyKind::Identity => ALLOW_NONE,
+            PolicyKind::Boundary => ALLOW_ALL,
+            _ => ADMIT_NONE,
+        };
+        Some(StoredPolicy::new(text, slot.kind, PolicySource::Input("unreadable".into())))
+    })
+}
+
+/// Returns a policy's document, or its name if the input lacks the document.
+fn content<'a>(slot: &'a Slot, policy: &'a StoredPolicy) -> &'a str {
+    policy.text().unwrap_or(&slot.name)
+}
+
+fn finding_for(subject: &str, slot: Slot, policy: &StoredPolicy) -> RawFinding {
+    let content = content(&slot, policy);
+    let mut finding = RawFinding {
+        kind: Kind::Unknown,
+        scope: [content.to_owned()].into(),
+        is_unbounded: !Placeholders::is_known(content),
+        ..RawFinding::default()
+    };
+    if slot.kind.has_principals() {
+        finding.resource = Some(subject.to_owned());
+    } else {
+        finding.principal = Some(subject.to_owned());
+    }
+    finding.slots.insert(slot);
+    finding
+}
+
+/// Explains why a policy cannot be read. `is_current` is false for a policy that is gone.
+fn explain(
     slot: &Slot,
     policy: &StoredPolicy,
     is_current: bool,
     sensitive: &BTreeSet<String>,
-) -> Draft {
-    let text = policy.text().unwrap_or(&slot.name);
-    let is_open = !Placeholders::is_known(text);
-    let is_sensitive = sensitive.iter().any(|value| text.contains(value.as_str()));
-    let detail = match policy.compiled() {
-        _ if !is_current => format!("the old {slot} cannot be read, and may have denied something"),
-        _ if is_open => format!("the {slot} is known only after apply"),
-        _ if policy.text().is_none() => format!("the {slot} is attached from outside the input"),
+) -> String {
+    let content = content(slot, policy);
+    if !is_current {
+        return format!("the old {slot} cannot be read, and may have denied something");
+    }
+    if !Placeholders::is_known(content) {
+        return format!("the {slot} is known only after apply");
+    }
+    if policy.text().is_none() {
+        return format!("the {slot} is attached from outside the input");
+    }
+    // A syntax error quotes the document, which cannot be parsed to find the sensitive part.
+    let is_sensitive = sensitive.iter().any(|value| content.contains(value.as_str()));
+    match policy.compiled() {
         Err(error) if !is_sensitive => error.to_string(),
         _ => format!("the {slot} is invalid"),
-    };
-    let is_resource = slot.kind.has_principals();
-    Draft {
-        principal: (!is_resource).then(|| subject.to_owned()),
-        resource: is_resource.then(|| subject.to_owned()),
-        details: vec![detail],
-        slots: [slot.clone()].into(),
-        bounds: [text.to_owned()].into(),
-        is_open,
-        ..Draft::default()
     }
 }
 
 /// Reports the users and roles with a tag that is not known yet, if a policy may test it.
-fn unknown_tags(account: &Account, policies: &Policies<'_>) -> Vec<Draft> {
-    let is_tested = |key: &str| {
-        let key = if Placeholders::is_known(key) { key.to_lowercase() } else { String::new() };
-        let guardrails = account.service_control.iter().chain(&account.resource_control).flatten();
-        let mut texts =
-            policies.values().filter_map(|p| p.text()).chain(guardrails.map(|p| p.text()));
-        texts.any(|text| text.to_lowercase().contains(&format!("tag/{key}")))
+fn unknown_tags(account: &Account) -> Vec<RawFinding> {
+    let mut findings = Vec::new();
+    for member in &account.members {
+        let has_tested_unknown_tag = member.principal.tags.iter().any(|(key, value)| {
+            let is_known = Placeholders::is_known(key) && Placeholders::is_known(value);
+            !is_known && may_test_tag(account, key)
+        });
+        if has_tested_unknown_tag {
+            let mut finding = RawFinding::new(Kind::Unknown, &member.arn, Vec::new());
+            finding.is_unbounded = true;
+            findings
+                .push(finding.with_detail("a tag that a policy tests is known only after apply"));
+        }
+    }
+    findings
+}
+
+/// Returns `true` if a policy in the account tests the tag `name`. A name that is not known can be
+/// that of any tag.
+fn may_test_tag(account: &Account, name: &str) -> bool {
+    let name = name.to_lowercase();
+    let is_tag_key = |key: &str| match key.split_once("tag/") {
+        Some((_, tested)) => tested == name || !Placeholders::is_known(&name),
+        None => false,
     };
-    let members = account.members.iter().filter(|member| {
-        let mut tags = member.principal.tags.iter();
-        tags.any(|(key, value)| {
-            !Placeholders::is_known(&format!("{key}={value}")) && is_tested(key)
-        })
-    });
-    let drafts = members.map(|member| Draft {
-        principal: Some(member.arn.to_string()),
-        details: vec!["a tag that a policy tests is known only after apply".to_owned()],
-        is_open: true,
-        ..Draft::default()
-    });
-    drafts.collect()
+    let any_tests_it =
+        |list: Vec<PolicyStatement>| list.iter().any(|statement| statement.tests_key(is_tag_key));
+
+    account.members.iter().any(|member| any_tests_it(statements::of_member(Some(member))))
+        || account
+            .resource_policies
+            .keys()
+            .any(|a| any_tests_it(statements::of_resource(account, a)))
+        || any_tests_it(statements::of_guardrails(account, PolicyKind::ServiceControl))
+        || any_tests_it(statements::of_guardrails(account, PolicyKind::ResourceControl))
 }
