@@ -133,3 +133,6 @@ fn only_in_worst_case(worst_case: Vec<RawFinding>, literal: &[RawFinding]) -> Ve
     }
     unknown
 }
+
+#[cfg(test)]
+mod tests;
