@@ -55,6 +55,8 @@ EXCLUSIVE, RENAMED = "aws_iam_user_policies_exclusive.ada", "aws_iam_role.rename
 AWS = "arn:aws:iam::aws:policy"
 ADMINISTRATOR, SHARED = f"{AWS}/AdministratorAccess", f"{IAM}:policy/shared"
 JOBS = f"arn:aws:sqs:{REGION}:{OWN}:jobs"
+FUNCTION_ARN = f"arn:aws:lambda:{REGION}:{OWN}:function:app"
+BLOCK = "aws_s3_bucket_public_access_block.data"
 TAGS = {"tags": {"team": "a"}}
 MAIN = github("repo:acme/shop:ref:refs/heads/main")
 FUNCTION = {"aws_lambda_function.app": {"function_name": "app", "role": Ref(f"{ROLE}.arn")}}
@@ -65,6 +67,7 @@ COMPUTED, OUTPUT = {"terraform_data.text": {}}, Ref("terraform_data.text.output"
 OPEN_ROLE = app(trusted=trust(VENDOR), managed_policy_arns=[ADMINISTRATOR])
 
 ADMIN = role("admin", trust({"AWS": f"{IAM}:root"}), EVERYTHING)
+SERVICE_ADMIN = role("lambda-admin", LAMBDA, EVERYTHING)
 ASSUME = allow("sts:AssumeRole", ADMIN["Arn"])
 NO_ASSUME = policy(deny("sts:AssumeRole"))
 GUARDED = user("ada", ASSUME)
@@ -103,6 +106,16 @@ def deferred(*statements: dict, **attributes) -> dict:
 def invoke(principal: str, **attributes) -> dict:
     attributes |= {"action": "lambda:InvokeFunction", "function_name": "app", "statement_id": "a"}
     return added(app() | FUNCTION, {PERMISSION: {"principal": principal} | attributes})
+
+
+def function_with(role_arn: str) -> dict:
+    return {"aws_lambda_function.app": {"function_name": "app", "role": role_arn}}
+
+
+def block(is_on: bool) -> dict:
+    settings = ["block_public_acls", "block_public_policy"]
+    settings += ["ignore_public_acls", "restrict_public_buckets"]
+    return bucket() | {BLOCK: {"bucket": "data"} | dict.fromkeys(settings, is_on)}
 
 
 def opened(kind: str, action: str, **attributes) -> tuple:
@@ -262,7 +275,7 @@ FINDINGS = {
         *ORGANIZATION,
     ),
     "organization: SCP removed": (
-        "access",
+        "guardrail",
         SCP_ATTACHMENT,
         plan(scp(PROTECT, "protect1"), {}),
         *ORGANIZATION,
@@ -277,7 +290,28 @@ FINDINGS = {
         *ORGANIZATION,
     ),
     "stricter SCP on unseen accounts": ("lost", SCP, plan(scp(PROTECT), scp(deny("s3:*")))),
-    "weaker SCP on unseen accounts": ("unknown", SCP, plan(scp(deny("iam:*")), scp(PROTECT))),
+    "weaker SCP on unseen accounts": ("guardrail", SCP, plan(scp(deny("iam:*")), scp(PROTECT))),
+    "function changes to an administrator role": (
+        "administrator",
+        "aws_lambda_function.app",
+        added(app(READ) | FUNCTION, function_with(SERVICE_ADMIN["Arn"])),
+        *export(SERVICE_ADMIN, role("app", LAMBDA, READ)),
+    ),
+    "function changes to an unseen role": (
+        "unknown",
+        "aws_lambda_function.app",
+        added(app(READ) | FUNCTION, function_with(SERVICE_ADMIN["Arn"])),
+    ),
+    "code of a function with an ordinary role": (
+        "access",
+        GRANT,
+        plan(app() | FUNCTION, app(allow("lambda:UpdateFunctionCode", FUNCTION_ARN)) | FUNCTION),
+        *export(SERVICE_ADMIN, role("app", LAMBDA)),
+    ),
+    "S3 without a source": ("external", PERMISSION, invoke("s3.amazonaws.com")),
+    "API Gateway without a source": ("external", PERMISSION, invoke("apigateway.amazonaws.com")),
+    "Block Public Access is switched off": ("guardrail", BLOCK, plan(block(True), block(False))),
+    "Block Public Access is deleted": ("guardrail", BLOCK, plan(block(True), bucket())),
 }
 
 # Plans that change no access.
@@ -304,6 +338,7 @@ UNCHANGED = {
 # Plans that pass, with or without findings.
 HARMLESS = {
     "tag on an open administrator": plan(OPEN_ROLE, {ROLE: OPEN_ROLE[ROLE] | TAGS}),
+    "Block Public Access is switched on": plan(block(False), block(True)),
     "bucket requires TLS": new(bucket(TLS_ONLY)),
     "public bucket narrowed": plan(bucket(share("*", "s3:*")), bucket(share("*"))),
     "trust narrowed": plan(app(trusted=github("repo:*")), app(trusted=MAIN)),
@@ -342,3 +377,12 @@ def test_report_says_what_it_cannot_see_without_an_export(analyze):
 def test_fail_on_replaces_the_default(analyze, kinds, result):
     change = new(app(READ) | bucket(share(VENDOR)))
     assert review(analyze, change, "--fail-on", kinds)["result"] == result
+
+
+def test_a_pass_claims_only_what_was_examined(analyze):
+    assert "no change in access in the policies examined" in analyze("review", new({})).stdout
+
+
+def test_fail_on_unknown_still_covers_a_loosened_guardrail(analyze):
+    change = plan(scp(deny("iam:*")), scp(PROTECT))
+    assert review(analyze, change, "--fail-on", "unknown")["result"] == "failed"

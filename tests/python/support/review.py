@@ -8,7 +8,7 @@ from support.terraform_plan import Ref
 from support.tools import REPOSITORY
 
 # The kinds of findings, in the order of the report.
-FAILING = ["public", "external", "administrator", "indirect", "unknown"]
+FAILING = ["public", "external", "administrator", "indirect", "guardrail", "unknown"]
 KINDS = [*FAILING, "access", "lost"]
 
 ROLE, GRANT, BUCKET = "aws_iam_role.app", "aws_iam_role_policy.app", "aws_s3_bucket_policy.data"

@@ -78,8 +78,9 @@ enum PolicyCommand {
     Escalation(WithServices<escalation::EscalationArgs>),
     /// Review what a Terraform plan grants and takes away (offline)
     ///
-    /// Exits with 5 if the plan creates a path to administrator or gives access to outsiders, and
-    /// with 6 if that cannot be ruled out. See docs/guides/pull-requests.md.
+    /// Exits with 5 if the plan gives access to outsiders, creates a path to administrator or
+    /// loosens a guardrail, and with 6 if that cannot be ruled out. See
+    /// docs/guides/pull-requests.md.
     Review(review::ReviewArgs),
     /// Print a read-only script that exports an AWS organization (offline)
     ///

@@ -5,6 +5,8 @@
 //! | `interpretation`, `unreadable` | snapshots in which every policy is known |
 //! | `resources`, `identities`, `guardrails` | the statements that gain or lose a request |
 //! | `administrators` | new or wider escalation paths to administrator access |
+//! | `workloads` | functions and instances that run as another role |
+//! | `trusted`, `conditions` | the team's own accounts and providers, and what they never excuse |
 //! | `indirect` | new access for roles that outsiders can assume |
 //! | `finding`, `redact`, `acceptance` | the results, in a form that is safe to print |
 //!
@@ -14,6 +16,7 @@
 //! - A statement is left out only if the prover shows that it changes no decision.
 //! - All text in a [`Finding`], other than its addresses, has passed through the [`Redactor`].
 
+use core::fmt;
 use std::collections::BTreeSet;
 
 use tidegate_base::UnixMillis;
@@ -24,6 +27,7 @@ mod acceptance;
 mod addresses;
 mod administrators;
 mod change;
+mod conditions;
 mod finding;
 mod guardrails;
 mod identities;
@@ -35,8 +39,10 @@ mod raw_finding;
 mod redact;
 mod resources;
 mod statements;
+mod trusted;
 mod unreadable;
 mod versions;
+mod workloads;
 
 pub use acceptance::Acceptance;
 pub use change::{Change, DisabledPublicAccessBlock, Origin, UnexaminedChange, UnplacedPolicy};
@@ -44,9 +50,51 @@ pub use finding::{Finding, Kind, ListedStatement};
 pub use placeholders::{PlaceholderKind, Placeholders, UNKNOWN_ACCOUNT};
 pub use redact::Redactor;
 pub use statements::Edit;
+pub use trusted::{Trusted, TrustedError, TrustedProvider};
 
 use raw_finding::RawFinding;
+use resources::Perimeter;
 use versions::Versions;
+
+/// The settings of a [`review`].
+#[derive(Clone, Copy)]
+pub struct Options<'a> {
+    /// The time at which conditions on dates are evaluated.
+    pub now: UnixMillis,
+    pub trusted: &'a Trusted,
+    /// The code that produced the change. A plan does not show the expressions behind an unknown
+    /// value, so without the code, a finding that depends on one cannot be accepted.
+    pub source_code: Option<&'a str>,
+    /// Called often, with a description of the current step.
+    pub on_progress: &'a dyn Fn(fmt::Arguments<'_>),
+}
+
+impl fmt::Debug for Options<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut options = f.debug_struct("Options");
+        options.field("now", &self.now).field("trusted", self.trusted).finish_non_exhaustive()
+    }
+}
+
+/// The input that every comparison of two snapshots shares.
+struct Context<'a> {
+    change: &'a Change,
+    options: Options<'a>,
+    /// The users, roles and groups that may have more policies than the snapshots show.
+    partial: BTreeSet<String>,
+    /// The hash of [`Options::source_code`].
+    source_digest: Option<String>,
+}
+
+impl Context<'_> {
+    fn perimeter(&self) -> Perimeter<'_> {
+        Perimeter {
+            buckets: &self.change.buckets,
+            trusted: self.options.trusted,
+            placeholders: &self.change.placeholders,
+        }
+    }
+}
 
 /// The result of [`review`].
 #[derive(Debug)]
@@ -59,21 +107,27 @@ pub struct Review {
     pub redactor: Redactor,
 }
 
-/// Reviews a change at the time `now`. The result is deterministic.
-pub fn review(change: &Change, now: UnixMillis) -> Review {
+/// Reviews a change. The result is deterministic.
+pub fn review(change: &Change, options: Options<'_>) -> Review {
+    (options.on_progress)(format_args!("reading policies"));
     let mut sensitive = change.sensitive.clone();
     let given = Versions { before: &change.before, after: &change.after };
     let literal = given.map(|snapshot| interpretation::literal(snapshot, &mut sensitive));
     let mut readable = unreadable::set_aside(literal.as_ref(), &sensitive);
     let snapshots = readable.snapshots.as_ref();
-    let partial = &change.partial | &readable.partial;
+    let context = Context {
+        change,
+        options,
+        partial: &change.partial | &readable.partial,
+        source_digest: options.source_code.map(acceptance::sha256_hex),
+    };
 
-    let mut findings = compare(change, snapshots, &partial, now);
+    let mut findings = compare(snapshots, &context);
     if let Some(worst_case) = interpretation::worst_case(snapshots, &mut sensitive) {
-        let possible = compare(change, worst_case.as_ref(), &partial, now);
+        let possible = compare(worst_case.as_ref(), &context);
         findings.extend(only_in_worst_case(possible, &findings));
     }
-    findings.extend(guardrails::examine(change, snapshots, &mut readable.assumptions));
+    findings.extend(guardrails::examine(snapshots, &context, &mut readable.assumptions));
     findings.extend(readable.findings);
     findings.extend(change.unexamined.iter().map(RawFinding::from));
     findings.sort_by_key(|finding| finding.kind);
@@ -81,22 +135,16 @@ pub fn review(change: &Change, now: UnixMillis) -> Review {
     let redactor = Redactor::new(change, &sensitive);
     let assumptions = change.assumptions.iter().chain(&readable.assumptions);
     Review {
-        findings: findings.iter().map(|raw| Finding::new(raw, change, &redactor)).collect(),
+        findings: findings.iter().map(|raw| Finding::new(raw, &context, &redactor)).collect(),
         assumptions: assumptions.map(|text| redactor.prose(text)).collect(),
         redactor,
     }
 }
 
-/// Compares two snapshots in which every policy is known. The `partial` users, roles and groups
-/// may have more policies than the snapshots show.
-fn compare(
-    change: &Change,
-    snapshots: Versions<&Snapshot>,
-    partial: &BTreeSet<String>,
-    now: UnixMillis,
-) -> Vec<RawFinding> {
-    let escalations = administrators::examine(snapshots, now);
-    let mut findings = escalations.findings;
+/// Compares two snapshots in which every policy is known.
+fn compare(snapshots: Versions<&Snapshot>, context: &Context<'_>) -> Vec<RawFinding> {
+    let escalations = administrators::examine(snapshots, context.options);
+    let mut findings = escalations.findings.clone();
     let new_administrators: BTreeSet<_> = findings
         .iter()
         .filter(|finding| finding.kind == Kind::Administrator)
@@ -104,10 +152,11 @@ fn compare(
         .collect();
 
     for accounts in snapshots.accounts() {
-        findings.extend(resources::examine(accounts, &change.buckets));
-        findings.extend(identities::examine(accounts, partial));
+        findings.extend(resources::examine(accounts, context));
+        findings.extend(identities::examine(accounts, context));
     }
-    indirect::promote(&mut findings, snapshots, &escalations.existing_administrators);
+    findings.extend(workloads::examine(snapshots, &escalations, context));
+    indirect::promote(&mut findings, snapshots, &escalations.existing_administrators, context);
 
     // The finding for an administrator already lists the statements of its own policies.
     findings.retain(|finding| {

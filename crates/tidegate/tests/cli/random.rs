@@ -16,6 +16,7 @@ mod oracle;
 mod policy;
 mod queries;
 mod requests;
+mod review;
 mod run;
 mod world;
 
@@ -52,6 +53,8 @@ const CASES: &[fn(&mut Run)] = &[
     requests::on_files,
     requests::on_export,
     requests::in_test_file,
+    review::bucket_policy,
+    review::guardrail,
 ];
 
 /// The rounds that it takes to cover every flag, and an incomplete export.

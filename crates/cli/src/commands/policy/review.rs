@@ -2,6 +2,7 @@
 
 mod report;
 mod second_plan;
+mod source_code;
 
 use std::{
     path::{Path, PathBuf},
@@ -10,7 +11,7 @@ use std::{
 
 use tidegate_base::text::escape_multiline;
 use tidegate_policy_analysis::review::{
-    Acceptance, Change, Finding, Kind, UNKNOWN_ACCOUNT, review,
+    Acceptance, Change, Finding, Kind, Options, Review, Trusted, UNKNOWN_ACCOUNT, review,
 };
 use tidegate_terraform::{Base, Plan};
 
@@ -21,6 +22,7 @@ use self::{
 use super::{
     account::{AccountContextArgs, require_organization},
     files::{display_name, pluralize},
+    progress::Progress,
     trail::TrailArgs,
 };
 use crate::{
@@ -50,6 +52,12 @@ pub(super) struct ReviewArgs {
     account: Option<PathBuf>,
     #[command(flatten)]
     resolve: ResolveArgs,
+    /// File that declares your own accounts and identity providers
+    ///
+    /// New access for them does not fail the review. Public access, a dropped condition, a wider
+    /// subject and a new path to administrator still do.
+    #[arg(long, value_name = "FILE")]
+    trusted: Option<PathBuf>,
     /// File of accepted findings; if it is missing, none is accepted
     #[arg(long, value_name = "FILE")]
     accepted: Option<PathBuf>,
@@ -58,7 +66,7 @@ pub(super) struct ReviewArgs {
     update_accepted: bool,
     /// Kinds of findings that fail the review, separated by commas
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KIND")]
-    #[arg(default_value = "public,external,administrator,indirect,unknown")]
+    #[arg(default_value = "public,external,administrator,indirect,guardrail,unknown")]
     fail_on: Vec<FailOn>,
     /// Print a comment for a pull request
     #[arg(long, value_enum)]
@@ -81,11 +89,13 @@ enum FailOn {
     Public,
     /// New access for another account, a federated identity or anyone
     External,
-    /// A new administrator, or a new escalation path to administrator
+    /// A new administrator, or a new path to becoming one
     Administrator,
     /// New access for a role that outsiders can assume
     Indirect,
-    /// A change that is unknown, not examined or attached from outside the input
+    /// A loosened SCP or RCP, or a Block Public Access setting that is switched off
+    Guardrail,
+    /// A change that is unknown, not examined or attached from outside the input, or a guardrail
     Unknown,
     /// Any new access
     Access,
@@ -102,7 +112,9 @@ impl ReviewArgs {
             FailOn::External => kind <= Kind::External,
             FailOn::Administrator => kind == Kind::Administrator,
             FailOn::Indirect => kind == Kind::Indirect,
-            FailOn::Unknown => kind == Kind::Unknown,
+            FailOn::Guardrail => kind == Kind::Guardrail,
+            // The input never has all the policies that a guardrail limits.
+            FailOn::Unknown => matches!(kind, Kind::Unknown | Kind::Guardrail),
             FailOn::Access => kind <= Kind::Access,
             FailOn::Lost => kind == Kind::Lost,
             FailOn::Broken => false,
@@ -120,10 +132,14 @@ pub(super) async fn run(args: &ReviewArgs, format: OutputFormat) -> Result<ExitC
         return Err(usage_error("--fail-on broken requires --trail"));
     }
     let mut accepted = args.accepted.as_deref().map(read_accepted).transpose()?.unwrap_or_default();
+    let trusted = args.trusted.as_deref().map(read_trusted).transpose()?.unwrap_or_default();
     let change = read_change(args).await?;
     let mut replay = args.trail.replay([&change.before, &change.after], change.is_complete())?;
-    let review = review(&change, clock::now());
-    if let Some(path) = args.accepted.as_deref().filter(|_| args.update_accepted) {
+    let review = review_with_progress(args, &change, &trusted)?;
+
+    if let Some(path) = &args.accepted
+        && args.update_accepted
+    {
         let failing = review.findings.iter().filter(|finding| args.fails_on(finding.kind));
         update_accepted(path, &mut accepted, failing)?;
     }
@@ -137,15 +153,32 @@ pub(super) async fn run(args: &ReviewArgs, format: OutputFormat) -> Result<ExitC
     let report = Report {
         rows: rows.collect(),
         assumptions: review.assumptions.into_iter().chain([PATHS.to_owned()]).collect(),
+        trusted,
         replay,
         fails_on_broken,
-        is_resolved: args.resolve.is_given(),
+        is_resolved: args.resolve.dir().is_some(),
     };
     match args.format {
         Some(Format::Markdown) => print(&report.to_markdown())?,
         None => print_result(format, &report.to_json(), || report.to_text())?,
     }
     Ok(report.status().exit_code())
+}
+
+fn review_with_progress(
+    args: &ReviewArgs,
+    change: &Change,
+    trusted: &Trusted,
+) -> Result<Review, String> {
+    let source_code = args.resolve.dir().map(source_code::read).transpose()?;
+    let progress = Progress::start();
+    let options = Options {
+        now: clock::now(),
+        trusted,
+        source_code: source_code.as_deref(),
+        on_progress: &|status| progress.report(|| status.to_string()),
+    };
+    Ok(review(change, options))
 }
 
 /// Reads the plan, and applies it to the export.
@@ -179,6 +212,12 @@ async fn read_change(args: &ReviewArgs) -> Result<Change, BoxError> {
         .map_err(|error| format!("cannot review `{}`: {error}", display_name(&args.plan)))?;
     args.resolve.fill(&mut plan).await?;
     Ok(tidegate_terraform::apply(plan.resources(), base)?)
+}
+
+fn read_trusted(path: &Path) -> Result<Trusted, String> {
+    Trusted::parse(&files::read(path)?).map_err(|error| {
+        format!("`{}` does not declare trusted accounts and providers: {error}", path.display())
+    })
 }
 
 fn read_accepted(path: &Path) -> Result<Vec<Acceptance>, String> {

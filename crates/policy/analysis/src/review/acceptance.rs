@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::{
+    Context,
     finding::{Finding, Kind},
     placeholders::Placeholders,
     raw_finding::{RawFinding, scope_entry},
@@ -33,14 +34,19 @@ pub struct Acceptance {
 }
 
 impl Acceptance {
-    /// Returns the record that accepts `finding`, which is the redacted form of `raw`. There is
-    /// none if the extent of the access is not known.
-    pub(super) fn new(raw: &RawFinding, finding: &Finding) -> Option<Self> {
+    /// Returns the record that accepts `finding`, which is the redacted form of `raw`.
+    ///
+    /// If the extent of the access is not known, the record is bound to the resources that cause it
+    /// and to the source code. There is no record if the input lacks those.
+    pub(super) fn new(raw: &RawFinding, finding: &Finding, context: &Context<'_>) -> Option<Self> {
         let mut scope = raw.scope.clone();
         scope.extend(raw.statements.iter().map(scope_entry));
         let mut texts = scope.iter().chain(&raw.details).chain(&raw.principal).chain(&raw.resource);
         if raw.is_unbounded || texts.any(|text| Placeholders::is_arbitrary(text)) {
-            return None;
+            scope.insert(format!("source {}", context.source_digest.as_ref()?));
+            for address in &finding.addresses {
+                scope.insert(format!("{address} {}", context.change.fingerprints.get(address)?));
+            }
         }
         let hashed = json!([[raw.principal, raw.resource], raw.details, scope]);
 
@@ -66,7 +72,7 @@ impl Acceptance {
     }
 }
 
-fn sha256_hex(text: &str) -> String {
+pub(super) fn sha256_hex(text: &str) -> String {
     let mut hex = String::new();
     for byte in Sha256::digest(text) {
         let _ = write!(hex, "{byte:02x}");

@@ -1,8 +1,8 @@
 //! Finds new administrators, and new or wider escalation paths to administrator access.
 
-use std::{collections::BTreeSet, hash::Hasher};
+use std::{cell::Cell, collections::BTreeSet, hash::Hasher};
 
-use tidegate_base::{AccountId, UnixMillis};
+use tidegate_base::AccountId;
 use tidegate_policy::PolicyKind;
 
 use super::{
@@ -12,7 +12,9 @@ use super::{
     versions::Versions,
 };
 use crate::{
-    escalation::{Finding, Goal, Limit, Options, Outcome, Path, Report, search, widenings},
+    escalation::{
+        Finding, Goal, Limit, Options, Outcome, Path, Report, search_with_progress, widenings,
+    },
     snapshot::{Account, Snapshot},
 };
 
@@ -22,21 +24,45 @@ pub(super) struct Escalations {
     pub(super) findings: Vec<RawFinding>,
     /// The ARNs of the principals that were full administrators before the change.
     pub(super) existing_administrators: BTreeSet<String>,
+    /// The results after the change, or `None` if nothing that a search reads has changed.
+    after: Option<Report>,
+}
+
+impl Escalations {
+    /// Gives the finding of a workload that now runs as `role` the kind that the role's paths imply.
+    pub(super) fn classify(&self, finding: &mut RawFinding, role: &str) {
+        let Some(report) = &self.after else {
+            finding.kind = Kind::Unknown;
+            return;
+        };
+        if let Some(path) = best_path(report, role) {
+            finding.kind = Kind::Administrator;
+            describe(finding, path);
+        } else if let Some(limit) = report.finding(role).and_then(reached_limit) {
+            finding.kind = Kind::Unknown;
+            finding.details.push(format!("it may have a path to administrator: {limit}"));
+        }
+    }
 }
 
 /// Searches both snapshots for paths to administrator access, and compares the results.
-pub(super) fn examine(snapshots: Versions<&Snapshot>, now: UnixMillis) -> Escalations {
+pub(super) fn examine(snapshots: Versions<&Snapshot>, review: super::Options<'_>) -> Escalations {
     // A search that reaches its limits must not fail a plan that changes none of its input.
     if !snapshots.accounts().any(|accounts| accounts.map(SearchInput::of).is_changed()) {
         return Escalations::default();
     }
-    let options = Options { include_ways: true, ..Options::new(Goal::Administrator, now) };
-    let mut reports = snapshots.map(|snapshot| search(snapshot, &options, &|| true));
-    let before = reports.before.ways.take().unwrap_or_default().within_input();
-    let after = reports.after.ways.take().unwrap_or_default().within_input();
+    let options =
+        Options { include_surface: true, ..Options::new(Goal::Administrator, review.now) };
+    let mut reports = snapshots.map(|snapshot| search(snapshot, &options, review));
+    let before = reports.before.surface.take().unwrap_or_default().within_input();
+    let after = reports.after.surface.take().unwrap_or_default().within_input();
 
+    let keep_going = || {
+        (review.on_progress)(format_args!("comparing escalation paths"));
+        true
+    };
     let mut findings = Vec::new();
-    for widening in widenings(&before, &after, &options.goal, &[], &|| true) {
+    for widening in widenings(&before, &after, &options.goal, &[], &keep_going) {
         let kind = if widening.is_unknown { Kind::Unknown } else { Kind::Administrator };
         let mut finding = finding_for(kind, &widening.subject, snapshots);
         finding.scope.extend(widening.added.into_iter().chain(widening.removed));
@@ -56,7 +82,18 @@ pub(super) fn examine(snapshots: Versions<&Snapshot>, now: UnixMillis) -> Escala
 
     let existing = reports.before.findings.into_iter().filter(is_full_administrator);
     let existing_administrators = existing.map(|result| result.principal).collect();
-    Escalations { findings, existing_administrators }
+    Escalations { findings, existing_administrators, after: Some(reports.after) }
+}
+
+/// Searches one snapshot without a deadline, and reports the progress.
+fn search(snapshot: &Snapshot, options: &Options, review: super::Options<'_>) -> Report {
+    let counts = Cell::new((0, 0));
+    let keep_going = || {
+        let (done, total) = counts.get();
+        (review.on_progress)(format_args!("searched for paths from {done} of {total} principals"));
+        true
+    };
+    search_with_progress(snapshot, options, &keep_going, &|done, total| counts.set((done, total)))
 }
 
 /// Adds a finding for each other principal whose search reaches a limit only after the change.

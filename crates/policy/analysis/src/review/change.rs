@@ -32,6 +32,8 @@ pub struct Change {
     /// The ARNs of the buckets that the accounts own. Such an ARN does not name its account.
     pub buckets: BTreeSet<String>,
     pub placeholders: Placeholders,
+    /// A digest of everything that the source shows about each resource, by address.
+    pub fingerprints: BTreeMap<String, String>,
     /// Values that a report must not contain. Each is a string, or the text of a whole policy.
     pub sensitive: BTreeSet<String>,
     /// Statements that the result relies on, as lowercase clauses.

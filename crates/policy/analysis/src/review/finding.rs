@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
+    Context,
     acceptance::Acceptance,
     addresses,
-    change::Change,
     raw_finding::RawFinding,
     redact::{Redactor, SENSITIVE},
     statements::{Edit, PolicyStatement},
@@ -18,12 +18,14 @@ use super::{
 pub enum Kind {
     /// New access for anyone, including any user of a shared identity provider.
     Public,
-    /// New access for another account or a federated identity.
+    /// New access for another account or a federated identity that is not trusted.
     External,
     /// A new administrator, or a new or wider path to becoming one.
     Administrator,
     /// New access for a role that the public, another account or a federated identity can assume.
     Indirect,
+    /// An SCP or RCP that allows more, or a Block Public Access setting that is switched off.
+    Guardrail,
     /// A change that may be any of the above.
     #[default]
     Unknown,
@@ -73,7 +75,7 @@ pub struct ListedStatement {
 
 impl Finding {
     /// Removes the sensitive values from `raw`, and finds its addresses.
-    pub(super) fn new(raw: &RawFinding, change: &Change, redactor: &Redactor) -> Self {
+    pub(super) fn new(raw: &RawFinding, context: &Context<'_>, redactor: &Redactor) -> Self {
         let quotes_sensitive = raw.quoted.iter().any(|rule| redactor.hides(rule));
         let principal = raw.principal.as_deref().map(|name| {
             if raw.resource.is_some() && quotes_sensitive {
@@ -97,14 +99,35 @@ impl Finding {
             kind: raw.kind,
             principal,
             resource: raw.resource.as_deref().map(|arn| redactor.value(arn)),
-            addresses: addresses::of_finding(raw, &change.origins),
+            addresses: addresses::of_finding(raw, &context.change.origins),
             statements: raw.statements.iter().map(list).collect(),
             details,
             acceptance: None,
         };
-        finding.acceptance = Acceptance::new(raw, &finding);
+        finding.acceptance = Acceptance::new(raw, &finding, context);
+
+        // These only help the reader, so an acceptance does not depend on them.
+        finding.statements = with_replaced(&raw.statements).into_iter().map(list).collect();
+        finding.details.extend(raw.notes.iter().map(|note| redactor.prose(note)));
         finding
     }
+}
+
+/// Puts the statements that each one replaces before it. A statement that only gains actions or
+/// resources is shown as that difference instead.
+fn with_replaced(statements: &[PolicyStatement]) -> Vec<&PolicyStatement> {
+    let mut all = Vec::<&PolicyStatement>::new();
+    for statement in statements {
+        if statement.shown == statement.rule {
+            for old in &statement.replaces {
+                if !all.iter().any(|listed| listed.rule == old.rule) {
+                    all.push(old);
+                }
+            }
+        }
+        all.push(statement);
+    }
+    all
 }
 
 impl ListedStatement {

@@ -1,5 +1,5 @@
-//! Finds the effects of changed service control policies (SCPs) and resource control policies
-//! (RCPs).
+//! Finds the effects of changed service control policies (SCPs), resource control policies (RCPs)
+//! and Block Public Access settings.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -9,7 +9,8 @@ use tidegate_policy::{
 };
 
 use super::{
-    change::{Change, UnexaminedChange, UnplacedPolicy},
+    Context,
+    change::{DisabledPublicAccessBlock, UnexaminedChange, UnplacedPolicy},
     finding::Kind,
     placeholders::Placeholders,
     proof::may_allow_more,
@@ -22,16 +23,18 @@ use crate::{
     snapshot::{Account, PolicyLevels, Slot, Snapshot, StoredPolicy, Unknown},
 };
 
-const LOOSENED: &str = "the guardrail is loosened, and the input lacks policies that it limits";
+const LOOSENED: &str = "the guardrail allows more than before";
+const UNDECIDED: &str = "the guardrail may allow more, depending on a value that is not known yet";
 
 /// Compares all guardrails, and adds to `assumptions` what the list of losses relies on.
 pub(super) fn examine(
-    change: &Change,
     snapshots: Versions<&Snapshot>,
+    context: &Context<'_>,
     assumptions: &mut Vec<String>,
 ) -> Vec<RawFinding> {
+    (context.options.on_progress)(format_args!("comparing guardrails"));
     let mut findings = Vec::new();
-    for (edit, accounts) in group_by_edit(change, snapshots) {
+    for (edit, accounts) in group_by_edit(snapshots) {
         let ids: Vec<String> = accounts.iter().map(|both| both.after.id.to_string()).collect();
         let Some(example) = accounts.first() else { continue };
         let guardrails = Guardrails {
@@ -40,7 +43,7 @@ pub(super) fn examine(
             levels: example.map(|account| account.guardrails(edit.kind).clone()),
             diff: Diff::new(example.map(|account| statements::of_guardrails(account, edit.kind))),
         };
-        for mut finding in guardrails.compare(edit.has_all_limited_policies) {
+        for mut finding in guardrails.compare() {
             finding.related.extend(ids.iter().cloned());
             findings.push(finding);
         }
@@ -48,8 +51,20 @@ pub(super) fn examine(
 
     let mut all = losses(snapshots, &findings, assumptions);
     all.extend(findings);
-    all.extend(change.unplaced.iter().flat_map(examine_unplaced));
+    all.extend(context.change.unplaced.iter().flat_map(examine_unplaced));
+    all.extend(context.change.disabled_public_access_blocks.iter().map(disabled_block));
     all
+}
+
+fn disabled_block(block: &DisabledPublicAccessBlock) -> RawFinding {
+    let settings: Vec<&str> = block.settings.iter().map(String::as_str).collect();
+    RawFinding {
+        kind: Kind::Guardrail,
+        resource: Some(block.resource.clone()),
+        addresses: [block.address.clone()].into(),
+        details: vec![format!("Block Public Access is switched off: {}", settings.join(", "))],
+        ..RawFinding::default()
+    }
 }
 
 /// A change to the SCPs or RCPs of an account.
@@ -58,27 +73,19 @@ struct GuardrailEdit<'a> {
     kind: PolicyKind,
     /// The documents of each level.
     documents: Versions<Vec<Vec<&'a str>>>,
-    /// Whether the input has all the policies that the guardrails limit.
-    has_all_limited_policies: bool,
 }
 
 /// Groups the accounts that have the same change, as those of one organizational unit usually do.
-fn group_by_edit<'a>(
-    change: &Change,
-    snapshots: Versions<&'a Snapshot>,
-) -> BTreeMap<GuardrailEdit<'a>, Vec<Versions<&'a Account>>> {
+fn group_by_edit(
+    snapshots: Versions<&Snapshot>,
+) -> BTreeMap<GuardrailEdit<'_>, Vec<Versions<&Account>>> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for accounts in snapshots.accounts() {
         for kind in [PolicyKind::ServiceControl, PolicyKind::ResourceControl] {
             let documents = accounts.map(|account| documents_of(account.guardrails(kind)));
-            if !documents.is_changed() {
-                continue;
+            if documents.is_changed() {
+                groups.entry(GuardrailEdit { kind, documents }).or_default().push(accounts);
             }
-            // An export has no resource policies, which are what an RCP limits.
-            let has_all_limited_policies =
-                change.exported.contains(&accounts.after.id) && kind == PolicyKind::ServiceControl;
-            let edit = GuardrailEdit { kind, documents, has_all_limited_policies };
-            groups.entry(edit).or_default().push(accounts);
         }
     }
     groups
@@ -99,15 +106,13 @@ struct Guardrails<'a> {
 
 impl Guardrails<'_> {
     /// Compares the guardrails on their own, as if all other policies allowed everything.
-    fn compare(&self, has_all_limited_policies: bool) -> Vec<RawFinding> {
+    fn compare(&self) -> Vec<RawFinding> {
         let sets = self.levels.clone().map(|levels| limited_only_by(self.kind, levels));
         let mut findings = Vec::new();
-        if self.replaces_with_unknown() || may_allow_more(&sets.after, &sets.before) {
-            if has_all_limited_policies {
-                findings.push(self.finding(Kind::Access));
-            } else {
-                findings.push(self.finding(Kind::Unknown).with_detail(LOOSENED));
-            }
+        if self.replaces_with_unknown() {
+            findings.push(self.finding(Kind::Unknown).with_detail(UNDECIDED));
+        } else if may_allow_more(&sets.after, &sets.before) {
+            findings.push(self.finding(Kind::Guardrail).with_detail(LOOSENED));
         }
         if may_allow_more(&sets.before, &sets.after) {
             findings.push(self.finding(Kind::Lost).with_detail("its guardrails are tightened"));
@@ -168,7 +173,7 @@ fn examine_unplaced(policy: &UnplacedPolicy) -> Vec<RawFinding> {
             levels: versions.as_ref().map(|version| vec![one_level(version)]),
             diff: Diff::new(versions.as_ref().map(list)),
         };
-        for mut finding in guardrails.compare(false) {
+        for mut finding in guardrails.compare() {
             finding.addresses.insert(policy.address.clone());
             by_kind.insert(finding.kind, finding);
         }
@@ -203,7 +208,7 @@ fn losses(
         template.related.extend(finding.related.iter().cloned());
         template.quoted.extend(finding.statements.iter().map(|statement| statement.rule.clone()));
     }
-    let loss_of = |principals: &[String], detail: String| RawFinding {
+    let loss_of = |principals: &[Arc<str>], detail: String| RawFinding {
         principal: Some(principals.join(", ")),
         details: vec![detail],
         ..template.clone()
@@ -223,7 +228,7 @@ fn losses(
     }
     for ((reason, direction), principals) in &comparison.unknown {
         if *direction == AccessChange::Narrowed {
-            let principals: Vec<String> = principals.iter().cloned().collect();
+            let principals: Vec<_> = principals.iter().cloned().collect();
             losses.push(loss_of(&principals, format!("the loss is unknown: {reason}")));
         }
     }

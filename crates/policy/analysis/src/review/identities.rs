@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidegate_policy::{PolicyKind, PolicySet};
+use tidegate_policy::{PolicyKind, PolicySet, global_keys};
 
 use super::{
+    Context, conditions,
     finding::Kind,
     proof::{is_possible, may_allow_class_more, policy_set},
     raw_finding::RawFinding,
@@ -23,8 +24,8 @@ use crate::{
 const LIFTED: &str = "a Deny or boundary is lifted, and the input lacks some of the policies that \
                       it limited; pass an export with --account";
 
-/// Compares each member of an account. The `partial` ones may have further policies.
-pub(super) fn examine(accounts: Versions<&Account>, partial: &BTreeSet<String>) -> Vec<RawFinding> {
+/// Compares each member of an account.
+pub(super) fn examine(accounts: Versions<&Account>, context: &Context<'_>) -> Vec<RawFinding> {
     let mut by_arn = BTreeMap::<&str, Versions<Option<&Member>>>::new();
     for member in &accounts.before.members {
         by_arn.entry(&member.arn).or_default().before = Some(member);
@@ -36,7 +37,8 @@ pub(super) fn examine(accounts: Versions<&Account>, partial: &BTreeSet<String>) 
     let mut findings = Vec::new();
     for members in by_arn.into_values() {
         if members.map(documents_of).is_changed() {
-            findings.extend(compare_policies(accounts.after, members, partial));
+            (context.options.on_progress)(format_args!("comparing identity policies"));
+            findings.extend(compare_policies(accounts.after, members, &context.partial));
         }
         if let (Some(before), Some(after)) = (members.before, members.after) {
             findings.extend(compare_tags(accounts.after, Versions { before, after }));
@@ -51,7 +53,8 @@ fn documents_of(member: Option<&Member>) -> Vec<(PolicyKind, Option<&str>)> {
     slots.map(|(slot, policy)| (slot.kind, policy.text())).collect()
 }
 
-/// Compares two versions of a member, both under the SCPs of `account`.
+/// Compares two versions of a member, both under the SCPs of `account`. The `partial` members and
+/// groups may have further policies.
 fn compare_policies(
     account: &Account,
     members: Versions<Option<&Member>>,
@@ -96,7 +99,11 @@ fn compare_policies(
             }
         }
         if !listed.is_empty() {
-            findings.push(finding(direction.ordinary_kind(), listed));
+            let removed: Vec<_> = diff.removed_grants().collect();
+            let is_loosened = direction == Direction::Gain
+                && (has_looser_limits
+                    || listed.iter().any(|grant| conditions::is_loosened(grant, &removed)));
+            findings.push(RawFinding { is_loosened, ..finding(direction.ordinary_kind(), listed) });
         }
     }
     findings
@@ -128,8 +135,15 @@ fn compare_tags(account: &Account, members: Versions<&Member>) -> Option<RawFind
         // In its own trust policy, a role is the resource. Elsewhere, it is the principal.
         let slot = &statement.slot;
         let is_own_trust = slot.kind == PolicyKind::Trust && *slot.owner == *member.arn;
-        let prefix = if is_own_trust { ":resourcetag/" } else { ":principaltag/" };
-        statement.tests_key(|key| key.split_once(prefix).is_some_and(|(_, t)| changed.contains(t)))
+        let prefixes: &[&str] = if is_own_trust {
+            &[global_keys::RESOURCE_TAG, "iam:ResourceTag/"]
+        } else {
+            &[global_keys::PRINCIPAL_TAG]
+        };
+        statement.tests_key(|key| {
+            let mut names = prefixes.iter().filter_map(|prefix| global_keys::tag_name(key, prefix));
+            names.any(|name| changed.contains(name))
+        })
     });
     if listed.is_empty() {
         return None;

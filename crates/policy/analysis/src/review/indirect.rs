@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_base::AccountId;
-use tidegate_policy::{PolicySet, iam_arn};
+use tidegate_policy::{PolicySet, global_keys, iam_arn};
 
 use super::{
+    Context,
     finding::Kind,
     proof::{is_possible, policy_set},
     raw_finding::RawFinding,
-    resources,
+    resources::{self, Perimeter},
     statements::{Edit, PolicyStatement, resource_policy},
+    trusted::Trusted,
     versions::Versions,
 };
 use crate::{
@@ -19,13 +21,17 @@ use crate::{
     snapshot::{Account, Member, Snapshot},
 };
 
+const LOOSENED: &str = "the caller is trusted, but a condition or a limit is wider than before";
+
 /// Changes the kind of the new access that an outsider can use to [`Kind::Indirect`].
 ///
-/// The existing `administrators` have nothing to gain, so no chain of roles passes through them.
+/// The existing `administrators` have nothing to gain, so no chain of roles passes through them. A
+/// trusted caller counts as an outsider only for access that comes from a loosened restriction.
 pub(super) fn promote(
     findings: &mut Vec<RawFinding>,
     snapshots: Versions<&Snapshot>,
     administrators: &BTreeSet<String>,
+    context: &Context<'_>,
 ) {
     let mut implied = Vec::new();
     for accounts in snapshots.accounts() {
@@ -37,11 +43,26 @@ pub(super) fn promote(
         !findings.iter().any(|known| known.kind == new.kind && known.has_same_subject(new))
     });
 
-    let mut graph =
-        TrustGraph { snapshot: snapshots.after, administrators, roles: BTreeMap::new() };
+    let graph = |perimeter| TrustGraph {
+        snapshot: snapshots.after,
+        administrators,
+        perimeter,
+        roles: BTreeMap::new(),
+    };
+    let nobody = Trusted::default();
+    let mut usual = graph(context.perimeter());
+    let mut strict = graph(Perimeter { trusted: &nobody, ..context.perimeter() });
     for finding in findings.iter_mut().chain(&mut implied) {
-        if finding.kind == Kind::Access {
-            graph.promote(finding);
+        if finding.kind != Kind::Access {
+            continue;
+        }
+        (context.options.on_progress)(format_args!("following chains of roles"));
+        usual.promote(finding);
+        if finding.kind == Kind::Access && finding.is_loosened {
+            strict.promote(finding);
+            if finding.kind == Kind::Indirect {
+                finding.notes.insert(LOOSENED.to_owned());
+            }
         }
     }
     findings.extend(implied.into_iter().filter(|finding| finding.kind == Kind::Indirect));
@@ -51,6 +72,7 @@ pub(super) fn promote(
 struct TrustGraph<'a> {
     snapshot: &'a Snapshot,
     administrators: &'a BTreeSet<String>,
+    perimeter: Perimeter<'a>,
     roles: BTreeMap<String, TrustedBy>,
 }
 
@@ -80,7 +102,7 @@ impl TrustGraph<'_> {
                 continue;
             }
             let trusted_by = self.roles.entry(role.clone()).or_insert_with(|| TrustedBy {
-                outsiders: resources::outsiders(account, &role),
+                outsiders: resources::outsiders(account, &role, self.perimeter),
                 roles: roles_that_can_assume(account, &role),
             });
             pending.extend(trusted_by.roles.iter().cloned());
@@ -179,7 +201,5 @@ fn restate_for_unnamed_roles(
 /// Returns `true` if a statement of a resource policy can give access to some of the account's
 /// roles and not to others. A removed Deny can, and so can a condition on the caller.
 fn selects_callers(statement: &PolicyStatement) -> bool {
-    const CALLER_KEYS: [&str; 3] = ["aws:principalarn", "aws:principaltag/", "aws:userid"];
-    statement.edit == Edit::Removed
-        || statement.tests_key(|key| CALLER_KEYS.iter().any(|prefix| key.starts_with(*prefix)))
+    statement.edit == Edit::Removed || statement.tests_key(global_keys::identifies_caller)
 }

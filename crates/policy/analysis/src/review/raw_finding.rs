@@ -16,6 +16,10 @@ pub(super) struct RawFinding {
     pub(super) statements: Vec<PolicyStatement>,
     /// Lowercase clauses that explain the finding.
     pub(super) details: Vec<String>,
+    /// Further clauses, such as advice. Unlike `details`, they are not part of an acceptance.
+    pub(super) notes: BTreeSet<String>,
+    /// Whether the access is new because a condition, a Deny or a boundary was loosened.
+    pub(super) is_loosened: bool,
 
     /// The addresses in the source that cause the finding, if they are known directly.
     pub(super) addresses: BTreeSet<String>,
@@ -64,7 +68,13 @@ impl RawFinding {
             _ => "a path to administrator",
         };
         let detail = format!("this may be {result}, depending on a value that is not known yet");
-        Self { kind: Kind::Unknown, is_unbounded: true, details: vec![detail], ..self }
+        Self {
+            kind: Kind::Unknown,
+            is_unbounded: true,
+            details: vec![detail],
+            notes: BTreeSet::new(),
+            ..self
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidegate_policy::{PolicyKind, PolicySet};
 
 use super::{
+    Context, conditions,
     finding::Kind,
     placeholders::Placeholders,
     proof::may_allow_more,
@@ -20,28 +21,45 @@ use crate::{
 mod callers;
 mod services;
 
-use callers::Callers;
+pub(super) use callers::Perimeter;
+use callers::{Callers, Resource};
 
 const UNDECIDED: &str = "access from outside the account was neither found nor ruled out";
 
-/// Compares each resource policy of an account. `buckets` are those that the account owns.
-pub(super) fn examine(accounts: Versions<&Account>, buckets: &BTreeSet<String>) -> Vec<RawFinding> {
+/// Compares each resource policy of an account.
+pub(super) fn examine(accounts: Versions<&Account>, context: &Context<'_>) -> Vec<RawFinding> {
     let mut arns: BTreeSet<_> = accounts.before.resource_policies.keys().collect();
     arns.extend(accounts.after.resource_policies.keys());
-    arns.into_iter().flat_map(|arn| compare(accounts, arn, buckets)).collect()
+
+    let mut findings = Vec::new();
+    for arn in arns {
+        (context.options.on_progress)(format_args!("comparing resource policies"));
+        findings.extend(compare(accounts, arn, context.perimeter()));
+    }
+    findings
 }
 
 /// Returns a finding for each outsider that may be able to assume a role.
-pub(super) fn outsiders(account: &Account, role: &str) -> Vec<RawFinding> {
+pub(super) fn outsiders(
+    account: &Account,
+    role: &str,
+    perimeter: Perimeter<'_>,
+) -> Vec<RawFinding> {
     let empty = Account::empty(account.id, &account.partition);
     let accounts = Versions { before: &empty, after: account };
-    let mut findings = compare(accounts, role, &BTreeSet::new());
+    let mut findings = compare(accounts, role, perimeter);
     findings.retain(|finding| finding.kind.is_serious());
     findings
 }
 
+/// The statements through which one caller gains or loses access, and the notes on them.
+struct CallerChange {
+    statements: Vec<PolicyStatement>,
+    notes: BTreeSet<String>,
+}
+
 /// Compares the policy of one resource, together with the RCPs that apply to it.
-fn compare(accounts: Versions<&Account>, arn: &str, buckets: &BTreeSet<String>) -> Vec<RawFinding> {
+fn compare(accounts: Versions<&Account>, arn: &str, perimeter: Perimeter<'_>) -> Vec<RawFinding> {
     let sets = accounts
         .map(|account| foreign_set(resource_policy(account, arn), account, account.id, arn));
     if !sets.as_ref().map(documents_of).is_changed() {
@@ -54,7 +72,9 @@ fn compare(accounts: Versions<&Account>, arn: &str, buckets: &BTreeSet<String>) 
     }));
     let account = accounts.after;
     let documents = DocumentCache::new(&[&sets.before, &sets.after]);
-    let callers = Callers::new(&documents, &sets, &diff, account.id, buckets);
+    let resource =
+        Resource { arn, owner: account.id, documents: &documents, sets: &sets, diff: &diff };
+    let callers = Callers::new(resource, perimeter);
     // The acceptance of a trust policy holds only for the permissions that the role has now.
     let permissions = statements::of_member(account.member(arn).as_ref());
     let edited_limits = diff.edited_limits();
@@ -65,10 +85,14 @@ fn compare(accounts: Versions<&Account>, arn: &str, buckets: &BTreeSet<String>) 
             && may_allow_more(sets.allowing(direction), sets.denying(direction));
         let lifted = if has_looser_limits { edited_limits.clone() } else { Vec::new() };
 
+        let only_lifted = || CallerChange { statements: lifted.clone(), notes: BTreeSet::new() };
+
         let mut by_caller = BTreeMap::new();
         for grant in diff.candidate_grants(direction, has_looser_limits) {
-            for (name, kind) in callers.affected_by(&grant, direction) {
-                by_caller.entry((kind, name)).or_insert_with(|| lifted.clone()).push(grant.clone());
+            for (name, verdict) in callers.affected_by(&grant, direction, has_looser_limits) {
+                let change = by_caller.entry((verdict.kind, name)).or_insert_with(only_lifted);
+                change.statements.push(grant.clone());
+                change.notes.extend(verdict.note);
             }
         }
         // A resource policy's Deny also limits what the account's identity policies allow.
@@ -76,11 +100,11 @@ fn compare(accounts: Versions<&Account>, arn: &str, buckets: &BTreeSet<String>) 
         let is_new_policy = direction == Direction::Loss && sets.before.resource.is_none();
         if by_caller.is_empty() && lifts_own_deny && !is_new_policy {
             let name = format!("account {}", account.id);
-            by_caller.insert((direction.ordinary_kind(), name), lifted);
+            by_caller.insert((direction.ordinary_kind(), name), only_lifted());
         }
 
-        for ((kind, name), listed) in by_caller {
-            let mut finding = finding_for(kind, &name, arn, listed);
+        for ((kind, name), change) in by_caller {
+            let mut finding = finding_for(kind, &name, arn, change);
             finding.add_to_scope(diff.limits(direction).chain(&permissions));
             findings.push(finding);
         }
@@ -93,15 +117,24 @@ fn documents_of(set: &PolicySet) -> Vec<&str> {
 }
 
 /// Creates the finding that the caller `name` gains or loses access to the resource `arn`.
-fn finding_for(kind: Kind, name: &str, arn: &str, listed: Vec<PolicyStatement>) -> RawFinding {
+fn finding_for(kind: Kind, name: &str, arn: &str, change: CallerChange) -> RawFinding {
+    let CallerChange { statements: listed, notes } = change;
     // For these callers, only a condition can keep outsiders away.
     let needs_condition = name == "*" || name == services::CLOUDFRONT;
     let mut grants = listed.iter().filter(|statement| statement.is_grant());
     let has_unknown_conditions = grants
         .all(|grant| grant.parsed.conditions.iter().any(Placeholders::is_arbitrary_condition));
 
+    let is_loosened = kind == Kind::Access
+        && listed.iter().any(|statement| {
+            let replaced: Vec<_> = statement.replaces.iter().collect();
+            statement.is_limit() || conditions::is_loosened(statement, &replaced)
+        });
+
     let finding = RawFinding {
         resource: Some(arn.to_owned()),
+        notes,
+        is_loosened,
         quoted: listed.iter().map(|statement| statement.rule.clone()).collect(),
         ..RawFinding::new(kind, name, listed)
     };

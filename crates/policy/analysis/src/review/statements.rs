@@ -6,11 +6,14 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use serde::{Deserialize, Serialize};
-use tidegate_policy::{CompiledPolicy, PolicyKind, PolicySource, Statement, StatementRef};
+use tidegate_policy::{
+    ActionBlock, CompiledPolicy, PolicyKind, PolicySource, ResourceBlock, Statement, StatementRef,
+};
 
 use super::versions::{Direction, Versions};
 use crate::{
     escalation::Rule,
+    glob::Glob,
     snapshot::{Account, Member, Slot},
 };
 
@@ -33,6 +36,8 @@ pub(super) struct PolicyStatement {
     pub(super) rule: Rule,
     /// The part of `rule` that the other version lacks. The report shows only this.
     pub(super) shown: Rule,
+    /// The removed grants that this one takes the place of. The report shows them next to it.
+    pub(super) replaces: Vec<PolicyStatement>,
     /// The policy that contains the statement.
     pub(super) slot: Slot,
     /// The statement's handle for the prover.
@@ -50,10 +55,36 @@ impl PolicyStatement {
         !self.is_grant()
     }
 
+    /// Returns `true` if both statements may apply to the same action on the same resource.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        let actions_overlap = match (&self.parsed.actions, &other.parsed.actions) {
+            (ActionBlock::Action(own), ActionBlock::Action(others)) => any_intersect(own, others),
+            _ => true,
+        };
+        let resources_overlap = match (&self.parsed.resources, &other.parsed.resources) {
+            (ResourceBlock::Resource(own), ResourceBlock::Resource(others)) => {
+                any_intersect(own, others)
+            }
+            _ => true,
+        };
+        actions_overlap && resources_overlap
+    }
+
     /// Returns `true` if `predicate` holds for the lowercase key of a condition or variable.
     pub(super) fn tests_key(&self, predicate: impl Fn(&str) -> bool) -> bool {
         self.rule.keys().any(|key| predicate(&key.to_lowercase()))
     }
+}
+
+/// Returns `true` if some text may match a pattern of each list, ignoring case.
+fn any_intersect(first: &[Box<str>], second: &[Box<str>]) -> bool {
+    // A variable can have any value.
+    let glob = |pattern: &str| match pattern.split_once("${") {
+        Some((head, _)) => Glob::new(&format!("{}*", head.to_lowercase())),
+        None => Glob::new(&pattern.to_lowercase()),
+    };
+    let second: Vec<Glob> = second.iter().map(|pattern| glob(pattern)).collect();
+    first.iter().map(|pattern| glob(pattern)).any(|one| second.iter().any(|g| g.intersects(&one)))
 }
 
 /// Lists a policy's statements. The substitute for an unreadable policy has none.
@@ -70,6 +101,7 @@ pub(super) fn of_policy(slot: &Slot, policy: &Arc<CompiledPolicy>) -> Vec<Policy
             edit: Edit::Kept,
             parsed: parsed.clone(),
             shown: rule.clone(),
+            replaces: Vec::new(),
             rule,
             slot: slot.clone(),
             reference: StatementRef { policy: Arc::clone(policy), index },
@@ -123,7 +155,14 @@ impl Diff {
     pub(super) fn new(mut lists: Versions<Vec<PolicyStatement>>) -> Self {
         mark_missing(&mut lists.before, &lists.after, Edit::Removed);
         mark_missing(&mut lists.after, &lists.before, Edit::Added);
-        Self(lists)
+
+        let mut after = core::mem::take(&mut lists.after);
+        let mut diff = Self(lists);
+        for grant in after.iter_mut().filter(|new| new.edit == Edit::Added && new.is_grant()) {
+            grant.replaces = diff.replaced_by(grant);
+        }
+        diff.0.after = after;
+        diff
     }
 
     /// Iterates over the added and then the removed statements.
@@ -166,6 +205,34 @@ impl Diff {
             candidates.push(candidate);
         }
         candidates
+    }
+
+    /// Iterates over the grants that only the old version has.
+    pub(super) fn removed_grants(&self) -> impl Iterator<Item = &PolicyStatement> {
+        self.0.before.iter().filter(|old| old.edit == Edit::Removed && old.is_grant())
+    }
+
+    /// Returns the removed grants of the same policy that `grant` takes the place of.
+    ///
+    /// They have its `Sid`, or else overlap with it. Those that share a principal are preferred.
+    fn replaced_by(&self, grant: &PolicyStatement) -> Vec<PolicyStatement> {
+        let removed: Vec<_> = self.removed_grants().filter(|old| old.slot == grant.slot).collect();
+        let select = |matches: &dyn Fn(&PolicyStatement) -> bool| -> Vec<PolicyStatement> {
+            removed.iter().copied().filter(|old| matches(old)).cloned().collect()
+        };
+        let sid = grant.parsed.sid.as_deref().filter(|sid| !sid.is_empty());
+        let shares_principal = |old: &PolicyStatement| {
+            old.rule.principals().any(|name| grant.rule.principals().any(|own| own == name))
+        };
+
+        let mut replaced = select(&|old| sid.is_some() && old.parsed.sid.as_deref() == sid);
+        if replaced.is_empty() {
+            replaced = select(&|old| old.overlaps(grant) && shares_principal(old));
+        }
+        if replaced.is_empty() {
+            replaced = select(&|old| old.overlaps(grant));
+        }
+        replaced
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::json;
 use tidegate_base::UnixMillis;
 
-use super::{Edit, Finding, review};
+use super::{Edit, Finding, Options, Trusted, review};
 
 mod case;
 
@@ -46,7 +47,14 @@ fn check(file: &str) {
 }
 
 fn run(case: &Case) -> Vec<Finding> {
-    review(&case.change(), NOW).findings
+    let trusted = case.trusted.as_ref().map(|json| Trusted::parse(&json.to_string()).unwrap());
+    let options = Options {
+        now: NOW,
+        trusted: &trusted.unwrap_or_default(),
+        source_code: case.source_code.as_deref(),
+        on_progress: &|_| {},
+    };
+    review(&case.change(), options).findings
 }
 
 /// Returns `true` if accepting the `accepted` findings lets all serious `findings` pass.
@@ -97,4 +105,39 @@ fn guardrails() {
 #[test]
 fn unknown_values() {
     check(include_str!("../../testdata/review/unknown-values.yaml"));
+}
+
+#[test]
+fn services() {
+    check(include_str!("../../testdata/review/services.yaml"));
+}
+
+#[test]
+fn trusted() {
+    check(include_str!("../../testdata/review/trusted.yaml"));
+}
+
+#[test]
+fn workloads() {
+    check(include_str!("../../testdata/review/workloads.yaml"));
+}
+
+#[test]
+fn invalid_declarations_are_rejected() {
+    let provider = |name: &str, audience: &str, subjects: &[&str]| json!({"providers": [{"name": name, "audiences": [audience], "subjects": subjects}]});
+    let github = "token.actions.githubusercontent.com";
+    let cases = [
+        (json!({"account": []}), "unknown field"),
+        (json!({"accounts": ["*"]}), "account"),
+        (json!({"organization": "o-*"}), "not the ID of an organization"),
+        (provider("https://idp.example.com", "a", &["b"]), "not the name of a provider"),
+        (provider(github, "sts.amazonaws.com", &[]), "at least one"),
+        (provider(github, "sts.amazonaws.com", &["*"]), "anyone can get a token"),
+        (provider(github, "sts.amazonaws.com", &["repo:acme/*", "repo:a*"]), "anyone can get"),
+        (provider("cognito-identity.amazonaws.com", "*", &["*"]), "anyone can get a token"),
+    ];
+    for (declarations, expected) in cases {
+        let error = Trusted::parse(&declarations.to_string()).unwrap_err().to_string();
+        assert!(error.contains(expected), "{declarations}: {error}");
+    }
 }

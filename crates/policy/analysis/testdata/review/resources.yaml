@@ -80,3 +80,36 @@ a service for another account:
           Action: s3:PutObject
           Condition: { StringEquals: { aws:SourceAccount: "999999999999" } }
   findings: ["external ses.amazonaws.com on arn:aws:s3:::data"]
+
+an external ID is dropped:
+  before:
+    roles:
+      app:
+        trust:
+          - Principal: { AWS: "999999999999" }
+            Condition: { StringEquals: { sts:ExternalId: abc } }
+  after: { roles: { app: { trust: [{ Principal: { AWS: "999999999999" } }] } } }
+  findings: [external 999999999999 on ~role/app]
+  shows: ["- Allow sts:AssumeRole for 999999999999 if sts:ExternalId StringEquals abc"]
+
+a new statement replaces nothing:
+  before: { roles: { app: { trust: [{ Effect: Deny, Principal: { AWS: "888888888888" } }] } } }
+  after:
+    roles:
+      app:
+        trust:
+          - { Effect: Deny, Principal: { AWS: "888888888888" } }
+          - { Principal: { AWS: "999999999999" } }
+  findings: [external 999999999999 on ~role/app]
+  hides: ["- "]
+
+MFA is dropped from an administrator role:
+  before:
+    roles:
+      admin:
+        policy: [{ Action: "*" }]
+        trust:
+          - { Principal: { AWS: ~root }, Condition: { Bool: { aws:MultiFactorAuthPresent: "true" } } }
+  after: { roles: { admin: { policy: [{ Action: "*" }], trust: [{ Principal: { AWS: ~root } }] } } }
+  findings: [administrator ~role/admin, access ~root on ~role/admin]
+  shows: ["- Allow sts:AssumeRole for ~root if aws:MultiFactorAuthPresent Bool true"]

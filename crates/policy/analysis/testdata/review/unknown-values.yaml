@@ -63,3 +63,25 @@ an unknown tag whose name is only part of a resource:
   before:
     roles: { app: { policy: &by-path [{ Action: s3:GetObject, Resource: "arn:aws:s3:::tag/team" }] } }
   after: { roles: { app: { policy: *by-path, tags: { team: <any> } } } }
+
+an unknown action in known source code:
+  source_code: one
+  before: { roles: { app: {} } }
+  after: &unknown-action { roles: { app: { policy: [{ Action: "s3:<any>" }] } } }
+  findings: [unknown ~role/app]
+  accepted_in: { case: an unknown action in known source code, still_holds: true }
+
+an unknown action after the source code changes:
+  source_code: two
+  before: { roles: { app: {} } }
+  after: *unknown-action
+  findings: [unknown ~role/app]
+  accepted_in: { case: an unknown action in known source code, still_holds: false }
+
+an unknown action after its resource changes:
+  source_code: one
+  fingerprint: changed
+  before: { roles: { app: {} } }
+  after: *unknown-action
+  findings: [unknown ~role/app]
+  accepted_in: { case: an unknown action in known source code, still_holds: false }

@@ -11,6 +11,7 @@ const ANALYSES: &[(&str, &[&str])] = &[
     ("what-can", &["proof", "finding"]),
     ("external", &["proof", "finding", "witness"]),
     ("escalation", &["proof", "finding", "witness"]),
+    ("review", &["proof", "finding", "trusted"]),
     ("explain", &["allowed", "denied"]),
     ("test", &["allowed", "denied"]),
     ("simulate", &["allowed", "denied"]),
@@ -36,12 +37,18 @@ const OTHER_COMMANDS: &[&str] = &[
     "help",
 ];
 
-/// The commands that read a Terraform plan. `tests/python/analysis/test_review*.py` cover them.
-const PLAN_COMMANDS: &[&str] = &["review"];
+/// The flags that run Terraform. `release/test_review_terraform.py` covers them.
+const TERRAFORM_FLAGS: &[&str] = &["--resolve", "--var-file", "--terraform"];
 
 /// The flags that change only how a result is shown.
-const PRESENTATION_FLAGS: &[&str] =
-    &["what-can --expand", "escalation --all", "escalation --format", "test --all", "test --junit"];
+const PRESENTATION_FLAGS: &[&str] = &[
+    "what-can --expand",
+    "escalation --all",
+    "escalation --format",
+    "review --format",
+    "test --all",
+    "test --junit",
+];
 
 /// The flags that read from a cluster. `test_explain.py` checks `--registry` against a gateway, and
 /// `test_service_definitions.py` covers `--online`.
@@ -74,13 +81,14 @@ impl Coverage {
         let mut missing = subcommands();
         assert!(missing.len() > ANALYSES.len(), "failed to parse the help: {missing:?}");
         missing.retain(|name| !OTHER_COMMANDS.contains(&name.as_str()));
-        missing.retain(|name| !PLAN_COMMANDS.contains(&name.as_str()));
+
         for &(name, results) in ANALYSES {
             missing.retain(|other| other != name);
             for flag in flags(name) {
                 let entry = format!("{name} {flag}");
                 let is_exempt = flag == "--help"
                     || CLUSTER_FLAGS.contains(&flag.as_str())
+                    || TERRAFORM_FLAGS.contains(&flag.as_str())
                     || LOG_FLAGS.contains(&flag.as_str())
                     || PRESENTATION_FLAGS.contains(&entry.as_str());
                 if !is_exempt && !self.flags.contains(&entry) {

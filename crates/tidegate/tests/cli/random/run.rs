@@ -91,8 +91,8 @@ impl Run {
     /// Runs a command that may fail.
     pub(super) fn execute(&mut self, args: &str) -> Output {
         let needs_service = args.contains("docs:") && !args.contains(ALLOW_UNKNOWN);
-        let has_service =
-            (self.round.is_multiple_of(2) || needs_service) && !args.contains("--service");
+        let takes_service = !args.starts_with("review") && !args.contains("--service");
+        let has_service = takes_service && (self.round.is_multiple_of(2) || needs_service);
         let args =
             format!("{args} -o json{}", if has_service { " --service service.json" } else { "" });
         let output = command(&args).current_dir(self.dir.path()).output().unwrap();

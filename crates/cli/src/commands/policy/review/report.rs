@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tidegate_base::text::escape;
 use tidegate_policy_analysis::{
-    review::{Edit, Finding, Kind, ListedStatement},
+    review::{Edit, Finding, Kind, ListedStatement, Trusted},
     trail,
 };
 
@@ -18,19 +18,30 @@ use crate::commands::{policy::files::pluralize, report::CheckStatus};
 /// The size of all code blocks together. Bitbucket limits a comment to about 32,000 characters.
 const MARKDOWN_BYTES_MAX: usize = 28_000;
 /// The part of it that is held back for each later section.
-const SECTION_BYTES_MIN: usize = 1_500;
+const SECTION_BYTES_MIN: usize = 1_200;
 /// The statements and addresses that are listed for a finding.
 const LISTED_MAX: usize = 8;
 /// The characters of one line. A longer one keeps its start and its end.
 const LINE_LEN_MAX: usize = 600;
 /// The length above which a statement takes several lines.
 const WRAP_LEN: usize = 100;
+const ACCOUNTS_PER_LINE: usize = 6;
 
-const TITLES: [(Kind, &str); 7] = [
+const RESOLVE_HINT: &str = "A finding that depends on an unknown value cannot be accepted yet. Add \
+                            `--resolve DIR` to fill in such values, and to accept the rest.";
+const WRITE_VALUE_HINT: &str = "A finding that depends on an unknown value cannot be accepted. \
+                                Write the value out, or apply the resource that it comes from first.";
+const TRUST_HINT: &str = "If these accounts or identity providers are your own, declare them with \
+                          `--trusted FILE`.";
+const ACCEPT_HINT: &str = "Correct the findings that are mistakes. To accept the others, run with \
+                           `--accepted FILE --update-accepted` and commit the file.";
+
+const TITLES: [(Kind, &str); 8] = [
     (Kind::Public, "Newly public"),
     (Kind::External, "Newly open to another account or a federated identity"),
-    (Kind::Administrator, "New escalation path to administrator"),
+    (Kind::Administrator, "New path to administrator"),
     (Kind::Indirect, "New access for a role that outsiders can assume"),
+    (Kind::Guardrail, "Loosened guardrail"),
     (Kind::Unknown, "Unknown or not examined"),
     (Kind::Access, "Other new access"),
     (Kind::Lost, "Lost access"),
@@ -49,6 +60,7 @@ pub(super) struct Row {
 pub(super) struct Report {
     pub(super) rows: Vec<Row>,
     pub(super) assumptions: Vec<String>,
+    pub(super) trusted: Trusted,
     pub(super) replay: Option<trail::Report>,
     pub(super) fails_on_broken: bool,
     /// Whether a second plan was requested.
@@ -64,13 +76,17 @@ struct Section {
 
 impl Report {
     pub(super) fn status(&self) -> CheckStatus {
-        let replay = self.replay.as_ref().filter(|_| self.fails_on_broken);
-        CheckStatus {
-            has_finding: self.failing().any(|finding| finding.kind != Kind::Unknown)
-                || replay.is_some_and(trail::Report::has_broken_calls),
-            has_unknown: self.failing().any(|finding| finding.kind == Kind::Unknown)
-                || replay.is_some_and(trail::Report::has_unknown),
+        let mut status = CheckStatus {
+            has_finding: self.failing().any(|finding| finding.kind != Kind::Unknown),
+            has_unknown: self.failing().any(|finding| finding.kind == Kind::Unknown),
+        };
+        if let Some(replay) = &self.replay
+            && self.fails_on_broken
+        {
+            status.has_finding |= replay.has_broken_calls();
+            status.has_unknown |= replay.has_unknown();
         }
+        status
     }
 
     fn failing(&self) -> impl Iterator<Item = &Finding> {
@@ -86,9 +102,13 @@ impl Report {
     }
 
     pub(super) fn to_json(&self) -> Value {
-        let Self { rows, assumptions, replay, .. } = self;
-        let result = self.result();
-        json!({"result": result, "findings": rows, "assumptions": assumptions, "replay": replay})
+        json!({
+            "result": self.result(),
+            "findings": self.rows,
+            "trusted": self.trusted,
+            "assumptions": self.assumptions,
+            "replay": self.replay,
+        })
     }
 
     fn headline(&self) -> String {
@@ -100,57 +120,73 @@ impl Report {
             (self.replay.as_ref().map_or(0, |replay| replay.broken.len()), "broken call"),
             (self.rows.len() - failing - accepted, "non-blocking change"),
         ];
-        let counts = counts.into_iter().filter(|(count, _)| *count > 0);
-        let counts: Vec<_> =
-            counts.map(|(n, noun)| pluralize(n, noun, &format!("{noun}s"))).collect();
-        let counts =
-            if counts.is_empty() { "no change in access".into() } else { counts.join(", ") };
-        let result = self.result().replace("unknown", "incomplete");
-        format!("IAM review {result}: {counts}")
+        let mut phrases = Vec::new();
+        for (count, noun) in counts {
+            if count > 0 {
+                phrases.push(pluralize(count, noun, &format!("{noun}s")));
+            }
+        }
+        if phrases.is_empty() {
+            phrases.push("no change in access".to_owned());
+        }
+
+        let summary = phrases.join(", ");
+        match self.result() {
+            "passed" => format!("IAM review passed: {summary} in the policies examined"),
+            "unknown" => format!("IAM review incomplete: {summary}"),
+            _ => format!("IAM review failed: {summary}"),
+        }
     }
 
-    fn hints(&self) -> impl Iterator<Item = &'static str> {
-        let open = if self.is_resolved {
-            "A finding that depends on an unknown value cannot be accepted. Write the value out, \
-             or apply the resource that it comes from first."
-        } else {
-            "A finding that depends on an unknown value cannot be accepted. To let Terraform fill \
-             in such values, add `--resolve DIR`."
-        };
-        let accept = "Correct the findings that are mistakes. To accept the others, run with \
-                      `--accepted FILE --update-accepted` and commit the file.";
-        let applies = |is_open| self.failing().any(|f| f.acceptance.is_none() == is_open);
-        applies(true).then_some(open).into_iter().chain(applies(false).then_some(accept))
+    /// Returns advice on the failing findings.
+    fn hints(&self) -> Vec<&'static str> {
+        let mut hints = Vec::new();
+        if self.failing().any(|finding| finding.acceptance.is_none()) {
+            hints.push(if self.is_resolved { WRITE_VALUE_HINT } else { RESOLVE_HINT });
+        }
+        let is_for_outsider =
+            |found: &Finding| matches!(found.kind, Kind::External | Kind::Indirect);
+        if self.trusted.is_empty() && self.failing().any(is_for_outsider) {
+            hints.push(TRUST_HINT);
+        }
+        if self.failing().any(|finding| finding.acceptance.is_some()) {
+            hints.push(ACCEPT_HINT);
+        }
+        hints
     }
 
     fn sections(&self) -> Vec<Section> {
         let mut sections = Vec::new();
-        for ((kind, title), accepted) in TITLES.into_iter().flat_map(|t| [(t, false), (t, true)]) {
-            let rows =
-                self.rows.iter().filter(|r| r.finding.kind == kind && r.accepted == accepted);
-            let blocks: Vec<_> = rows.clone().map(|row| finding_lines(&row.finding)).collect();
-            let state = if accepted { " accepted" } else { "" };
+        for (kind, title) in TITLES {
+            let of_kind = self.rows.iter().filter(|row| row.finding.kind == kind);
+            let (accepted, open): (Vec<_>, Vec<_>) = of_kind.partition(|row| row.accepted);
             sections.push(Section {
-                title: format!("{title} ({}{state})", blocks.len()),
-                lines: blocks.join(&String::new()),
-                is_folded: kind > Kind::Unknown && !accepted && !rows.clone().any(|row| row.fails),
+                title: format!("{title} ({})", open.len()),
+                lines: lines_of_rows(&open),
+                is_folded: !kind.is_serious() && !open.iter().any(|row| row.fails),
+            });
+            sections.push(Section {
+                title: format!("{title} ({} accepted)", accepted.len()),
+                lines: lines_of_rows(&accepted),
+                is_folded: false,
             });
         }
-        sections.extend(self.replay.as_ref().map(|replay| {
-            let calls = replay.broken.iter().map(|call| {
-                let trail::BrokenCall { principal, action, resource, count, last_time } = call;
-                let calls = format!("calls: {count}, last at {last_time}");
-                line("- ", &format!("{action} on {resource} by {principal} ({calls})"))
-            });
-            let summary = replay.summary().into_iter().map(|text| line("# ", &text));
-            Section {
-                title: "Replayed calls".into(),
-                lines: summary.chain(calls).collect(),
-                is_folded: false,
-            }
-        }));
-        let lines = self.assumptions.iter().map(|text| line("assumes: ", text)).collect();
-        sections.push(Section { title: "Limits of this review".into(), lines, is_folded: true });
+        sections.push(Section {
+            title: "Replayed calls".into(),
+            lines: self.replay.as_ref().map_or_default(replay_lines),
+            is_folded: false,
+        });
+        // A pull request can edit the declarations, so they are always visible.
+        sections.push(Section {
+            title: "Trusted accounts and providers".into(),
+            lines: trusted_lines(&self.trusted),
+            is_folded: false,
+        });
+        sections.push(Section {
+            title: "Limits of this review".into(),
+            lines: self.assumptions.iter().map(|text| line("assumes: ", text)).collect(),
+            is_folded: true,
+        });
         sections.retain(|section| !section.lines.is_empty());
         sections
     }
@@ -163,32 +199,77 @@ impl Report {
                 let _ = writeln!(out, "{}", format!("  {line}").trim_end());
             }
         }
-        self.hints().fold(out, |out, hint| out + "\n" + hint + "\n")
+        for hint in self.hints() {
+            let _ = writeln!(out, "\n{hint}");
+        }
+        out
     }
 
     pub(super) fn to_markdown(&self) -> String {
-        let (mut out, sections) = (format!("### {}\n", self.headline()), self.sections());
-        let mut left = MARKDOWN_BYTES_MAX - sections.len() * SECTION_BYTES_MIN;
+        let mut out = format!("### {}\n", self.headline());
+        let sections = self.sections();
+        let mut bytes_left = MARKDOWN_BYTES_MAX.saturating_sub(sections.len() * SECTION_BYTES_MIN);
         for Section { title, lines, is_folded } in sections {
-            left += SECTION_BYTES_MIN;
-            let mut block = String::from("```diff\n");
-            for (index, line) in lines.iter().enumerate() {
-                let Some(rest) = left.checked_sub(line.len() + 1) else {
-                    let omitted = lines.len() - index;
-                    let _ = writeln!(block, "! {omitted} more lines; the text report has them all");
-                    break;
-                };
-                left = rest;
-                let _ = writeln!(block, "{line}");
-            }
+            bytes_left += SECTION_BYTES_MIN;
+            let block = code_block(&lines, &mut bytes_left);
             let _ = if is_folded {
-                writeln!(out, "\n<details><summary>{title}</summary>\n\n{block}```\n\n</details>")
+                writeln!(out, "\n<details><summary>{title}</summary>\n\n{block}\n\n</details>")
             } else {
-                writeln!(out, "\n**{title}**\n\n{block}```")
+                writeln!(out, "\n**{title}**\n\n{block}")
             };
         }
-        self.hints().fold(out, |out, hint| out + "\n" + hint + "\n")
+        for hint in self.hints() {
+            let _ = writeln!(out, "\n{hint}");
+        }
+        out
     }
+}
+
+/// Returns a fenced block with as many lines as fit into `bytes_left`, and deducts their size.
+fn code_block(lines: &[String], bytes_left: &mut usize) -> String {
+    let mut block = String::from("```diff\n");
+    for (index, line) in lines.iter().enumerate() {
+        let Some(rest) = bytes_left.checked_sub(line.len() + 1) else {
+            let omitted = lines.len() - index;
+            let _ = writeln!(block, "! {omitted} more lines; the text report has them all");
+            break;
+        };
+        *bytes_left = rest;
+        let _ = writeln!(block, "{line}");
+    }
+    block + "```"
+}
+
+/// Formats findings, with an empty line between them.
+fn lines_of_rows(rows: &[&Row]) -> Vec<String> {
+    let blocks: Vec<_> = rows.iter().map(|row| finding_lines(&row.finding)).collect();
+    blocks.join(&String::new())
+}
+
+fn replay_lines(replay: &trail::Report) -> Vec<String> {
+    let mut lines: Vec<_> = replay.summary().iter().map(|text| line("# ", text)).collect();
+    for trail::BrokenCall { principal, action, resource, count, last_time } in &replay.broken {
+        let calls = format!("calls: {count}, last at {last_time}");
+        lines.push(line("- ", &format!("{action} on {resource} by {principal} ({calls})")));
+    }
+    lines
+}
+
+fn trusted_lines(trusted: &Trusted) -> Vec<String> {
+    let mut lines = Vec::new();
+    let accounts: Vec<&str> = trusted.accounts.iter().map(String::as_str).collect();
+    for chunk in accounts.chunks(ACCOUNTS_PER_LINE) {
+        lines.push(line("accounts      ", &chunk.join(", ")));
+    }
+    if let Some(id) = &trusted.organization {
+        lines.push(line("organization  ", id));
+    }
+    for provider in &trusted.providers {
+        lines.push(line("provider      ", &provider.name));
+        lines.push(line("  audiences   ", &provider.audiences.join(", ")));
+        lines.push(line("  subjects    ", &provider.subjects.join(", ")));
+    }
+    lines
 }
 
 /// Returns `text` as one line of bounded length. Some renderers end a block at any fence, so it
@@ -204,36 +285,42 @@ fn line(label: &str, text: &str) -> String {
 }
 
 fn finding_lines(finding: &Finding) -> Vec<String> {
-    let subjects = [("principal  ", &finding.principal), ("resource   ", &finding.resource)];
-    let subjects =
-        subjects.into_iter().filter_map(|(label, name)| Some(line(label, name.as_ref()?)));
-    let details = finding.details.iter().map(|detail| line("# ", detail));
-    let policies =
-        finding.statements.chunk_by(|a, b| (a.change, &a.policy) == (b.change, &b.policy));
-    let mut lines =
-        shortened(finding.addresses.iter().map(|a| line("address    ", a)), "addresses");
-    lines.extend(subjects.chain(details));
-    lines.extend(
-        shortened(policies.flat_map(statement_lines), "statements")
-            .iter()
-            .flat_map(|line| wrapped(line)),
-    );
+    let addresses = finding.addresses.iter().map(|address| line("address    ", address));
+    let mut lines = shortened(addresses, "addresses");
+    if let Some(principal) = &finding.principal {
+        lines.push(line("principal  ", principal));
+    }
+    if let Some(resource) = &finding.resource {
+        lines.push(line("resource   ", resource));
+    }
+    lines.extend(finding.details.iter().map(|detail| line("# ", detail)));
+
+    let runs = finding.statements.chunk_by(|a, b| a.change == b.change && a.policy == b.policy);
+    for statement in shortened(runs.flat_map(statement_lines), "statements") {
+        lines.extend(wrapped(&statement));
+    }
     lines
 }
 
 /// Breaks a long statement before each element and condition, so that a reader need not scroll.
 fn wrapped(line: &str) -> Vec<String> {
-    let sign = line.get(..1).unwrap_or_default();
-    let words = [" on ", " for ", " if ", " and "].into_iter().filter(|_| line.len() > WRAP_LEN);
-    let text =
-        words.fold(line.to_owned(), |text, word| text.replace(word, &format!("\n{sign}  {word}")));
+    let mut text = line.to_owned();
+    if line.len() > WRAP_LEN {
+        let sign = line.get(..1).unwrap_or_default();
+        for word in [" on ", " for ", " if ", " and "] {
+            text = text.replace(word, &format!("\n{sign}  {word}"));
+        }
+    }
     text.lines().map(str::to_owned).collect()
 }
 
+/// Returns the first lines of `all`, and one that counts the rest.
 fn shortened(mut all: impl Iterator<Item = String>, noun: &str) -> Vec<String> {
     let mut lines: Vec<_> = all.by_ref().take(LISTED_MAX).collect();
     let more = all.count();
-    lines.extend((more > 0).then(|| format!("! {more} more {noun}; `-o json` lists them")));
+    if more > 0 {
+        lines.push(format!("! {more} more {noun}; `-o json` lists them"));
+    }
     lines
 }
 

@@ -30,8 +30,9 @@ pub(super) struct ResolveArgs {
 }
 
 impl ResolveArgs {
-    pub(super) fn is_given(&self) -> bool {
-        self.resolve.is_some()
+    /// Returns the project's directory, if `--resolve` is set.
+    pub(super) fn dir(&self) -> Option<&Path> {
+        self.resolve.as_deref()
     }
 
     /// Fills in the hidden values of `plan`, if `--resolve` is set.
@@ -44,10 +45,7 @@ impl ResolveArgs {
             )
             .into());
         }
-        let data = std::env::var_os("TF_DATA_DIR").unwrap_or_else(|| ".terraform".into());
-        // A project without modules has no manifest.
-        let manifest =
-            files::read(&dir.join(data).join("modules/modules.json")).unwrap_or_default();
+        let manifest = read_module_manifest(dir);
         let mut previous = None;
         while let Some(round) = plan.second_plan(&manifest, previous.as_ref()) {
             // Dropping `run` stops Terraform and removes the files.
@@ -106,6 +104,12 @@ impl ResolveArgs {
         })?;
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
+}
+
+/// Returns the list of modules that `terraform init` installed. It is empty if there are none.
+pub(super) fn read_module_manifest(dir: &Path) -> String {
+    let data = std::env::var_os("TF_DATA_DIR").unwrap_or_else(|| ".terraform".into());
+    files::read(&dir.join(data).join("modules/modules.json")).unwrap_or_default()
 }
 
 /// Creates an override file in a module's directory. It is removed when dropped.

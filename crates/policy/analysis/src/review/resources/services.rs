@@ -1,20 +1,93 @@
 //! Decides whether a grant to an AWS service gives access to someone outside the account.
 //!
-//! A service acts on behalf of a *source*: a resource or an account of one of its customers (AWS,
-//! "The confused deputy problem").
+//! A service acts on behalf of a *source*: a resource or an account of any of its customers. A
+//! resource policy must therefore test the source (AWS, "The confused deputy problem"). A trust
+//! policy need not, because a role can be passed to a service only within its own account.
 
+use std::{collections::BTreeSet, sync::LazyLock};
+
+use serde::Deserialize;
 use tidegate_base::AccountId;
-use tidegate_policy::ConditionEntry;
+use tidegate_policy::{
+    ConditionEntry,
+    global_keys::{self, Origin},
+};
 
-use crate::review::statements::{Edit, PolicyStatement};
+use crate::review::{
+    placeholders::Placeholders,
+    statements::{Edit, PolicyStatement},
+};
 
 /// The service that returns data to any of its customers, unless a condition names the source.
 pub(super) const CLOUDFRONT: &str = "cloudfront.amazonaws.com";
 /// The service that gives sessions to the owners of certificates, who are federated identities.
 pub(super) const ROLES_ANYWHERE: &str = "rolesanywhere.amazonaws.com";
 
-/// Returns `true` if `grant` may let `service` act for an outsider. `earlier` are the statements
-/// before the change, and `owner` is the resource's account.
+/// The contents of `data/service-sources.yaml`.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SourceTable {
+    supply_a_source: BTreeSet<String>,
+    exceptions: Vec<Exception>,
+}
+
+/// Grants to one service that need no source condition.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Exception {
+    service: String,
+    /// The services of the resources that the exception holds for. `None` stands for all.
+    resources: Option<Vec<String>>,
+}
+
+/// If the file were malformed, every service would be unknown. The unit tests read it.
+static SOURCES: LazyLock<SourceTable> = LazyLock::new(|| {
+    serde_yaml_ng::from_str(include_str!("../../../data/service-sources.yaml")).unwrap_or_default()
+});
+
+/// Whether a grant to a service must test the source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SourceCondition {
+    Required,
+    NotRequired,
+    /// The table does not list the service.
+    Unknown,
+}
+
+/// Looks up the grants to the service `principal` in the policy of the resource `arn`.
+pub(super) fn source_condition(principal: &str, arn: &str) -> SourceCondition {
+    let resource_service = arn.split(':').nth(2).unwrap_or_default();
+    if resource_service == "iam" {
+        return SourceCondition::NotRequired;
+    }
+    let service = service_name(principal);
+    let is_exempt = SOURCES.exceptions.iter().any(|exception| {
+        let covers = |resources: &Vec<String>| resources.iter().any(|r| r == resource_service);
+        exception.service == service && exception.resources.as_ref().is_none_or(covers)
+    });
+
+    if is_exempt {
+        SourceCondition::NotRequired
+    } else if SOURCES.supply_a_source.contains(&service) {
+        SourceCondition::Required
+    } else {
+        SourceCondition::Unknown
+    }
+}
+
+/// Removes the region and the domain from a principal such as `logs.eu-west-1.amazonaws.com`.
+fn service_name(principal: &str) -> String {
+    let is_region = |label: &str| {
+        let ends_in_number = label.rsplit_once('-').is_some_and(|(_, n)| n.parse::<u8>().is_ok());
+        ends_in_number || !Placeholders::is_known(label)
+    };
+    let labels = principal.split('.').take_while(|label| !["amazonaws", "amazon"].contains(label));
+    let labels: Vec<&str> = labels.filter(|label| !is_region(label)).collect();
+    labels.join(".").to_ascii_lowercase()
+}
+
+/// Returns `true` if `grant` is written so that `service` may act for an outsider. `earlier` are
+/// the statements before the change, and `owner` is the resource's account.
 pub(super) fn may_act_for_outsider(
     service: &str,
     grant: &PolicyStatement,
@@ -32,26 +105,21 @@ fn drops_source_condition(
     grant: &PolicyStatement,
     earlier: &[PolicyStatement],
 ) -> bool {
+    let tests_source =
+        |statement: &PolicyStatement| statement.tests_key(global_keys::is_service_source);
+    let mut removed = earlier.iter().filter(|old| old.edit == Edit::Removed && old.is_grant());
     !tests_source(grant)
-        && earlier.iter().any(|old| {
-            let is_removed_grant = old.edit == Edit::Removed && old.is_grant();
-            is_removed_grant && tests_source(old) && old.rule.principals().any(|n| n == service)
-        })
-}
-
-fn tests_source(statement: &PolicyStatement) -> bool {
-    const KEYS: [&str; 3] = ["aws:sourceaccount", "aws:sourcearn", "aws:sourceowner"];
-    statement.tests_key(|key| KEYS.contains(&key))
+        && removed.any(|old| tests_source(old) && old.rule.principals().any(|name| name == service))
 }
 
 /// Returns `true` if a condition names an organization or another account as the source.
 fn names_foreign_source(condition: &ConditionEntry, owner: AccountId) -> bool {
-    let key = condition.key.to_ascii_lowercase();
-    if key.starts_with("aws:sourceorg") {
-        return true;
+    if !global_keys::is_service_source(&condition.key) {
+        return false;
     }
     // An account ID is either the whole value, or the fifth field of an ARN.
     let fields = condition.values.iter().flat_map(|value| value.split(':').take(5));
     let mut accounts = fields.filter_map(|field| field.parse::<AccountId>().ok());
-    key.starts_with("aws:source") && accounts.any(|account| account != owner)
+    global_keys::origin(&condition.key) == Some(Origin::Organization)
+        || accounts.any(|account| account != owner)
 }

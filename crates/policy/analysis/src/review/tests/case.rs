@@ -4,18 +4,24 @@
 //! `Allow` and `Resource` to `*`. In all text, `~` stands for the start of the account's IAM ARNs,
 //! `<name>` for an unknown part of a name, and `<any>` for an unknown value.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tidegate_policy::{PolicyKind, PolicySource};
 
 use crate::{
-    review::{Change, Origin, PlaceholderKind, Placeholders, UnplacedPolicy},
-    snapshot::{Account, AccountDetails, PolicyLevels, StoredPolicy},
+    review::{
+        Change, DisabledPublicAccessBlock, Origin, PlaceholderKind, Placeholders, UnplacedPolicy,
+    },
+    snapshot::{Account, AccountDetails, PolicyLevels, StoredPolicy, Workload},
 };
 
 const ACCOUNT: &str = "111111111111";
+const FUNCTION: &str = "arn:aws:lambda:eu-west-1:111111111111:function:";
 const IAM: &str = "arn:aws:iam::111111111111:";
 
 type Policy = Vec<Map<String, Value>>;
@@ -32,6 +38,12 @@ pub(super) struct Case {
     /// The roles that may have more policies.
     partial: Vec<String>,
     sensitive: Vec<String>,
+    /// The settings of Block Public Access that are switched off for the bucket `data`.
+    disabled_blocks: BTreeSet<String>,
+    pub(super) trusted: Option<Value>,
+    pub(super) source_code: Option<String>,
+    /// The fingerprint of every address.
+    fingerprint: String,
 
     /// The kind, principal and resource of every finding, in order.
     pub(super) findings: Vec<String>,
@@ -57,6 +69,8 @@ struct Version {
     roles: BTreeMap<String, Role>,
     /// Resource policies by ARN.
     resources: BTreeMap<String, Policy>,
+    /// The ARNs of the roles of Lambda functions, by the function's name.
+    functions: BTreeMap<String, Vec<String>>,
     /// An SCP, which is attached next to `FullAWSAccess`.
     scp: Option<Policy>,
     rcp: Option<Policy>,
@@ -99,6 +113,25 @@ impl Case {
             change.origins.push(Origin { address, subject: expand(arn), part: None });
         }
 
+        for name in self.after.functions.keys() {
+            let subject = format!("{FUNCTION}{name}");
+            change.origins.push(Origin {
+                address: format!("function.{name}"),
+                subject,
+                part: None,
+            });
+        }
+        for origin in &change.origins {
+            change.fingerprints.insert(origin.address.clone(), self.fingerprint.clone());
+        }
+        if !self.disabled_blocks.is_empty() {
+            change.disabled_public_access_blocks.push(DisabledPublicAccessBlock {
+                address: "block".to_owned(),
+                resource: "arn:aws:s3:::data".to_owned(),
+                settings: self.disabled_blocks.clone(),
+            });
+        }
+
         let versions = [&self.before, &self.after].map(|version| {
             version.unplaced_scp.as_ref().map(|policy| document(policy, PolicyKind::ServiceControl))
         });
@@ -124,6 +157,12 @@ impl Case {
             let text = document(policy, PolicyKind::Resource);
             let stored = StoredPolicy::new(&text, PolicyKind::Resource, source);
             account.resource_policies.insert(expand(arn), stored);
+        }
+
+        for (name, roles) in self.both.functions.iter().chain(&version.functions) {
+            let service = "lambda.amazonaws.com".to_owned();
+            let roles = roles.iter().map(|arn| expand(arn)).collect();
+            account.workloads.insert(format!("{FUNCTION}{name}"), Workload { service, roles });
         }
 
         let mut scps = levels(version.scp.as_ref(), PolicyKind::ServiceControl);
@@ -188,5 +227,5 @@ fn expand(text: &str) -> String {
 }
 
 pub(super) fn abbreviate(text: &str) -> String {
-    text.replace(IAM, "~")
+    text.replace(IAM, "~").replace(FUNCTION, "function/")
 }

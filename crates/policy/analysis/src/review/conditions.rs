@@ -1,0 +1,57 @@
+//! Detects a grant that drops or widens a condition of an earlier one.
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use tidegate_base::AccountId;
+use tidegate_policy::{CompiledPolicy, PolicyKind, PolicySet, PolicySource};
+
+use super::{proof::may_allow_class_more, statements::PolicyStatement};
+use crate::{
+    reachability::{Caller, CallerKind},
+    snapshot::StoredPolicy,
+};
+
+/// Returns `true` if `grant` may allow a request that only their conditions keep the `earlier`
+/// grants from allowing. The principals of all these statements are ignored.
+pub(super) fn is_loosened(grant: &PolicyStatement, earlier: &[&PolicyStatement]) -> bool {
+    if earlier.iter().all(|statement| statement.parsed.conditions.is_empty()) {
+        return false;
+    }
+    // If the statements cannot be compared, the condition counts as loosened.
+    compare(grant, earlier).unwrap_or(true)
+}
+
+fn compare(grant: &PolicyStatement, earlier: &[&PolicyStatement]) -> Option<bool> {
+    // A boundary intersects two policies.
+    let new_within_earlier = PolicySet {
+        identity: vec![as_identity_policy(&[grant], &[])?],
+        boundary: Some(as_identity_policy(earlier, &["Condition"])?),
+        ..PolicySet::default()
+    };
+    let old =
+        PolicySet { identity: vec![as_identity_policy(earlier, &[])?], ..PolicySet::default() };
+    let anyone = Caller::any_in_account(CallerKind::AnyAccount, "*", AccountId::from_u64(1).ok()?);
+    Some(may_allow_class_more(&new_within_earlier, &old, &anyone.into()))
+}
+
+/// Compiles statements without their principals, and without the `omitted` elements.
+fn as_identity_policy(
+    statements: &[&PolicyStatement],
+    omitted: &[&str],
+) -> Option<Arc<CompiledPolicy>> {
+    let mut converted = Vec::new();
+    for statement in statements {
+        let Value::Object(mut elements) = statement.rule.to_json() else { return None };
+        for name in ["Principal", "NotPrincipal"].iter().chain(omitted) {
+            elements.remove(*name);
+        }
+        if statement.parsed.resources.listed().is_empty() {
+            elements.insert("Resource".to_owned(), "*".into());
+        }
+        converted.push(elements);
+    }
+    let text = json!({"Version": "2012-10-17", "Statement": converted}).to_string();
+    let source = PolicySource::Input("conditions".into());
+    StoredPolicy::new(&text, PolicyKind::Identity, source).compiled().ok().cloned()
+}
