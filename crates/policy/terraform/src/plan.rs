@@ -2,22 +2,32 @@
 //!
 //! An unknown value comes from the first of these that has it: the second plan (`second`), the
 //! format of a generated identifier (`identifiers`), the arguments of a policy document
-//! (`document`), or the one value that its expression refers to (`links`).
+//! (`document`), or the one value that its expression refers to (`links`). `fill` combines them.
 
+mod address;
 mod config;
 mod document;
 mod fill;
 mod identifiers;
 mod instance;
+mod json;
 mod links;
-mod overrides;
 mod parse;
 mod providers;
+mod raw;
 mod second;
+mod sensitive;
 #[cfg(test)]
 mod tests;
-mod untyped;
-mod value;
 
 pub use parse::{Plan, PlanError};
 pub use second::SecondPlan;
+
+/// Returns the item if there is exactly one.
+fn only<T>(items: impl IntoIterator<Item = T>) -> Option<T> {
+    let mut items = items.into_iter();
+    match (items.next(), items.next()) {
+        (Some(item), None) => Some(item),
+        _ => None,
+    }
+}

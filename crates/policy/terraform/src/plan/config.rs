@@ -1,89 +1,71 @@
-//! Addresses, and the `configuration` section of a plan.
+//! The `configuration` section of a plan.
+//!
+//! It has the blocks of each module. Of an expression, it shows only the constant value or the
+//! references. Functions, templates, locals and `dynamic` blocks are not in it.
 
-use serde_json::Value;
+use serde_json::Value as Raw;
 
-use super::value::{Json, only};
-
-/// Splits an address at the dots that are outside of its instance keys.
-pub(super) fn steps(address: &str) -> Vec<&str> {
-    let (mut is_quoted, mut is_escaped) = (false, false);
-    let is_separator = |c| {
-        is_quoted ^= c == '"' && !is_escaped;
-        is_escaped = c == '\\' && !is_escaped;
-        c == '.' && !is_quoted
-    };
-    address.split(is_separator).collect()
-}
-
-/// Splits a step such as `worker[0]` into `worker` and `[0]`.
-pub(super) fn split_key(step: &str) -> (&str, &str) {
-    step.split_at(step.find('[').unwrap_or(step.len()))
-}
-
-/// Returns the address of the block that declares an instance.
-pub(super) fn without_keys(address: &str) -> String {
-    steps(address).iter().map(|step| split_key(step).0).collect::<Vec<_>>().join(".")
-}
-
-/// Returns the module calls at the start of an address, such as `app["a"]`.
-pub(super) fn module_path(address: &str) -> Vec<&str> {
-    let steps = steps(address);
-    let calls = steps.chunks(2).map_while(|pair| match pair {
-        ["module", call] => Some(*call),
-        _ => None,
-    });
-    calls.collect()
-}
-
-/// Returns an expression's references, without the prefixes that Terraform lists after each one.
-pub(super) fn references(expression: &Value) -> Vec<&str> {
-    let mut previous = "";
-    let mut references = expression.at("references").strings();
-    references.retain(|reference| {
-        let rest = std::mem::replace(&mut previous, reference).strip_prefix(reference);
-        !rest.is_some_and(|rest| rest.starts_with(['.', '[']))
-    });
-    references
-}
+use super::address::{module_path, step_name, without_keys};
+use super::only;
+use super::raw::RawExt;
 
 /// The configuration, and the values of the root module's variables.
+///
+/// The methods identify a module by its `path`, which lists the module calls that lead to it.
 pub(super) struct Config {
-    pub(super) root: Value,
-    pub(super) providers: Value,
-    pub(super) variables: Value,
+    pub(super) root: Raw,
+    /// The provider blocks, by the key that a resource's `provider_config_key` names.
+    pub(super) providers: Raw,
+    pub(super) variables: Raw,
 }
 
 impl Config {
-    pub(super) fn module(&self, path: &[&str]) -> &Value {
-        path.iter().fold(&self.root, |module, call| {
-            module.at("module_calls").at(split_key(call).0).at("module")
-        })
+    pub(super) fn of_plan(plan: &Raw) -> Self {
+        let configuration = plan.at("configuration");
+        let variables = plan.at("variables").fields();
+        Self {
+            root: configuration.at("root_module").clone(),
+            providers: configuration.at("provider_config").clone(),
+            variables: variables.map(|(name, entry)| (name, entry.at("value").clone())).collect(),
+        }
     }
 
-    pub(super) fn call(&self, parent: &[&str], call: &str) -> &Value {
-        self.module(parent).at("module_calls").at(split_key(call).0)
+    /// Returns the contents of a module, or null.
+    pub(super) fn module(&self, path: &[&str]) -> &Raw {
+        let mut module = &self.root;
+        for call in path {
+            module = module.at("module_calls").at(step_name(call)).at("module");
+        }
+        module
+    }
+
+    /// Returns the `module` block named `call` in the module at `parent`, or null.
+    pub(super) fn call(&self, parent: &[&str], call: &str) -> &Raw {
+        self.module(parent).at("module_calls").at(step_name(call))
     }
 
     /// Returns the block that declares an instance, or null.
-    pub(super) fn block(&self, address: &str) -> &Value {
+    pub(super) fn block(&self, address: &str) -> &Raw {
         let address = without_keys(address);
         let path = module_path(&address);
-        let local = address.splitn(path.len() * 2 + 1, '.').last().unwrap_or_default();
+        // Each module call takes two steps of the address.
+        let local_address = address.splitn(path.len() * 2 + 1, '.').last().unwrap_or_default();
+
         let mut blocks = self.module(&path).at("resources").items().iter();
-        blocks.find(|block| block.at("address") == local).unwrap_or(&Value::Null)
+        blocks.find(|block| block.at("address") == local_address).unwrap_or(&Raw::Null)
     }
 
     /// Returns the value of a constant, or of the only variable in an expression.
-    pub(super) fn constant<'a>(
-        &'a self,
-        path: &[&str],
-        expression: &'a Value,
-    ) -> Option<&'a Value> {
-        let variable = || self.variable(path, only(references(expression))?.strip_prefix("var.")?);
-        expression.get("constant_value").or_else(variable)
+    pub(super) fn constant<'a>(&'a self, path: &[&str], expression: &'a Raw) -> Option<&'a Raw> {
+        if let Some(constant) = expression.get("constant_value") {
+            return Some(constant);
+        }
+        let name = only(references(expression))?.strip_prefix("var.")?;
+        self.variable(path, name)
     }
 
-    pub(super) fn variable(&self, path: &[&str], name: &str) -> Option<&Value> {
+    /// Returns the value of a module's variable, if it goes back to a constant or a root variable.
+    pub(super) fn variable(&self, path: &[&str], name: &str) -> Option<&Raw> {
         let Some((call, parent)) = path.split_last() else { return self.variables.get(name) };
         match self.call(parent, call).at("expressions").get(name) {
             Some(argument) => self.constant(parent, argument),
@@ -92,13 +74,33 @@ impl Config {
     }
 
     /// Returns the values of the sensitive variables in a module and its descendants.
-    pub(super) fn sensitive(&self, path: &[&str]) -> Vec<&Value> {
+    pub(super) fn sensitive_variables(&self, path: &[&str]) -> Vec<&Raw> {
         let module = self.module(path);
-        let marked = module.at("variables").fields().filter(|(_, v)| *v.at("sensitive") == true);
-        let mut values: Vec<_> = marked.filter_map(|(name, _)| self.variable(path, name)).collect();
+        let mut values = Vec::new();
+        for (name, variable) in module.at("variables").fields() {
+            if *variable.at("sensitive") == true {
+                values.extend(self.variable(path, name));
+            }
+        }
         for (call, _) in module.at("module_calls").fields() {
-            values.extend(self.sensitive(&[path, &[call.as_str()]].concat()));
+            values.extend(self.sensitive_variables(&[path, &[call.as_str()]].concat()));
         }
         values
     }
+}
+
+/// Returns an expression's references, without the prefixes that Terraform lists after each one.
+/// For example, `aws_iam_role.app` follows `aws_iam_role.app.arn`.
+pub(super) fn references(expression: &Raw) -> Vec<&str> {
+    let mut references = Vec::new();
+    let mut previous = "";
+    for reference in expression.at("references").strings() {
+        let rest = previous.strip_prefix(reference);
+        let is_prefix = rest.is_some_and(|rest| rest.starts_with(['.', '[']));
+        if !is_prefix {
+            references.push(reference);
+        }
+        previous = reference;
+    }
+    references
 }

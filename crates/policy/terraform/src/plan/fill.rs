@@ -1,21 +1,24 @@
-//! Replaces unknown values with what can be derived, and with placeholders.
+//! Fills in the unknown values of a plan, as far as they can be derived.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-use tidegate_policy_analysis::review::{PlaceholderKind, Placeholders};
+use serde_json::Value as Raw;
 
-use super::instance::{DOCUMENT, Instance, holds_policy};
+use super::identifiers::{self, Format, Part};
+use super::instance::{Instance, holds_policy};
+use super::links::{self, Argument, Extent};
 use super::parse::Plan;
-use super::untyped::Resource;
-use super::value::{Json, UNKNOWN, collect_marked, has_marked_unknown};
-use super::{document, identifiers, links};
-use crate::resource::Resources;
+use super::raw::RawExt;
+use super::{document, sensitive};
+use crate::resource::{Resource, Resources};
+use crate::value::{Text, Unknown, Value};
 
 /// The longest chain of unknown values that is followed.
 const DEPTH_MAX: usize = 32;
 /// The longest derived value. Documents that include each other can grow exponentially.
 const TEXT_BYTES_MAX: usize = 1 << 20;
+/// The endings of the names of the arguments that take an ARN.
+const ARN_ENDINGS: [&str; 4] = ["arn", "arns", "boundary", "identifiers"];
 
 const LINKED_NAME: &str =
     "an unknown name or ARN equals the one value that its expression refers to";
@@ -27,202 +30,215 @@ const NO_HIDDEN_BLOCKS: &str =
 impl Plan {
     /// Returns the plan's resources, with their unknown values filled in.
     pub fn resources(&self) -> Resources {
+        let mut resources = Resources { sensitive: self.sensitive.clone(), ..Resources::default() };
+        resources.sensitive.extend(sensitive::unmarked_policies(self));
+
         let mut filler = Filler::new(self);
-        let mut sensitive = self.sensitive.clone();
-        sensitive.extend(self.unmarked_policies());
-        let mut instances = Vec::new();
         for instance in self.instances.values() {
-            let after = instance.resource.after.as_ref().map(|_| filler.attributes(instance));
-            for marks in &instance.marks {
-                collect_marked(after.as_ref().unwrap_or(&Value::Null), marks, &mut sensitive);
+            let mut resource = instance.resource.clone();
+            if let Some(after) = &mut resource.after {
+                *after = filler.attributes(instance);
+                for mask in &instance.sensitive_masks {
+                    sensitive::collect(after, mask, &mut resources.sensitive);
+                }
             }
             if instance.may_hide_blocks() {
                 filler.assumptions.insert(NO_HIDDEN_BLOCKS);
             }
-            instances
-                .push(Resource { after, ..instance.resource.clone() }.typed(&filler.placeholders));
+            resources.instances.push(resource);
         }
-        let mut assumptions: Vec<_> = self.assumptions.iter().cloned().collect();
-        assumptions.extend(filler.assumptions.into_iter().map(String::from));
-        Resources { instances, placeholders: filler.placeholders, sensitive, assumptions }
-    }
 
-    /// Returns the revealed policies that may include a document's unknown, sensitive argument.
-    ///
-    /// If the second plan reads a document, it shows neither its arguments nor a mark on its JSON.
-    /// Such a policy is therefore recognized by the known actions of the sensitive statement.
-    fn unmarked_policies(&self) -> Vec<String> {
-        let mut secret_actions: Vec<Vec<&str>> = Vec::new();
-        for instance in self.instances.values().filter(|i| i.resource.kind == DOCUMENT) {
-            for (name, value) in instance.after().fields() {
-                if instance.marks.iter().any(|marks| has_marked_unknown(value, marks.at(name))) {
-                    let parts =
-                        if value.is_array() { value.items() } else { std::slice::from_ref(value) };
-                    let unknown = parts.iter().filter(|part| part.has_unknown());
-                    secret_actions.extend(unknown.map(|part| part.at("actions").strings()));
-                }
-            }
-        }
-        let mut policies = Vec::new();
-        for instance in self.instances.values() {
-            for text in instance.deferred.iter().flat_map(|n| instance.after().at(n).strings()) {
-                let has = |action: &&str| *action == UNKNOWN || text.contains(*action);
-                if text.contains("\"Statement\"")
-                    && secret_actions.iter().any(|actions| actions.iter().all(has))
-                {
-                    policies.push(text.to_owned());
-                }
-            }
-        }
-        policies
+        resources.assumptions.extend(self.assumptions.iter().cloned());
+        resources.assumptions.extend(filler.assumptions.into_iter().map(String::from));
+        register_unknowns(&mut resources);
+        resources
     }
 }
 
+/// Records the label of every unknown value, so that a report can show it.
+pub(super) fn register_unknowns(resources: &mut Resources) {
+    for Resource { region, after, .. } in &resources.instances {
+        for unknown in region.unknowns().chain(after.iter().flat_map(Value::unknowns)) {
+            unknown.register(&mut resources.placeholders);
+        }
+    }
+}
+
+/// Derives the values of unknown attributes, which can depend on each other.
 pub(super) struct Filler<'a> {
     plan: &'a Plan,
-    pub(super) placeholders: Placeholders,
     assumptions: BTreeSet<&'static str>,
     /// The attributes that were filled in, by label.
     filled: BTreeMap<String, Value>,
+    /// The number of attributes that are being filled in.
     depth: usize,
 }
 
 impl<'a> Filler<'a> {
     pub(super) fn new(plan: &'a Plan) -> Self {
-        let placeholders = plan.placeholders.clone();
-        Self { plan, placeholders, assumptions: BTreeSet::new(), filled: BTreeMap::new(), depth: 0 }
+        Self { plan, assumptions: BTreeSet::new(), filled: BTreeMap::new(), depth: 0 }
     }
 
+    /// Returns the attributes of an instance. Of the computed ones, it has only the identifiers.
     fn attributes(&mut self, instance: &'a Instance) -> Value {
-        let present = instance.after().fields().filter(|(name, value)| {
-            *value != UNKNOWN
+        let mut attributes = BTreeMap::new();
+        for (name, value) in instance.after().entries() {
+            let is_included = !value.is_unknown()
                 || instance.is_hidden(name)
                 || matches!(name.as_str(), "arn" | "id")
-                || identifiers::format(instance, name).is_some()
-        });
-        present.map(|(name, _)| (name, self.attribute(instance, name))).collect()
+                || identifiers::format(instance, name).is_some();
+            if is_included {
+                attributes.insert(name.clone(), self.attribute(instance, name));
+            }
+        }
+        Value::Object(attributes)
     }
 
     /// Returns an attribute with its unknown parts filled in.
     pub(super) fn attribute(&mut self, instance: &'a Instance, name: &str) -> Value {
-        let value = instance.after().at(name);
-        if !value.has_unknown() {
+        let value = instance.after().get(name);
+        if !value.has_unknown_leaf() {
             return value.clone();
         }
-        let label = format!("{}.{name}", instance.resource.address);
+        let label = instance.label(name);
         if let Some(filled) = self.filled.get(&label) {
             return filled.clone();
         }
+
         // A cycle of references ends at this entry.
-        let hidden = self.hidden(&label);
-        self.filled.insert(label.clone(), hidden.clone());
+        let unknown = Value::from(Unknown::any(&label));
+        self.filled.insert(label.clone(), unknown.clone());
+        if self.depth >= DEPTH_MAX {
+            return unknown;
+        }
+
         self.depth += 1;
-        let filled = if self.depth > DEPTH_MAX {
-            None
-        } else if instance.resource.kind == DOCUMENT && matches!(name, "json" | "minified_json") {
-            let arguments = document::ARGUMENTS.map(|name| (name, self.attribute(instance, name)));
-            document::build(&arguments.into_iter().collect()).map(Value::from)
-        } else if let Some(format) =
-            identifiers::format(instance, name).filter(|_| value == UNKNOWN)
-        {
-            Some(self.identifier(instance, &format, &label).into())
-        } else {
-            let expression = instance.block.at("expressions").at(name);
-            Some(self.argument(instance, name, value, expression, &label))
-        };
+        let derived = self.derive(instance, name);
         self.depth -= 1;
-        let filled = filled.filter(|value| value.text().len() <= TEXT_BYTES_MAX).unwrap_or(hidden);
+
+        let filled = derived.filter(|value| !is_too_long(value)).unwrap_or(unknown);
         self.filled.insert(label, filled.clone());
         filled
     }
 
-    pub(super) fn hidden(&mut self, label: &str) -> Value {
-        self.placeholders.insert(PlaceholderKind::Any, label).into()
+    fn derive(&mut self, instance: &'a Instance, name: &str) -> Option<Value> {
+        if instance.is_document() && matches!(name, "json" | "minified_json") {
+            let mut arguments = BTreeMap::new();
+            for argument in document::ARGUMENTS {
+                arguments.insert(argument.to_owned(), self.attribute(instance, argument));
+            }
+            return Some(document::build(&Value::Object(arguments))?.to_pretty_text().into());
+        }
+
+        let value = instance.after().get(name);
+        if value.is_unknown()
+            && let Some(format) = identifiers::format(instance, name)
+        {
+            return Some(self.identifier(instance, &format, &instance.label(name)).into());
+        }
+
+        let argument = Argument { instance, name, expression: instance.expression(name) };
+        Some(self.argument(argument, value))
     }
 
+    /// Returns an identifier of `instance`. Its generated parts are labeled with `label`.
     pub(super) fn identifier(
         &mut self,
         instance: &'a Instance,
-        format: &str,
+        format: &Format,
         label: &str,
-    ) -> String {
+    ) -> Text {
         let resource = &instance.resource;
-        let generated = self.placeholders.insert(PlaceholderKind::Name, label);
-        identifiers::render(format, &generated, |name| match name {
-            "partition" => resource.partition.clone(),
-            "region" => resource.region.clone(),
-            "account" => resource.account.to_string(),
-            _ => match self.attribute(instance, name) {
-                // Arguments such as `function_name` also accept an ARN.
-                Value::String(text) if name.ends_with("_name") && text.starts_with("arn:") => {
-                    text.rsplit([':', '/']).next().unwrap_or_default().into()
-                }
-                Value::String(text) if !Placeholders::is_arbitrary(&text) => text,
-                Value::Null if name == "path" => "/".into(),
-                // A path is the only such argument in which AWS accepts a wildcard.
-                Value::String(text) if name == "path" => format!("/{text}/"),
-                _ => {
-                    let label = format!("{}.{name}", resource.address);
-                    self.placeholders.insert(PlaceholderKind::Name, &label)
-                }
-            },
+        format.evaluate(|part| match part {
+            Part::Literal(text) => text.as_str().into(),
+            Part::Partition => resource.partition.as_str().into(),
+            Part::Region => resource.region.clone(),
+            Part::Account => resource.account.as_str().into(),
+            Part::Generated => Unknown::name(label).into(),
+            Part::Attribute(name) => self.attribute_in_identifier(instance, name),
         })
     }
 
-    fn argument(
-        &mut self,
-        instance: &'a Instance,
-        name: &str,
-        value: &Value,
-        expression: &'a Value,
-        label: &str,
-    ) -> Value {
-        match value {
-            _ if !value.has_unknown() => value.clone(),
-            Value::Object(fields) => {
-                let fields = fields.iter().map(|(key, field)| {
-                    let label = format!("{label}.{key}");
-                    (key, self.argument(instance, key, field, expression.at(key), &label))
-                });
-                fields.collect()
+    /// Returns an attribute as it appears in an identifier.
+    fn attribute_in_identifier(&mut self, instance: &'a Instance, name: &str) -> Text {
+        let value = self.attribute(instance, name);
+        match value.text() {
+            // Arguments such as `function_name` also accept an ARN.
+            Some(arn) if name.ends_with("_name") && is_arn(&arn) => {
+                arn.replace(":", "/").split('/').pop().unwrap_or_default()
             }
-            Value::Array(items) => {
-                let count = items.iter().filter(|item| *item == UNKNOWN).count();
-                let mut linked = self.link(instance, name, expression, Some(count)).into_iter();
-                let filled = items.iter().enumerate().map(|(index, item)| {
-                    let label = format!("{label}[{index}]");
-                    if item == UNKNOWN {
-                        return linked.next().unwrap_or_else(|| self.hidden(&label));
-                    }
-                    let block = links::nested(name, expression, items, index);
-                    self.argument(instance, name, item, block, &label)
-                });
-                filled.collect()
-            }
-            _ => self
-                .link(instance, name, expression, None)
-                .pop()
-                .unwrap_or_else(|| self.hidden(label)),
+            Some(text) if !text.is_arbitrary() => text,
+            // A path is the only such argument in which AWS accepts a wildcard.
+            Some(path) if name == "path" => Text::from_iter(["/".into(), path, "/".into()]),
+            None if name == "path" => "/".into(),
+            _ => Unknown::name(instance.label(name)).into(),
         }
     }
 
-    fn link(
-        &mut self,
-        instance: &'a Instance,
-        name: &str,
-        expression: &'a Value,
-        count: Option<usize>,
-    ) -> Vec<Value> {
-        let sources = links::sources(self.plan, instance, name, expression, count);
-        let values: Vec<_> = sources.iter().flatten().map(|(i, a)| self.attribute(i, a)).collect();
-        // Where an ARN is expected, a name or ID is only a part of a template.
-        let needs_arn =
-            ["arn", "arns", "boundary", "identifiers"].iter().any(|e| name.ends_with(e));
-        let fits = |v: &Value| v.is_string() && (!needs_arn || v.text().starts_with("arn:"));
-        if values.is_empty() || !values.iter().all(fits) {
-            return Vec::new();
+    /// Replaces the unknown parts of an argument's `value` with the values that they are linked to.
+    fn argument(&mut self, argument: Argument<'a, '_>, value: &Value) -> Value {
+        if !value.has_unknown_leaf() {
+            return value.clone();
         }
-        self.assumptions.insert(if holds_policy(name) { LINKED_POLICY } else { LINKED_NAME });
+        match value {
+            Value::Object(fields) => {
+                let mut filled = BTreeMap::new();
+                for (name, field) in fields {
+                    let expression = argument.expression.at(name);
+                    let nested = Argument { instance: argument.instance, name, expression };
+                    filled.insert(name.clone(), self.argument(nested, field));
+                }
+                Value::Object(filled)
+            }
+            Value::List(items) => Value::List(self.list_argument(argument, items)),
+            _ => self.linked_values(argument, Extent::Whole).pop().unwrap_or_else(|| value.clone()),
+        }
+    }
+
+    fn list_argument(&mut self, argument: Argument<'a, '_>, items: &[Value]) -> Vec<Value> {
+        let unknown_count = items.iter().filter(|item| item.is_unknown()).count();
+        let mut linked = self.linked_values(argument, Extent::Items(unknown_count)).into_iter();
+
+        let mut filled = Vec::new();
+        for (index, item) in items.iter().enumerate() {
+            if item.is_unknown() {
+                filled.push(linked.next().unwrap_or_else(|| item.clone()));
+            } else {
+                let expressions = links::nested_expressions(argument, items, index);
+                let block = Argument { expression: expressions.unwrap_or(&Raw::Null), ..argument };
+                filled.push(self.argument(block, item));
+            }
+        }
+        filled
+    }
+
+    /// Returns a value for each unknown value in an argument, or none at all.
+    fn linked_values(&mut self, argument: Argument<'a, '_>, extent: Extent) -> Vec<Value> {
+        // Where an ARN is expected, a name or ID is only a part of a template.
+        let needs_arn = ARN_ENDINGS.iter().any(|ending| argument.name.ends_with(ending));
+
+        let mut values = Vec::new();
+        for source in links::sources(self.plan, argument, extent).unwrap_or_default() {
+            let value = self.attribute(source.instance, source.attribute);
+            let Some(text) = value.text() else { return Vec::new() };
+            if needs_arn && !is_arn(&text) {
+                return Vec::new();
+            }
+            values.push(value);
+        }
+
+        if !values.is_empty() {
+            let is_policy = holds_policy(argument.name);
+            self.assumptions.insert(if is_policy { LINKED_POLICY } else { LINKED_NAME });
+        }
         values
     }
+}
+
+fn is_arn(text: &Text) -> bool {
+    text.known_prefix().starts_with("arn:")
+}
+
+fn is_too_long(value: &Value) -> bool {
+    matches!(value, Value::String(text) if text.render().len() > TEXT_BYTES_MAX)
 }

@@ -1,108 +1,188 @@
-//! The formats of the names, IDs and ARNs of new resources. `identifiers.txt` has the notation.
+//! The formats of the names, IDs and ARNs of new resources.
+//!
+//! Much of an identifier follows from the resource's arguments. The rest is generated, and cannot
+//! contain a wildcard. `identifiers.yaml` has the formats of common types.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use serde::Deserialize;
 
 use super::instance::Instance;
-use super::value::Json;
+use crate::value::{Segment, Text, Value};
 
-const TABLE: &str = include_str!("identifiers.txt");
+#[expect(clippy::expect_used, reason = "the file is embedded, and the tests load it")]
+static TYPES: LazyLock<BTreeMap<String, ResourceType>> = LazyLock::new(|| {
+    serde_yaml_ng::from_str(include_str!("identifiers.yaml")).expect("valid identifiers.yaml")
+});
+
 /// The types whose identifiers can be more than a name: an account, or an arbitrary object key.
-const ARBITRARY: [&str; 4] =
+const ARBITRARY_TYPES: [&str; 4] =
     ["aws_organizations_account", "aws_s3_bucket_object", "aws_s3_object", "aws_s3_object_copy"];
-/// The parts of an argument that AWS omits from an ARN.
-const OMISSIONS: [(&str, &str); 3] = [
-    (":oidc-provider/https://", ":oidc-provider/"),
-    (":parameter//", ":parameter/"),
-    (":rule/default/", ":rule/"),
+
+/// A part of an argument that AWS omits from an ARN.
+struct Omission {
+    /// The text that results from the format.
+    formatted: &'static str,
+    /// The text in the real ARN.
+    actual: &'static str,
+}
+
+const OMISSIONS: [Omission; 3] = [
+    Omission { formatted: ":oidc-provider/https://", actual: ":oidc-provider/" },
+    Omission { formatted: ":parameter//", actual: ":parameter/" },
+    Omission { formatted: ":rule/default/", actual: ":rule/" },
 ];
 
-fn row(kind: &str) -> Option<&'static str> {
-    let kind = kind.strip_prefix("aws_")?;
-    TABLE.lines().find_map(|line| line.strip_prefix(kind)?.strip_prefix(' '))
+/// An entry of `identifiers.yaml`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ResourceType {
+    /// The attribute that holds the resource's name, if it is not `name`.
+    name_attribute: Option<String>,
+    /// The formats of computed attributes, by attribute.
+    formats: BTreeMap<String, Format>,
+}
+
+/// The format of an identifier. It is written as text with parts in braces.
+#[derive(Clone, Deserialize)]
+#[serde(from = "String")]
+pub(super) struct Format(Vec<Part>);
+
+#[derive(Clone)]
+pub(super) enum Part {
+    Literal(String),
+    Partition,
+    Region,
+    Account,
+    /// Text that AWS or the provider chooses.
+    Generated,
+    /// Another attribute of the same resource.
+    Attribute(String),
+}
+
+impl From<String> for Format {
+    fn from(text: String) -> Self {
+        Self::parse(&text)
+    }
+}
+
+impl Format {
+    fn parse(text: &str) -> Self {
+        let mut parts = Vec::new();
+        let mut rest = text;
+        while let Some((literal, tail)) = rest.split_once('{')
+            && let Some((name, tail)) = tail.split_once('}')
+        {
+            parts.push(Part::Literal(literal.to_owned()));
+            parts.push(match name {
+                "partition" => Part::Partition,
+                "region" => Part::Region,
+                "account" => Part::Account,
+                "generated" => Part::Generated,
+                _ => Part::Attribute(name.to_owned()),
+            });
+            rest = tail;
+        }
+        parts.push(Part::Literal(rest.to_owned()));
+        Self(parts)
+    }
+
+    /// Returns the identifier, given a function that evaluates each part.
+    pub(super) fn evaluate(&self, evaluate_part: impl FnMut(&Part) -> Text) -> Text {
+        let mut text: Text = self.0.iter().map(evaluate_part).collect();
+        for omission in &OMISSIONS {
+            text = text.replace(omission.formatted, omission.actual);
+        }
+        text
+    }
 }
 
 /// Returns the attribute that holds the name of a resource.
 pub(super) fn name_attribute(kind: &str) -> &'static str {
-    let listed = row(kind).and_then(|row| row.split(' ').find(|field| !field.contains('=')));
+    let listed = TYPES.get(kind).and_then(|entry| entry.name_attribute.as_deref());
     listed.unwrap_or(if kind.ends_with("_permission") { "statement_id" } else { "name" })
 }
 
 /// Returns `true` if the identifiers of an instance cannot contain wildcards or JSON syntax.
-pub(super) fn has_identifiers(instance: &Instance) -> bool {
+pub(super) fn has_plain_identifiers(instance: &Instance) -> bool {
+    if instance.resource.is_data {
+        return false;
+    }
     let after = instance.after();
     match instance.resource.kind.as_str() {
-        _ if instance.resource.is_data => false,
-        "random_id" | "random_pet" | "random_uuid" => ["prefix", "separator"]
-            .iter()
-            .all(|name| !after.at(name).has_unknown() && is_plain(after.at(name).text())),
-        "random_string" => *after.at("special") == false && *after.at("min_special") == 0,
-        kind => kind.starts_with("aws_") && !ARBITRARY.contains(&kind),
+        "random_id" | "random_pet" | "random_uuid" => {
+            let affixes = [after.get("prefix"), after.get("separator")];
+            affixes.iter().all(|affix| !affix.is_unknown() && is_plain(affix))
+        }
+        "random_string" => {
+            after.get("special").known_bool() == Some(false)
+                && *after.get("min_special") == Value::Number(0.into())
+        }
+        kind => kind.starts_with("aws_") && !ARBITRARY_TYPES.contains(&kind),
     }
 }
 
-fn is_plain(text: &str) -> bool {
-    !text.contains(['*', '?', '"', '\\', '$'])
+/// Returns `false` for a string with a wildcard, a policy variable or JSON syntax.
+fn is_plain(value: &Value) -> bool {
+    let Value::String(text) = value else { return true };
+    text.segments().iter().all(|segment| match segment {
+        Segment::Known(known) => !known.contains(['*', '?', '"', '\\', '$']),
+        Segment::Unknown(_) => true,
+    })
 }
 
 /// Returns the format of an unknown attribute, if it is an identifier.
-pub(super) fn format(instance: &Instance, name: &str) -> Option<String> {
-    let (kind, after) = (instance.resource.kind.as_str(), instance.after());
-    if !has_identifiers(instance) {
+pub(super) fn format(instance: &Instance, name: &str) -> Option<Format> {
+    if !has_plain_identifiers(instance) {
         return None;
     }
-    let prefixed = |prefix: &str| {
-        let is_known = after.at(prefix).is_string() && !after.at(prefix).has_unknown();
-        Some(if is_known { format!("{{{prefix}}}*") } else { "*".into() })
-    };
+    let kind = instance.resource.kind.as_str();
     if name == name_attribute(kind) {
-        return prefixed(&format!("{name}_prefix"));
+        return Some(generated_after(instance, &format!("{name}_prefix")));
     }
     if instance.resource.configured.contains(name) {
         return None;
     }
-    let row = row(kind);
-    let mut fields = row.unwrap_or_default().split(' ');
-    let listed = fields.find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
-    // The ID of an unlisted type can repeat any of its arguments.
-    let is_safe = row.is_some() || after.fields().all(|(_, value)| is_plain(value.text()));
+
     match (kind, name) {
-        ("random_id", "hex" | "dec" | "b64_url") | ("random_pet", "id") => prefixed("prefix"),
-        ("random_string" | "random_uuid", "result") => Some("{id}".into()),
-        _ if listed.is_some() => listed.map(expand),
-        _ if is_safe || name == "arn" => generic_format(name),
-        _ => None,
+        ("random_id", "hex" | "dec" | "b64_url") | ("random_pet", "id") => {
+            return Some(generated_after(instance, "prefix"));
+        }
+        ("random_string" | "random_uuid", "result") => return Some(Format::parse("{id}")),
+        _ => {}
+    }
+    if let Some(entry) = TYPES.get(kind) {
+        return entry.formats.get(name).cloned().or_else(|| generic_format(name));
+    }
+
+    // The ID of an unlisted type can repeat any of its arguments.
+    let has_plain_arguments = instance.after().entries().all(|(_, value)| is_plain(value));
+    if has_plain_arguments || name == "arn" { generic_format(name) } else { None }
+}
+
+/// Returns the format of generated text, which follows the attribute `prefix` if that is set.
+fn generated_after(instance: &Instance, prefix: &str) -> Format {
+    match instance.after().get(prefix) {
+        Value::String(_) => Format(vec![Part::Attribute(prefix.to_owned()), Part::Generated]),
+        _ => Format(vec![Part::Generated]),
     }
 }
 
 /// Returns the format that an attribute has in any type.
-pub(super) fn generic_format(name: &str) -> Option<String> {
-    let format = match (name, name.rsplit('_').next()?) {
-        _ if name.contains("account") || name.contains("owner") => return None,
+pub(super) fn generic_format(name: &str) -> Option<Format> {
+    // Such an attribute can name another account, which is more than a part of a name.
+    if name.contains("account") || name.contains("owner") {
+        return None;
+    }
+    let last_word = name.rsplit('_').next()?;
+    let format = match (name, last_word) {
         ("region", _) => "{region}",
-        ("secret_arn", _) => "~secretsmanager:secret:*",
-        ("issuer", _) | (_, "url") => "https://*",
-        (_, "arn") => "~*:*",
-        (_, "id" | "name") => "*",
+        ("secret_arn", _) => "arn:{partition}:secretsmanager:{region}:{account}:secret:{generated}",
+        ("issuer", _) | (_, "url") => "https://{generated}",
+        (_, "arn") => "arn:{partition}:{generated}:{region}:{account}:{generated}",
+        (_, "id" | "name") => "{generated}",
         _ => return None,
     };
-    Some(expand(format))
-}
-
-fn expand(format: &str) -> String {
-    let region = if format.starts_with('~') { "{region}" } else { "" };
-    match format.strip_prefix(['~', '^']).and_then(|rest| rest.split_once(':')) {
-        Some((service, rest)) => format!("arn:{{partition}}:{service}:{region}:{{account}}:{rest}"),
-        None => format.replace('+', " "),
-    }
-}
-
-/// Replaces each `{name}` in a format with `part(name)`, and each `*` with `generated`.
-pub(super) fn render(
-    format: &str,
-    generated: &str,
-    mut part: impl FnMut(&str) -> String,
-) -> String {
-    let pieces = format.split(['{', '}']).enumerate();
-    let text: String = pieces
-        .map(|(i, piece)| if i % 2 == 1 { part(piece) } else { piece.replace('*', generated) })
-        .collect();
-    OMISSIONS.iter().fold(text, |text, (from, to)| text.replace(from, to))
+    Some(Format::parse(format))
 }

@@ -3,15 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use serde_json::{Value, json};
+use serde_json::{Value as Raw, json};
 use tidegate_base::AccountId;
-use tidegate_policy_analysis::review::{Placeholders, UNKNOWN_ACCOUNT};
+use tidegate_policy_analysis::review::UNKNOWN_ACCOUNT;
 
-use super::config::{Config, without_keys};
+use super::address::without_keys;
+use super::config::Config;
 use super::instance::Instance;
-use super::providers;
-use super::untyped::Resource;
-use super::value::{self, Json, collect_marked};
+use super::raw::{self, RawExt};
+use super::{providers, sensitive};
+use crate::resource::Resource;
+use crate::value::{Text, Value};
+
+const PARTIAL_PLAN: &str = "only this partial plan is applied; it omits changes, as with `-target`";
 
 /// Error returned for a plan that cannot be reviewed. It never quotes an attribute's value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -38,11 +42,12 @@ pub enum PlanError {
 
 /// A Terraform plan.
 pub struct Plan {
+    /// The instances by address.
     pub(super) instances: BTreeMap<String, Instance>,
     pub(super) config: Config,
     /// The paths of the attributes that changes depend on, by the address of their block.
-    pub(super) referenced: BTreeMap<String, Vec<Value>>,
-    pub(super) placeholders: Placeholders,
+    pub(super) referenced: BTreeMap<String, Vec<Raw>>,
+    /// The known values that the plan marks as sensitive.
     pub(super) sensitive: BTreeSet<String>,
     pub(super) assumptions: BTreeSet<String>,
 }
@@ -59,143 +64,169 @@ impl Plan {
         let json = validate(text.trim_start_matches('\u{feff}'))?;
         let account = default_account.or(UNKNOWN_ACCOUNT.parse().ok());
         let account = account.ok_or(PlanError::Unsupported("no account"))?;
-        let variables = json.at("variables").fields();
+
+        let config = Config::of_plan(&json);
         let mut plan = Self {
             instances: BTreeMap::new(),
-            config: Config {
-                root: json.at("configuration").at("root_module").clone(),
-                providers: json.at("configuration").at("provider_config").clone(),
-                variables: variables.map(|(name, v)| (name, v.at("value").clone())).collect(),
-            },
-            referenced: BTreeMap::new(),
-            placeholders: Placeholders::default(),
-            sensitive: BTreeSet::new(),
+            referenced: referenced_attributes(&json),
+            sensitive: sensitive::known_values(&json, &config),
             assumptions: BTreeSet::new(),
+            config,
         };
-        let changes = json.at("resource_changes").items();
-        for entry in changes {
+        for entry in json.at("resource_changes").items() {
             plan.add(entry, entry.at("change"), account)?;
         }
-        // Data sources that were read, and resources outside of `-target`, are only in the state.
-        let moved: BTreeSet<_> = changes.iter().map(|c| c.at("previous_address").text()).collect();
-        let mut modules = vec![json.at("prior_state").at("values").at("root_module")];
-        while let Some(module) = modules.pop() {
-            modules.extend(module.at("child_modules").items());
-            for entry in module.at("resources").items() {
-                let (address, values) = (entry.at("address").text(), entry.at("values"));
-                collect_marked(values, entry.at("sensitive_values"), &mut plan.sensitive);
-                let is_listed = plan.instances.contains_key(address) || moved.contains(address);
-                if !is_listed && entry.at("deposed_key").is_null() {
-                    let change = json!({"actions": ["no-op"], "before": values, "after": values});
-                    plan.add(entry, &change, account)?;
-                }
-            }
-        }
-        for entry in json.at("relevant_attributes").items() {
-            let block = without_keys(entry.at("resource").text());
-            plan.referenced.entry(block).or_default().push(entry.at("attribute").clone());
-        }
-        plan.collect_sensitive(&json);
-        let merged = providers::locate(&mut plan.instances, &plan.config, &mut plan.placeholders);
-        plan.assumptions.extend(merged);
+        plan.add_unlisted(&json, account)?;
+
+        plan.assumptions.extend(providers::locate(&mut plan.instances, &plan.config));
         if *json.at("complete") == false {
-            let partial = "only this partial plan is applied; it omits changes, as with `-target`";
-            plan.assumptions.insert(partial.into());
+            plan.assumptions.insert(PARTIAL_PLAN.into());
         }
         Ok(plan)
     }
 
-    fn add(&mut self, entry: &Value, change: &Value, account: AccountId) -> Result<(), PlanError> {
-        let (old, new) = (change.at("before").clone(), value::after(change));
+    /// Adds the instances that are only in the state: data sources that were read, and resources
+    /// outside of `-target`.
+    fn add_unlisted(&mut self, json: &Raw, account: AccountId) -> Result<(), PlanError> {
+        let changes = json.at("resource_changes").items().iter();
+        let moved: BTreeSet<_> = changes.map(|entry| entry.at("previous_address").text()).collect();
+
+        for entry in raw::state_entries(json) {
+            let address = entry.at("address").text();
+            let is_listed = self.instances.contains_key(address) || moved.contains(address);
+            if !is_listed && entry.at("deposed_key").is_null() {
+                let values = entry.at("values");
+                let change = json!({"actions": ["no-op"], "before": values, "after": values});
+                self.add(entry, &change, account)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the instance that `entry` identifies.
+    fn add(&mut self, entry: &Raw, change: &Raw, account: AccountId) -> Result<(), PlanError> {
         let mut address = entry.at("address").text().to_owned();
         let block = self.config.block(&address).clone();
+        // A deposed object is an old one that is still to be destroyed. It shares its address.
         if let Some(key) = entry.at("deposed").as_str() {
             address = format!("{address} (deposed {key})");
         }
-        let (before, after, is_replaced) = match change.at("actions").strings().as_slice() {
-            ["create" | "read"] => (None, Some(new), false),
+
+        let old = Value::from(change.at("before"));
+        let new = raw::planned_value(&address, change, &|text| text.into());
+        let actions = change.at("actions").strings();
+        let (before, after) = match actions.as_slice() {
+            ["create" | "read"] => (None, Some(new)),
             ["no-op"] if old.is_null() && new.is_null() => return Ok(()),
-            ["no-op" | "update"] => (Some(old), Some(new), false),
-            ["delete"] => (Some(old), None, false),
-            ["forget"] => (Some(old.clone()), Some(old), false),
-            ["delete", "create"] | ["create", "delete"] => (Some(old), Some(new), true),
+            ["no-op" | "update"] | ["delete", "create"] | ["create", "delete"] => {
+                (Some(old), Some(new))
+            }
+            ["delete"] => (Some(old), None),
+            // A forgotten object leaves the state, but stays in AWS.
+            ["forget"] => (Some(old.clone()), Some(old)),
             ["forget", "create"] | ["create", "forget"] => {
                 let kept =
                     json!({"address": address, "type": entry.at("type"), "deposed": "object"});
-                self.add(&kept, &json!({"actions": ["forget"], "before": old}), account)?;
-                (None, Some(new), false)
+                let forget = json!({"actions": ["forget"], "before": change.at("before")});
+                self.add(&kept, &forget, account)?;
+                (None, Some(new))
             }
             _ => return Err(PlanError::Unsupported("an unknown action")),
         };
+
         let kind = entry.at("type").text().to_owned();
-        let is_valid = !kind.is_empty() && before.iter().chain(&after).all(Value::is_object);
-        if !is_valid || self.instances.contains_key(&address) {
+        let has_objects = before.iter().chain(&after).all(|values| values.as_object().is_some());
+        if kind.is_empty() || !has_objects || self.instances.contains_key(&address) {
             return Err(PlanError::NotAPlan("a malformed resource change"));
         }
-        let unknown = after.iter().flat_map(Json::fields).filter(|(_, value)| value.has_unknown());
-        let deferred = unknown.map(|(name, _)| name.clone()).collect();
-        let expressions = block.at("expressions").fields();
-        let set = expressions.filter(|(_, e)| e.get("constant_value") != Some(&Value::Null));
+
+        let deferred = after.as_ref().map_or_default(unknown_attributes);
         let resource = Resource {
             address: address.clone(),
             kind,
             is_data: entry.at("mode") == "data",
-            is_replaced,
-            is_created_first: change.at("actions").strings() == ["create", "delete"],
+            is_replaced: actions.contains(&"create") && actions.contains(&"delete"),
+            is_created_first: actions == ["create", "delete"],
+            // `providers::locate` sets these three.
             account,
             partition: "aws".into(),
-            region: String::new(),
+            region: Text::default(),
             before,
             after,
-            configured: set.map(|(name, _)| name.clone()).collect(),
+            configured: configured_attributes(&block),
+            fingerprint: String::new(),
         };
-        let marks = vec![change.at("after_sensitive").clone()];
-        let instance = Instance { resource, block, marks, deferred, second: Value::Null };
+        let sensitive_masks = vec![change.at("after_sensitive").clone()];
+        let instance = Instance { resource, block, sensitive_masks, deferred, second: None };
         self.instances.insert(address, instance);
         Ok(())
     }
-
-    fn collect_sensitive(&mut self, json: &Value) {
-        let found = &mut self.sensitive;
-        let entries = ["resource_changes", "resource_drift"].map(|key| json.at(key).items());
-        let changes = entries.into_iter().flatten().map(|entry| entry.at("change"));
-        for change in changes.chain(json.at("output_changes").fields().map(|(_, change)| change)) {
-            collect_marked(change.at("before"), change.at("before_sensitive"), found);
-            collect_marked(change.at("after"), change.at("after_sensitive"), found);
-        }
-        for (_, output) in json.at("prior_state").at("values").at("outputs").fields() {
-            collect_marked(output.at("value"), output.at("sensitive"), found);
-        }
-        for value in self.config.sensitive(&[]) {
-            collect_marked(value, &Value::Bool(true), found);
-        }
-    }
 }
 
-fn validate(text: &str) -> Result<Value, PlanError> {
-    let json: Value = serde_json::from_str(text).unwrap_or_default();
+fn unknown_attributes(after: &Value) -> BTreeSet<String> {
+    let unknown = after.entries().filter(|(_, value)| value.has_unknown_leaf());
+    unknown.map(|(name, _)| name.clone()).collect()
+}
+
+/// Returns the arguments that a block sets to anything but a literal `null`.
+fn configured_attributes(block: &Raw) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for (name, expression) in block.at("expressions").fields() {
+        if expression.get("constant_value") != Some(&Raw::Null) {
+            names.insert(name.clone());
+        }
+    }
+    names
+}
+
+fn referenced_attributes(json: &Raw) -> BTreeMap<String, Vec<Raw>> {
+    let mut referenced = BTreeMap::<_, Vec<_>>::new();
+    for entry in json.at("relevant_attributes").items() {
+        let block = without_keys(entry.at("resource").text());
+        referenced.entry(block).or_default().push(entry.at("attribute").clone());
+    }
+    referenced
+}
+
+/// Parses `text`, and checks that it is a complete plan in a supported format.
+fn validate(text: &str) -> Result<Raw, PlanError> {
+    let json: Raw = serde_json::from_str(text).unwrap_or_default();
+    if *json.at("errored") == true {
+        return Err(PlanError::Errored);
+    }
+
     let version = json.at("format_version").text();
     let has_changes = match json.at("resource_changes") {
-        Value::Null => json.at("planned_values").is_object(),
+        // Terraform omits an empty list.
+        Raw::Null => json.at("planned_values").is_object(),
         changes => changes.is_array(),
     };
-    if *json.at("errored") == true {
-        Err(PlanError::Errored)
-    } else if version.is_empty() || !has_changes {
-        Err(PlanError::NotAPlan(match &json {
-            _ if text.starts_with("PK") => "a binary plan",
-            _ if text.contains("\"@level\"") => "the log of `terraform plan -json`",
-            Value::Null => "invalid JSON",
-            _ if json.get("values").or(json.get("lineage")).is_some() => "a Terraform state",
-            _ => "other JSON",
-        }))
-    } else if !matches!(version.split('.').next(), Some("0" | "1")) {
-        Err(PlanError::Unsupported("a newer format version"))
-    } else if !json.at("deferred_changes").items().is_empty() {
-        Err(PlanError::Unsupported("deferred changes"))
-    } else if value::has_placeholder(&json) {
-        Err(PlanError::Reserved)
+    if version.is_empty() || !has_changes {
+        return Err(PlanError::NotAPlan(describe_other_input(text, &json)));
+    }
+    if !matches!(version.split('.').next(), Some("0" | "1")) {
+        return Err(PlanError::Unsupported("a newer format version"));
+    }
+    if !json.at("deferred_changes").items().is_empty() {
+        return Err(PlanError::Unsupported("deferred changes"));
+    }
+    if raw::has_reserved_word(&json) {
+        return Err(PlanError::Reserved);
+    }
+    Ok(json)
+}
+
+/// Guesses what was passed instead of a plan. `json` is null if `text` is not JSON.
+fn describe_other_input(text: &str, json: &Raw) -> &'static str {
+    if text.starts_with("PK") {
+        "a binary plan"
+    } else if text.contains("\"@level\"") {
+        "the log of `terraform plan -json`"
+    } else if json.is_null() {
+        "invalid JSON"
+    } else if json.get("values").is_some() || json.get("lineage").is_some() {
+        "a Terraform state"
     } else {
-        Ok(json)
+        "other JSON"
     }
 }

@@ -1,17 +1,22 @@
 //! Finds the account, partition and region of each instance.
+//!
+//! A plan does not state the account of a provider. Providers with the same credentials share one,
+//! so their instances are grouped, and any instance of a group can reveal it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde_json::{Value as Raw, json};
 use tidegate_base::AccountId;
-use tidegate_policy_analysis::review::{PlaceholderKind, Placeholders};
 
-use super::config::{Config, module_path};
+use super::address::module_path;
+use super::config::Config;
 use super::instance::Instance;
-use super::value::{Json, UNKNOWN, only};
+use super::only;
+use super::raw::RawExt;
+use crate::value::{Text, Unknown};
 
 /// The arguments of a provider that select its account.
-const CREDENTIALS: [&str; 7] = [
+const CREDENTIAL_ARGUMENTS: [&str; 7] = [
     "access_key",
     "allowed_account_ids",
     "assume_role",
@@ -20,70 +25,137 @@ const CREDENTIALS: [&str; 7] = [
     "shared_config_files",
     "shared_credentials_files",
 ];
-/// Partitions by the prefix of their regions.
-const PARTITIONS: [(&str, &str); 3] =
-    [("cn-", "aws-cn"), ("us-gov-", "aws-us-gov"), ("eusc-", "aws-eusc")];
+
+/// The positions of the fields of an ARN.
+const ARN_PARTITION: usize = 1;
+const ARN_REGION: usize = 3;
+const ARN_ACCOUNT: usize = 4;
+
+struct Partition {
+    name: &'static str,
+    /// The start of the names of its regions.
+    region_prefix: &'static str,
+}
+
+/// The partitions. A region is in the first one whose prefix it has.
+const PARTITIONS: [Partition; 4] = [
+    Partition { name: "aws-cn", region_prefix: "cn-" },
+    Partition { name: "aws-us-gov", region_prefix: "us-gov-" },
+    Partition { name: "aws-eusc", region_prefix: "eusc-" },
+    Partition { name: "aws", region_prefix: "" },
+];
+
+/// What a plan reveals about the providers that have the same credentials.
+struct Group {
+    account: Option<AccountId>,
+    partition: Option<String>,
+    /// The default region of each provider, by its key.
+    regions: BTreeMap<String, Text>,
+}
 
 /// Locates all instances. Returns an assumption for each account that may be wrong.
-pub(super) fn locate(
-    instances: &mut BTreeMap<String, Instance>,
-    config: &Config,
-    placeholders: &mut Placeholders,
-) -> Vec<String> {
-    let providers = config.providers.fields().filter(|(_, provider)| {
-        provider.at("name") == "aws" || provider.at("full_name").text().ends_with("/aws")
-    });
-    let logins: BTreeSet<_> = providers.map(|(_, provider)| login(provider)).collect();
+pub(super) fn locate(instances: &mut BTreeMap<String, Instance>, config: &Config) -> Vec<String> {
+    let providers = config.providers.fields().map(|(_, provider)| provider);
+    let all_credentials: BTreeSet<_> = providers.filter(|p| is_aws(p)).map(credentials).collect();
+    let may_span_accounts = all_credentials.len() > 1;
+
     let mut groups = BTreeMap::<_, Vec<_>>::new();
-    for instance in instances.values_mut().filter(|i| i.resource.kind.starts_with("aws")) {
-        // A plan does not name the provider of a resource whose block was removed.
-        let provider = config.providers.get(provider_key(instance));
-        let login = provider.map(login).or_else(|| only(&logins).cloned());
-        groups.entry(login).or_default().push(instance);
+    for instance in instances.values_mut() {
+        if instance.resource.kind.starts_with("aws") {
+            let key = match config.providers.get(provider_key(instance)) {
+                Some(provider) => Some(credentials(provider)),
+                // A plan does not name the provider of a resource whose block was removed.
+                None => only(&all_credentials).cloned(),
+            };
+            groups.entry(key).or_default().push(instance);
+        }
     }
+
     let mut assumptions = Vec::new();
-    for members in groups.values_mut() {
-        let caller = members.iter().filter(|i| i.resource.kind == "aws_caller_identity");
-        let account = most_common(caller.filter_map(|i| account_in(i.after().at("account_id"))))
-            .or_else(|| declared_account(config, provider_key(members.first()?)))
-            .or_else(|| most_common(members.iter().filter_map(|i| account_in(own_arn(i)))));
-        let partition = most_common(members.iter().filter_map(|i| arn_part(own_arn(i), 1)));
-        let partition = partition.map(str::to_owned);
-        let regions: BTreeMap<_, _> = members
-            .iter()
-            .filter(|i| !i.resource.configured.contains("region"))
-            .filter_map(|i| Some((provider_key(i).to_owned(), own_region(i)?)))
-            .collect();
+    for members in groups.into_values() {
+        let group = Group::infer(&members, config);
         for instance in members {
-            let key = provider_key(instance).to_owned();
-            let inherited = regions.get(&key).cloned().or_else(|| declared_region(config, &key));
-            let region = own_region(instance)
-                .or(inherited.filter(|_| !instance.is_hidden("region")))
-                .unwrap_or_else(|| {
-                    placeholders.insert(PlaceholderKind::Name, &format!("{key}.region"))
-                });
-            let own = account_in(own_arn(instance));
-            let resource = &mut instance.resource;
-            let by_region = PARTITIONS.iter().find(|(prefix, _)| region.starts_with(prefix));
-            resource.partition =
-                partition.as_deref().or(by_region.map(|p| p.1)).unwrap_or("aws").into();
-            resource.region = region;
-            resource.account = own.or(account).unwrap_or(resource.account);
-            if logins.len() > 1 && own.is_none() && !resource.is_data {
-                let id = resource.account;
-                if instance.block.is_null() {
-                    assumptions
-                        .push(format!("removed resources without an ARN are in account {id}"));
-                } else if account.is_none() {
-                    assumptions.push(format!(
-                        "provider {key} uses account {id}, although the providers have different \
-                         credentials; set its `allowed_account_ids`"
-                    ));
-                }
+            group.locate(instance, config);
+            if may_span_accounts {
+                assumptions.extend(group.account_assumption(instance));
             }
         }
     }
     assumptions
+}
+
+impl Group {
+    fn infer(members: &[&mut Instance], config: &Config) -> Self {
+        let mut caller_accounts = Vec::new();
+        let mut arn_accounts = Vec::new();
+        let mut partitions = Vec::new();
+        let mut regions = BTreeMap::new();
+        for instance in members {
+            if instance.resource.kind == "aws_caller_identity" {
+                let id = instance.after().get("account_id").known_str();
+                caller_accounts.extend(id.and_then(parse_account));
+            }
+            arn_accounts.extend(own_arn(instance).and_then(parse_account));
+            partitions.extend(own_arn(instance).and_then(|arn| arn_field(arn, ARN_PARTITION)));
+            if !instance.resource.configured.contains("region")
+                && let Some(region) = own_region(instance)
+            {
+                regions.insert(provider_key(instance).to_owned(), region.into());
+            }
+        }
+
+        let account = most_common(caller_accounts)
+            .or_else(|| declared_account(config, provider_key(members.first()?)))
+            .or_else(|| most_common(arn_accounts));
+        Self { account, partition: most_common(partitions).map(str::to_owned), regions }
+    }
+
+    /// Sets the region, partition and account of a member.
+    fn locate(&self, instance: &mut Instance, config: &Config) {
+        let region = self.region(instance, config);
+        let partition = self.partition.as_deref().unwrap_or_else(|| partition_of_region(&region));
+        let account = own_arn(instance).and_then(parse_account).or(self.account);
+
+        let resource = &mut instance.resource;
+        partition.clone_into(&mut resource.partition);
+        resource.region = region;
+        resource.account = account.unwrap_or(resource.account);
+    }
+
+    fn region(&self, instance: &Instance, config: &Config) -> Text {
+        if let Some(region) = own_region(instance) {
+            return region.into();
+        }
+        let key = provider_key(instance);
+        let inherited = self.regions.get(key).cloned().or_else(|| declared_region(config, key));
+        match inherited {
+            Some(region) if !instance.is_hidden("region") => region,
+            _ => Unknown::name(format!("{key}.region")).into(),
+        }
+    }
+
+    /// Returns an assumption if a member's account is a guess among several.
+    fn account_assumption(&self, instance: &Instance) -> Option<String> {
+        if instance.resource.is_data || own_arn(instance).and_then(parse_account).is_some() {
+            return None;
+        }
+        let id = instance.resource.account;
+        if instance.block.is_null() {
+            Some(format!("removed resources without an ARN are in account {id}"))
+        } else if self.account.is_none() {
+            Some(format!(
+                "provider {} uses account {id}, although the providers have different \
+                 credentials; set its `allowed_account_ids`",
+                provider_key(instance)
+            ))
+        } else {
+            None
+        }
+    }
+}
+
+fn is_aws(provider: &Raw) -> bool {
+    provider.at("name") == "aws" || provider.at("full_name").text().ends_with("/aws")
 }
 
 fn provider_key(instance: &Instance) -> &str {
@@ -91,53 +163,77 @@ fn provider_key(instance: &Instance) -> &str {
 }
 
 /// Returns a key that is equal for providers with the same credentials.
-fn login(provider: &Value) -> String {
-    let key = json!(CREDENTIALS.map(|name| provider.at("expressions").at(name))).to_string();
+fn credentials(provider: &Raw) -> String {
+    let arguments = json!(CREDENTIAL_ARGUMENTS.map(|name| provider.at("expressions").at(name)));
     // Expressions with the same references can have different values.
-    if key.contains("\"references\"") { provider.to_string() } else { key }
+    if has_references(&arguments) { provider.to_string() } else { arguments.to_string() }
 }
 
+fn has_references(expressions: &Raw) -> bool {
+    expressions.get("references").is_some()
+        || expressions.items().iter().any(has_references)
+        || expressions.fields().any(|(_, field)| has_references(field))
+}
+
+/// Returns the account of the last role that a provider assumes, or its only allowed account.
 fn declared_account(config: &Config, key: &str) -> Option<AccountId> {
     let provider = config.providers.at(key);
     let path = module_path(provider.at("module_address").text());
-    let argument = |name| provider.at("expressions").at(name);
-    let roles = argument("assume_role_with_web_identity").items().iter();
-    let role = roles.chain(argument("assume_role").items()).last().map(|role| role.at("role_arn"));
-    let mut expressions = role.into_iter().chain([argument("allowed_account_ids")]);
-    expressions.find_map(|expression| account_in(config.constant(&path, expression)?))
+    let arguments = provider.at("expressions");
+    let account_in =
+        |expression| parse_account(only(config.constant(&path, expression)?.strings())?);
+
+    let web_identity_roles = arguments.at("assume_role_with_web_identity").items();
+    let last_role = arguments.at("assume_role").items().last().or(web_identity_roles.last());
+    let role_account = last_role.and_then(|role| account_in(role.at("role_arn")));
+    role_account.or_else(|| account_in(arguments.at("allowed_account_ids")))
 }
 
-fn declared_region(config: &Config, key: &str) -> Option<String> {
+fn declared_region(config: &Config, key: &str) -> Option<Text> {
     let provider = config.providers.at(key);
     let path = module_path(provider.at("module_address").text());
     let region = config.constant(&path, provider.at("expressions").at("region"))?.text();
-    (region.matches('-').count() >= 2).then(|| region.to_owned())
+    // The expression can be a template, of which the variable is only a part.
+    let is_whole_region = region.matches('-').count() >= 2;
+    is_whole_region.then(|| region.into())
 }
 
-/// Returns the ARN that AWS assigned to an existing resource, or null.
-fn own_arn(instance: &Instance) -> &Value {
+fn partition_of_region(region: &Text) -> &'static str {
+    let prefix = region.known_prefix();
+    let found = PARTITIONS.iter().find(|partition| prefix.starts_with(partition.region_prefix));
+    found.map_or("aws", |partition| partition.name)
+}
+
+/// Returns the ARN that AWS assigned to an existing resource.
+fn own_arn(instance: &Instance) -> Option<&str> {
     let resource = &instance.resource;
     // In some types, `arn` is an argument that names another resource.
-    let is_own = !resource.is_data && !resource.configured.contains("arn");
-    resource.before.as_ref().filter(|_| is_own).map_or(&Value::Null, |before| before.at("arn"))
+    if resource.is_data || resource.configured.contains("arn") {
+        return None;
+    }
+    resource.before.as_ref()?.get("arn").known_str()
 }
 
-fn own_region(instance: &Instance) -> Option<String> {
-    let region = instance.after().at("region").as_str().filter(|r| !["", UNKNOWN].contains(r));
-    region.or(arn_part(own_arn(instance), 3)).map(str::to_owned)
+fn own_region(instance: &Instance) -> Option<&str> {
+    match instance.after().get("region").known_str() {
+        None | Some("") => arn_field(own_arn(instance)?, ARN_REGION),
+        region => region,
+    }
 }
 
-fn arn_part(arn: &Value, index: usize) -> Option<&str> {
-    arn.text().split(':').nth(index).filter(|part| !part.is_empty())
+fn arn_field(arn: &str, index: usize) -> Option<&str> {
+    arn.split(':').nth(index).filter(|field| !field.is_empty())
 }
 
-/// Returns the account in an ARN, an ID or a list of one ID.
-fn account_in(value: &Value) -> Option<AccountId> {
-    arn_part(value, 4).or(only(value.strings()))?.parse().ok()
+/// Returns the account in an ARN or an account ID.
+fn parse_account(text: &str) -> Option<AccountId> {
+    arn_field(text, ARN_ACCOUNT).unwrap_or(text).parse().ok()
 }
 
-fn most_common<T: Ord>(items: impl Iterator<Item = T>) -> Option<T> {
+fn most_common<T: Ord>(items: Vec<T>) -> Option<T> {
     let mut counts = BTreeMap::<T, usize>::new();
-    items.for_each(|item| *counts.entry(item).or_default() += 1);
+    for item in items {
+        *counts.entry(item).or_default() += 1;
+    }
     counts.into_iter().max_by_key(|(_, count)| *count).map(|(item, _)| item)
 }

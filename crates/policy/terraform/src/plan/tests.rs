@@ -2,18 +2,40 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::{Value as Raw, json};
 
-use super::value::{Json, UNKNOWN, collect_marked, parsed};
-use super::{Plan, PlanError, document};
+use super::raw::planned_value;
+use super::{Plan, document, sensitive};
+use crate::value::Value;
 
-const QUEUE: &str = "arn:aws:sqs:eu-west-1:111122223333:jobs-<aws_sqs_queue.q.name>";
-const JSON: &str = "data.aws_iam_policy_document.d.json";
+pub(super) const QUEUE: &str = "arn:aws:sqs:eu-west-1:111122223333:jobs-<aws_sqs_queue.q.name>";
+pub(super) const JSON: &str = "data.aws_iam_policy_document.d.json";
+/// The string that [`value`] turns into an unknown value.
+pub(super) const UNKNOWN: &str = "(known after apply)";
+
+/// Converts JSON in which [`UNKNOWN`] marks the unknown values.
+pub(super) fn value(json: &Raw) -> Value {
+    fn mask(json: &Raw) -> Raw {
+        match json {
+            Raw::Array(items) => items.iter().map(mask).collect(),
+            Raw::Object(fields) => fields.iter().map(|(name, field)| (name, mask(field))).collect(),
+            _ => (json == UNKNOWN).into(),
+        }
+    }
+    planned_value("x", &json!({"after": json, "after_unknown": mask(json)}), &|text| text.into())
+}
+
+/// Sets an attribute of an instance after the change.
+pub(super) fn set(plan: &mut Plan, address: &str, name: &str, json: &Raw) {
+    let after = &mut plan.instances.get_mut(address).unwrap().resource.after;
+    let Some(Value::Object(attributes)) = after else { unreachable!() };
+    attributes.insert(name.into(), value(json));
+}
 
 /// Returns a new instance, which also serves as its block in the configuration.
-fn new(address: &str, after: &Value, unknown: &[&str], expressions: &Value) -> Value {
+pub(super) fn new(address: &str, after: &Raw, unknown: &[&str], expressions: &Raw) -> Raw {
     let (kind, name) = address.trim_start_matches("data.").split_once('.').unwrap();
-    let unknown: Value = unknown.iter().map(|name| (*name, true)).collect();
+    let unknown: Raw = unknown.iter().map(|name| (*name, true)).collect();
     json!({
         "address": address, "type": kind, "name": name, "provider_config_key": "aws",
         "mode": if address.starts_with("data.") { "data" } else { "managed" },
@@ -23,7 +45,7 @@ fn new(address: &str, after: &Value, unknown: &[&str], expressions: &Value) -> V
 }
 
 /// Returns a plan in which an attribute of `aws_x_policy.x` is unknown and has these references.
-fn plan(attribute: &str, references: &[&str]) -> Plan {
+pub(super) fn plan(attribute: &str, references: &[&str]) -> Plan {
     let (none, statement) = (json!({}), json!({"statement": [{"actions": ["s3:*"]}]}));
     let all = [
         new("aws_sqs_queue.q", &json!({"name_prefix": "jobs-"}), &["arn", "name", "policy"], &none),
@@ -41,7 +63,7 @@ fn plan(attribute: &str, references: &[&str]) -> Plan {
 }
 
 /// Checks that the attribute contains `expected`, or else is hidden.
-fn check(plan: &Plan, attribute: &str, expected: Option<&str>) {
+pub(super) fn check(plan: &Plan, attribute: &str, expected: Option<&str>) {
     let resources = plan.resources();
     let instance = resources.instances.iter().find(|i| i.kind == "aws_x_policy").unwrap();
     let text = resources
@@ -103,49 +125,13 @@ fn builds_documents() {
             json!({"statement": [{"sid": "A"}], "override_policy_documents": [other]}),
             json!([{"Sid": "A", "Effect": "Deny"}]),
         ),
-        (json!({"statement": [{"sid": UNKNOWN}], "source_json": other}), Value::Null),
-        (json!({"statement": [{"condition": UNKNOWN}]}), Value::Null),
-        (json!({"statement": [{}], "source_policy_documents": [UNKNOWN]}), Value::Null),
+        (json!({"statement": [{"sid": UNKNOWN}], "source_json": other}), Raw::Null),
+        (json!({"statement": [{"condition": UNKNOWN}]}), Raw::Null),
+        (json!({"statement": [{}], "source_policy_documents": [UNKNOWN]}), Raw::Null),
     ] {
-        let built = parsed(&document::build(&arguments).unwrap_or_default());
+        let text = document::build(&value(&arguments)).map_or_default(|json| json.to_pretty_text());
+        let built: Raw = serde_json::from_str(&text.render()).unwrap_or_default();
         assert_eq!(built["Statement"], expected, "{arguments}");
-    }
-}
-
-#[test]
-fn takes_only_values_on_which_both_runs_agree() {
-    for (policies, expected) in [
-        (["[ARN]", "[ARN]"], Some(QUEUE)),
-        (["[875xg9uv]", "[k2qarab8]"], None),
-        (["[POLICY]", "[POLICY]"], None),
-    ] {
-        let mut plan = plan("policy", &[JSON]);
-        let round = plan.second_plan("", None).unwrap();
-        let test = parsed(&round.test);
-        let lines = test["run"].fields().zip(policies).map(|((_, run), policy)| {
-            let queue = &run["override_resource"][1]["values"];
-            let policy = policy.replace("ARN", queue["arn"].text());
-            let after = json!({"policy": policy.replace("POLICY", queue["policy"].text())});
-            let change = new("aws_x_policy.x", &after, &[], &Value::Null);
-            json!({"test_plan": {"resource_changes": [change]}}).to_string()
-        });
-        plan.merge(&round, &lines.collect::<Vec<_>>().join("\n")).unwrap();
-        check(&plan, "policy", expected);
-        assert!(plan.second_plan("", Some(&round)).is_none());
-        let empty = "{\"test_plan\":{}}\n".repeat(2);
-        assert!(matches!(plan.merge(&round, &empty), Err(PlanError::Mismatch(_))));
-    }
-}
-
-#[test]
-fn varies_referenced_attributes_between_runs() {
-    let mut plan = plan("policy", &[JSON]);
-    let queue = plan.instances.get_mut("aws_sqs_queue.q").unwrap();
-    queue.resource.after.as_mut().unwrap()["enabled"] = json!(UNKNOWN);
-    plan.referenced.insert("aws_sqs_queue.q".into(), vec![json!(["enabled"])]);
-    let test = parsed(&plan.second_plan("", None).unwrap().test);
-    for (run, expected) in [("first", "0"), ("second", "1")] {
-        assert_eq!(test["run"][run]["override_resource"][1]["values"]["enabled"], expected);
     }
 }
 
@@ -156,7 +142,7 @@ fn collects_sensitive_conditions_as_a_policy_shows_them() {
         {"test": "StringLike", "variable": "aws:PrincipalTag/c", "values": []},
     ]);
     let mut found = BTreeSet::new();
-    collect_marked(&conditions, &json!(true), &mut found);
+    sensitive::collect(&value(&conditions), &json!(true), &mut found);
     assert_eq!(found, BTreeSet::from(["a${b}", "a&{b}", "aws:PrincipalTag/c"].map(String::from)));
 }
 
@@ -167,11 +153,11 @@ fn hides_policies_revealed_from_sensitive_documents() {
     {
         let mut plan = plan("policy", &[JSON]);
         let source = plan.instances.get_mut("data.aws_iam_policy_document.d").unwrap();
-        source.resource.after.as_mut().unwrap()["statement"][0]["resources"] = json!([UNKNOWN]);
-        source.marks.push(json!({"statement": [{"resources": is_marked}]}));
+        source.sensitive_masks.push(json!({"statement": [{"resources": is_marked}]}));
+        let statement = json!([{"actions": ["s3:*"], "resources": [UNKNOWN]}]);
+        set(&mut plan, "data.aws_iam_policy_document.d", "statement", &statement);
         let policy = json!({"Statement": [{"Action": action, "Resource": "secret"}]}).to_string();
-        let target = plan.instances.get_mut("aws_x_policy.x").unwrap();
-        target.resource.after = Some(json!({"policy": policy}));
+        set(&mut plan, "aws_x_policy.x", "policy", &json!(policy));
         assert_eq!(plan.resources().sensitive.contains(&policy), expected, "{action}");
     }
 }
