@@ -12,57 +12,134 @@ use super::{
     value::Value,
 };
 
-/// The operations that can use another account's resource. None of them changes a policy.
-const CROSS_ACCOUNT: [(&str, &str); 7] = [
-    (
-        "dynamodb",
-        "BatchGetItem BatchWriteItem DeleteItem DescribeTable GetItem ListTagsOfResource PutItem \
-         Query Scan TransactGetItems TransactWriteItems UpdateItem",
-    ),
-    (
-        "kms",
-        "Decrypt DeriveSharedSecret DescribeKey Encrypt GenerateDataKey GenerateDataKeyPair \
-         GenerateDataKeyPairWithoutPlaintext GenerateDataKeyWithoutPlaintext GenerateMac \
-         GetKeyRotationStatus GetPublicKey ReEncrypt Sign Verify VerifyMac",
-    ),
-    (
-        "lambda",
-        "GetAlias GetFunction GetFunctionConfiguration GetPolicy Invoke InvokeWithResponseStream \
-         ListAliases ListTags ListVersionsByFunction",
-    ),
-    (
-        "secretsmanager",
-        "DescribeSecret GetResourcePolicy GetSecretValue ListSecretVersionIds PutSecretValue \
-         UpdateSecretVersionStage",
-    ),
-    (
-        "sns",
-        "GetTopicAttributes ListSubscriptionsByTopic ListTagsForResource Publish PublishBatch \
-         Subscribe Unsubscribe",
-    ),
-    (
-        "sqs",
-        "ChangeMessageVisibility ChangeMessageVisibilityBatch DeleteMessage DeleteMessageBatch \
-         GetQueueAttributes GetQueueUrl ListDeadLetterSourceQueues PurgeQueue ReceiveMessage \
-         SendMessage SendMessageBatch",
-    ),
-    ("ssm", "GetParameter GetParameterHistory GetParameters"),
+/// The operations of one service that can use another account's resource.
+struct CrossAccount {
+    service: &'static str,
+    operations: &'static [&'static str],
+}
+
+/// None of these operations changes a policy.
+const CROSS_ACCOUNT: &[CrossAccount] = &[
+    CrossAccount {
+        service: "dynamodb",
+        operations: &[
+            "BatchGetItem",
+            "BatchWriteItem",
+            "DeleteItem",
+            "DescribeTable",
+            "GetItem",
+            "ListTagsOfResource",
+            "PutItem",
+            "Query",
+            "Scan",
+            "TransactGetItems",
+            "TransactWriteItems",
+            "UpdateItem",
+        ],
+    },
+    CrossAccount {
+        service: "kms",
+        operations: &[
+            "Decrypt",
+            "DeriveSharedSecret",
+            "DescribeKey",
+            "Encrypt",
+            "GenerateDataKey",
+            "GenerateDataKeyPair",
+            "GenerateDataKeyPairWithoutPlaintext",
+            "GenerateDataKeyWithoutPlaintext",
+            "GenerateMac",
+            "GetKeyRotationStatus",
+            "GetPublicKey",
+            "ReEncrypt",
+            "Sign",
+            "Verify",
+            "VerifyMac",
+        ],
+    },
+    CrossAccount {
+        service: "lambda",
+        operations: &[
+            "GetAlias",
+            "GetFunction",
+            "GetFunctionConfiguration",
+            "GetPolicy",
+            "Invoke",
+            "InvokeWithResponseStream",
+            "ListAliases",
+            "ListTags",
+            "ListVersionsByFunction",
+        ],
+    },
+    CrossAccount {
+        service: "secretsmanager",
+        operations: &[
+            "DescribeSecret",
+            "GetResourcePolicy",
+            "GetSecretValue",
+            "ListSecretVersionIds",
+            "PutSecretValue",
+            "UpdateSecretVersionStage",
+        ],
+    },
+    CrossAccount {
+        service: "sns",
+        operations: &[
+            "GetTopicAttributes",
+            "ListSubscriptionsByTopic",
+            "ListTagsForResource",
+            "Publish",
+            "PublishBatch",
+            "Subscribe",
+            "Unsubscribe",
+        ],
+    },
+    CrossAccount {
+        service: "sqs",
+        operations: &[
+            "ChangeMessageVisibility",
+            "ChangeMessageVisibilityBatch",
+            "DeleteMessage",
+            "DeleteMessageBatch",
+            "GetQueueAttributes",
+            "GetQueueUrl",
+            "ListDeadLetterSourceQueues",
+            "PurgeQueue",
+            "ReceiveMessage",
+            "SendMessage",
+            "SendMessageBatch",
+        ],
+    },
+    CrossAccount {
+        service: "ssm",
+        operations: &["GetParameter", "GetParameterHistory", "GetParameters"],
+    },
 ];
 
-/// The members that name a resource which the upstream uses with its own authority.
-const REFERENCES: [(&str, &str); 4] = [
-    (
-        "dynamodb",
-        "StreamArn SSESpecification.KMSMasterKeyId SSESpecificationOverride.KMSMasterKeyId",
-    ),
-    (
-        "lambda",
-        "EventSourceArn KMSKeyArn DeadLetterConfig.TargetArn \
-         DestinationConfig.OnFailure.Destination DestinationConfig.OnSuccess.Destination",
-    ),
-    ("secretsmanager", "KmsKeyId AddReplicaRegions[].KmsKeyId"),
-    ("ssm", "KeyId"),
-];
+/// Returns the paths of the members that name a resource which the upstream uses with its own
+/// authority. SNS and SQS have such references in their attributes instead.
+fn reference_paths(service: &str) -> &'static [&'static str] {
+    match service {
+        "dynamodb" => &[
+            "StreamArn",
+            "SSESpecification.KMSMasterKeyId",
+            "SSESpecificationOverride.KMSMasterKeyId",
+        ],
+        "lambda" => &[
+            "EventSourceArn",
+            "KMSKeyArn",
+            "DeadLetterConfig.TargetArn",
+            "DestinationConfig.OnFailure.Destination",
+            "DestinationConfig.OnSuccess.Destination",
+        ],
+        "secretsmanager" => &["KmsKeyId", "AddReplicaRegions[].KmsKeyId"],
+        "ssm" => &["KeyId"],
+        _ => &[],
+    }
+}
+
+/// The protocols of SNS subscriptions whose endpoints are not AWS resources.
+const EXTERNAL_PROTOCOLS: &[&str] = &["email", "email-json", "http", "https", "sms"];
 
 /// Returns the words in the row of a table that has this name.
 pub(crate) fn words(
@@ -86,22 +163,35 @@ fn account_in(identifier: &str) -> Option<&str> {
     is_account_id(account).then_some(account)
 }
 
+/// Returns the first reference in a template that is not the partition, the region or the account.
+fn first_member_reference(template: &str) -> Option<&str> {
+    let mut references = pieces(template).filter_map(|(_, reference)| reference);
+    references.find(|reference| !matches!(*reference, "P" | "R" | "A"))
+}
+
 impl Request {
+    fn works_across_accounts(&self) -> bool {
+        CROSS_ACCOUNT
+            .iter()
+            .any(|row| row.service == self.service() && row.operations.contains(&self.operation()))
+    }
+
     /// Returns the account that the request must run in: the one that all its resources are in if
     /// the operation works across accounts, and otherwise the caller's.
     pub fn account(&self, caller: &str) -> Result<String, Error> {
-        if !words(&CROSS_ACCOUNT, self.service()).any(|name| name == self.operation()) {
+        if !self.works_across_accounts() {
             return Ok(caller.to_owned());
         }
         if self.operation() == "GetQueueUrl" {
             let owner = self.text("QueueOwnerAWSAccountId")?.filter(|id| is_account_id(id));
             return Ok(owner.unwrap_or(caller).to_owned());
         }
+
         let mut accounts = Vec::new();
         for template in self.operation.rules.iter().flat_map(|rule| &rule.resources) {
-            let mut names = pieces(template).filter_map(|piece| piece.1);
-            let Some(name) = names.find(|name| !["P", "R", "A"].contains(name)) else { continue };
-            let path = match (Reference::parse(name)?.paths, self.operation()) {
+            let Some(reference) = first_member_reference(template) else { continue };
+            // A ciphertext does not show its account, so the key that the request names decides.
+            let path = match (Reference::parse(reference)?.paths, self.operation()) {
                 ("CiphertextBlob", "ReEncrypt") => "SourceKeyId",
                 ("CiphertextBlob", _) => "KeyId",
                 (path, _) => path,
@@ -110,6 +200,7 @@ impl Request {
                 accounts.push(account_in(value.text()?).unwrap_or(caller).to_owned());
             }
         }
+
         accounts.dedup();
         match accounts.as_slice() {
             [] => Ok(caller.to_owned()),
@@ -121,7 +212,7 @@ impl Request {
     /// Returns the identifiers of the resources that the upstream would use on its own later.
     fn references(&self) -> Result<Vec<String>, Error> {
         let mut references = Vec::new();
-        for path in words(&REFERENCES, self.service()) {
+        for path in reference_paths(self.service()) {
             for value in self.values(path)? {
                 references.push(value.text()?.to_owned());
             }
@@ -129,11 +220,9 @@ impl Request {
         if !["sns", "sqs"].contains(&self.service()) {
             return Ok(references);
         }
+
         if let Some(endpoint) = self.text("Endpoint")?
-            && !matches!(
-                self.text("Protocol")?,
-                Some("email" | "email-json" | "http" | "https" | "sms")
-            )
+            && !EXTERNAL_PROTOCOLS.contains(&self.text("Protocol")?.unwrap_or_default())
         {
             if !endpoint.starts_with("arn:") {
                 return Err(invalid("The endpoint must be an ARN"));
@@ -156,12 +245,22 @@ impl Request {
 
     /// Returns the attributes to which an SNS or SQS request gives a value that is not empty.
     fn new_attributes(&self) -> Result<Vec<(&str, &Value)>, Error> {
-        let mut attributes = self.entries("Attributes")?;
-        if let Some(value) = self.member("AttributeValue")? {
-            attributes.extend(self.text("AttributeName")?.map(|name| (name, Some(value))));
+        let mut entries = self.entries("Attributes")?;
+        if let Some(value) = self.member("AttributeValue")?
+            && let Some(name) = self.text("AttributeName")?
+        {
+            entries.push((name, Some(value)));
         }
-        let present = attributes.into_iter().filter_map(|(name, value)| Some((name, value?)));
-        Ok(present.filter(|(_, value)| !value.is_empty()).collect())
+
+        let mut attributes = Vec::new();
+        for (name, value) in entries {
+            if let Some(value) = value
+                && !value.is_empty()
+            {
+                attributes.push((name, value));
+            }
+        }
+        Ok(attributes)
     }
 }
 
@@ -185,29 +284,42 @@ impl Evaluator<'_> {
                 }
             }
         }
-        for arn in self.request.references()?.iter().filter(|text| text.starts_with("arn:")) {
-            let parsed = ArnRef::parse(arn).filter(|arn| is_account_id(arn.account));
-            let ArnRef { partition, service, account, resource, .. } =
-                parsed.ok_or_else(|| names::out_of_scope(arn))?;
-            // moto delivers to the queue in the last field, whatever the partition is. Another
-            // spelling of the ARN would evade a condition on `sns:Endpoint`.
-            if partition != self.scope.partition || (service == "sqs" && resource.contains(':')) {
-                return Err(names::ambiguous(arn));
+        for reference in self.request.references()? {
+            // A plain name refers to a resource in the request's own account.
+            if reference.starts_with("arn:") {
+                let actions = self.actions_on_target(&reference)?;
+                permissions
+                    .extend(actions.iter().map(|action| Permission::new(action, &reference)));
             }
-            if account == self.caller && account == self.scope.account {
-                continue;
-            }
-            let actions: &[&str] = match service {
-                "kms" if arn.contains(":key/") => &["kms:GenerateDataKey", "kms:Decrypt"],
-                // An upstream may look for the name in the account that the request runs in.
-                _ if account != self.scope.account => return Err(names::out_of_scope(arn)),
-                "lambda" => &["lambda:InvokeFunction"],
-                "sqs" => &["sqs:SendMessage"],
-                _ => return Err(names::out_of_scope(arn)),
-            };
-            names::check_arn(Scope { account, ..self.scope }, service, arn)?;
-            permissions.extend(actions.iter().map(|action| Permission::new(action, arn)));
         }
         Ok(permissions)
+    }
+
+    /// Returns the actions that the caller needs on the target of a reference. There are none if
+    /// the target and the request are both in the caller's account.
+    fn actions_on_target(&self, arn: &str) -> Result<&'static [&'static str], Error> {
+        let parsed = ArnRef::parse(arn).filter(|arn| is_account_id(arn.account));
+        let ArnRef { partition, service, account, resource, .. } =
+            parsed.ok_or_else(|| names::out_of_scope(arn))?;
+        // moto delivers to the queue in the last field, whatever the partition is. Another
+        // spelling of the ARN would evade a condition on `sns:Endpoint`.
+        if partition != self.scope.partition || (service == "sqs" && resource.contains(':')) {
+            return Err(names::ambiguous(arn));
+        }
+
+        let is_in_scope = account == self.scope.account;
+        if is_in_scope && account == self.caller {
+            return Ok(&[]);
+        }
+        // An upstream may look for a function's or queue's name in the account that the request
+        // runs in, so only a key can be elsewhere.
+        let actions: &[&str] = match service {
+            "kms" if arn.contains(":key/") => &["kms:GenerateDataKey", "kms:Decrypt"],
+            "lambda" if is_in_scope => &["lambda:InvokeFunction"],
+            "sqs" if is_in_scope => &["sqs:SendMessage"],
+            _ => return Err(names::out_of_scope(arn)),
+        };
+        names::check_arn(Scope { account, ..self.scope }, service, arn)?;
+        Ok(actions)
     }
 }

@@ -7,7 +7,7 @@ use tidegate_gateway_protocol::Error;
 
 use super::{invalid, quote, request::Request};
 
-const QUEUE: [&str; 15] = [
+const QUEUE_ATTRIBUTES: &[&str] = &[
     "ContentBasedDeduplication",
     "DeduplicationScope",
     "DelaySeconds",
@@ -25,7 +25,7 @@ const QUEUE: [&str; 15] = [
     "VisibilityTimeout",
 ];
 
-const TOPIC: [&str; 11] = [
+const TOPIC_ATTRIBUTES: &[&str] = &[
     "ArchivePolicy",
     "ContentBasedDeduplication",
     "DeliveryPolicy",
@@ -39,19 +39,27 @@ const TOPIC: [&str; 11] = [
     "TracingConfig",
 ];
 
-/// A topic has these attributes for each delivery protocol.
-const FEEDBACK: [&str; 3] =
-    ["FailureFeedbackRoleArn", "SuccessFeedbackRoleArn", "SuccessFeedbackSampleRate"];
+/// A topic has these attributes for each delivery protocol, as in `SQSFailureFeedbackRoleArn`.
+const FEEDBACK_SUFFIXES: &[&str] =
+    &["FailureFeedbackRoleArn", "SuccessFeedbackRoleArn", "SuccessFeedbackSampleRate"];
+
+fn is_queue_attribute(name: &str) -> bool {
+    QUEUE_ATTRIBUTES.contains(&name)
+}
+
+fn is_topic_attribute(name: &str) -> bool {
+    TOPIC_ATTRIBUTES.contains(&name)
+        || FEEDBACK_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
+}
 
 /// Rejects a request that sets a read-only or unknown attribute.
 pub(super) fn check(request: &Request) -> Result<(), Error> {
-    let is_settable: fn(&str) -> bool = match (request.service(), request.operation()) {
-        ("sqs", "CreateQueue" | "SetQueueAttributes") => |name| QUEUE.contains(&name),
-        ("sns", "CreateTopic" | "SetTopicAttributes") => {
-            |name| TOPIC.contains(&name) || FEEDBACK.iter().any(|end| name.ends_with(end))
-        }
+    let is_settable = match (request.service(), request.operation()) {
+        ("sqs", "CreateQueue" | "SetQueueAttributes") => is_queue_attribute,
+        ("sns", "CreateTopic" | "SetTopicAttributes") => is_topic_attribute,
         _ => return Ok(()),
     };
+
     let mut names = Vec::from_iter(request.text("AttributeName")?);
     names.extend(request.entries("Attributes")?.into_iter().map(|(name, _)| name));
     match names.into_iter().find(|name| !is_settable(name)) {

@@ -11,14 +11,21 @@ pub(super) fn is_document(name: &str) -> bool {
 
 /// Returns the name of one of AWS's resources, given the last field of its ARN.
 fn name_in(resource: &str) -> Option<&str> {
-    let is_public = |name: &&str| *name == "/aws/service" || name.starts_with("/aws/service/");
-    let document = resource.strip_prefix("document/").filter(|name| is_document(name));
-    resource.strip_prefix("parameter").filter(is_public).or(document)
+    if let Some(name) = resource.strip_prefix("document/") {
+        return is_document(name).then_some(name);
+    }
+    let name = resource.strip_prefix("parameter")?;
+    let is_public = name == "/aws/service" || name.starts_with("/aws/service/");
+    is_public.then_some(name)
 }
 
 /// Replaces the ARNs of AWS's resources with their names, because moto knows only those.
 pub(super) fn replace_arns(request: &mut Request, scope: Scope<'_>) {
-    let ("ssm", Value::Map(members)) = (request.service(), &mut request.body) else { return };
+    if request.service() != "ssm" {
+        return;
+    }
+    let Value::Map(members) = &mut request.body else { return };
+
     let prefix = names::arn(Scope { account: "", ..scope }, "ssm", "");
     for member in ["DocumentName", "Name", "Names"] {
         let values = match members.get_mut(member) {
@@ -27,9 +34,10 @@ pub(super) fn replace_arns(request: &mut Request, scope: Scope<'_>) {
             None => continue,
         };
         for value in values {
-            let name = value.text().ok().and_then(|arn| name_in(arn.strip_prefix(&prefix)?));
-            if let Some(name) = name.map(str::to_owned) {
-                *value = Value::String(name);
+            if let Value::String(text) = value
+                && let Some(name) = text.strip_prefix(&prefix).and_then(name_in)
+            {
+                *text = name.to_owned();
             }
         }
     }

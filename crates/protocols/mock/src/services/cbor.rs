@@ -29,28 +29,24 @@ pub(super) struct Document {
 
 /// Returns the operation that a request for the service `prefix` names.
 pub(super) fn operation<'a>(head: &'a Parts, prefix: &str) -> Result<&'a str, Error> {
-    let is_plain = head.method == Method::POST
+    let is_well_formed = head.method == Method::POST
         && head.uri.query().is_none_or(str::is_empty)
         && !head.headers.contains_key("x-amz-target")
         && single(&head.headers, PROTOCOL_HEADER)? == Some(PROTOCOL);
     let start = format!("/service/{prefix}/operation/");
-    let name = head.uri.path().strip_prefix(&start).filter(|_| is_plain);
-    name.ok_or_else(|| invalid(format!("A CBOR request must be POST {start}NAME in {PROTOCOL}")))
+    match head.uri.path().strip_prefix(&start) {
+        Some(name) if is_well_formed => Ok(name),
+        _ => Err(invalid(format!("A CBOR request must be POST {start}NAME in {PROTOCOL}"))),
+    }
 }
 
 impl Document {
     /// Decodes the body of a request whose [`operation`] is known, and returns its parameters.
-    pub(super) fn parse(head: &Parts, mut body: &[u8]) -> Result<(Self, Value), Error> {
+    pub(super) fn parse(head: &Parts, body: &[u8]) -> Result<(Self, Value), Error> {
         if body.len() > BODY_BYTES_MAX {
             return Err(Error::new(ErrorKind::TooLarge, "The CBOR body exceeds 1 MiB"));
         }
-        let parameters = if body.is_empty() {
-            Some(Item::Map(Vec::new()))
-        } else {
-            ciborium::de::from_reader_with_recursion_limit(&mut body, DEPTH_MAX).ok()
-        };
-        let parameters = parameters.filter(|_| body.is_empty());
-        let parameters = parameters.ok_or_else(|| invalid("The body is not valid CBOR"))?;
+        let parameters = decode(body).ok_or_else(|| invalid("The body is not valid CBOR"))?;
         let value = convert(&parameters)?;
         require_distinct(value.map()?.keys().map(String::as_str))?;
         Ok((Self { path: head.uri.path().to_owned(), parameters }, value))
@@ -66,10 +62,23 @@ impl Document {
     }
 }
 
+/// Decodes a body that has exactly one item. An empty body stands for an empty map.
+fn decode(mut body: &[u8]) -> Option<Item> {
+    if body.is_empty() {
+        return Some(Item::Map(Vec::new()));
+    }
+    let item = ciborium::de::from_reader_with_recursion_limit(&mut body, DEPTH_MAX).ok()?;
+    // The reader has advanced `body` past the item.
+    body.is_empty().then_some(item)
+}
+
 pub(super) fn encode(value: &impl serde::Serialize) -> Vec<u8> {
     let mut bytes = Vec::new();
     // Writing a tree of plain values to memory cannot fail.
-    ciborium::into_writer(value, &mut bytes).map_or_else(|_| Vec::new(), |()| bytes)
+    match ciborium::into_writer(value, &mut bytes) {
+        Ok(()) => bytes,
+        Err(_) => Vec::new(),
+    }
 }
 
 /// Converts an item to the value that JSON would have. No parameter of CloudWatch is binary.

@@ -1,5 +1,7 @@
 //! CloudFormation's requests: the objects and topics that they name, and what moto gets wrong.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use tidegate_gateway_protocol::{Error, Permission};
 
@@ -11,9 +13,19 @@ use super::{
     value::Value,
 };
 
-/// The members that name an object in S3, and those that take its content instead.
-const DOCUMENTS: [(&str, &str); 2] =
-    [("TemplateURL", "TemplateBody"), ("StackPolicyURL", "StackPolicyBody")];
+/// A document that a request can supply either as an object in S3 or inline.
+struct Document {
+    url_member: &'static str,
+    body_member: &'static str,
+}
+
+const DOCUMENTS: &[Document] = &[
+    Document { url_member: "TemplateURL", body_member: "TemplateBody" },
+    Document { url_member: "StackPolicyURL", body_member: "StackPolicyBody" },
+];
+
+/// The start of the form parameters that give values to the parameters of a template.
+const PARAMETER_PREFIX: &str = "Parameters.member.";
 
 /// Returns `BUCKET/KEY` for a path-style or virtual-hosted URL.
 pub(crate) fn object_of(url: &str) -> Result<String, Error> {
@@ -21,21 +33,32 @@ pub(crate) fn object_of(url: &str) -> Result<String, Error> {
     let rest = url.strip_prefix("https://").or(url.strip_prefix("http://"));
     let (authority, path) = rest.and_then(|rest| rest.split_once('/')).ok_or_else(not_s3)?;
     let host = authority.split(':').next().unwrap_or_default();
-    let subdomain = host.rsplit_once(".s3.").or(host.rsplit_once(".s3-")).map(|parts| parts.0);
-    let subdomain = subdomain.or(host.strip_suffix(".localhost").filter(|name| *name != "s3"));
     let path = form::unescape(path)?;
-    let parts = subdomain.map(|bucket| (bucket, path.as_str())).or(path.split_once('/'));
-    let (bucket, key) = parts.ok_or_else(not_s3)?;
+
+    let (bucket, key) = match bucket_in_host(host) {
+        Some(bucket) => (bucket, path.as_str()),
+        None => path.split_once('/').ok_or_else(not_s3)?,
+    };
     let object = format!("{}/{key}", names::check(bucket, "-.")?);
     names::check(&object, "-_./+=@,")?;
     Ok(object)
 }
 
+/// Returns the bucket in the host of a virtual-hosted URL.
+fn bucket_in_host(host: &str) -> Option<&str> {
+    if let Some((bucket, _)) = host.rsplit_once(".s3.").or(host.rsplit_once(".s3-")) {
+        return Some(bucket);
+    }
+    host.strip_suffix(".localhost").filter(|bucket| *bucket != "s3")
+}
+
 /// Replaces the ARN of a change set with its name, so that a condition tests both forms alike.
 fn use_change_set_name(permission: &mut Permission) {
-    for value in permission.context.get_mut("cloudformation:ChangeSetName").into_iter().flatten() {
-        let name_and_id = value.split_once(":changeSet/").map(|(_, resource)| resource);
-        if let Some((name, _)) = name_and_id.and_then(|resource| resource.rsplit_once('/')) {
+    let Some(values) = permission.context.get_mut("cloudformation:ChangeSetName") else { return };
+    for value in values {
+        if let Some((_, name_and_id)) = value.split_once(":changeSet/")
+            && let Some((name, _)) = name_and_id.rsplit_once('/')
+        {
             *value = name.to_owned();
         }
     }
@@ -43,11 +66,17 @@ fn use_change_set_name(permission: &mut Permission) {
 
 impl Evaluator<'_> {
     /// Adds the permissions to read the request's documents, which AWS reads as the caller.
-    pub(super) fn check_stack_request(&self, all: &mut Vec<Permission>) -> Result<(), Error> {
-        all.iter_mut().for_each(use_change_set_name);
+    pub(super) fn check_stack_request(
+        &self,
+        permissions: &mut Vec<Permission>,
+    ) -> Result<(), Error> {
+        permissions.iter_mut().for_each(use_change_set_name);
+
         let request = self.request;
         let is_creation = match request.operation() {
-            "CreateChangeSet" => request.text("ChangeSetType")?.is_some_and(|t| t != "UPDATE"),
+            "CreateChangeSet" => {
+                request.text("ChangeSetType")?.is_some_and(|kind| kind != "UPDATE")
+            }
             operation => operation == "CreateStack",
         };
         // A name with a slash would look like the name and ID of another stack.
@@ -59,15 +88,16 @@ impl Evaluator<'_> {
         for topic in request.items("NotificationARNs")? {
             names::check_arn(self.scope, "sns", topic.text()?)?;
         }
-        for (member, body) in DOCUMENTS {
-            let (Some(url), content) = (request.text(member)?, request.text(body)?) else {
-                continue;
-            };
-            if content.is_some() {
-                return Err(invalid(format!("Specify either {body} or {member}")));
+
+        for Document { url_member, body_member } in DOCUMENTS {
+            let url = request.text(url_member)?;
+            let body = request.text(body_member)?;
+            let Some(url) = url else { continue };
+            if body.is_some() {
+                return Err(invalid(format!("Specify either {body_member} or {url_member}")));
             }
             let resource = format!("arn:{}:s3:::{}", self.scope.partition, object_of(url)?);
-            all.push(Permission::new("s3:GetObject", resource));
+            permissions.push(Permission::new("s3:GetObject", resource));
         }
         Ok(())
     }
@@ -107,7 +137,7 @@ impl std::fmt::Debug for StackRequest {
 impl StackRequest {
     /// Returns a top-level parameter.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|pair| pair.0 == name).map(|pair| pair.1.as_str())
+        self.0.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
     /// Sets a top-level parameter.
@@ -118,13 +148,13 @@ impl StackRequest {
 
     /// Removes a top-level parameter.
     pub fn remove(&mut self, name: &str) {
-        self.0.retain(|pair| pair.0 != name);
+        self.0.retain(|(known, _)| known != name);
     }
 
     /// Returns whether the request deploys the template that its stack already has.
     pub fn uses_previous_template(&self) -> bool {
         ["CreateChangeSet", "UpdateStack"].contains(&self.operation())
-            && self.get("UsePreviousTemplate").is_some_and(|v| v.eq_ignore_ascii_case("true"))
+            && self.get("UsePreviousTemplate").is_some_and(|flag| flag.eq_ignore_ascii_case("true"))
             && self.get("TemplateBody").is_none()
     }
 
@@ -136,11 +166,23 @@ impl StackRequest {
     /// Returns the values for the template's parameters. `None` stands for the previous value.
     pub fn template_parameters(&self) -> impl Iterator<Item = (String, Option<String>)> {
         (1..=self.0.len()).map_while(|index| {
-            let field = |name: &str| self.get(&format!("Parameters.member.{index}.{name}"));
-            let is_new = field("UsePreviousValue") != Some("true");
-            let value = field("ParameterValue").filter(|_| is_new);
-            Some((field("ParameterKey")?.to_owned(), value.map(str::to_owned)))
+            let key = self.parameter_field(index, "ParameterKey")?;
+            let value = if self.uses_previous_value(index) {
+                None
+            } else {
+                self.parameter_field(index, "ParameterValue")
+            };
+            Some((key.to_owned(), value.map(str::to_owned)))
         })
+    }
+
+    /// Returns a field of the template parameter at `index`, which counts from 1.
+    fn parameter_field(&self, index: usize, field: &str) -> Option<&str> {
+        self.get(&format!("{PARAMETER_PREFIX}{index}.{field}"))
+    }
+
+    fn uses_previous_value(&self, index: usize) -> bool {
+        self.parameter_field(index, "UsePreviousValue") == Some("true")
     }
 
     /// Returns the operation's name.
@@ -156,46 +198,67 @@ impl StackRequest {
 
     /// Returns the name or ARN of the existing change set that the request acts on.
     pub fn change_set(&self) -> Option<&str> {
-        let operations = ["DeleteChangeSet", "DescribeChangeSet", "ExecuteChangeSet"];
-        self.get("ChangeSetName").filter(|_| operations.contains(&self.operation()))
+        match self.operation() {
+            "DeleteChangeSet" | "DescribeChangeSet" | "ExecuteChangeSet" => {
+                self.get("ChangeSetName")
+            }
+            _ => None,
+        }
     }
 
     /// Returns the text after each `:role/` in the template and its parameters.
-    pub fn mentioned_roles(&self) -> std::collections::BTreeSet<&str> {
+    pub fn mentioned_roles(&self) -> BTreeSet<&str> {
         let is_end = |c: char| !c.is_ascii_alphanumeric() && !"+=,.@_-/".contains(c);
-        let rests = self.0.iter().flat_map(|pair| pair.1.split(":role/").skip(1));
-        rests.filter_map(|rest| rest.split(is_end).next()).collect()
+        let mut roles = BTreeSet::new();
+        for (_, value) in &self.0 {
+            for rest in value.split(":role/").skip(1) {
+                roles.extend(rest.split(is_end).next());
+            }
+        }
+        roles
     }
 
     /// Returns each member that names an object in S3, with the authorized `BUCKET/KEY`.
     pub fn objects(&self) -> Result<Vec<(&'static str, String)>, Error> {
-        let urls = DOCUMENTS.iter().filter_map(|row| Some((row.0, self.get(row.0)?)));
-        urls.map(|(member, url)| Ok((member, object_of(url)?))).collect()
+        let mut objects = Vec::new();
+        for document in DOCUMENTS {
+            if let Some(url) = self.get(document.url_member) {
+                objects.push((document.url_member, object_of(url)?));
+            }
+        }
+        Ok(objects)
     }
 
     /// Replaces a URL with the content of its object. moto guesses the bucket from the host name.
     pub fn inline(&mut self, member: &str, text: &str) {
-        for (url, body) in DOCUMENTS.into_iter().filter(|row| row.0 == member) {
-            self.remove(url);
-            self.set(body, text);
+        if let Some(document) = DOCUMENTS.iter().find(|document| document.url_member == member) {
+            self.remove(document.url_member);
+            self.set(document.body_member, text);
         }
     }
 
-    /// Removes the uses of previous values that make moto fail: it takes the value of an SSM
-    /// parameter for its name. Without any parameters, it keeps them all. The CDK's
-    /// `BootstrapVersion` has a default.
+    /// Removes the uses of previous values that make moto fail, because it takes the value of an
+    /// SSM parameter for its name.
     pub fn drop_previous_values(&mut self) {
-        let name = |index: usize, field: &str| format!("Parameters.member.{index}.{field}");
-        let indexes: Vec<usize> = (1..=self.template_parameters().count()).collect();
-        let is_previous = |i: &usize| self.get(&name(*i, "UsePreviousValue")) == Some("true");
-        let is_version = |i: usize| self.get(&name(i, "ParameterKey")) == Some("BootstrapVersion");
-        let has_values = !indexes.iter().all(is_previous);
-        let kept = indexes.iter().filter(|i| has_values && !(is_previous(i) && is_version(**i)));
+        let mut kept: Vec<usize> = (1..=self.template_parameters().count()).collect();
+        // moto keeps all previous values if the request has no parameters.
+        if kept.iter().all(|&index| self.uses_previous_value(index)) {
+            kept.clear();
+        }
+        // This parameter of the CDK has a default.
+        kept.retain(|&index| {
+            let key = self.parameter_field(index, "ParameterKey");
+            !(key == Some("BootstrapVersion") && self.uses_previous_value(index))
+        });
+
         let mut pairs = self.0.clone();
-        pairs.retain(|pair| !pair.0.starts_with("Parameters.member."));
-        for (new, old) in (1..).zip(kept) {
+        pairs.retain(|(name, _)| !name.starts_with(PARAMETER_PREFIX));
+        for (new_index, old_index) in (1..).zip(kept) {
             for field in ["ParameterKey", "ParameterValue", "UsePreviousValue"] {
-                pairs.extend(self.get(&name(*old, field)).map(|v| (name(new, field), v.into())));
+                if let Some(value) = self.parameter_field(old_index, field) {
+                    pairs
+                        .push((format!("{PARAMETER_PREFIX}{new_index}.{field}"), value.to_owned()));
+                }
             }
         }
         self.0 = pairs;

@@ -1,4 +1,7 @@
 //! The conversions that a template can apply to a member, such as `{KeyId|key}`.
+//!
+//! Some conversions need a look-up in the upstream. The [`Evaluator`] then returns
+//! [`Stop::Lookup`], and the evaluation starts again once the response is known.
 
 use std::cell::RefCell;
 
@@ -7,38 +10,62 @@ use tidegate_gateway_protocol::{Error, Scope};
 
 use super::{
     invalid,
-    lookup::{Found, Stop, Subject, key_error},
+    lookup::{Found, MAIN_ENTRY, Stop, Subject, key_error},
     names, quote,
     request::{Encoding, Request},
     stack_services, unmapped,
     value::{Map, Value},
 };
 
+/// A conversion. Its name in a template is that of the variant in lowercase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Conversion {
+    /// The name of a KMS alias, without `alias/`.
     Alias,
+    /// An ARN whose name can contain any printable character.
     Arn,
+    /// The value itself, which must be a Boolean.
     Bool,
+    /// An event bus's name and a slash, or nothing for the default bus.
     Bus,
+    /// The ARN of the key that decrypts a ciphertext.
     Ciphertext,
+    /// The EC2 resources that an ID, name, address or association stands for.
     Ec2,
+    /// A function's ARN, including the request's qualifier.
     Function,
+    /// `alias/NAME` if a KMS key is given by an alias, and otherwise no value.
     IfAlias,
+    /// The ARN of a KMS key that is given by its ID, its ARN or an alias.
     Key,
+    /// The ARN of a KMS key that is given by its ID or ARN.
     KeyId,
+    /// The name of a log group that is given by its name or ARN.
     LogGroup,
+    /// The name in a state machine's ARN.
     Machine,
+    /// The value itself, which must not be an ARN.
     Name,
+    /// The name of an SSM parameter as in its ARN.
     Parameter,
+    /// A hierarchy of SSM parameters as in its ARN.
     Path,
+    /// The ARN of an instance profile.
     Profile,
+    /// The version or alias in a state machine's ARN, if it has one.
     Qualifier,
+    /// The name in a queue URL.
     Queue,
+    /// The complete ARN of a secret.
     Secret,
+    /// An SSM resource type as in an ARN.
     SsmType,
+    /// The percent-encoded ARN of an API Gateway resource.
     Tagged,
+    /// A name that can contain any printable character.
     Text,
+    /// The topic in a subscription's ARN.
     Topic,
 }
 
@@ -61,6 +88,7 @@ pub(super) struct Evaluator<'a> {
     pub scope: Scope<'a>,
     /// The caller's account.
     pub caller: &'a str,
+    /// The results of the look-ups that have been made so far.
     pub found: &'a [(Subject, Result<Found, Error>)],
     /// The first error that depends on a look-up. Only an authorized caller may see it.
     pub failure: RefCell<Option<Error>>,
@@ -74,7 +102,8 @@ impl<'a> Evaluator<'a> {
         self.caller != self.scope.account
     }
 
-    /// Returns a value from a look-up, or the reason why the upstream has none.
+    /// Returns one entry of a look-up's result. The outer error asks for the look-up, and the inner
+    /// one is the reason why the upstream has no such value.
     pub(super) fn look_up(
         &self,
         subject: Subject,
@@ -110,18 +139,11 @@ impl<'a> Evaluator<'a> {
         member: &str,
         value: &Value,
     ) -> Result<Option<String>, Stop> {
+        // Only a profile can be given by a structure.
         let text = if conversion == Conversion::Profile { "" } else { value.scalar()? };
         let scope = self.scope;
         let converted = match conversion {
-            Conversion::Bool => {
-                // The JSON string "false" is true in a dynamically typed upstream.
-                let is_form = matches!(self.request.encoding, Encoding::Form(_));
-                if !(matches!(value, Value::Bool(_)) || is_form && matches!(text, "true" | "false"))
-                {
-                    return Err(invalid(format!("{member} must be true or false")).into());
-                }
-                text.to_owned()
-            }
+            Conversion::Bool => self.boolean(member, value)?.to_owned(),
             Conversion::Name if text.contains(':') => return Err(names::ambiguous(text).into()),
             Conversion::Ec2 | Conversion::Name => text.to_owned(),
             Conversion::Alias => {
@@ -130,22 +152,12 @@ impl<'a> Evaluator<'a> {
             }
             Conversion::IfAlias => return Ok(self.alias(text)?.map(str::to_owned)),
             Conversion::KeyId => self.key_arn(text)?,
+            // The operation acts on the alias itself, which therefore must stay in the request.
             Conversion::Key if member == "AliasName" => self.key(text)?,
             Conversion::Key => self.pin(member, self.key(text)?),
             Conversion::Ciphertext => self.ciphertext_key(value)?,
             Conversion::Secret => self.pin(member, self.secret(text)?),
-            Conversion::Function if self.request.operation.locations.contains_key("Qualifier") => {
-                let arn = names::function(scope, text, self.request.text("Qualifier")?)?;
-                let is_version = |qualifier: &str| qualifier.parse::<u64>().is_ok();
-                // moto would delete the function itself, or the version that an alias refers to.
-                if self.request.operation() == "DeleteFunction"
-                    && !names::parse_arn(&arn)?.resource.split(':').nth(2).is_none_or(is_version)
-                {
-                    return Err(invalid("The qualifier must be a version number").into());
-                }
-                arn
-            }
-            Conversion::Function => names::function(scope, text, None)?,
+            Conversion::Function => self.function(text)?,
             Conversion::Profile => self.instance_profile(value)?,
             Conversion::Queue => names::queue(scope, text)?.to_owned(),
             Conversion::Topic => {
@@ -154,21 +166,9 @@ impl<'a> Evaluator<'a> {
                 topic.to_owned()
             }
             Conversion::Parameter => names::parameter(scope, text)?.to_owned(),
-            Conversion::Path if text == "/" => String::new(),
-            Conversion::Path if !text.starts_with('/') || text.contains(':') => {
-                return Err(names::ambiguous(text).into());
-            }
-            Conversion::Path => match text.strip_suffix('/') {
-                Some(path) => format!("{}/", names::parameter(scope, path)?),
-                None => names::parameter(scope, text)?.to_owned(),
-            },
+            Conversion::Path => parameter_path(scope, text)?,
             Conversion::SsmType => ssm_resource_type(text)?.to_owned(),
-            Conversion::Bus => {
-                match names::strip_arn(text, &names::arn(scope, "events", "event-bus/"))? {
-                    "default" => String::new(),
-                    name => format!("{}/", names::check(name, "-_.")?),
-                }
-            }
+            Conversion::Bus => event_bus_prefix(scope, text)?,
             Conversion::Arn => stack_services::text(text, true)?.to_owned(),
             Conversion::Text => stack_services::text(text, false)?.to_owned(),
             Conversion::LogGroup => stack_services::log_group(scope, text)?.to_owned(),
@@ -181,8 +181,38 @@ impl<'a> Evaluator<'a> {
         Ok(Some(converted))
     }
 
+    /// Returns the text of a Boolean. Only a form may have it as a string, because the JSON string
+    /// "false" is true in a dynamically typed upstream.
+    fn boolean<'v>(&self, member: &str, value: &'v Value) -> Result<&'v str, Error> {
+        let is_form = matches!(self.request.encoding, Encoding::Form(_));
+        match (value, value.scalar()?) {
+            (Value::Bool(_), text) => Ok(text),
+            (_, text @ ("true" | "false")) if is_form => Ok(text),
+            _ => Err(invalid(format!("{member} must be true or false"))),
+        }
+    }
+
+    /// Returns the ARN of a function, with the request's qualifier if the operation takes one.
+    fn function(&self, name: &str) -> Result<String, Error> {
+        if !self.request.operation.locations.contains_key("Qualifier") {
+            return names::function(self.scope, name, None);
+        }
+
+        let arn = names::function(self.scope, name, self.request.text("Qualifier")?)?;
+        // moto would delete the function itself, or the version that an alias refers to.
+        if self.request.operation() == "DeleteFunction"
+            && let Some(qualifier) = names::parse_arn(&arn)?.resource.split(':').nth(2)
+            && qualifier.parse::<u64>().is_err()
+        {
+            return Err(invalid("The qualifier must be a version number"));
+        }
+        Ok(arn)
+    }
+
+    /// Records that the forwarded request must have `arn` in `member`, and returns that ARN.
     fn pin(&self, member: &str, arn: String) -> String {
-        let (mut pinned, value) = (self.pinned.borrow_mut(), Value::String(arn.clone()));
+        let mut pinned = self.pinned.borrow_mut();
+        let value = Value::String(arn.clone());
         if let Some(list) = member.strip_suffix("[]") {
             let list = pinned.entry(list.to_owned()).or_insert_with(|| Value::List(Vec::new()));
             if let Value::List(items) = list {
@@ -197,7 +227,7 @@ impl<'a> Evaluator<'a> {
     /// Returns `alias/NAME` if a key is given by an alias or an alias's ARN.
     fn alias<'t>(&self, key: &'t str) -> Result<Option<&'t str>, Error> {
         let name = names::strip_arn(key, &names::arn(self.scope, "kms", ""))?;
-        name.starts_with("alias/").then(|| names::check(name, "-_/")).transpose()
+        if name.starts_with("alias/") { Ok(Some(names::check(name, "-_/")?)) } else { Ok(None) }
     }
 
     /// Returns the ARN of a key that is given by its ID or ARN.
@@ -217,7 +247,7 @@ impl<'a> Evaluator<'a> {
         if self.is_cross_account() {
             return Err(unmapped("a key of another account must be given by its key ARN").into());
         }
-        match self.look_up(Subject::Alias(alias.to_owned()), "")? {
+        match self.look_up(Subject::Alias(alias.to_owned()), MAIN_ENTRY)? {
             Ok(key) => Ok(self.key_arn(key)?),
             Err(error) => Ok(self.fail(error, names::arn(self.scope, "kms", alias))),
         }
@@ -228,8 +258,12 @@ impl<'a> Evaluator<'a> {
         let prefix = names::arn(self.scope, "secretsmanager", "secret:");
         let name = names::check(names::strip_arn(id, &prefix)?, names::punctuation(&prefix))?;
         let subject = Subject::Secret(id.to_owned());
-        let has_suffix = name != id && name.rsplit_once('-').is_some_and(|(_, s)| s.len() == 6);
-        match self.look_up(subject.clone(), "")? {
+        // A complete ARN ends with a hyphen and six random characters.
+        let is_arn = name != id;
+        let has_suffix =
+            is_arn && name.rsplit_once('-').is_some_and(|(_, suffix)| suffix.len() == 6);
+
+        match self.look_up(subject.clone(), MAIN_ENTRY)? {
             // Completing an ARN would reveal that another account has the secret.
             Ok(arn) if self.is_cross_account() && arn != id => {
                 Ok(self.fail(subject.not_found(), id.to_owned()))
@@ -247,30 +281,57 @@ impl<'a> Evaluator<'a> {
     /// Returns the key that decrypts a ciphertext. This needs a look-up even if the request names
     /// a key, because an upstream may ignore that parameter.
     fn ciphertext_key(&self, ciphertext: &Value) -> Result<String, Stop> {
-        let side = if self.request.operation() == "ReEncrypt" { "Source" } else { "" };
-        let key_member = format!("{side}KeyId");
-        let named = self.request.text(&key_member)?.map(|key| self.key(key)).transpose()?;
-        let mut body = Map::from([("CiphertextBlob".to_owned(), ciphertext.clone())]);
-        body.extend(named.clone().map(|key| ("KeyId".to_owned(), Value::String(key))));
+        let prefix = if self.request.operation() == "ReEncrypt" { "Source" } else { "" };
+        let key_member = format!("{prefix}KeyId");
+        let named_key = self.request.text(&key_member)?.map(|key| self.key(key)).transpose()?;
+
+        let mut decrypt = Map::from([("CiphertextBlob".to_owned(), ciphertext.clone())]);
+        if let Some(key) = &named_key {
+            decrypt.insert("KeyId".to_owned(), Value::String(key.clone()));
+        }
         for name in ["EncryptionAlgorithm", "EncryptionContext"] {
-            let value = self.request.member(&format!("{side}{name}"))?;
-            body.extend(value.map(|value| (name.to_owned(), value.clone())));
+            if let Some(value) = self.request.member(&format!("{prefix}{name}"))? {
+                decrypt.insert(name.to_owned(), value.clone());
+            }
         }
         if self.request.binds_encryption_contexts() {
-            bind_encryption_contexts(&mut body);
+            bind_encryption_contexts(&mut decrypt);
         }
-        if named.is_none() && self.is_cross_account() {
+        if named_key.is_none() && self.is_cross_account() {
             return Err(unmapped(format!("{key_member} is required across accounts")).into());
         }
-        let found = self.look_up(Subject::Ciphertext(Value::Map(body)), "")?;
-        Ok(match (found.and_then(|key| self.key_arn(key)), named) {
-            (Ok(key), Some(named)) if key != named => {
+
+        let actual_key = self.look_up(Subject::Ciphertext(Value::Map(decrypt)), MAIN_ENTRY)?;
+        Ok(match (actual_key.and_then(|key| self.key_arn(key)), named_key) {
+            (Ok(actual), Some(named)) if actual != named => {
                 self.fail(key_error("IncorrectKeyException"), named)
             }
-            (Ok(key), _) => self.pin(&key_member, key),
+            (Ok(actual), _) => self.pin(&key_member, actual),
             (Err(error), named) => self.fail(error, named.unwrap_or_else(|| "*".to_owned())),
         })
     }
+}
+
+/// Returns a hierarchy of SSM parameters as in its ARN: without the leading slash.
+fn parameter_path(scope: Scope<'_>, path: &str) -> Result<String, Error> {
+    if path == "/" {
+        return Ok(String::new());
+    }
+    if !path.starts_with('/') || path.contains(':') {
+        return Err(names::ambiguous(path));
+    }
+    Ok(match path.strip_suffix('/') {
+        Some(name) => format!("{}/", names::parameter(scope, name)?),
+        None => names::parameter(scope, path)?.to_owned(),
+    })
+}
+
+/// Returns the text that precedes a rule's name in its ARN, given the name or ARN of its bus.
+fn event_bus_prefix(scope: Scope<'_>, bus: &str) -> Result<String, Error> {
+    Ok(match names::strip_arn(bus, &names::arn(scope, "events", "event-bus/"))? {
+        "default" => String::new(),
+        name => format!("{}/", names::check(name, "-_.")?),
+    })
 }
 
 /// Adds its own JSON to each encryption context. moto concatenates the keys and values, so

@@ -9,7 +9,8 @@ use tidegate_gateway_protocol::Error;
 
 use super::{
     convert::Evaluator,
-    expression, invalid,
+    expression::{self, Kind},
+    invalid,
     lookup::{Stop, Subject},
     names,
     template::{Context, Resource},
@@ -20,22 +21,29 @@ use super::{
 const ATTRIBUTE_MAPS: [&str; 7] =
     ["Key", "Item", "AttributeUpdates", "Expected", "KeyConditions", "QueryFilter", "ScanFilter"];
 
-const EXPRESSIONS: [&str; 5] = [
-    "ConditionExpression",
-    "FilterExpression",
-    "KeyConditionExpression",
-    "ProjectionExpression",
-    "UpdateExpression",
+/// The members that contain expressions.
+const EXPRESSIONS: [(&str, Kind); 5] = [
+    ("ConditionExpression", Kind::Condition),
+    ("FilterExpression", Kind::Condition),
+    ("KeyConditionExpression", Kind::Condition),
+    ("ProjectionExpression", Kind::Projection),
+    ("UpdateExpression", Kind::Update),
 ];
+
+const RETURN_VALUES: &str = "dynamodb:ReturnValues";
+const SELECT: &str = "dynamodb:Select";
 
 /// Returns the items and keys in one table's part of a `BatchWriteItem` request.
 fn written_items(writes: &[Value]) -> Result<Vec<&Value>, Error> {
-    let item = |write| match (Value::member(write, "PutRequest")?, write.member("DeleteRequest")?) {
-        (Some(put), None) => put.required("Item"),
-        (None, Some(delete)) => delete.required("Key"),
-        _ => Err(invalid("A write must have either a PutRequest or a DeleteRequest")),
-    };
-    writes.iter().map(item).collect()
+    let mut items = Vec::new();
+    for write in writes {
+        items.push(match (write.member("PutRequest")?, write.member("DeleteRequest")?) {
+            (Some(put), None) => put.required("Item")?,
+            (None, Some(delete)) => delete.required("Key")?,
+            _ => return Err(invalid("A write must have either a PutRequest or a DeleteRequest")),
+        });
+    }
+    Ok(items)
 }
 
 /// Returns the values of `dynamodb:LeadingKeys`. There is at least one, because `ForAllValues`
@@ -46,6 +54,7 @@ pub(super) fn leading_keys(
     resource: &Resource<'_>,
 ) -> Result<Vec<String>, Stop> {
     let (table, index) = names::table(&resource.arn)?;
+    // The name of the partition key.
     let key = evaluator.look_up(Subject::Table(table.to_owned()), index)??;
     let request = resource.element;
     let items = match action {
@@ -64,12 +73,16 @@ pub(super) fn leading_keys(
         "dynamodb:PutItem" => vec![request.required("Item")?],
         _ => vec![request.required("Key")?],
     };
+
     let missing = || invalid("The request has no value for the partition key");
-    let value = |item: &Value| key_text(item.map()?.get(key).ok_or_else(missing)?);
-    let values: BTreeSet<String> = items.into_iter().map(value).collect::<Result<_, _>>()?;
+    let mut values = BTreeSet::new();
+    for item in items {
+        values.insert(key_text(item.map()?.get(key).ok_or_else(missing)?)?);
+    }
     if values.is_empty() { Err(missing().into()) } else { Ok(values.into_iter().collect()) }
 }
 
+/// Returns whether the legacy member `AttributeUpdates` changes an attribute.
 fn updates_attribute(request: &Value, name: &str) -> Result<bool, Error> {
     let updates = request.member("AttributeUpdates")?.map(Value::map).transpose()?;
     Ok(updates.is_some_and(|updates| updates.contains_key(name)))
@@ -85,6 +98,7 @@ fn pin_key_condition(evaluator: &Evaluator<'_>, request: &Value) -> Result<(), E
     Ok(())
 }
 
+/// Returns the value that a `Query` requires for the partition key `key`.
 fn queried_partition<'a>(request: &'a Value, key: &str) -> Result<&'a Value, Error> {
     match (request.optional_text("KeyConditionExpression")?, request.member("KeyConditions")?) {
         (Some(text), None) => return expression::partition_value(request, text, key),
@@ -103,16 +117,17 @@ fn queried_partition<'a>(request: &'a Value, key: &str) -> Result<&'a Value, Err
 
 /// Returns the canonical text of a key, so that another spelling cannot evade a `Deny`.
 fn key_text(value: &Value) -> Result<String, Error> {
-    let text = match value.map()?.iter().collect::<Vec<_>>().as_slice() {
-        [(kind, Value::String(text))] => match kind.as_str() {
-            "S" => Some(text.clone()),
-            "N" => canonical_number(text),
-            "B" => STANDARD.decode(text).is_ok().then(|| text.clone()),
-            _ => None,
-        },
-        _ => None,
+    let malformed = || invalid("A partition key must be one string, number or binary value");
+    let mut entries = value.map()?.iter();
+    let (Some((data_type, Value::String(text))), None) = (entries.next(), entries.next()) else {
+        return Err(malformed());
     };
-    text.ok_or_else(|| invalid("A partition key must be one string, number or binary value"))
+    match data_type.as_str() {
+        "S" => Ok(text.clone()),
+        "N" => canonical_number(text).ok_or_else(malformed),
+        "B" if STANDARD.decode(text).is_ok() => Ok(text.clone()),
+        _ => Err(malformed()),
+    }
 }
 
 /// Writes a decimal number without an exponent or redundant zeros.
@@ -127,6 +142,8 @@ pub(super) fn canonical_number(text: &str) -> Option<String> {
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
+
+    // The exponent moves the decimal point within digits that have zeros on both sides.
     let point = (PADDING + whole.len()).checked_add_signed(exponent.parse().ok()?)?;
     let padded = format!("{0}{digits}{0}", "0".repeat(PADDING));
     let (whole, fraction) = padded.split_at_checked(point)?;
@@ -139,7 +156,9 @@ pub(super) fn canonical_number(text: &str) -> Option<String> {
 
 /// Returns the values of `dynamodb:Attributes`: every top-level attribute that a request names.
 pub(super) fn attributes(request: &Value) -> Result<Vec<String>, Error> {
-    let (mut names, mut maps) = (BTreeSet::new(), Vec::new());
+    let mut names = BTreeSet::new();
+    // The maps whose keys are attribute names.
+    let mut maps = Vec::new();
     if let Value::List(writes) = request {
         maps = written_items(writes)?;
     } else {
@@ -151,8 +170,8 @@ pub(super) fn attributes(request: &Value) -> Result<Vec<String>, Error> {
         for name in request.items("AttributesToGet")? {
             names.insert(name.text()?);
         }
-        for member in EXPRESSIONS {
-            names.extend(expression::attributes(request, member)?);
+        for (member, kind) in EXPRESSIONS {
+            names.extend(expression::attributes(request, member, kind)?);
         }
     }
     for map in maps {
@@ -169,49 +188,63 @@ pub(super) fn add_implied_keys(
     resource: &Resource<'_>,
     context: &mut Context,
 ) -> Result<(), Error> {
-    let request = resource.element;
-    let mut imply = |key: &str, value: &str| {
-        context.entry(format!("dynamodb:{key}")).or_insert_with(|| vec![value.to_owned()]);
-    };
     if operation.starts_with("Transact") {
-        imply("EnclosingOperation", operation);
+        set_default(context, "dynamodb:EnclosingOperation", operation);
     }
     match action.trim_start_matches("dynamodb:") {
-        "GetItem" | "BatchGetItem" | "Query" | "Scan" => {
-            let has_expression = request.member("ProjectionExpression")?.is_some();
-            let has_list = request.member("AttributesToGet")?.is_some_and(|list| !list.is_empty());
-            let is_specific = request.optional_text("Select")? == Some("SPECIFIC_ATTRIBUTES");
-            if is_specific && !has_expression && !has_list {
-                return Err(invalid("SPECIFIC_ATTRIBUTES requires a ProjectionExpression"));
-            }
-            // moto ignores the other projections, and returns whole items.
-            let is_projected = match operation {
-                "BatchGetItem" => has_expression || has_list,
-                "TransactGetItems" => false,
-                _ => has_expression,
-            };
-            let select = match (is_projected, resource.arn.contains("/index/")) {
-                (true, _) => "SPECIFIC_ATTRIBUTES",
-                (false, true) => "ALL_PROJECTED_ATTRIBUTES",
-                (false, false) => "ALL_ATTRIBUTES",
-            };
-            if is_specific {
-                context.insert("dynamodb:Select".to_owned(), vec![select.to_owned()]);
-            } else {
-                imply("Select", select);
-            }
-        }
-        "PutItem" | "UpdateItem" | "DeleteItem" => imply("ReturnValues", "NONE"),
+        "GetItem" | "BatchGetItem" | "Query" | "Scan" => add_select(operation, resource, context)?,
+        "PutItem" | "UpdateItem" | "DeleteItem" => set_default(context, RETURN_VALUES, "NONE"),
         _ => {}
     }
+
     // The error for a failed condition then contains the whole item. The request's own
     // `ReturnValues` does not count in a transaction, which has no such parameter.
-    let is_all_new = |values: &Vec<String>| values.iter().any(|value| value == "ALL_NEW");
+    let has_all_new = |values: &Vec<String>| values.iter().any(|value| value == "ALL_NEW");
     if action != "dynamodb:BatchWriteItem"
-        && request.optional_text("ReturnValuesOnConditionCheckFailure")? == Some("ALL_OLD")
-        && !context.get("dynamodb:ReturnValues").is_some_and(is_all_new)
+        && resource.element.optional_text("ReturnValuesOnConditionCheckFailure")? == Some("ALL_OLD")
+        && !context.get(RETURN_VALUES).is_some_and(has_all_new)
     {
-        context.insert("dynamodb:ReturnValues".to_owned(), vec!["ALL_OLD".to_owned()]);
+        context.insert(RETURN_VALUES.to_owned(), vec!["ALL_OLD".to_owned()]);
     }
     Ok(())
+}
+
+/// Sets `dynamodb:Select` to the attributes that the upstream returns for a read.
+fn add_select(
+    operation: &str,
+    resource: &Resource<'_>,
+    context: &mut Context,
+) -> Result<(), Error> {
+    let request = resource.element;
+    let has_expression = request.member("ProjectionExpression")?.is_some();
+    let has_list = request.member("AttributesToGet")?.is_some_and(|list| !list.is_empty());
+    let is_specific = request.optional_text("Select")? == Some("SPECIFIC_ATTRIBUTES");
+    if is_specific && !has_expression && !has_list {
+        return Err(invalid("SPECIFIC_ATTRIBUTES requires a ProjectionExpression"));
+    }
+
+    // moto ignores the other projections, and returns whole items.
+    let is_projected = match operation {
+        "BatchGetItem" => has_expression || has_list,
+        "TransactGetItems" => false,
+        _ => has_expression,
+    };
+    let select = if is_projected {
+        "SPECIFIC_ATTRIBUTES"
+    } else if resource.arn.contains("/index/") {
+        "ALL_PROJECTED_ATTRIBUTES"
+    } else {
+        "ALL_ATTRIBUTES"
+    };
+    if is_specific {
+        context.insert(SELECT.to_owned(), vec![select.to_owned()]);
+    } else {
+        set_default(context, SELECT, select);
+    }
+    Ok(())
+}
+
+/// Gives a condition key a value unless it has one.
+fn set_default(context: &mut Context, key: &str, value: &str) {
+    context.entry(key.to_owned()).or_insert_with(|| vec![value.to_owned()]);
 }

@@ -12,6 +12,7 @@ use super::{
 const PARAMETERS_MAX: usize = 5_000;
 const NAME_SEGMENTS_MAX: usize = 16;
 
+/// The names and values of parameters, without percent-encoding, in the order of the request.
 pub(super) type Pairs = Vec<(String, String)>;
 
 pub(super) fn escape(text: &str) -> String {
@@ -45,10 +46,10 @@ pub(super) fn tree(pairs: &Pairs) -> Result<Map, Error> {
     let mut root = Map::new();
     for (name, value) in pairs {
         let conflict = || invalid(format!("The parameter {} occurs more than once", quote(name)));
-        let is_word = |s: &str| !s.is_empty() && s.bytes().all(|b| b.is_ascii_alphanumeric());
-        if !name.split('.').all(is_word) || name.split('.').count() > NAME_SEGMENTS_MAX {
+        if !is_valid_name(name) {
             return Err(invalid(format!("The parameter name {} is not valid", quote(name))));
         }
+
         let mut segments = name.split('.');
         let last = segments.next_back().unwrap_or_default();
         let mut map = &mut root;
@@ -62,26 +63,44 @@ pub(super) fn tree(pairs: &Pairs) -> Result<Map, Error> {
             return Err(conflict());
         }
     }
-    structure(root)
+    convert_members(root)
 }
 
-fn structure(map: Map) -> Result<Map, Error> {
-    require_distinct(map.keys().map(String::as_str))?;
-    let convert = |(name, value): (String, Value)| collect_lists(&name, value).map(|v| (name, v));
-    map.into_iter().map(convert).collect()
+fn is_valid_name(name: &str) -> bool {
+    let is_word = |segment: &str| {
+        !segment.is_empty() && segment.bytes().all(|byte| byte.is_ascii_alphanumeric())
+    };
+    name.split('.').all(is_word) && name.split('.').count() <= NAME_SEGMENTS_MAX
 }
 
-fn collect_lists(name: &str, value: Value) -> Result<Value, Error> {
-    let Value::Map(map) = value else { return Ok(value) };
-    let mut map = structure(map)?;
-    if map.keys().any(|key| key.starts_with(|c: char| c.is_ascii_digit())) {
-        // Some parsers stop at a gap, and others read `01` as `1`.
-        let items = (1..=map.len()).map(|index| map.remove(&index.to_string()));
-        let items = items.collect::<Option<_>>();
-        return items.map(Value::List).ok_or_else(|| invalid("List indexes must count from 1"));
+/// Applies [`convert_lists`] to each member. Rejects names that differ only in case.
+fn convert_members(members: Map) -> Result<Map, Error> {
+    require_distinct(members.keys().map(String::as_str))?;
+    let mut converted = Map::new();
+    for (name, value) in members {
+        let value = convert_lists(&name, value)?;
+        converted.insert(name, value);
     }
+    Ok(converted)
+}
+
+/// Replaces each map whose keys are indexes with a list, in the value of the member `name`.
+fn convert_lists(name: &str, value: Value) -> Result<Value, Error> {
+    let Value::Map(map) = value else { return Ok(value) };
+    let mut map = convert_members(map)?;
+    if map.keys().any(|key| key.starts_with(|c: char| c.is_ascii_digit())) {
+        // Some parsers stop at a missing index, and others read `01` as `1`.
+        let mut items = Vec::new();
+        for index in 1..=map.len() {
+            let item = map.remove(&index.to_string());
+            items.push(item.ok_or_else(|| invalid("List indexes must count from 1"))?);
+        }
+        return Ok(Value::List(items));
+    }
+
     // RDS and some other services name the elements after the list, as in `Tags.Tag.1`.
-    for wrapper in ["member", "entry", name.strip_suffix('s').unwrap_or_default()] {
+    let singular = name.strip_suffix('s').unwrap_or_default();
+    for wrapper in ["member", "entry", singular] {
         if map.len() == 1
             && matches!(map.get(wrapper), Some(Value::List(_)))
             && let Some(list) = map.remove(wrapper)

@@ -36,20 +36,21 @@ impl Request {
         &self,
         scope: Scope<'_>,
     ) -> Result<Option<FunctionReferences>, Error> {
-        let owned = |name| Ok::<_, Error>(self.text(name)?.map(str::to_owned));
         let mut found = FunctionReferences::default();
         match (self.service(), self.operation()) {
             ("lambda", "CreateFunction" | "UpdateFunctionConfiguration") => {
-                found.role = owned("Role")?;
+                found.role = self.text("Role")?.map(str::to_owned);
                 found.configures_function = true;
             }
-            ("lambda", "CreateEventSourceMapping") => found.event_source = owned("EventSourceArn")?,
+            ("lambda", "CreateEventSourceMapping") => {
+                found.event_source = self.text("EventSourceArn")?.map(str::to_owned);
+            }
             // A mapping can always be disabled.
             ("lambda", "UpdateEventSourceMapping") => {
                 if self.member("Enabled")? != Some(&Value::Bool(false))
                     || self.member("FunctionName")?.is_some()
                 {
-                    found.mapping = owned("UUID")?;
+                    found.mapping = self.text("UUID")?.map(str::to_owned);
                 }
             }
             ("lambda", "PutFunctionEventInvokeConfig" | "UpdateFunctionEventInvokeConfig") => {}
@@ -60,7 +61,10 @@ impl Request {
                 found.destinations.push(value.text()?.to_owned());
             }
         }
-        if [&found.role, &found.event_source, &found.mapping].iter().all(|known| known.is_none())
+
+        if found.role.is_none()
+            && found.event_source.is_none()
+            && found.mapping.is_none()
             && found.destinations.is_empty()
         {
             return Ok(None);
@@ -79,8 +83,14 @@ impl FunctionReferences {
             let target = format!("/2015-03-31/event-source-mappings/{}", form::escape(uuid));
             return finish(http::Request::get(target), Bytes::new()).map(Some);
         }
-        let function = self.function.as_deref().filter(|_| self.role.is_none());
-        function.and_then(Probe::new).map(|function| function.request()).transpose()
+        // The function is read only to find its role.
+        if self.role.is_some() {
+            return Ok(None);
+        }
+        match self.function.as_deref().and_then(Probe::new) {
+            Some(function) => function.request().map(Some),
+            None => Ok(None),
+        }
     }
 
     /// Continues with the upstream's response. A function or mapping that does not exist has no
@@ -91,7 +101,11 @@ impl FunctionReferences {
             return Ok(());
         }
         let failed = || Error::new(ErrorKind::Unavailable, "A look-up in the upstream failed");
-        let body = Value::parse(body).ok().filter(|_| status.is_success()).ok_or_else(failed)?;
+        if !status.is_success() {
+            return Err(failed());
+        }
+
+        let body = Value::parse(body).map_err(|_| failed())?;
         let text = |name| body.optional_text(name).ok().flatten().map(str::to_owned);
         if self.mapping.take().is_some() {
             self.event_source = text("EventSourceArn");
@@ -105,37 +119,42 @@ impl FunctionReferences {
     /// Returns the references, once there is no look-up left.
     pub fn references(&self) -> Vec<Reference> {
         let (Some(function), Some(role)) = (&self.function, &self.role) else { return Vec::new() };
-        let source = self.event_source.as_deref();
-        let source = source.and_then(|arn| Reference::event_source(function, role, arn));
         let trust = Reference::role(LAMBDA, function, role);
-        let destinations = self.destinations.iter().filter_map(|target| {
-            Some(Reference::delivery(LAMBDA, function, &trust.account, target)?.with_role(role))
-        });
-        let mut all: Vec<_> = source.into_iter().chain(destinations).collect();
-        if all.is_empty() {
-            all.push(trust);
+
+        let mut references = Vec::new();
+        if let Some(source) = &self.event_source {
+            references.extend(Reference::event_source(function, role, source));
         }
-        all
+        for target in &self.destinations {
+            if let Some(delivery) = Reference::delivery(LAMBDA, function, &trust.account, target) {
+                references.push(delivery.with_role(role));
+            }
+        }
+        // Each of the other references already includes the role's trust in Lambda.
+        if references.is_empty() {
+            references.push(trust);
+        }
+        references
     }
 
     /// Returns AWS's error for a reference whose `action` is denied, with `details` as its hint.
     pub fn rejection(&self, reference: &Reference, action: &str, details: &str) -> Error {
         let (service, name) = action.split_once(':').unwrap_or_default();
-        let summary = match service {
-            _ if action == ASSUME_ROLE => {
-                "The role defined for the function cannot be assumed by Lambda.".to_owned()
-            }
-            "dynamodb" | "kinesis" => format!(
+        let summary = if action == ASSUME_ROLE {
+            "The role defined for the function cannot be assumed by Lambda.".to_owned()
+        } else if matches!(service, "dynamodb" | "kinesis") {
+            format!(
                 "Cannot access stream {}. Please ensure the role can perform the GetRecords, \
                  GetShardIterator, DescribeStream, and ListStreams Actions on your stream in IAM.",
                 reference.target
-            ),
+            )
+        } else {
             // Terraform retries a function's creation only on the first wording.
-            _ => format!(
-                "The {} execution role does not have permissions to call {name} on {}",
-                if self.configures_function { "provided" } else { "function" },
+            let wording = if self.configures_function { "provided" } else { "function" };
+            format!(
+                "The {wording} execution role does not have permissions to call {name} on {}",
                 service.to_ascii_uppercase()
-            ),
+            )
         };
         Error::service(400, "InvalidParameterValueException", summary).with_hint(details)
     }

@@ -4,15 +4,16 @@
 //! references to check, and the findings that need no decision.
 
 mod declared;
+mod delivery;
+mod responses;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use http::{Request, Response, StatusCode};
-use roxmltree::Node;
+use http::Request;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tidegate_gateway_protocol::{Error, ErrorKind};
+use tidegate_gateway_protocol::Error;
 
 pub use self::declared::Declared;
 pub(crate) use self::declared::DeclaredKind;
@@ -21,16 +22,20 @@ use super::{
     names,
     probe::{Probe, sns_request},
     request::{finish, json_call},
-    rewrite::{child_text, parse_xml, unreadable},
+    rewrite::unreadable,
     value::add_token,
 };
-use crate::references::{LAMBDA, Reference, S3, function_name, service_of};
+use crate::references::{Reference, function_name};
 
 const EVENTS: &str = "events.amazonaws.com";
 const SNS: &str = "sns.amazonaws.com";
+
+// The kinds of references, as in `Finding::kind`.
 const BUCKET_NOTIFICATION: &str = "bucket-notification";
 const DEAD_LETTER_QUEUE: &str = "dead-letter-queue";
 const DESTINATION: &str = "destination";
+const EVENT_SOURCE: &str = "event-source";
+const FUNCTION_ROLE: &str = "function-role";
 const RULE_TARGET: &str = "rule-target";
 const SUBSCRIPTION: &str = "subscription";
 
@@ -59,8 +64,13 @@ impl Finding {
         target: &str,
         message: impl Into<String>,
     ) -> Self {
-        let (kind, source, target) = (kind.to_owned(), source.to_owned(), target.to_owned());
-        Self { verdict, kind, source, target, message: message.into() }
+        Self {
+            verdict,
+            kind: kind.to_owned(),
+            source: source.to_owned(),
+            target: target.to_owned(),
+            message: message.into(),
+        }
     }
 }
 
@@ -90,43 +100,46 @@ pub struct Query {
     account: String,
     region: String,
     subject: Subject,
+    /// `None` for the first page.
     token: Option<String>,
 }
 
+/// The resources that a query lists, or the resource that it describes.
 #[derive(Clone, Debug)]
 enum Subject {
+    /// Lambda's functions.
     Functions,
-    Destinations {
-        function: String,
-        role: String,
-    },
+    /// The destinations of a function's asynchronous invocations.
+    Destinations { function: String, role: String },
+    /// Lambda's event source mappings.
     Mappings,
     /// The role of a mapping's function. A version can have another role than the latest one.
-    MappingRole {
-        function: String,
-        mapping: Value,
-    },
+    MappingRole { function: String, mapping: Value },
     /// The role of the function that is the source of a template's reference.
     Role(Declared),
+    /// The subscriptions of all topics.
     Subscriptions,
-    Subscription {
-        arn: String,
-        topic: String,
-        protocol: String,
-        endpoint: String,
-    },
+    /// The attributes of one subscription.
+    Subscription(Subscription),
+    /// EventBridge's event buses.
     Buses,
-    Rules {
-        bus: String,
-    },
-    Targets {
-        bus: String,
-        rule: Value,
-    },
+    /// The rules of the event bus with this name.
+    Rules { bus: String },
+    /// The targets of the rule with this description.
+    Targets { bus: String, rule: Value },
+    /// S3's buckets.
     Buckets,
-    Notifications {
-        bucket: String,
-    },
+    /// The notification configuration of the bucket with this name.
+    Notifications { bucket: String },
+}
+
+/// An entry in SNS's list of subscriptions.
+#[derive(Clone, Debug)]
+struct Subscription {
+    arn: String,
+    topic: String,
+    protocol: String,
+    endpoint: String,
 }
 
 /// Returns the string at a JSON pointer, or an empty one.
@@ -134,19 +147,13 @@ fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
     value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
-fn elements<'a, 'i>(root: Node<'a, 'i>, name: &'a str) -> impl Iterator<Item = Node<'a, 'i>> {
-    root.descendants().filter(move |node| node.tag_name().name() == name)
-}
-
 /// Returns the check of a reference, or an unchecked finding if there is no rule for it.
 fn check(kind: &str, source: &str, target: &str, reference: Option<Reference>) -> Item {
-    let unknown = || {
-        let message = format!("Tidegate cannot check whether {source} can use {target}");
-        Item::Finding(Finding::new(Verdict::NotChecked, kind, source, target, message))
-    };
-    reference.map_or_else(unknown, |found| {
-        Item::Check(found, Finding::new(Verdict::Wrong, kind, source, target, ""))
-    })
+    if let Some(reference) = reference {
+        return Item::Check(reference, Finding::new(Verdict::Wrong, kind, source, target, ""));
+    }
+    let message = format!("Tidegate cannot check whether {source} can use {target}");
+    Item::Finding(Finding::new(Verdict::NotChecked, kind, source, target, message))
 }
 
 impl Query {
@@ -174,7 +181,7 @@ impl Query {
             | Subject::Mappings
             | Subject::MappingRole { .. }
             | Subject::Role(_) => "lambda",
-            Subject::Subscriptions | Subject::Subscription { .. } => "sns",
+            Subject::Subscriptions | Subject::Subscription(_) => "sns",
             Subject::Buses | Subject::Rules { .. } | Subject::Targets { .. } => "events",
             Subject::Buckets | Subject::Notifications { .. } => "s3",
         };
@@ -194,14 +201,15 @@ impl Query {
     /// Builds the request.
     pub fn request(&self) -> Result<Request<Bytes>, Error> {
         let token = self.token.as_deref();
-        let lambda = |path: &str| {
-            let query = token.map(|token| format!("?Marker={}", escape(token)));
-            finish(Request::get(format!("{path}{}", query.unwrap_or_default())), Bytes::new())
+        let lambda = |path: &str| match token {
+            Some(token) => get(&format!("{path}?Marker={}", escape(token))),
+            None => get(path),
         };
         let events = |operation: &str, mut body: Value| {
             add_token(&mut body, "NextToken", token);
             json_call("events", operation, &body)
         };
+
         match &self.subject {
             Subject::Functions => lambda("/2015-03-31/functions"),
             Subject::Destinations { function, .. } => {
@@ -218,7 +226,7 @@ impl Query {
                 let token = token.map(|token| ("NextToken", token));
                 sns_request("ListSubscriptions", token.as_slice())
             }
-            Subject::Subscription { arn, .. } => {
+            Subject::Subscription(Subscription { arn, .. }) => {
                 sns_request("GetSubscriptionAttributes", &[("SubscriptionArn", arn)])
             }
             Subject::Buses => events("ListEventBuses", json!({})),
@@ -227,10 +235,8 @@ impl Query {
                 "ListTargetsByRule",
                 json!({ "EventBusName": bus, "Rule": text(rule, "/Name") }),
             ),
-            Subject::Buckets => finish(Request::get("/"), Bytes::new()),
-            Subject::Notifications { bucket } => {
-                finish(Request::get(format!("/{}?notification=", escape(bucket))), Bytes::new())
-            }
+            Subject::Buckets => get("/"),
+            Subject::Notifications { bucket } => get(&format!("/{}?notification=", escape(bucket))),
         }
     }
 
@@ -244,7 +250,7 @@ impl Query {
             Subject::MappingRole { function, .. }
             | Subject::Role(Declared { source: function, .. }) => ("role", function.clone()),
             Subject::Subscriptions => ("subscriptions", scope),
-            Subject::Subscription { arn, .. } => ("attributes", arn.clone()),
+            Subject::Subscription(Subscription { arn, .. }) => ("attributes", arn.clone()),
             Subject::Buses => ("event buses", scope),
             Subject::Rules { bus } => ("rules", format!("event bus {bus} of {scope}")),
             Subject::Targets { rule, .. } => ("targets", text(rule, "/Arn").to_owned()),
@@ -254,216 +260,15 @@ impl Query {
         let message = format!("The {what} of {source} could not be read: {error}");
         Finding::new(Verdict::NotChecked, "search", &source, "", message)
     }
+}
 
-    /// Reads the upstream's response.
-    pub fn read(&self, response: &Response<Bytes>) -> Result<Vec<Item>, Error> {
-        match (&self.subject, response.status()) {
-            (Subject::MappingRole { function, mapping }, StatusCode::NOT_FOUND) => {
-                let (source, message) =
-                    (text(mapping, "/EventSourceArn"), format!("{function} does not exist"));
-                Ok(vec![Item::Finding(Finding::new(
-                    Verdict::Wrong,
-                    "event-source",
-                    function,
-                    source,
-                    message,
-                ))])
-            }
-            (_, status) if !status.is_success() => {
-                let message = format!("The upstream responded with status {status}");
-                Err(Error::new(ErrorKind::Unavailable, message))
-            }
-            _ if matches!(self.destination().0, "s3" | "sns") => {
-                Ok(self.read_xml(parse_xml(response.body())?.root()))
-            }
-            _ => {
-                let body = serde_json::from_slice(response.body()).map_err(|_| unreadable())?;
-                self.read_json(&body)
-            }
-        }
-    }
-
-    fn then(&self, subject: Subject) -> Item {
-        Item::Query(Self::new(&self.account, &self.region, subject))
-    }
-
-    fn next_page(&self, token: &str) -> Option<Item> {
-        (!token.is_empty()).then(|| Item::Query(Self { token: Some(token.into()), ..self.clone() }))
-    }
-
-    fn read_json(&self, body: &Value) -> Result<Vec<Item>, Error> {
-        let list = |name| body.get(name).and_then(Value::as_array).ok_or_else(unreadable);
-        let mut items = Vec::new();
-        match &self.subject {
-            Subject::Functions => {
-                for found in list("Functions")? {
-                    let (function, role) = (text(found, "/FunctionArn"), text(found, "/Role"));
-                    let trust = Reference::role(LAMBDA, function, role);
-                    items.push(check("function-role", function, role, Some(trust)));
-                    let queue = text(found, "/DeadLetterConfig/TargetArn");
-                    items.extend(self.send(DEAD_LETTER_QUEUE, LAMBDA, function, role, queue));
-                    let (function, role) = (function.to_owned(), role.to_owned());
-                    items.push(self.then(Subject::Destinations { function, role }));
-                }
-            }
-            Subject::Destinations { function, role } => {
-                for config in list("FunctionEventInvokeConfigs")? {
-                    items.extend(self.destinations(function, role, config));
-                }
-            }
-            Subject::Mappings => items.extend(list("EventSourceMappings")?.iter().map(|mapping| {
-                let function = text(mapping, "/FunctionArn").to_owned();
-                self.then(Subject::MappingRole { function, mapping: mapping.clone() })
-            })),
-            Subject::MappingRole { function, mapping } => {
-                let (role, source) = (text(body, "/Role"), text(mapping, "/EventSourceArn"));
-                let reference = Reference::event_source(function, role, source);
-                items.push(check("event-source", function, source, reference));
-                items.extend(self.destinations(function, role, mapping));
-            }
-            Subject::Role(declared) => items.extend(declared.with_role(self, text(body, "/Role"))),
-            Subject::Buses => items.extend(
-                list("EventBuses")?
-                    .iter()
-                    .map(|bus| self.then(Subject::Rules { bus: text(bus, "/Name").to_owned() })),
-            ),
-            Subject::Rules { bus } => {
-                // AWS provides the permissions of the rules that it manages, such as an archive's.
-                for rule in list("Rules")?.iter().filter(|r| text(r, "/ManagedBy").is_empty()) {
-                    items
-                        .push(self.then(Subject::Targets { bus: bus.clone(), rule: rule.clone() }));
-                }
-            }
-            Subject::Targets { rule, .. } => {
-                for target in list("Targets")? {
-                    items.extend(self.rule_target(rule, target));
-                    let (rule, queue) = (text(rule, "/Arn"), text(target, "/DeadLetterConfig/Arn"));
-                    items.extend(self.send(DEAD_LETTER_QUEUE, EVENTS, rule, "", queue));
-                }
-            }
-            _ => return Err(unreadable()),
-        }
-        items.extend(
-            ["/NextMarker", "/NextToken"].iter().find_map(|p| self.next_page(text(body, p))),
-        );
-        Ok(items)
-    }
-
-    fn read_xml(&self, root: Node<'_, '_>) -> Vec<Item> {
-        let mut items = Vec::new();
-        match &self.subject {
-            Subject::Subscription { topic, protocol, endpoint, .. } => {
-                let attribute = |name: &str| {
-                    let entry = elements(root, "entry").find(|e| child_text(*e, "key") == name);
-                    entry.map_or("", |entry| child_text(entry, "value"))
-                };
-                if needs_permission(protocol) {
-                    let role =
-                        if protocol == "firehose" { attribute("SubscriptionRoleArn") } else { "" };
-                    // The endpoint is empty if moto could not evaluate it in a template.
-                    let item = self.send(SUBSCRIPTION, SNS, topic, role, endpoint);
-                    items.push(item.unwrap_or_else(|| check(SUBSCRIPTION, topic, "", None)));
-                }
-                let redrive = serde_json::from_str(attribute("RedrivePolicy")).unwrap_or_default();
-                let queue = text(&redrive, "/deadLetterTargetArn");
-                items.extend(self.send(DEAD_LETTER_QUEUE, SNS, topic, "", queue));
-            }
-            Subject::Buckets => items.extend(elements(root, "Bucket").map(|found| {
-                self.then(Subject::Notifications { bucket: child_text(found, "Name").to_owned() })
-            })),
-            Subject::Notifications { bucket } => {
-                let source = bucket_arn(bucket);
-                for name in ["CloudFunction", "Queue", "Topic"] {
-                    for target in elements(root, name).filter_map(|node| node.text()) {
-                        items.extend(self.send(BUCKET_NOTIFICATION, S3, &source, "", target));
-                    }
-                }
-            }
-            _ => {
-                for member in elements(root, "member") {
-                    let [arn, topic, protocol, endpoint] =
-                        ["SubscriptionArn", "TopicArn", "Protocol", "Endpoint"]
-                            .map(|name| child_text(member, name).to_owned());
-                    // An unconfirmed subscription has no ARN, and receives nothing.
-                    if arn.starts_with("arn:") {
-                        let subject = Subject::Subscription { arn, topic, protocol, endpoint };
-                        items.push(self.then(subject));
-                    }
-                }
-                items.extend(elements(root, "NextToken").find_map(|t| self.next_page(t.text()?)));
-            }
-        }
-        items
-    }
-
-    /// Returns the check that `service` can send from `source` to `target`, if there is a target.
-    /// It acts as `role` unless that is empty.
-    fn send(
-        &self,
-        kind: &str,
-        service: &str,
-        source: &str,
-        role: &str,
-        target: &str,
-    ) -> Option<Item> {
-        if target.is_empty() {
-            return None;
-        }
-        let reference = match Reference::delivery(service, source, &self.account, target) {
-            found if role.is_empty() && has_enforced_policy(target) => found,
-            Some(_) if role.is_empty() => {
-                let message =
-                    format!("{service} needs a role to deliver to {target}, and has none");
-                return Some(Item::Finding(Finding::new(
-                    Verdict::Wrong,
-                    kind,
-                    source,
-                    target,
-                    message,
-                )));
-            }
-            // Only the upstream has the policy of another account's event bus or stream.
-            found => found
-                .filter(|_| {
-                    has_enforced_policy(target) || names::is_in_account(target, &self.account)
-                })
-                .map(|found| found.with_role(role)),
-        };
-        Some(check(kind, source, target, reference))
-    }
-
-    fn destinations(&self, function: &str, role: &str, config: &Value) -> Vec<Item> {
-        let send = |event: &str| {
-            let target = text(config, &format!("/DestinationConfig/{event}/Destination"));
-            self.send(DESTINATION, LAMBDA, function, role, target)
-        };
-        ["OnSuccess", "OnFailure"].into_iter().filter_map(send).collect()
-    }
-
-    fn rule_target(&self, rule: &Value, target: &Value) -> Vec<Item> {
-        let (source, arn) = (text(rule, "/Arn"), text(target, "/Arn"));
-        let role = match text(target, "/RoleArn") {
-            "" if !has_enforced_policy(arn) => text(rule, "/RoleArn"),
-            role => role,
-        };
-        let mut items = Vec::from_iter(self.send(RULE_TARGET, EVENTS, source, role, arn));
-        // The role's trust policy can be checked even if its permissions cannot.
-        if !role.is_empty() && matches!(items.as_slice(), [Item::Finding(_)]) {
-            let trust = Reference::role(EVENTS, source, role);
-            items.push(check(RULE_TARGET, source, arn, Some(trust)));
-        }
-        items
-    }
+fn get(target: &str) -> Result<Request<Bytes>, Error> {
+    finish(Request::get(target), Bytes::new())
 }
 
 /// Returns whether SNS needs a permission for a subscription's protocol, unlike for email.
 pub(crate) fn needs_permission(protocol: &str) -> bool {
     matches!(protocol, "firehose" | "lambda" | "sqs")
-}
-
-/// Returns whether a service can be allowed to deliver to `target` by a policy that Tidegate has.
-fn has_enforced_policy(target: &str) -> bool {
-    matches!(service_of(target), Some("lambda" | "sns" | "sqs"))
 }
 
 fn bucket_arn(name: &str) -> String {

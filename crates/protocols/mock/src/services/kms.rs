@@ -43,44 +43,55 @@ pub struct KeyUse<'a> {
 impl KeyUse<'_> {
     /// Returns the key's name, or `None` if no key in the resource's region can have it.
     pub fn name(&self) -> Option<KeyName<'_>> {
-        let (scope, resource) = match ArnRef::parse(&self.key) {
-            Some(ArnRef { partition, service: "kms", region, account, resource })
-                if is_account_id(account) =>
-            {
-                (Scope { partition, region, account }, resource.to_owned())
-            }
-            _ if self.key.contains(':') => return None,
-            _ if self.key.starts_with("alias/") => (self.scope, self.key.clone()),
-            _ => (self.scope, format!("key/{}", self.key)),
-        };
-        let is_valid = match resource.split_once('/')? {
-            ("alias", name) => names::check(name, "-_/").is_ok(),
+        let name = self.parse_name()?;
+        let is_valid = match name.resource.split_once('/')? {
+            ("alias", alias) => names::check(alias, "-_/").is_ok(),
             ("key", id) => names::check(id, "-").is_ok(),
             _ => false,
         };
-        let is_local = (scope.partition, scope.region) == (self.scope.partition, self.scope.region);
-        (is_valid && is_local).then_some(KeyName { scope, resource })
+        let is_local =
+            name.scope.partition == self.scope.partition && name.scope.region == self.scope.region;
+        (is_valid && is_local).then_some(name)
+    }
+
+    /// Splits the key's ID, alias or ARN into a scope and a resource, without checking them.
+    fn parse_name(&self) -> Option<KeyName<'_>> {
+        if self.key.contains(':') {
+            let ArnRef { partition, service, region, account, resource } =
+                ArnRef::parse(&self.key)?;
+            if service != "kms" || !is_account_id(account) {
+                return None;
+            }
+            let scope = Scope { partition, region, account };
+            return Some(KeyName { scope, resource: resource.to_owned() });
+        }
+
+        let is_alias = self.key.starts_with("alias/");
+        let resource = if is_alias { self.key.clone() } else { format!("key/{}", self.key) };
+        Some(KeyName { scope: self.scope, resource })
     }
 
     /// Returns the permission for one of the actions on the key with this ARN.
     pub fn permission(&self, action: &str, arn: &str) -> Permission {
+        let mut permission = Permission::new(action, arn);
+        let context = &mut permission.context;
         let via = format!("{}.{}.amazonaws.com", self.service, self.scope.region);
-        let mut context = vec![("kms:ViaService".to_owned(), vec![via])];
+        context.insert("kms:ViaService".to_owned(), vec![via]);
+
         if action != "kms:DescribeKey" {
             let names = self.context.iter().map(|(name, _)| (*name).to_owned()).collect();
-            context.push(("kms:EncryptionContextKeys".to_owned(), names));
+            context.insert("kms:EncryptionContextKeys".to_owned(), names);
             for (name, value) in &self.context {
-                context.push((format!("kms:EncryptionContext:{name}"), vec![value.clone()]));
+                context.insert(format!("kms:EncryptionContext:{name}"), vec![value.clone()]);
             }
         }
         if action == "kms:CreateGrant" {
-            context.push(("kms:GrantIsForAWSResource".to_owned(), vec!["true".to_owned()]));
+            context.insert("kms:GrantIsForAWSResource".to_owned(), vec!["true".to_owned()]);
         }
         if let Some(name) = self.name().filter(KeyName::is_alias) {
-            context.push(("kms:RequestAlias".to_owned(), vec![name.resource]));
+            context.insert("kms:RequestAlias".to_owned(), vec![name.resource]);
         }
-        let context = context.into_iter().collect();
-        Permission { action: action.to_owned(), resource: arn.to_owned(), context }
+        permission
     }
 
     /// Returns the service's error for a denied permission.
@@ -166,7 +177,7 @@ impl KeyProblem {
 /// A well-formed name of a key.
 #[derive(Clone, Debug)]
 pub struct KeyName<'a> {
-    /// The place to send the requests to.
+    /// The account and region to send the requests to.
     pub scope: Scope<'a>,
     /// `key/ID` or `alias/NAME`.
     resource: String,
@@ -200,10 +211,8 @@ impl KeyName<'_> {
     pub fn read_aliases(&mut self, response: &Response<Bytes>) -> Result<Option<String>, Error> {
         let page = read_json(response)?.ok_or_else(lookup_failed)?;
         for alias in items(&page, "/Aliases") {
-            let Some((name, id)) = field(alias, "/AliasName").zip(field(alias, "/TargetKeyId"))
-            else {
-                continue;
-            };
+            let Some(name) = field(alias, "/AliasName") else { continue };
+            let Some(id) = field(alias, "/TargetKeyId") else { continue };
             let key = format!("key/{}", id.rsplit('/').next().unwrap_or(id));
             if self.resource == name {
                 self.resource = key;
@@ -231,10 +240,12 @@ impl KeyName<'_> {
         let Some(key) = read_json(response)? else { return Ok(Some(KeyProblem::Missing)) };
         let is_symmetric =
             field(&key, "/KeyMetadata/KeySpec").is_none_or(|spec| spec == "SYMMETRIC_DEFAULT");
-        let is_off = key.pointer("/KeyMetadata/Enabled") == Some(&Json::Bool(false));
+        let is_disabled = key.pointer("/KeyMetadata/Enabled") == Some(&Json::Bool(false));
         Ok(match field(&key, "/KeyMetadata/KeyState").ok_or_else(lookup_failed)? {
-            "Enabled" if !is_off => (!is_symmetric).then_some(KeyProblem::InvalidUsage),
-            "Enabled" | "Disabled" => Some(KeyProblem::Disabled),
+            "Enabled" if is_disabled => Some(KeyProblem::Disabled),
+            "Enabled" if is_symmetric => None,
+            "Enabled" => Some(KeyProblem::InvalidUsage),
+            "Disabled" => Some(KeyProblem::Disabled),
             _ => Some(KeyProblem::InvalidState),
         })
     }
@@ -242,24 +253,29 @@ impl KeyName<'_> {
 
 /// Returns false if the upstream rejected a look-up, as it does for a missing resource.
 fn is_found(response: &Response<Bytes>) -> Result<bool, Error> {
-    let is_refusal = |code: String| code.contains("Throttl") || code.contains("AccessDenied");
+    // These errors do not show whether the resource exists.
+    let is_inconclusive = |code: String| code.contains("Throttl") || code.contains("AccessDenied");
     match response.status().as_u16() {
         200 => Ok(true),
-        400 | 404 if !error_code(response.body()).is_some_and(is_refusal) => Ok(false),
+        400 | 404 if !error_code(response.body()).is_some_and(is_inconclusive) => Ok(false),
         _ => Err(lookup_failed()),
     }
 }
 
+/// Returns the body of a look-up's response, or `None` if the resource does not exist.
 fn read_json(response: &Response<Bytes>) -> Result<Option<Json>, Error> {
-    let parse = || serde_json::from_slice(response.body()).map_err(|_| lookup_failed());
-    is_found(response)?.then(parse).transpose()
+    if !is_found(response)? {
+        return Ok(None);
+    }
+    serde_json::from_slice(response.body()).map(Some).map_err(|_| lookup_failed())
 }
 
-/// Returns a string that is not empty.
+/// Returns the string at a JSON pointer, unless it is empty.
 fn field<'a>(json: &'a Json, pointer: &str) -> Option<&'a str> {
     json.pointer(pointer)?.as_str().filter(|text| !text.is_empty())
 }
 
+/// Returns the elements of the array at a JSON pointer. Any other value has none.
 fn items<'a>(json: &'a Json, pointer: &str) -> &'a [Json] {
     json.pointer(pointer).and_then(Json::as_array).map_or(&[], Vec::as_slice)
 }

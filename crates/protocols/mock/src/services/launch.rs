@@ -2,7 +2,10 @@
 //!
 //! The launch template, the default subnet and the names of security groups are resolved here.
 //! The forwarded request contains the results, so the upstream launches what was authorized.
+//! Throughout, `merged` is that request: the client's parameters over those of the template.
 
+mod keys;
+mod network;
 mod parameters;
 
 use std::cell::Cell;
@@ -10,57 +13,74 @@ use std::cell::Cell;
 use tidegate_gateway_protocol::{Error, Permission};
 
 pub(super) use self::parameters::flatten;
-use self::parameters::{Tags, set, structure, text};
+use self::{
+    keys::{INSTANCE_KEYS, VOLUME_KEYS, read_keys},
+    parameters::{Tags, set, structure, text},
+};
 use super::{
     convert::Evaluator,
-    ec2::{self, key},
+    ec2::{self, set_key},
     invalid,
     lookup::{Stop, Subject},
     names, quote,
     template::{Context, PERMISSIONS_MAX, add_distinct, too_many},
-    value::{Value, require_distinct},
+    value::Value,
 };
 
-const RUN: &str = "ec2:RunInstances";
+const RUN_INSTANCES: &str = "ec2:RunInstances";
 /// Bounds the work that one request causes in the upstream.
 const INSTANCES_MAX: u32 = 1000;
 
-/// A condition key, the path of its value, and its default. An empty default leaves it absent.
-type Key = (&'static str, &'static str, &'static str);
+/// The look-up of one type of resource by its ID.
+struct DescribeById {
+    operation: &'static str,
+    id_parameter: &'static str,
+    /// The member of the response that has the descriptions.
+    list: &'static str,
+    not_found_code: &'static str,
+}
 
-const INSTANCE_KEYS: [Key; 11] = [
-    ("CpuOptionsAmdSevSnp", "CpuOptions.AmdSevSnp", ""),
-    ("EbsOptimized", "EbsOptimized", "false"),
-    ("InstanceAutoRecovery", "MaintenanceOptions.AutoRecovery", "default"),
-    ("InstanceBandwidthWeighting", "NetworkPerformanceOptions.BandwidthWeighting", "default"),
-    ("InstanceMarketType", "InstanceMarketOptions.MarketType", "on-demand"),
-    ("InstanceMetadataTags", "MetadataOptions.InstanceMetadataTags", "disabled"),
-    ("InstanceType", "InstanceType", "m1.small"),
-    ("MetadataHttpEndpoint", "MetadataOptions.HttpEndpoint", "enabled"),
-    ("MetadataHttpPutResponseHopLimit", "MetadataOptions.HttpPutResponseHopLimit", "1"),
-    ("MetadataHttpTokens", "MetadataOptions.HttpTokens", "optional"),
-    ("Tenancy", "Placement.Tenancy", "default"),
-];
-const VOLUME_KEYS: [Key; 6] = [
-    ("Encrypted", "Encrypted", "false"),
-    ("VolumeInitializationRate", "VolumeInitializationRate", ""),
-    ("VolumeIops", "Iops", ""),
-    ("VolumeSize", "VolumeSize", "8"),
-    ("VolumeThroughput", "Throughput", ""),
-    ("VolumeType", "VolumeType", "gp2"),
-];
-const ZONE_KEYS: [Key; 2] = [
-    ("AvailabilityZone", "AvailabilityZone", ""),
-    ("AvailabilityZoneId", "AvailabilityZoneId", ""),
+const NETWORK_INTERFACE: DescribeById = DescribeById {
+    operation: "DescribeNetworkInterfaces",
+    id_parameter: "NetworkInterfaceId.1",
+    list: "NetworkInterface",
+    not_found_code: "InvalidNetworkInterfaceID.NotFound",
+};
+const SNAPSHOT: DescribeById = DescribeById {
+    operation: "DescribeSnapshots",
+    id_parameter: "SnapshotId.1",
+    list: "Snapshot",
+    not_found_code: "InvalidSnapshot.NotFound",
+};
+const SUBNET: DescribeById = DescribeById {
+    operation: "DescribeSubnets",
+    id_parameter: "SubnetId.1",
+    list: "Subnet",
+    not_found_code: "InvalidSubnetID.NotFound",
+};
+
+/// A parameter that names an existing resource which needs no look-up.
+struct ResourceParameter {
+    path: &'static str,
+    resource_type: &'static str,
+}
+
+const RESOURCE_PARAMETERS: &[ResourceParameter] = &[
+    ResourceParameter { path: "ImageId", resource_type: "image" },
+    ResourceParameter { path: "KernelId", resource_type: "image" },
+    ResourceParameter { path: "RamdiskId", resource_type: "image" },
+    ResourceParameter { path: "KeyName", resource_type: "key-pair" },
+    ResourceParameter { path: "Placement.GroupName", resource_type: "placement-group" },
 ];
 
-/// The operation that describes a resource, its parameter, and the error for an unknown ID.
-type Getter = (&'static str, &'static str, &'static str);
-
-const INTERFACE: Getter =
-    ("DescribeNetworkInterfaces", "NetworkInterfaceId.1", "InvalidNetworkInterfaceID.NotFound");
-const SNAPSHOT: Getter = ("DescribeSnapshots", "SnapshotId.1", "InvalidSnapshot.NotFound");
-const SUBNET: Getter = ("DescribeSubnets", "SubnetId.1", "InvalidSubnetID.NotFound");
+/// The reason why a resource is part of a launch. It determines `ec2:IsLaunchTemplateResource`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// The client's own parameters select the resource.
+    Request,
+    /// The resource comes from the launch template, or from a default.
+    Implied,
+}
 
 /// A launch whose permissions are being collected.
 struct Launch<'e, 'a> {
@@ -74,23 +94,14 @@ struct Launch<'e, 'a> {
     reads: Cell<usize>,
 }
 
-fn read_keys(value: &Value, keys: &[Key]) -> Result<Context, Error> {
-    let mut context = Context::new();
-    for &(name, path, default) in keys {
-        let value = text(value, path)?.unwrap_or(default);
-        if !value.is_empty() {
-            context.extend([key(name, names::check(value, "-_.")?)]);
-        }
-    }
-    Ok(context)
-}
-
 /// Returns the permissions of a launch, and pins all its parameters.
 pub(super) fn permissions(evaluator: &Evaluator<'_>) -> Result<Vec<Permission>, Stop> {
     let mut merged = parameters::normalize("", &evaluator.request.body)?;
-    if !matches!(text(&merged, "MinCount")?.unwrap_or("1").parse::<u32>(), Ok(1..=INSTANCES_MAX)) {
+    let min_count = text(&merged, "MinCount")?.unwrap_or("1");
+    if !matches!(min_count.parse::<u32>(), Ok(1..=INSTANCES_MAX)) {
         return Err(invalid(format!("MinCount must be from 1 to {INSTANCES_MAX}")).into());
     }
+
     let mut launch = Launch {
         evaluator,
         requested: merged.clone(),
@@ -103,12 +114,16 @@ pub(super) fn permissions(evaluator: &Evaluator<'_>) -> Result<Vec<Permission>, 
     parameters::add_tags(&mut launch.tags, &launch.requested)?;
     let tags = launch.tags.iter().map(|(kind, tags)| parameters::tag_specification(kind, tags));
     set(&mut merged, "TagSpecification", Value::List(tags.collect()));
-    let zone = launch.add_network(&mut merged)?;
-    launch.add_volumes(&merged, &zone)?;
-    launch.add_instance(&merged, zone)?;
+
+    let zone_keys = launch.add_network(&mut merged)?;
+    launch.add_volumes(&merged, &zone_keys)?;
+    launch.add_instance(&merged, zone_keys)?;
     evaluator.pinned.replace(merged.map()?.clone());
+
     // EC2 reports a denial of the instance first.
-    launch.permissions.sort_by_key(|p| (p.action != RUN, !p.resource.ends_with(":instance/*")));
+    launch.permissions.sort_by_key(|permission| {
+        (permission.action != RUN_INSTANCES, !permission.resource.ends_with(":instance/*"))
+    });
     Ok(launch.permissions)
 }
 
@@ -118,8 +133,13 @@ impl Launch<'_, '_> {
     }
 
     /// Returns whether the request itself has a member, as opposed to its template.
-    fn overrides(&self, member: &str) -> bool {
+    fn is_requested(&self, member: &str) -> bool {
         !matches!(self.requested.member(member), Ok(None))
+    }
+
+    /// Returns the origin of the resources in a top-level member.
+    fn origin_of(&self, member: &str) -> Origin {
+        if self.is_requested(member) { Origin::Request } else { Origin::Implied }
     }
 
     /// Adds the permissions for a resource. The ID of a new resource is `*`.
@@ -127,21 +147,27 @@ impl Launch<'_, '_> {
         &mut self,
         kind: &str,
         id: &str,
-        is_override: bool,
+        origin: Origin,
         mut keys: Context,
     ) -> Result<(), Error> {
-        let is_inherited = self.template_arn.is_some() && !is_override;
-        keys.extend(self.template_arn.iter().map(|arn| key("LaunchTemplate", arn)));
-        keys.extend([key("IsLaunchTemplateResource", &is_inherited.to_string())]);
+        if let Some(template) = &self.template_arn {
+            set_key(&mut keys, "LaunchTemplate", template);
+        }
+        let is_from_template = self.template_arn.is_some() && origin == Origin::Implied;
+        set_key(&mut keys, "IsLaunchTemplateResource", &is_from_template.to_string());
+
         let resource = self.arn(kind, id);
-        if let Some(tags) = self.tags.get(kind).filter(|_| id == "*") {
-            keys.extend(ec2::tags(&parameters::tag_specification(kind, tags))?);
+        if id == "*"
+            && let Some(tags) = self.tags.get(kind)
+        {
+            keys.extend(ec2::tag_keys(&parameters::tag_specification(kind, tags))?);
             let mut tagging = Permission::new("ec2:CreateTags", &resource);
-            tagging.context.extend(keys.clone());
-            tagging.context.extend([key("CreateAction", "RunInstances")]);
+            tagging.context.clone_from(&keys);
+            set_key(&mut tagging.context, "CreateAction", "RunInstances");
             add_distinct(&mut self.permissions, tagging);
         }
-        let permission = Permission { action: RUN.to_owned(), resource, context: keys };
+
+        let permission = Permission { action: RUN_INSTANCES.to_owned(), resource, context: keys };
         add_distinct(&mut self.permissions, permission);
         if self.permissions.len() >= PERMISSIONS_MAX { Err(too_many()) } else { Ok(()) }
     }
@@ -149,254 +175,161 @@ impl Launch<'_, '_> {
     /// Returns the items in the member `list` of a look-up's response.
     fn describe(
         &self,
-        action: &'static str,
+        operation: &'static str,
         query: &[(&'static str, &str)],
         list: &str,
     ) -> Result<Vec<Value>, Stop> {
-        if self.reads.replace(self.reads.get() + 1) >= PERMISSIONS_MAX {
+        if self.reads.get() >= PERMISSIONS_MAX {
             return Err(too_many().into());
         }
-        let subject = Subject::Ec2(action, query.iter().map(|&(k, v)| (k, v.to_owned())).collect());
+        self.reads.update(|reads| reads + 1);
+
+        let query = query.iter().map(|&(name, value)| (name, value.to_owned())).collect();
+        let subject = Subject::Ec2(operation, query);
+        // The caller reports a missing resource, with the error code for its type.
         if self.evaluator.found.contains(&(subject.clone(), Err(subject.not_found()))) {
             return Ok(Vec::new());
         }
-        let Some(found) = self.evaluator.look_up_all(subject)? else { return Ok(Vec::new()) };
-        Ok(parameters::from_response(found)?.items(list)?.to_vec())
+        let Some(response) = self.evaluator.look_up_all(subject)? else { return Ok(Vec::new()) };
+        Ok(parameters::from_response(response)?.items(list)?.to_vec())
     }
 
-    /// Returns a description. Without one, the launch fails after it is authorized.
-    fn require(&self, found: Option<Value>, code: &'static str, name: &str) -> Value {
-        found.unwrap_or_else(|| {
+    /// Returns a description. Without one, it returns an empty structure, and the launch fails
+    /// after it is authorized.
+    fn require(&self, description: Option<Value>, code: &'static str, name: &str) -> Value {
+        description.unwrap_or_else(|| {
             let error = Error::service(400, code, format!("{} does not exist", quote(name)));
             self.evaluator.fail(error, structure([]))
         })
     }
 
-    fn get(&self, (action, member, code): Getter, id: &str) -> Result<Value, Stop> {
-        let list = member.trim_end_matches("Id.1");
-        let mut found = self.describe(action, &[(member, names::check(id, "-")?)], list)?;
-        Ok(self.require(found.pop(), code, id))
+    fn describe_by_id(&self, lookup: &DescribeById, id: &str) -> Result<Value, Stop> {
+        let query = [(lookup.id_parameter, names::check(id, "-")?)];
+        let mut descriptions = self.describe(lookup.operation, &query, lookup.list)?;
+        Ok(self.require(descriptions.pop(), lookup.not_found_code, id))
     }
 
+    /// Merges the launch template, if there is one, and pins its ID and version.
     fn apply_template(&mut self, merged: &mut Value) -> Result<(), Stop> {
         let Some(reference) = merged.member("LaunchTemplate")?.cloned() else { return Ok(()) };
         let id = text(&reference, "LaunchTemplateId")?;
-        let selector = match (id, text(&reference, "LaunchTemplateName")?) {
+        let name = text(&reference, "LaunchTemplateName")?;
+        let (parameter, identifier) = match (id, name) {
             (Some(id), _) => ("LaunchTemplateId", names::check(id, "-")?),
             (None, Some(name)) => ("LaunchTemplateName", name),
-            _ => return Err(invalid("A launch template needs an ID or a name").into()),
+            (None, None) => return Err(invalid("A launch template needs an ID or a name").into()),
         };
         let version = text(&reference, "Version")?.unwrap_or("$Default");
-        let query = [selector, ("LaunchTemplateVersion.1", version)];
-        let mut found =
+
+        let query = [(parameter, identifier), ("LaunchTemplateVersion.1", version)];
+        let mut versions =
             self.describe("DescribeLaunchTemplateVersions", &query, "LaunchTemplateVersion")?;
         let code = match id {
             Some(_) => "InvalidLaunchTemplateId.NotFound",
             None => "InvalidLaunchTemplateName.NotFoundException",
         };
-        let found = self.require(found.pop(), code, &format!("{}, version {version}", selector.1));
-        let id = text(&found, "LaunchTemplateId")?.or(id).unwrap_or("*");
-        let version = text(&found, "VersionNumber")?.unwrap_or(version);
+        let template =
+            self.require(versions.pop(), code, &format!("{identifier}, version {version}"));
+
+        let id = text(&template, "LaunchTemplateId")?.or(id).unwrap_or("*");
+        let version = text(&template, "VersionNumber")?.unwrap_or(version);
         set(merged, "LaunchTemplate", structure([("LaunchTemplateId", id), ("Version", version)]));
-        if let Some(data) = found.member("LaunchTemplateData")? {
+        if let Some(data) = template.member("LaunchTemplateData")? {
             parameters::inherit(merged, &parameters::normalize("", data)?);
             parameters::add_tags(&mut self.tags, data)?;
             // moto stores the template's own tags among its data.
             self.tags.remove("launch-template");
         }
+
         self.template_arn = Some(self.arn("launch-template", id));
-        Ok(self.add("launch-template", id, false, Context::new())?)
+        Ok(self.add("launch-template", id, Origin::Implied, Context::new())?)
     }
 
-    /// Adds the interfaces with their subnets and groups. Returns the keys of the instance's zone.
-    fn add_network(&mut self, merged: &mut Value) -> Result<Context, Stop> {
-        let mut interfaces = merged.items("NetworkInterface")?.to_vec();
-        let (is_implicit, is_override) =
-            (interfaces.is_empty(), self.overrides("NetworkInterface"));
-        if is_override && self.overrides("SubnetId") {
-            let message = "Network interfaces and an instance-level subnet ID may not be \
-                 specified on the same request";
-            self.evaluator.fail(Error::service(400, "InvalidParameterCombination", message), ());
-        }
-        if is_implicit {
-            interfaces.push(structure([]));
-        }
-        for interface in &mut interfaces {
-            parameters::inherit(interface, &structure([("DeviceIndex", "0")]));
-        }
-        // moto puts every interface with the index 0 in the first subnet of the list.
-        require_distinct(interfaces.iter().filter_map(|i| text(i, "DeviceIndex").ok()?))?;
-        interfaces
-            .sort_by_key(|interface| !matches!(text(interface, "DeviceIndex"), Ok(Some("0"))));
-        let mut primary = None;
-        for interface in &mut interfaces {
-            let subnet = self.add_interface(merged, interface, primary.as_ref())?;
-            primary.get_or_insert(subnet);
-        }
-        let subnet = primary.unwrap_or_else(|| structure([]));
-        for member in ["SecurityGroupId", "SecurityGroup"] {
-            let mut ids = Vec::new();
-            for group in merged.items(member)? {
-                ids.push(self.add_group(group.text()?, &subnet, self.overrides(member))?);
-            }
-            // moto accepts IDs as names, and would use the template's names if there were none.
-            set(merged, member, Value::List(ids));
-        }
-        let id = subnet.member("SubnetId")?.filter(|_| is_implicit);
-        set(merged, "SubnetId", id.cloned().unwrap_or(Value::Null));
-        if !is_implicit {
-            set(merged, "NetworkInterface", Value::List(interfaces));
-        }
-        Ok(read_keys(&subnet, &ZONE_KEYS)?)
-    }
-
-    /// Adds an interface and returns its subnet. `primary` is the subnet of the first interface.
-    fn add_interface(
-        &mut self,
-        merged: &Value,
-        interface: &mut Value,
-        primary: Option<&Value>,
-    ) -> Result<Value, Stop> {
-        let is_override = self.overrides("NetworkInterface");
-        let id = text(interface, "NetworkInterfaceId")?;
-        let existing = id.map(|id| self.get(INTERFACE, id)).transpose()?;
-        if let Some(found) = &existing {
-            let instance = text(found, "Attachment.InstanceId")?;
-            self.evaluator.require_detached(instance, "InvalidNetworkInterface.InUse")?;
-        }
-        let sources = [existing.as_ref(), Some(merged), Some(&*interface), primary];
-        let named = sources.into_iter().flatten().find_map(|v| text(v, "SubnetId").transpose());
-        let named = named.transpose()?;
-        let subnet = match named {
-            Some(id) => self.get(SUBNET, id)?,
-            None => self.default_subnet(merged)?,
-        };
-        let subnet_id = text(&subnet, "SubnetId")?.or(named).unwrap_or("*").to_owned();
-        let mut keys = read_keys(&subnet, &ZONE_KEYS)?;
-        keys.extend(text(&subnet, "VpcId")?.map(|vpc| key("Vpc", &self.arn("vpc", vpc))));
-        let selects_subnet =
-            self.overrides("SubnetId") || (named.is_none() && self.overrides("Placement"));
-        self.add("subnet", &subnet_id, is_override || selects_subnet, keys.clone())?;
-
-        keys.extend([key("Subnet", &self.arn("subnet", &subnet_id))]);
-        let default = text(&subnet, "MapPublicIpOnLaunch")?;
-        let default = default.filter(|_| id.is_none() && primary.is_none());
-        let is_public = text(interface, "AssociatePublicIpAddress")?.or(default);
-        keys.extend([key("AssociatePublicIpAddress", is_public.unwrap_or("false"))]);
-        self.add("network-interface", id.unwrap_or("*"), is_override, keys)?;
-
-        let mut groups = Vec::new();
-        for group in interface.items("SecurityGroupId")? {
-            groups.push(self.add_group(group.text()?, &subnet, is_override)?);
-        }
-        let shared = merged.member("SecurityGroupId")?.or(merged.member("SecurityGroup")?);
-        if id.is_none() && groups.is_empty() && shared.is_none() {
-            groups.push(self.add_group("default", &subnet, is_override)?);
-        }
-        set(interface, "SecurityGroupId", Value::List(groups));
-        set(interface, "SubnetId", Value::String(subnet_id));
-        Ok(subnet)
-    }
-
-    fn default_subnet(&self, merged: &Value) -> Result<Value, Stop> {
-        let first = format!("{}a", self.evaluator.scope.region);
-        let zone = text(merged, "Placement.AvailabilityZone")?;
-        let zone = zone.or(text(merged, "Placement.AvailabilityZoneId")?).unwrap_or(&first);
-        let query = [("Filter.1.Name", "default-for-az"), ("Filter.1.Value.1", "true")];
-        let subnets = self.describe("DescribeSubnets", &query, "Subnet")?;
-        let found = subnets.into_iter().find(|s| ZONE_KEYS.iter().any(|key| has(s, key.1, zone)));
-        Ok(self.require(found, "InvalidInput", &format!("default subnet in {zone}")))
-    }
-
-    /// Adds a security group by its ID, or by its name in the subnet's VPC. Returns its ID.
-    fn add_group(&mut self, name: &str, subnet: &Value, is_override: bool) -> Result<Value, Stop> {
-        let id = name.starts_with("sg-").then(|| names::check(name, "-")).transpose()?;
-        let filter = if id.is_some() { "group-id" } else { "group-name" };
-        // moto compiles a filter as a regular expression, which can block it for all clients.
-        let pattern = names::check(name, "-_./ ").unwrap_or("*");
-        let mut query = vec![("Filter.1.Name", filter), ("Filter.1.Value.1", pattern)];
-        if let (None, Some(vpc)) = (id, text(subnet, "VpcId")?) {
-            query.extend([("Filter.2.Name", "vpc-id"), ("Filter.2.Value.1", vpc)]);
-        }
-        let groups = self.describe("DescribeSecurityGroups", &query, "SecurityGroupInfo")?;
-        let group = groups.into_iter().find(|group| id.is_some() || has(group, "GroupName", name));
-        let group = self.require(group, "InvalidGroup.NotFound", name);
-        let id = text(&group, "GroupId")?.or(id).unwrap_or("*");
-        self.add("security-group", id, is_override, Context::new())?;
-        Ok(Value::String(id.to_owned()))
-    }
-
-    fn add_volumes(&mut self, merged: &Value, zone: &Context) -> Result<(), Stop> {
-        let (mut volumes, mut has_root) = (Vec::new(), false);
+    /// Adds the volumes and their snapshots. There is a root volume even if none is mapped.
+    fn add_volumes(&mut self, merged: &Value, zone_keys: &Context) -> Result<(), Stop> {
+        let mut volumes = Vec::new();
+        let mut has_root = false;
         for mapping in merged.items("BlockDeviceMapping")? {
             // moto stops reading a list at an element without a known member.
             let device = mapping.required("DeviceName")?.text()?;
             if let Some(volume) = mapping.member("Ebs")? {
                 has_root |= matches!(device, "/dev/sda1" | "/dev/xvda");
-                volumes.push((volume.clone(), self.overrides("BlockDeviceMapping")));
+                volumes.push(volume.clone());
             }
+        }
+
+        for volume in volumes {
+            self.add_volume(volume, self.origin_of("BlockDeviceMapping"), zone_keys.clone())?;
         }
         if !has_root {
-            volumes.push((structure([]), false));
-        }
-        for (mut volume, is_override) in volumes {
-            let mut keys = zone.clone();
-            if let Some(id) = text(&volume, "SnapshotId")? {
-                let snapshot = self.get(SNAPSHOT, id)?;
-                self.add("snapshot", id, is_override, Context::new())?;
-                keys.extend([key("ParentSnapshot", &self.arn("snapshot", id))]);
-                // The snapshot supplies the defaults for the size and the encryption.
-                parameters::inherit(&mut volume, &snapshot);
-            }
-            keys.extend(read_keys(&volume, &VOLUME_KEYS)?);
-            self.add("volume", "*", is_override, keys)?;
+            self.add_volume(structure([]), Origin::Implied, zone_keys.clone())?;
         }
         Ok(())
     }
 
+    fn add_volume(
+        &mut self,
+        mut volume: Value,
+        origin: Origin,
+        mut keys: Context,
+    ) -> Result<(), Stop> {
+        if let Some(id) = text(&volume, "SnapshotId")? {
+            let snapshot = self.describe_by_id(&SNAPSHOT, id)?;
+            self.add("snapshot", id, origin, Context::new())?;
+            set_key(&mut keys, "ParentSnapshot", &self.arn("snapshot", id));
+            // The snapshot supplies the defaults for the size and the encryption.
+            parameters::inherit(&mut volume, &snapshot);
+        }
+        keys.extend(read_keys(&volume, VOLUME_KEYS)?);
+        Ok(self.add("volume", "*", origin, keys)?)
+    }
+
+    /// Adds the instance, and the remaining resources that it uses.
     fn add_instance(&mut self, merged: &Value, mut keys: Context) -> Result<(), Error> {
         if merged.member("ImageId")?.is_none() {
             let message = "The request must contain the parameter ImageId";
             self.evaluator.fail(Error::service(400, "MissingParameter", message), ());
         }
-        for (kind, path) in [
-            ("image", "ImageId"),
-            ("image", "KernelId"),
-            ("image", "RamdiskId"),
-            ("key-pair", "KeyName"),
-            ("placement-group", "Placement.GroupName"),
-        ] {
+
+        for &ResourceParameter { path, resource_type } in RESOURCE_PARAMETERS {
             let Some(id) = text(merged, path)? else { continue };
-            names::check(id, if kind == "image" { "-" } else { "-_./+=@,:#$() " })?;
-            if kind == "placement-group" {
-                keys.extend([key("PlacementGroup", &self.arn(kind, id))]);
+            names::check(id, if resource_type == "image" { "-" } else { ec2::NAME_PUNCTUATION })?;
+            if resource_type == "placement-group" {
+                set_key(&mut keys, "PlacementGroup", &self.arn(resource_type, id));
             }
-            self.add(kind, id, text(&self.requested, path)?.is_some(), Context::new())?;
+            let origin = match text(&self.requested, path)? {
+                Some(_) => Origin::Request,
+                None => Origin::Implied,
+            };
+            self.add(resource_type, id, origin, Context::new())?;
         }
-        if let Some(market) = text(merged, "InstanceMarketOptions.MarketType")? {
-            // moto launches a Spot Instance for any market type.
-            if market != "spot" {
-                return Err(invalid(format!("The market type {} is not supported", quote(market))));
-            }
-            // EC2 evaluates the Spot Instance request only if it is tagged.
-            if self.tags.contains_key("spot-instances-request") {
-                let is_override = self.overrides("InstanceMarketOptions");
-                self.add("spot-instances-request", "*", is_override, Context::new())?;
-            }
-        }
+        self.add_spot_request(merged)?;
+
         if let Some(profile) = merged.member("IamInstanceProfile")? {
             let arn = self.evaluator.instance_profile(profile)?;
-            keys.extend([key("InstanceProfile", &arn)]);
-            let service = vec!["ec2.amazonaws.com".to_owned()];
-            let context = [("iam:PassedToService".to_owned(), service)].into();
-            self.permissions.push(Permission { context, ..Permission::new("iam:PassRole", &arn) });
+            set_key(&mut keys, "InstanceProfile", &arn);
+            let mut pass_role = Permission::new("iam:PassRole", arn);
+            let service = "ec2.amazonaws.com".to_owned();
+            pass_role.context.insert("iam:PassedToService".to_owned(), vec![service]);
+            self.permissions.push(pass_role);
         }
-        keys.extend(read_keys(merged, &INSTANCE_KEYS)?);
-        keys.extend([key("RootDeviceType", "ebs")]);
-        self.add("instance", "*", false, keys)
-    }
-}
 
-fn has(value: &Value, member: &str, expected: &str) -> bool {
-    text(value, member).is_ok_and(|text| text == Some(expected))
+        keys.extend(read_keys(merged, INSTANCE_KEYS)?);
+        set_key(&mut keys, "RootDeviceType", "ebs");
+        self.add("instance", "*", Origin::Implied, keys)
+    }
+
+    fn add_spot_request(&mut self, merged: &Value) -> Result<(), Error> {
+        let Some(market) = text(merged, "InstanceMarketOptions.MarketType")? else { return Ok(()) };
+        // moto launches a Spot Instance for any market type.
+        if market != "spot" {
+            return Err(invalid(format!("The market type {} is not supported", quote(market))));
+        }
+        // EC2 evaluates the Spot Instance request only if it is tagged.
+        if self.tags.contains_key("spot-instances-request") {
+            let origin = self.origin_of("InstanceMarketOptions");
+            self.add("spot-instances-request", "*", origin, Context::new())?;
+        }
+        Ok(())
+    }
 }

@@ -15,15 +15,22 @@ use super::{
     invalid,
     lookup::Stop,
     names,
-    template::{CONTEXT_BYTES_MAX, PERMISSIONS_MAX, add_distinct, too_many},
+    template::{CONTEXT_BYTES_MAX, Context, PERMISSIONS_MAX, add_distinct, too_many},
     value::Value,
 };
+
+/// The number of fields in `arn:PARTITION:SERVICE:REGION:ACCOUNT:`.
+const FIELDS_BEFORE_RESOURCE: usize = 5;
 
 impl Evaluator<'_> {
     /// Returns the permissions, of which there is at least one.
     pub(super) fn unreviewed_permissions(&self) -> Result<Vec<Permission>, Stop> {
-        self.request.members()?.try_for_each(|(_, value)| self.check_scope(value))?;
-        let (operation, mut permissions) = (self.request.operation, Vec::new());
+        for (_, value) in self.request.members()? {
+            self.check_scope(value)?;
+        }
+
+        let operation = self.request.operation;
+        let mut permissions = Vec::new();
         for rule in &operation.rules {
             let Some(excluded) = self.applies(rule)? else { continue };
             for template in &rule.resources {
@@ -32,10 +39,14 @@ impl Evaluator<'_> {
                 }
             }
         }
+
+        // If no rule has given one of the service's own actions, nothing is known about the request.
         let service = self.request.service.signing_name;
-        if !permissions.iter().any(|p| p.action.split(':').next() == Some(service)) {
-            let default = || format!("{service}:{}", operation.name);
-            let action = operation.rules.first().map_or_else(default, |rule| rule.action.clone());
+        if !permissions.iter().any(|permission| service_prefix(&permission.action) == service) {
+            let action = match operation.rules.first() {
+                Some(rule) => rule.action.clone(),
+                None => format!("{service}:{}", operation.name),
+            };
             for mut permission in self.on_any_resource(&action) {
                 permission.set_unknown("aws:RequestTag/*");
                 permission.set_unknown("aws:TagKeys");
@@ -43,6 +54,7 @@ impl Evaluator<'_> {
                 permissions.insert(0, permission);
             }
         }
+
         self.check_side_effects(&mut permissions)?;
         self.add_passed_roles(&mut permissions)?;
         Ok(permissions)
@@ -54,20 +66,24 @@ impl Evaluator<'_> {
         match value {
             Value::List(items) => items.iter().try_for_each(|item| self.check_scope(item)),
             Value::Map(members) => members.values().try_for_each(|item| self.check_scope(item)),
-            // moto splits such a text without checking that it starts with `arn`.
-            Value::String(text) => match *text.splitn(6, ':').collect::<Vec<_>>() {
-                [_, _, service, region, account, _]
-                    if (service, region) != ("iam", "") && is_account_id(account) =>
-                {
-                    let is_local = service != self.request.service.signing_name
-                        || ["", self.scope.region].contains(&region);
-                    let is_own = is_local && account == self.scope.account;
-                    if is_own { Ok(()) } else { Err(names::out_of_scope(text)) }
-                }
-                _ => Ok(()),
-            },
-            Value::Null | Value::Bool(_) | Value::Number(_) => Ok(()),
+            Value::String(text) if self.is_foreign_arn(text) => Err(names::out_of_scope(text)),
+            Value::String(_) | Value::Null | Value::Bool(_) | Value::Number(_) => Ok(()),
         }
+    }
+
+    /// Returns whether moto could read a text as an ARN that [`Self::check_scope`] must reject.
+    fn is_foreign_arn(&self, text: &str) -> bool {
+        // moto splits such a text without checking that it starts with `arn`.
+        let fields: Vec<&str> = text.splitn(6, ':').collect();
+        let &[_, _, service, region, account, _] = fields.as_slice() else { return false };
+        let is_iam = service == "iam" && region.is_empty();
+        if is_iam || !is_account_id(account) {
+            return false;
+        }
+
+        let is_own_service = service == self.request.service.signing_name;
+        let is_other_region = !region.is_empty() && region != self.scope.region;
+        account != self.scope.account || (is_own_service && is_other_region)
     }
 
     /// Returns the permissions of one template, without their condition keys.
@@ -78,97 +94,140 @@ impl Evaluator<'_> {
         excluded: usize,
     ) -> Result<Vec<Permission>, Stop> {
         let action = rule.action.as_str();
-        let types = catalog::action(action).map(|found| &found.resource_types);
+        let may_have_resource =
+            catalog::action(action).is_none_or(|known| !known.resource_types.is_empty());
         // In these rows, a wildcard stands for a resource that the mapping did not find.
-        let is_vague = self.request.operation.confidence == "any"
+        let is_undetermined = self.request.operation.confidence == "any"
             && template.contains('*')
-            && types.is_none_or(|types| !types.is_empty());
+            && may_have_resource;
+        let is_iam = rule.service() == "iam";
+        let is_own_service = rule.service() == self.request.service.signing_name;
+
         match self.resources(template, rule.service(), excluded) {
             Err(Stop::Lookup(subject)) => Err(Stop::Lookup(subject)),
-            Ok(all) if !is_vague => {
-                Ok(all.into_iter().map(|found| Permission::new(action, found.arn)).collect())
-            }
+            Ok(resources) if !is_undetermined => Ok(resources
+                .into_iter()
+                .map(|resource| Permission::new(action, resource.arn))
+                .collect()),
             // Another service's resource could have a policy of its own.
-            Err(error) if !["iam", self.request.service.signing_name].contains(&rule.service()) => {
-                Err(error)
-            }
-            _ => Ok(match self.prefix(template).filter(|_| rule.service() != "iam") {
-                Some(prefix) => vec![Permission::on_unknown_resource(action, &prefix)],
-                None => self.on_any_resource(action),
+            Err(error) if !is_iam && !is_own_service => Err(error),
+            Ok(_) | Err(_) => Ok(match self.constant_prefix(template) {
+                Some(prefix) if !is_iam => vec![Permission::on_unknown_resource(action, &prefix)],
+                _ => self.on_any_resource(action),
             }),
         }
     }
 
     /// Returns the constant start of a template or an ARN format, if that includes the account.
-    fn prefix(&self, template: &str) -> Option<String> {
+    fn constant_prefix(&self, template: &str) -> Option<String> {
         let Scope { partition, region, account } = self.scope;
         let text = template.replace("${Partition}", partition).replace("{P}", partition);
         let text = text.replace("${Region}", region).replace("{R}", region);
         let text = text.replace("${Account}", account).replace("{A}", account);
+
         let prefix = text.split(['$', '{', '*']).next()?;
-        (prefix.matches(':').count() >= 5).then(|| prefix.to_owned())
+        let includes_account = prefix.matches(':').count() >= FIELDS_BEFORE_RESOURCE;
+        includes_account.then(|| prefix.to_owned())
     }
 
     /// Returns permissions that together cover every resource on which AWS could check an action.
     fn on_any_resource(&self, action: &str) -> Vec<Permission> {
-        let (name, known) = (action.split(':').next().unwrap_or_default(), catalog::action(action));
+        let service = service_prefix(action);
+        let known_action = catalog::action(action);
+
         let mut prefixes = BTreeSet::new();
-        for kind in catalog::service(name).into_iter().flat_map(catalog::Service::resource_types) {
-            let prefix = self.prefix(kind.arn).unwrap_or_default();
-            if known.is_none() && kind.arn_service() == name && !prefix.is_empty() {
-                prefixes.insert(prefix.split_inclusive(':').take(5).collect::<String>());
-            } else if known.is_some_and(|known| known.supports_resource_type(kind)) {
-                prefixes.insert(prefix);
+        for kind in catalog::service(service).into_iter().flat_map(catalog::Service::resource_types)
+        {
+            let prefix = self.constant_prefix(kind.arn).unwrap_or_default();
+            match known_action {
+                Some(known) if known.supports_resource_type(kind) => {
+                    prefixes.insert(prefix);
+                }
+                // An action that the catalog lacks could also have a type that the catalog lacks.
+                None if kind.arn_service() == service && !prefix.is_empty() => {
+                    let fields = prefix.split_inclusive(':').take(FIELDS_BEFORE_RESOURCE);
+                    prefixes.insert(fields.collect::<String>());
+                }
+                _ => {}
             }
         }
         // No request acts on AWS's own resources, such as EKS's access policies.
         prefixes.retain(|prefix| prefix.split(':').nth(4) != Some("aws"));
-        let on_prefixes = prefixes.iter().map(|p| Permission::on_unknown_resource(action, p));
-        let may_have_none = known.is_none() || prefixes.is_empty();
-        on_prefixes.chain(may_have_none.then(|| Permission::new(action, "*"))).collect()
+
+        let mut permissions: Vec<_> =
+            prefixes.iter().map(|prefix| Permission::on_unknown_resource(action, prefix)).collect();
+        // The action may have no resource type at all.
+        if known_action.is_none() || prefixes.is_empty() {
+            permissions.push(Permission::new(action, "*"));
+        }
+        permissions
     }
 
-    /// Adds a permission to `all`, with each of the rule's keys either determined or unknown.
+    /// Adds a permission to the others, with each of the rule's keys either determined or unknown.
     fn add_with_keys(
         &self,
         rule: &Rule,
         mut permission: Permission,
-        all: &mut Vec<Permission>,
+        permissions: &mut Vec<Permission>,
     ) -> Result<(), Stop> {
-        let fixed = rule.fixed_keys.iter().map(|(key, value)| (key.clone(), vec![value.clone()]));
-        permission.context.extend(fixed);
+        for (key, value) in &rule.fixed_keys {
+            permission.context.insert(key.clone(), vec![value.clone()]);
+        }
         for (key, source) in self.request.operation.keys_of(rule) {
-            let context = &mut permission.context;
-            let result = match key.strip_suffix('*') {
-                Some(prefix) => self.add_entries(prefix, source, context).map_err(Stop::Error),
-                None => self.values(source).map(|mut values| {
-                    // The key is an ARN, but moto accepts any text that ends with the name.
-                    if key == "ecs:cluster" {
-                        let name = values.first().and_then(|text| text.rsplit('/').next());
-                        let resource = format!("cluster/{}", name.unwrap_or("default"));
-                        values = vec![names::arn(self.scope, "ecs", &resource)];
-                    }
-                    context.extend((!values.is_empty()).then(|| (key.clone(), values)));
-                }),
-            };
-            match result {
+            match self.add_key(key, source, &mut permission.context) {
+                Ok(()) => {}
                 Err(Stop::Error(_)) => permission.set_unknown(key),
-                result => result?,
+                Err(lookup @ Stop::Lookup(_)) => return Err(lookup),
             }
             // AWS would resolve a name to the ARN that the key needs.
-            let mut values = permission.context.get(key).into_iter().flatten();
-            if values.any(|value| !value.starts_with("arn:"))
-                && catalog::condition_key(key).is_some_and(|k| k.value_type == ValueType::Arn)
-            {
+            if has_name_instead_of_arn(&permission.context, key) {
                 permission.context.remove(key);
                 permission.set_unknown(key);
             }
         }
-        add_distinct(all, permission);
-        let texts = all.iter().flat_map(|p| p.context.keys().chain(p.context.values().flatten()));
-        if texts.map(|text| text.len() + 1).sum::<usize>() > CONTEXT_BYTES_MAX {
+
+        add_distinct(permissions, permission);
+        if permissions.iter().map(context_bytes).sum::<usize>() > CONTEXT_BYTES_MAX {
             return Err(invalid("The request's condition keys exceed 1 MiB").into());
         }
-        if all.len() > PERMISSIONS_MAX { Err(too_many().into()) } else { Ok(()) }
+        if permissions.len() > PERMISSIONS_MAX { Err(too_many().into()) } else { Ok(()) }
     }
+
+    /// Gives a key the values of the members in `source`. A key that ends with `*` stands for one
+    /// key for each entry of those members.
+    fn add_key(&self, key: &str, source: &str, context: &mut Context) -> Result<(), Stop> {
+        if let Some(prefix) = key.strip_suffix('*') {
+            return Ok(self.add_entries(prefix, source, context)?);
+        }
+
+        let mut values = self.values(source)?;
+        // The key is an ARN, but moto accepts any text that ends with the name.
+        if key == "ecs:cluster" {
+            let name = values.first().and_then(|text| text.rsplit('/').next());
+            let resource = format!("cluster/{}", name.unwrap_or("default"));
+            values = vec![names::arn(self.scope, "ecs", &resource)];
+        }
+        if !values.is_empty() {
+            context.insert(key.to_owned(), values);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the part of an action before its colon.
+fn service_prefix(action: &str) -> &str {
+    action.split(':').next().unwrap_or_default()
+}
+
+/// Returns whether a key whose type is ARN has a value that is not an ARN.
+fn has_name_instead_of_arn(context: &Context, key: &str) -> bool {
+    let Some(values) = context.get(key) else { return false };
+    values.iter().any(|value| !value.starts_with("arn:"))
+        && catalog::condition_key(key).is_some_and(|known| known.value_type == ValueType::Arn)
+}
+
+/// Returns the size of a permission's condition keys and values. An empty value also counts.
+fn context_bytes(permission: &Permission) -> usize {
+    let context = &permission.context;
+    context.keys().chain(context.values().flatten()).map(|text| text.len() + 1).sum()
 }

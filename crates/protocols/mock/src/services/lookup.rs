@@ -1,26 +1,32 @@
 //! Requests for information that only the upstream has, and their responses.
 
+mod responses;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use http::StatusCode;
-use roxmltree::Node;
 use serde_json::json;
 use tidegate_gateway_protocol::{Error, ErrorKind};
 
+pub(super) use self::responses::{is_projected, sns_entries};
 use super::{
     invalid,
     probe::{query_request, sns_request},
     request::{json_call, json_request},
-    rewrite::{child_text, parse_xml},
-    unmapped,
     value::Value,
 };
 
-/// The key of a replicated secret's primary region in a [`Found`].
+/// The entry of a [`Found`] that has the value which was asked for, such as an ARN.
+pub(super) const MAIN_ENTRY: &str = "";
+/// The entry of a [`Found`] that has a replicated secret's primary region.
 pub(super) const PRIMARY_REGION: &str = "PrimaryRegion";
 /// The entry of a [`Found`] that has a table's KMS key. It is empty if the table has none.
 pub(super) const TABLE_KEY: &str = ":kms";
+
+/// The errors that a key can give for a ciphertext, and that an authorized caller may see.
+const KEY_ERRORS: [&str; 3] =
+    ["DisabledException", "IncorrectKeyException", "KMSInvalidStateException"];
 
 /// Information that is needed to determine a permission.
 #[derive(Clone, PartialEq, Eq)]
@@ -41,22 +47,24 @@ pub(super) enum Subject {
     KeyState(String),
     /// The names of the aliases of the key with this ARN.
     KeyAliases(String),
-    /// A page of a topic's subscriptions. `PROTOCOL ENDPOINT` maps to an ARN, and the empty key to
+    /// A page of a topic's subscriptions. `PROTOCOL ENDPOINT` maps to an ARN, and [`MAIN_ENTRY`] to
     /// the token of the next page.
     Subscriptions { topic: String, token: Option<String> },
     /// The attributes of the subscription with this ARN.
     Subscription(String),
-    /// The response to an EC2 operation with these parameters, as returned by [`flatten`].
+    /// The response to an EC2 operation with these parameters. See [`responses::ec2`].
     Ec2(&'static str, Vec<(&'static str, String)>),
 }
 
-/// The result of a look-up. The empty key maps to the ARN or to the table's partition key, and an
-/// index's name maps to its partition key. The IDs of a secret's pending versions are keys too.
+/// The result of a look-up: [`MAIN_ENTRY`], or the entries that the function for its [`Subject`] in
+/// [`responses`] describes.
 pub(super) type Found = BTreeMap<String, String>;
 
 /// The reason why an evaluation has no result.
 pub(super) enum Stop {
+    /// The request is rejected.
     Error(Error),
+    /// The evaluation must be repeated with the result of this look-up.
     Lookup(Subject),
 }
 
@@ -67,6 +75,7 @@ impl From<Error> for Stop {
 }
 
 impl Subject {
+    /// Builds the request for the upstream.
     pub(super) fn request(&self) -> Result<http::Request<Bytes>, Error> {
         match self {
             Self::Table(name) => {
@@ -85,7 +94,8 @@ impl Subject {
                 sns_request("GetSubscriptionAttributes", &[("SubscriptionArn", arn.as_str())])
             }
             Self::Ec2(operation, parameters) => {
-                let pairs: Vec<_> = parameters.iter().map(|(k, v)| (*k, v.as_str())).collect();
+                let pairs: Vec<_> =
+                    parameters.iter().map(|(name, value)| (*name, value.as_str())).collect();
                 query_request(operation, "2016-11-15", &pairs)
             }
             Self::Secret(id) => {
@@ -122,68 +132,65 @@ impl Subject {
 
     /// Reads the upstream's response. An error never includes its text.
     pub(super) fn read(&self, status: StatusCode, body: &[u8]) -> Result<Found, Error> {
-        const KEY_ERRORS: [&str; 3] =
-            ["DisabledException", "IncorrectKeyException", "KMSInvalidStateException"];
-        let unknown = || Error::new(ErrorKind::Unavailable, "A look-up in the upstream failed");
         if status == StatusCode::OK {
-            return self.parse(body).map_err(|_| unknown());
+            return self.parse(body).map_err(|_| unavailable());
         }
-        let is_for_sns = matches!(self, Self::Subscriptions { .. } | Self::Subscription(_));
-        let is_missing_in_ec2 = matches!(self, Self::Ec2(..))
-            && flatten(body)
-                .is_ok_and(|f| f.get("Errors.Error.Code").is_some_and(|c| c.contains("NotFound")));
-        if (status == StatusCode::NOT_FOUND && is_for_sns) || is_missing_in_ec2 {
-            return Err(self.not_found());
-        }
-        let code = error_code(body).filter(|_| status.is_client_error()).ok_or_else(unknown)?;
-        Err(match (self, KEY_ERRORS.into_iter().find(|known| *known == code)) {
-            (Self::Ciphertext(_), Some(code)) => key_error(code),
-            (Self::Ciphertext(_), None) if !code.contains("Throttl") => self.not_found(),
-            _ if code.contains("NotFound") => self.not_found(),
-            _ if code == "ValidationException" => invalid("The resource's name is not valid"),
-            _ => unknown(),
-        })
+        Err(self.read_error(status, body))
     }
 
-    fn parse(&self, bytes: &[u8]) -> Result<Found, Error> {
-        let body = || Value::parse(bytes);
-        let arn = match self {
-            Self::Subscriptions { .. } | Self::Subscription(_) => return subscriptions(bytes),
-            Self::Ec2(..) => return flatten(bytes),
-            Self::KeyRegions(_) => return key_regions(body()?.required("KeyMetadata")?),
-            Self::KeyAliases(_) => return aliases(&body()?),
-            Self::Table(_) => return partition_keys(body()?.required("Table")?),
-            Self::Alias(_) => body()?.required("KeyMetadata")?.required("Arn")?.clone(),
-            Self::KeyState(_) => body()?.required("KeyMetadata")?.required("KeyState")?.clone(),
-            Self::Ciphertext(_) => body()?.required("KeyId")?.clone(),
-            Self::Parameter(_) => body()?.required("Parameter")?.required("Name")?.clone(),
-            Self::Secret(_) => return secret(&body()?),
+    fn read_error(&self, status: StatusCode, body: &[u8]) -> Error {
+        // SNS and EC2 report a missing resource in XML.
+        let is_missing = match self {
+            Self::Subscriptions { .. } | Self::Subscription(_) => status == StatusCode::NOT_FOUND,
+            Self::Ec2(..) => responses::is_ec2_not_found(body),
+            _ => false,
         };
-        Ok([(String::new(), arn.text()?.to_owned())].into())
-    }
-}
+        if is_missing {
+            return self.not_found();
+        }
+        if !status.is_client_error() {
+            return unavailable();
+        }
 
-/// Maps the path of each text in an EC2 response to that text, as in `subnetSet.1.vpcId`.
-fn flatten(body: &[u8]) -> Result<Found, Error> {
-    let (document, mut found) = (parse_xml(body)?, Found::new());
-    let mut pending = vec![(String::new(), document.root_element())];
-    while let Some((prefix, parent)) = pending.pop() {
-        for (index, node) in parent.children().filter(Node::is_element).enumerate() {
-            let path = match node.tag_name().name() {
-                "item" => format!("{prefix}{}", index + 1),
-                "groupId" if prefix.ends_with("groupSet.") => format!("{prefix}{}", index + 1),
-                name => format!("{prefix}{name}"),
-            };
-            if node.first_element_child().is_some() {
-                pending.push((format!("{path}."), node));
-            } else if let Some(text) = node.text().or(path.ends_with(".noDevice").then_some("")) {
-                found.insert(path, text.to_owned());
+        let Some(code) = error_code(body) else { return unavailable() };
+        if matches!(self, Self::Ciphertext(_)) {
+            if let Some(code) = KEY_ERRORS.into_iter().find(|known| *known == code) {
+                return key_error(code);
+            }
+            if !code.contains("Throttl") {
+                return self.not_found();
             }
         }
+        if code.contains("NotFound") {
+            self.not_found()
+        } else if code == "ValidationException" {
+            invalid("The resource's name is not valid")
+        } else {
+            unavailable()
+        }
     }
-    Ok(found)
+
+    fn parse(&self, body: &[u8]) -> Result<Found, Error> {
+        match self {
+            Self::Table(_) => responses::table(body),
+            Self::Alias(_) => responses::single_value(body, &["KeyMetadata", "Arn"]),
+            Self::Ciphertext(_) => responses::single_value(body, &["KeyId"]),
+            Self::Secret(_) => responses::secret(body),
+            Self::Parameter(_) => responses::single_value(body, &["Parameter", "Name"]),
+            Self::KeyRegions(_) => responses::key_regions(body),
+            Self::KeyState(_) => responses::single_value(body, &["KeyMetadata", "KeyState"]),
+            Self::KeyAliases(_) => responses::key_aliases(body),
+            Self::Subscriptions { .. } | Self::Subscription(_) => sns_entries(body),
+            Self::Ec2(..) => responses::ec2(body),
+        }
+    }
 }
 
+fn unavailable() -> Error {
+    Error::new(ErrorKind::Unavailable, "A look-up in the upstream failed")
+}
+
+/// Returns the error for a ciphertext that its key, or the named key, cannot decrypt.
 pub(super) fn key_error(code: &'static str) -> Error {
     Error::service(400, code, "The key cannot decrypt the ciphertext.")
 }
@@ -191,104 +198,7 @@ pub(super) fn key_error(code: &'static str) -> Error {
 /// Returns the code of an error in a JSON protocol.
 pub(super) fn error_code(body: &[u8]) -> Option<String> {
     let body = Value::parse(body).ok()?;
-    body.optional_text("__type").ok()??.rsplit('#').next().map(str::to_owned)
-}
-
-/// Returns one member of each item as the keys of a result.
-fn names<'a>(items: impl IntoIterator<Item = &'a Value>, member: &str) -> Result<Found, Error> {
-    let name = |item: &Value| -> Result<_, Error> {
-        Ok((item.required(member)?.text()?.to_owned(), String::new()))
-    };
-    items.into_iter().map(name).collect()
-}
-
-fn aliases(listing: &Value) -> Result<Found, Error> {
-    if listing.member("NextMarker")?.is_some() {
-        return Err(unmapped("the key has too many aliases"));
-    }
-    names(listing.required("Aliases")?.list()?, "AliasName")
-}
-
-fn key_regions(metadata: &Value) -> Result<Found, Error> {
-    let Some(keys) = metadata.member("MultiRegionConfiguration")? else { return Ok(Found::new()) };
-    let replicas = keys.items("ReplicaKeys")?;
-    names(replicas.iter().chain([keys.required("PrimaryKey")?]), "Region")
-}
-
-/// Reads the response of `ListSubscriptionsByTopic`, or the attributes of an SNS resource.
-pub(super) fn subscriptions(body: &[u8]) -> Result<Found, Error> {
-    let document = parse_xml(body)?;
-    let read = |node: Node<'_, '_>| {
-        let field = |name| child_text(node, name).to_owned();
-        match node.tag_name().name() {
-            "member" => Some((
-                format!("{} {}", field("Protocol"), field("Endpoint")),
-                field("SubscriptionArn"),
-            )),
-            "entry" => Some((field("key"), field("value"))),
-            "NextToken" => node.text().map(|token| (String::new(), token.to_owned())),
-            _ => None,
-        }
-    };
-    Ok(document.descendants().filter_map(read).collect())
-}
-
-fn secret(description: &Value) -> Result<Found, Error> {
-    let mut found = Found::new();
-    let versions = description.member("VersionIdsToStages")?;
-    for (id, stages) in versions.map(Value::map).transpose()?.into_iter().flatten() {
-        if stages.list()?.iter().any(|stage| matches!(stage.text(), Ok("AWSPENDING"))) {
-            found.insert(id.clone(), String::new());
-        }
-    }
-    let primary = description.optional_text(PRIMARY_REGION)?;
-    found.extend(primary.map(|region| (PRIMARY_REGION.to_owned(), region.to_owned())));
-    found.insert(String::new(), description.required("ARN")?.text()?.to_owned());
-    Ok(found)
-}
-
-fn partition_keys(table: &Value) -> Result<Found, Error> {
-    let mut schemas = vec![("", table)];
-    for kind in ["GlobalSecondaryIndexes", "LocalSecondaryIndexes"] {
-        for index in table.items(kind)? {
-            schemas.push((index.required("IndexName")?.text()?, index));
-        }
-    }
-    let mut found = Found::new();
-    for (name, schema) in schemas {
-        for key in schema.required("KeySchema")?.list()? {
-            let attribute = key.required("AttributeName")?.text()?;
-            found.insert(format!("{name}/{attribute}"), String::new());
-            if key.required("KeyType")?.text()? == "HASH" {
-                // An upstream may accept a schema that AWS would reject.
-                if found.insert(name.to_owned(), attribute.to_owned()).is_some() {
-                    return Err(unmapped("the table has several partition keys"));
-                }
-            }
-        }
-        let Some(projection) = schema.member("Projection")? else { continue };
-        match projection.optional_text("ProjectionType")? {
-            Some("ALL") => {
-                found.insert(format!("{name}:all"), String::new());
-            }
-            Some("INCLUDE") => {
-                for attribute in projection.items("NonKeyAttributes")? {
-                    found.insert(format!("{name}/{}", attribute.text()?), String::new());
-                }
-            }
-            _ => {}
-        }
-    }
-    let encryption = table.member("SSEDescription")?;
-    let key = encryption.map(|found| found.optional_text("KMSMasterKeyArn")).transpose()?;
-    found.insert(TABLE_KEY.to_owned(), key.flatten().unwrap_or_default().to_owned());
-    Ok(found)
-}
-
-/// Returns whether an index contains an attribute. The look-up of a table has the entry
-/// `INDEX/ATTRIBUTE` for each key and included attribute, and `INDEX:all` for a full projection.
-pub(super) fn is_projected(table: &Found, index: &str, attribute: &str) -> bool {
-    [format!("{index}:all"), format!("{index}/{attribute}"), format!("/{attribute}")]
-        .iter()
-        .any(|entry| table.contains_key(entry))
+    let error_type = body.optional_text("__type").ok()??;
+    // The type can have a namespace, as in `com.amazon.coral.service#AccessDeniedException`.
+    error_type.rsplit('#').next().map(str::to_owned)
 }

@@ -41,7 +41,8 @@ impl MissingSecrets {
         found: &[(Subject, Result<Found, Error>)],
         pinned: &mut Map,
     ) -> Option<Self> {
-        let (mut ids, mut existing) = (Vec::new(), Vec::new());
+        let mut ids = Vec::new();
+        let mut existing = Vec::new();
         for (subject, result) in found {
             match (subject, result) {
                 (_, Ok(found)) => existing.extend(found.values().cloned().map(Value::String)),
@@ -51,7 +52,8 @@ impl MissingSecrets {
                 (_, Err(_)) => return None,
             }
         }
-        let id = ids.first()?;
+
+        let first_id = ids.first()?;
         match request.operation() {
             "BatchGetSecretValue" => {
                 let Value::List(arns) = pinned.get_mut("SecretIdList")? else { return None };
@@ -63,7 +65,7 @@ impl MissingSecrets {
                     && request.member("RecoveryWindowInDays").ok()?.is_none() =>
             {
                 let arn = pinned.get("SecretId")?.text().ok()?.to_owned();
-                Some(Self::Deleted { arn, name: id.rsplit(':').next()?.to_owned() })
+                Some(Self::Deleted { arn, name: first_id.rsplit(':').next()?.to_owned() })
             }
             _ => None,
         }
@@ -84,28 +86,32 @@ impl MissingSecrets {
             Self::Deleted { arn, name } => {
                 json!({"ARN": arn, "Name": name, "DeletionDate": now.0 / 1000})
             }
-            Self::Batch { ids, .. } => {
-                let mut members: serde_json::Map<String, Json> =
-                    serde_json::from_slice(upstream.unwrap_or(br#"{"SecretValues":[]}"#))
-                        .map_err(|_| unreadable())?;
-                let mut errors = match members.remove("Errors") {
-                    Some(Json::Array(errors)) => errors,
-                    _ => Vec::new(),
-                };
-                errors.extend(ids.iter().map(|id| {
-                    json!({
-                        "SecretId": id,
-                        "ErrorCode": "ResourceNotFoundException",
-                        "Message": Subject::Secret(id.clone()).not_found().message,
-                    })
-                }));
-                members.insert("Errors".to_owned(), errors.into());
-                Json::Object(members)
-            }
+            Self::Batch { ids, .. } => batch_response(upstream, ids)?,
         };
         let mut response = Response::new(Bytes::from(body.to_string()));
         let content_type = HeaderValue::from_static("application/x-amz-json-1.1");
         response.headers_mut().insert(CONTENT_TYPE, content_type);
         Ok(response)
     }
+}
+
+/// Returns the upstream's response to `BatchGetSecretValue`, with an error for each missing secret.
+fn batch_response(upstream: Option<&[u8]>, missing_ids: &[String]) -> Result<Json, Error> {
+    let body = upstream.unwrap_or(br#"{"SecretValues":[]}"#);
+    let mut members: serde_json::Map<String, Json> =
+        serde_json::from_slice(body).map_err(|_| unreadable())?;
+
+    let mut errors = match members.remove("Errors") {
+        Some(Json::Array(errors)) => errors,
+        _ => Vec::new(),
+    };
+    for id in missing_ids {
+        errors.push(json!({
+            "SecretId": id,
+            "ErrorCode": "ResourceNotFoundException",
+            "Message": Subject::Secret(id.clone()).not_found().message,
+        }));
+    }
+    members.insert("Errors".to_owned(), errors.into());
+    Ok(Json::Object(members))
 }

@@ -1,4 +1,7 @@
 //! Checks that a name, ARN or URL can refer to only one resource.
+//!
+//! Upstreams parse identifiers leniently. If one could take an identifier for another resource than
+//! the gateway does, a client could act on a resource that it was not authorized for.
 
 use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::{Error, Scope};
@@ -8,13 +11,27 @@ use crate::references::service_of;
 
 const IDENTIFIER_BYTES_MAX: usize = 2048;
 /// The types of RDS resources that moto finds by an identifier in any case.
-const LOWERCASE_RDS_TYPES: &str =
-    "cluster cluster-pg cluster-snapshot db deployment global-cluster og pg snapshot subgrp";
+const LOWERCASE_RDS_TYPES: &[&str] = &[
+    "cluster",
+    "cluster-pg",
+    "cluster-snapshot",
+    "db",
+    "deployment",
+    "global-cluster",
+    "og",
+    "pg",
+    "snapshot",
+    "subgrp",
+];
+/// The types of RDS resources whose names can contain a colon, as in `rds:automatic-snapshot`.
+const RDS_TYPES_WITH_COLONS: &[&str] = &["cluster-snapshot", "og", "snapshot"];
 
+/// Returns the error for an identifier that could refer to more than one resource.
 pub(super) fn ambiguous(text: &str) -> Error {
     invalid(format!("The resource identifier {} is malformed or ambiguous", quote(text)))
 }
 
+/// Returns the error for an identifier of a resource that the request cannot act on.
 pub(super) fn out_of_scope(text: &str) -> Error {
     let text = quote(text);
     unmapped(format!("{text} is of another type, or outside the request's account or region"))
@@ -77,14 +94,14 @@ pub(super) fn punctuation(prefix: &str) -> &'static str {
 
 /// Checks an ARN that a request supplies in full, as a resource of an action of `service`.
 pub(super) fn check_arn(scope: Scope<'_>, service: &str, text: &str) -> Result<(), Error> {
-    let (scope, kind) = match service {
-        "iam" => (Scope { region: "", ..scope }, "role/"),
-        "cloudfront" => (Scope { region: "", ..scope }, ""),
-        _ => (scope, ""),
+    let prefix = match service {
+        "iam" => arn(Scope { region: "", ..scope }, service, "role/"),
+        "cloudfront" => arn(Scope { region: "", ..scope }, service, ""),
+        _ => arn(scope, service, ""),
     };
-    let resource = text.strip_prefix(&arn(scope, service, kind));
-    let resource = resource.ok_or_else(|| out_of_scope(text))?;
+    let resource = text.strip_prefix(&prefix).ok_or_else(|| out_of_scope(text))?;
     check(resource, "-_./+=@,:#$")?;
+
     // Upstreams often take the last field as the name, so no fields may be appended.
     let fields: Vec<&str> = resource.split([':', '/']).collect();
     let is_valid = match service {
@@ -106,11 +123,11 @@ pub(super) fn fold_rds_case(arn: &mut String) -> Result<(), Error> {
     let resource = ArnRef::parse(&lower).and_then(|parsed| parsed.resource.split_once(':'));
     let Some((kind, name)) = resource else { return Ok(()) };
     // moto also finds a resource by its ARN in capitals, or by the last field of any ARN.
-    let has_fields = name.contains(':') && !matches!(kind, "cluster-snapshot" | "og" | "snapshot");
+    let has_fields = name.contains(':') && !RDS_TYPES_WITH_COLONS.contains(&kind);
     if has_fields || name.contains("arn:") {
         return Err(ambiguous(arn));
     }
-    if LOWERCASE_RDS_TYPES.split(' ').any(|known| known == kind) {
+    if LOWERCASE_RDS_TYPES.contains(&kind) {
         *arn = lower;
     }
     Ok(())
@@ -124,17 +141,22 @@ pub(super) fn queue<'a>(scope: Scope<'_>, url: &'a str) -> Result<&'a str, Error
     let parts: Vec<&str> = rest.splitn(4, '/').collect();
     let &[host, account, name] = parts.as_slice() else { return Err(ambiguous(url)) };
     let host = check(host, "-_.:[]")?.to_ascii_lowercase();
-    let labels: Vec<&str> = host.split(['.', ':']).collect();
-    let is_other_region = |pair: &[&str]| match pair {
-        ["sqs", region] | [region, "queue"] => {
-            region.matches('-').count() >= 2 && *region != scope.region
-        }
-        _ => false,
-    };
-    if account != scope.account || labels.windows(2).any(is_other_region) {
+    if account != scope.account || names_other_region(&host, scope.region) {
         return Err(out_of_scope(url));
     }
     check(name, "-_.")
+}
+
+/// Returns whether a host has the form `sqs.REGION` or `REGION.queue` with another region.
+fn names_other_region(host: &str, own_region: &str) -> bool {
+    let labels: Vec<&str> = host.split(['.', ':']).collect();
+    labels.windows(2).any(|pair| match pair {
+        ["sqs", label] | [label, "queue"] => {
+            let is_region = label.matches('-').count() >= 2;
+            is_region && *label != own_region
+        }
+        _ => false,
+    })
 }
 
 /// Returns the ARN of a function that is given by name, partial ARN or ARN.
@@ -144,13 +166,17 @@ pub(super) fn function(
     qualifier: Option<&str>,
 ) -> Result<String, Error> {
     let prefix = arn(scope, "lambda", "function:");
-    let partial = text.strip_prefix(&format!("{}:function:", scope.account));
-    let name = partial.map_or_else(|| strip_arn(text, &prefix), Ok)?;
+    let name = match text.strip_prefix(&format!("{}:function:", scope.account)) {
+        Some(name) => name,
+        None => strip_arn(text, &prefix)?,
+    };
+    // The name can have a qualifier of its own, which must agree with the parameter.
     let (name, qualifier) = match (name.split_once(':'), qualifier) {
         (Some((_, inner)), Some(outer)) if inner != outer => return Err(ambiguous(text)),
         (Some((name, inner)), _) => (name, Some(inner)),
         (None, outer) => (name, outer),
     };
+
     let name = check(name, "-_.")?;
     match qualifier {
         None => Ok(format!("{prefix}{name}")),
@@ -162,11 +188,12 @@ pub(super) fn function(
 
 /// Returns the name of an SSM parameter as in its ARN: without a leading slash, version or label.
 pub(super) fn parameter<'a>(scope: Scope<'_>, text: &'a str) -> Result<&'a str, Error> {
-    let name = strip_arn(text, &arn(scope, "ssm", "parameter/"))?;
-    let name = match name.split_once(':') {
-        Some((name, selector)) => check(selector, "-_.").map(|_| name)?,
-        None => name,
-    };
+    let mut name = strip_arn(text, &arn(scope, "ssm", "parameter/"))?;
+    if let Some((unqualified, version_or_label)) = name.split_once(':') {
+        check(version_or_label, "-_.")?;
+        name = unqualified;
+    }
+
     let name = check(name, "-_./")?.trim_start_matches('/');
     if name.to_ascii_lowercase().starts_with("aws/reference") {
         return Err(unmapped("references to secrets are not supported; call Secrets Manager"));

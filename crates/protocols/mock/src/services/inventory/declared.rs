@@ -5,6 +5,7 @@ use tidegate_base::ArnRef;
 
 use super::{
     BUCKET_NOTIFICATION, DEAD_LETTER_QUEUE, DESTINATION, Item, Query, SNS, SUBSCRIPTION, Subject,
+    delivery::Delivery,
 };
 use crate::references::{LAMBDA, S3};
 
@@ -17,7 +18,7 @@ pub struct Declared {
     pub(crate) target: String,
 }
 
-/// The way in which a source uses its target.
+/// The purpose for which a source uses its target.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum DeclaredKind {
     /// A topic's subscription. The role is empty unless SNS assumes one.
@@ -39,25 +40,26 @@ impl Declared {
         let Self { kind, source, target } = self;
         // A stack can subscribe to another account's topic.
         let owner = ArnRef::parse(source).map(|arn| arn.account).filter(|id| !id.is_empty());
-        let query = Query::new(owner.unwrap_or(account), region, Subject::Role(self.clone()));
-        match kind {
+        let account = owner.unwrap_or(account);
+
+        let delivery = match kind {
             DeclaredKind::Subscription { role } => {
-                query.send(SUBSCRIPTION, SNS, source, role, target)
+                Delivery::new(SUBSCRIPTION, SNS, source, target).with_role(role)
             }
-            DeclaredKind::TopicDeadLetters => {
-                query.send(DEAD_LETTER_QUEUE, SNS, source, "", target)
-            }
-            DeclaredKind::Notification => query.send(BUCKET_NOTIFICATION, S3, source, "", target),
+            DeclaredKind::TopicDeadLetters => Delivery::new(DEAD_LETTER_QUEUE, SNS, source, target),
+            DeclaredKind::Notification => Delivery::new(BUCKET_NOTIFICATION, S3, source, target),
+            // Lambda delivers as the function's role, which must be looked up first.
             DeclaredKind::FunctionDeadLetters | DeclaredKind::Destination => {
-                Some(Item::Query(query))
+                return Some(Item::Query(Query::new(account, region, Subject::Role(self.clone()))));
             }
-        }
+        };
+        delivery.item(account)
     }
 
-    /// Returns the check of a function's reference, once `query` has found the function's role.
-    pub(super) fn with_role(&self, query: &Query, role: &str) -> Option<Item> {
+    /// Returns the check of a function's reference, once the function's role is known.
+    pub(super) fn function_item(&self, account: &str, role: &str) -> Option<Item> {
         let is_destination = self.kind == DeclaredKind::Destination;
         let kind = if is_destination { DESTINATION } else { DEAD_LETTER_QUEUE };
-        query.send(kind, LAMBDA, &self.source, role, &self.target)
+        Delivery::new(kind, LAMBDA, &self.source, &self.target).with_role(role).item(account)
     }
 }

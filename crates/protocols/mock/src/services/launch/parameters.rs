@@ -13,25 +13,46 @@ use crate::services::{
 };
 
 /// Members that name a resource for which no permission is checked.
-const REFUSED: &str = "CapacityReservationTarget ElasticGpuSpecification \
-    ElasticInferenceAccelerator GroupId HostId HostResourceGroupArn License LicenseSpecification \
-    OutpostArn Principal SecondaryInterface";
-/// Members that must have one spelling. moto reads `1_0` as 10, and `yes` as false.
-const BOOLEANS: &str = "AssociatePublicIpAddress EbsOptimized Encrypted";
-const NUMBERS: &str =
-    "DeviceIndex HttpPutResponseHopLimit Iops Throughput VolumeInitializationRate VolumeSize";
+const UNSUPPORTED: &[&str] = &[
+    "CapacityReservationTarget",
+    "ElasticGpuSpecification",
+    "ElasticInferenceAccelerator",
+    "GroupId",
+    "HostId",
+    "HostResourceGroupArn",
+    "License",
+    "LicenseSpecification",
+    "OutpostArn",
+    "Principal",
+    "SecondaryInterface",
+];
+/// Members that must be `true` or `false`. moto reads `yes` as false.
+const BOOLEANS: &[&str] = &["AssociatePublicIpAddress", "EbsOptimized", "Encrypted"];
+/// Members that must be decimal numbers. moto reads `1_0` as 10.
+const NUMBERS: &[&str] = &[
+    "DeviceIndex",
+    "HttpPutResponseHopLimit",
+    "Iops",
+    "Throughput",
+    "VolumeInitializationRate",
+    "VolumeSize",
+];
 
 /// Tags by resource type and key.
 pub(super) type Tags = BTreeMap<String, BTreeMap<String, String>>;
 
 /// Returns the text at a path such as `Placement.Tenancy`.
 pub(super) fn text<'v>(value: &'v Value, path: &str) -> Result<Option<&'v str>, Error> {
-    match path.split_once('.') {
-        Some((name, rest)) => value.member(name)?.map_or(Ok(None), |inner| text(inner, rest)),
-        None => value.member(path)?.map(Value::scalar).transpose(),
+    let Some((name, rest)) = path.split_once('.') else {
+        return value.member(path)?.map(Value::scalar).transpose();
+    };
+    match value.member(name)? {
+        Some(inner) => text(inner, rest),
+        None => Ok(None),
     }
 }
 
+/// Sets a member of a structure. A member that is `Null` is not forwarded.
 pub(super) fn set(structure: &mut Value, name: &str, value: Value) {
     if let Value::Map(members) = structure {
         members.insert(name.to_owned(), value);
@@ -39,25 +60,34 @@ pub(super) fn set(structure: &mut Value, name: &str, value: Value) {
 }
 
 /// Converts a response to a tree with the names that its members have in a request.
-pub(super) fn from_response(found: &Found) -> Result<Value, Error> {
-    let rename = |name: &str| match name {
+pub(super) fn from_response(response: &Found) -> Result<Value, Error> {
+    let mut pairs = Pairs::new();
+    for (path, text) in response {
+        let segments: Vec<String> = path.split('.').map(name_in_request).collect();
+        pairs.push((segments.join("."), text.clone()));
+    }
+    form::tree(&pairs).map(Value::Map)
+}
+
+/// Converts the name of an element in a response, such as `tagSet`, to that in a request: `Tag`.
+fn name_in_request(element: &str) -> String {
+    match element {
         "groupSet" => "SecurityGroupId".to_owned(),
         "ramDiskId" => "RamdiskId".to_owned(),
         _ => {
-            let mut letters = name.trim_end_matches("Set").chars();
-            letters.next().map(|c| c.to_ascii_uppercase()).into_iter().chain(letters).collect()
+            let mut name = element.trim_end_matches("Set").to_owned();
+            if let Some(initial) = name.get_mut(..1) {
+                initial.make_ascii_uppercase();
+            }
+            name
         }
-    };
-    let path = |path: &str| path.split('.').map(rename).collect::<Vec<_>>().join(".");
-    form::tree(&found.iter().map(|(name, text)| (path(name), text.clone())).collect())
-        .map(Value::Map)
+    }
 }
 
-/// Checks the members of a request or template, and removes those that moto treats as absent.
+/// Checks the member `name` of a request or template, and removes the parts that moto treats as
+/// absent. Returns `Null` if nothing remains.
 pub(super) fn normalize(name: &str, value: &Value) -> Result<Value, Error> {
-    let is_in = |names: &str| names.split(' ').any(|known| known.eq_ignore_ascii_case(name));
-    let malformed = || invalid(format!("The value of {} is not valid", quote(name)));
-    let value = match value {
+    let normalized = match value {
         Value::Map(members) => {
             let mut kept = Map::new();
             for (name, value) in members {
@@ -67,24 +97,39 @@ pub(super) fn normalize(name: &str, value: &Value) -> Result<Value, Error> {
             if kept.is_empty() { Value::Null } else { Value::Map(kept) }
         }
         Value::List(items) => {
-            let items = items.iter().map(|item| normalize(name, item));
-            let mut kept = items.collect::<Result<Vec<_>, _>>()?;
+            let mut kept = Vec::new();
+            for item in items {
+                kept.push(normalize(name, item)?);
+            }
             kept.retain(|item| *item != Value::Null);
             if kept.is_empty() { Value::Null } else { Value::List(kept) }
         }
-        _ if value.is_empty() && name != "NoDevice" => Value::Null,
-        Value::String(text) if is_in(BOOLEANS) => {
-            Value::Bool(text.to_ascii_lowercase().parse().map_err(|_| malformed())?)
-        }
-        Value::String(text) if is_in(NUMBERS) => {
-            Value::Number(text.parse::<u32>().map_err(|_| malformed())?.to_string())
-        }
-        _ => value.clone(),
+        Value::String(text) => normalize_text(name, text)?,
+        Value::Null | Value::Bool(_) | Value::Number(_) => value.clone(),
     };
-    if is_in(REFUSED) && value != Value::Null {
+    if is_one_of(name, UNSUPPORTED) && normalized != Value::Null {
         return Err(unmapped(format!("a launch with {name} is not supported")));
     }
-    Ok(value)
+    Ok(normalized)
+}
+
+/// Gives a Boolean or a number its one spelling.
+fn normalize_text(name: &str, text: &str) -> Result<Value, Error> {
+    let malformed = || invalid(format!("The value of {} is not valid", quote(name)));
+    // An empty `NoDevice` suppresses a device of the image.
+    if text.is_empty() && name != "NoDevice" {
+        Ok(Value::Null)
+    } else if is_one_of(name, BOOLEANS) {
+        Ok(Value::Bool(text.to_ascii_lowercase().parse().map_err(|_| malformed())?))
+    } else if is_one_of(name, NUMBERS) {
+        Ok(Value::Number(text.parse::<u32>().map_err(|_| malformed())?.to_string()))
+    } else {
+        Ok(Value::String(text.to_owned()))
+    }
+}
+
+fn is_one_of(name: &str, names: &[&str]) -> bool {
+    names.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
 /// Adds the members of `template` that `request` lacks. Lists are not combined.
@@ -104,19 +149,22 @@ pub(super) fn add_tags(tags: &mut Tags, parameters: &Value) -> Result<(), Error>
     for specification in parameters.items("TagSpecification")? {
         let kind = specification.required("ResourceType")?.text()?;
         for tag in specification.items("Tag")? {
-            let (key, value) = (tag.required("Key")?.text()?, text(tag, "Value")?.unwrap_or(""));
+            let key = tag.required("Key")?.text()?;
+            let value = text(tag, "Value")?.unwrap_or_default();
             tags.entry(kind.to_owned()).or_default().insert(key.to_owned(), value.to_owned());
         }
     }
     Ok(())
 }
 
+/// Returns a structure whose members are strings.
 pub(super) fn structure<const N: usize>(members: [(&str, &str); N]) -> Value {
     Value::Map(members.map(|(name, text)| (name.to_owned(), Value::String(text.to_owned()))).into())
 }
 
+/// Returns the `TagSpecification` structure for the new resources of one type.
 pub(super) fn tag_specification(kind: &str, tags: &BTreeMap<String, String>) -> Value {
-    let tags = tags.iter().map(|(k, v)| structure([("Key", k.as_str()), ("Value", v.as_str())]));
+    let tags = tags.iter().map(|(key, value)| structure([("Key", key), ("Value", value)]));
     let mut specification = structure([("ResourceType", kind)]);
     set(&mut specification, "Tag", Value::List(tags.collect()));
     specification
@@ -124,16 +172,23 @@ pub(super) fn tag_specification(kind: &str, tags: &BTreeMap<String, String>) -> 
 
 /// Returns the form parameters of a tree. `prefix` is empty or ends with a period.
 pub(in crate::services) fn flatten(prefix: &str, value: &Value) -> Pairs {
+    let mut pairs = Pairs::new();
     match value {
         Value::Map(members) => {
-            members.iter().flat_map(|(name, v)| flatten(&format!("{prefix}{name}."), v)).collect()
+            for (name, member) in members {
+                pairs.extend(flatten(&format!("{prefix}{name}."), member));
+            }
         }
         Value::List(items) => {
-            items.iter().zip(1..).flat_map(|(v, n)| flatten(&format!("{prefix}{n}."), v)).collect()
+            for (index, item) in (1..).zip(items) {
+                pairs.extend(flatten(&format!("{prefix}{index}."), item));
+            }
         }
         _ => {
-            let pair = |text: &str| (prefix.trim_end_matches('.').to_owned(), text.to_owned());
-            value.scalar().map(pair).into_iter().collect()
+            if let Ok(text) = value.scalar() {
+                pairs.push((prefix.trim_end_matches('.').to_owned(), text.to_owned()));
+            }
         }
     }
+    pairs
 }
