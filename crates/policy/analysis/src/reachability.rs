@@ -40,6 +40,7 @@ pub(crate) mod external;
 mod formula;
 pub(crate) mod known;
 pub(crate) mod prove;
+mod references;
 mod registered;
 mod satisfy;
 pub(crate) mod simplify;
@@ -52,9 +53,9 @@ mod witness;
 pub use caller::{Caller, CallerKind};
 pub use compare::{
     AccessChange, AccessKind, CompareScope, Comparison, Coverage, Difference, DifferenceGroup,
-    Loss, OrganizationComparison, SearchLimit, compare, compare_accounts, compare_as_each_kind,
-    compare_organizations, compare_policies, compare_while, compare_with_resource_policy,
-    isolate_policy,
+    Loss, OrganizationComparison, SearchLimit, compare, compare_accounts,
+    compare_accounts_with_progress, compare_as_each_kind, compare_organizations, compare_policies,
+    compare_while, compare_with_resource_policy, isolate_policy,
 };
 pub use external::{
     Exposure, ExternalAccess, ExternalAccessReport, TrustZone, external_access, external_callers,

@@ -77,10 +77,12 @@ impl Caller {
             PrincipalKind::AssumedRole => CallerKind::RoleSession,
             _ => CallerKind::User,
         };
-        let open = match kind {
-            _ if member.has_unknown_id() => Unknowns::Entity,
-            CallerKind::Role => Unknowns::SessionName,
-            _ => Unknowns::Session,
+        let open = if member.has_unknown_id() {
+            Unknowns::Entity
+        } else if kind == CallerKind::Role {
+            Unknowns::SessionName
+        } else {
+            Unknowns::Session
         };
         Self { kind, name: Arc::clone(&member.arn), principal: member.principal.clone(), open }
     }
@@ -106,10 +108,15 @@ impl Caller {
 
     /// Returns `true` if this caller stands for the members of `class`.
     pub(crate) fn represents(&self, class: &CallerClass) -> bool {
-        let (own, other) = (&self.principal, &class.caller.principal);
+        let own = &self.principal;
+        let other = &class.caller.principal;
+        if self.is_session_id() {
+            return own.user_id == other.user_id;
+        }
+        if self.is_unique_id() {
+            return own.entity_id == other.entity_id;
+        }
         match self.kind {
-            _ if self.is_session_id() => own.user_id == other.user_id,
-            _ if self.is_unique_id() => own.entity_id == other.entity_id,
             CallerKind::AnyAccount => class.caller.open == Unknowns::Account,
             CallerKind::Account if own.canonical_user_id.is_some() => {
                 own.canonical_user_id == other.canonical_user_id
@@ -123,15 +130,17 @@ impl Caller {
 
     /// Like [`Self::represents`], but `*` stands for everyone.
     pub(crate) fn covers(&self, class: &CallerClass) -> bool {
-        self.kind == CallerKind::AnyAccount && class.caller.kind != CallerKind::Anonymous
+        (self.kind == CallerKind::AnyAccount && class.caller.kind != CallerKind::Anonymous)
             || self.represents(class)
     }
 
     /// Returns the caller under which to report this one: its account if its name is symbolic, or
     /// `*` if its account is too.
     pub(crate) fn generalized(&self) -> Self {
+        if self.is_unique_id() {
+            return self.clone();
+        }
         match (self.open, self.principal.account) {
-            _ if self.is_unique_id() => self.clone(),
             (Unknowns::Account, _) => {
                 Self { kind: CallerKind::AnyAccount, name: "*".into(), ..self.clone() }
             }
@@ -195,13 +204,15 @@ impl Caller {
         if let Some(account) = account {
             return Some(Self::any_in_account(CallerKind::Account, text, account));
         }
+
         let arn = arn?;
         let (kind, spec) = match arn.resource().split('/').next()? {
             "user" => (CallerKind::User, PrincipalSpec::new(text)),
             "assumed-role" => (CallerKind::RoleSession, PrincipalSpec::new(text)),
             "federated-user" => (CallerKind::FederatedUser, PrincipalSpec::new(text)),
             "role" => {
-                let (account, name) = (arn.account(), arn.resource().rsplit('/').next()?);
+                let account = arn.account();
+                let name = arn.resource().rsplit('/').next()?;
                 let session = format!("arn:aws:sts::{account}:assumed-role/{name}/{ANY_SESSION}");
                 let spec = PrincipalSpec::new(&session).with_issuer_arn(Some(text.to_owned()));
                 (CallerKind::Role, spec)

@@ -130,30 +130,29 @@ impl Matcher {
         (colons >= COLONS).then_some(Self(items))
     }
 
-    /// Matches any string with the six fields of an ARN. If `strict`, also requires the `arn:`
-    /// prefix and a non-empty partition, service and resource.
-    pub(crate) fn any_arn(strict: bool) -> Self {
-        let part = |non_empty: bool| {
-            let some = non_empty.then_some(one(CharClass::NotColon));
-            some.into_iter().chain([many(CharClass::NotColon), one(CharClass::Exact(':'))])
-        };
-        let mut items: Vec<PatternItem> = if strict {
-            "arn:".chars().map(|c| one(CharClass::Exact(c))).collect()
-        } else {
-            part(false).collect()
-        };
-        for non_empty in [strict, strict, false, false] {
-            items.extend(part(non_empty));
+    /// Matches any string with the six fields of an ARN.
+    pub(crate) fn any_arn() -> Self {
+        let mut matcher = Self::default();
+        for _ in 0..COLONS {
+            matcher = matcher.many(CharClass::NotColon).text(":");
         }
-        items.extend(strict.then_some(one(CharClass::Any)));
-        items.push(many(CharClass::Any));
-        Self(items)
+        matcher.many(CharClass::Any)
+    }
+
+    /// Matches an ARN that starts with `arn:`, and has a partition, a service and a resource.
+    pub(crate) fn well_formed_arn() -> Self {
+        let field = |matcher: Self| matcher.many(CharClass::NotColon).text(":");
+        let partition = field(Self::literal("arn:").one(CharClass::NotColon));
+        let service = field(partition.one(CharClass::NotColon));
+        let region = field(service);
+        let account = field(region);
+        account.one(CharClass::Any).many(CharClass::Any)
     }
 
     /// Matches any `service:name` action.
     pub(crate) fn any_action() -> Self {
-        let part = [one(CharClass::NotColon), many(CharClass::NotColon)];
-        Self(part.into_iter().chain([one(CharClass::Exact(':'))]).chain(part).collect())
+        let word = |matcher: Self| matcher.one(CharClass::NotColon).many(CharClass::NotColon);
+        word(word(Self::default()).text(":"))
     }
 
     pub(crate) fn matches(&self, text: &str) -> bool {
@@ -225,7 +224,9 @@ impl Matcher {
                 Some(CharClass::IgnoreCase(c)) => {
                     all.extend(c.to_lowercase().chain(c.to_uppercase()).chain([c]));
                     // The Kelvin sign is the only other character that folds to an ASCII letter.
-                    all.extend(c.eq_ignore_ascii_case(&'k').then_some('\u{212a}'));
+                    if c.eq_ignore_ascii_case(&'k') {
+                        all.insert('\u{212a}');
+                    }
                 }
                 Some(CharClass::NotColon) => {
                     all.insert(':');
@@ -287,6 +288,11 @@ pub(crate) fn is_action_char(c: char) -> bool {
     c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_' | '.' | ':')
 }
 
+/// Returns `true` for the characters that a policy can contain.
+pub(crate) fn is_policy_char(c: char) -> bool {
+    (' '..='\u{ff}').contains(&c)
+}
+
 /// Constraints on representatives.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CellFilter<'a> {
@@ -324,6 +330,7 @@ pub(crate) fn cells(
         unpolled %= POLL_STEPS;
         is_due && !should_continue()
     };
+
     for text in seeds {
         if must_stop(patterns.len() * text.len()) {
             return Cells { texts, complete: false, steps: 0 };
@@ -334,12 +341,13 @@ pub(crate) fn cells(
             texts.push(text);
         }
     }
+
     let match_all = Matcher::glob(&Glob::new("*"));
+    let must_match = filter.must_match.unwrap_or(&match_all);
     let start = ProductState {
-        must_match: filter.must_match.unwrap_or(&match_all).start_state(),
+        must_match: must_match.start_state(),
         live: patterns.iter().map(Matcher::start_state).enumerate().collect(),
     };
-    let must_match = filter.must_match.unwrap_or(&match_all);
     let mut steps = 0;
     let mut visited: BTreeSet<ProductState> = BTreeSet::from([start.clone()]);
     let mut queue = VecDeque::from([(start, String::new())]);
@@ -350,6 +358,7 @@ pub(crate) fn cells(
         if must_match.accepts(&current.must_match) && seen.insert(current.accepted(&patterns)) {
             texts.push(text.clone());
         }
+
         let mut next_chars = BTreeSet::new();
         must_match.next_chars(&current.must_match, &mut next_chars);
         for (pattern, state) in current.patterns(&patterns) {

@@ -1,17 +1,20 @@
 //! The free variables of a request, and candidate values that cover every outcome of the conditions
 //! on each.
+//!
+//! A *dimension* is one such variable. A policy variable is *open* if its value depends on a
+//! dimension.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    cells::{CellFilter, Cells, Matcher, cells},
+    cells::{CellFilter, Cells, Matcher, cells, is_policy_char},
     known::{PartialRequest, Unknowns},
     values,
     witness::{Assignment, BaseRequest},
 };
 use crate::glob::{Glob, Step};
 use tidegate_policy::{
-    ConditionEntry, Value,
+    ConditionEntry, Context, Request, Value,
     global_keys::{self, Presence},
     internals::{Comparison, Condition, Key, Qualifier, Template, TemplatePart, Truth},
 };
@@ -86,8 +89,11 @@ pub(crate) fn key_dimensions(key: &Key, base: &BaseRequest, open: Unknowns) -> V
             vec![Dimension::Organization]
         }
         Key::ResourceOrgId(name) | Key::ResourceOrgPaths(name) => {
-            let own = open >= Unknowns::Attributes && !has_no_account;
-            own.then_some(Dimension::Organization).into_iter().chain([context(name)]).collect()
+            if open >= Unknowns::Attributes && !has_no_account {
+                vec![Dimension::Organization, context(name)]
+            } else {
+                vec![context(name)]
+            }
         }
         Key::CalledViaFirst(name) | Key::CalledViaLast(name) => {
             vec![context("aws:calledvia"), context(name)]
@@ -141,10 +147,14 @@ pub(crate) fn substitute(
 }
 
 /// Returns the instances of `template` that the analysis considers.
-pub(crate) fn instances(template: &Template, known: PartialRequest<'_>, open: bool) -> Vec<Glob> {
-    let samples =
-        if open { SAMPLE_VALUES.as_slice() } else { SAMPLE_VALUES.get(..1).unwrap_or_default() };
-    samples.iter().filter_map(|sample| substitute(template, known, sample)).collect()
+pub(crate) fn instances(
+    template: &Template,
+    known: PartialRequest<'_>,
+    base: &BaseRequest,
+) -> Vec<Glob> {
+    let is_open = !template_dimensions(template, base, known.open).is_empty();
+    let samples = SAMPLE_VALUES.iter().take(if is_open { SAMPLE_VALUES.len() } else { 1 });
+    samples.filter_map(|sample| substitute(template, known, sample)).collect()
 }
 
 /// Returns a readable string that `glob` matches.
@@ -190,10 +200,12 @@ impl CandidatePool {
                 variables.extend(template_dimensions(template, base, open));
             }
         }
+
         pool.complete &= variables.is_empty();
         for dimension in &variables {
             by_dimension.entry(dimension.clone()).or_default();
         }
+
         for (dimension, conditions) in by_dimension {
             if !should_continue() {
                 pool.complete = false;
@@ -231,6 +243,8 @@ const COMBINED_MAX: usize = 5;
 const VARIABLE_MAX: usize = 6;
 
 impl CandidateBuilder<'_> {
+    /// Returns the candidates, and `true` if they are complete. `is_variable` is set if a policy
+    /// variable depends on the dimension.
     fn build(&self, is_variable: bool) -> (Vec<DimensionValue>, bool) {
         if *self.dimension == Dimension::Organization {
             return self.organizations();
@@ -239,17 +253,17 @@ impl CandidateBuilder<'_> {
         // With open variables, a value's outcome depends on other dimensions, so it cannot be
         // deduplicated.
         let is_open = |template| !template_dimensions(template, self.base, self.open).is_empty();
-        let uses_open_variable =
-            self.conditions.iter().any(|c| c.compiled.templates().iter().any(is_open));
+        let uses_open_variable = self
+            .conditions
+            .iter()
+            .any(|condition| condition.compiled.templates().iter().any(is_open));
         let is_independent = !is_variable && !uses_open_variable;
         if is_variable {
             let samples = SAMPLE_VALUES.iter().map(|sample| (*sample).to_owned());
             texts = samples.chain(texts).collect();
             texts.truncate(VARIABLE_MAX);
         }
-        let is_multivalued = self.conditions.iter().any(|c| {
-            c.compiled.key.is_multivalued() || c.entry.operator.qualifier != Qualifier::None
-        });
+
         let mut candidates = vec![DimensionValue::Missing];
         candidates.extend(texts.into_iter().map(DimensionValue::One));
         if *self.dimension == Dimension::SessionName {
@@ -259,16 +273,19 @@ impl CandidateBuilder<'_> {
             });
         }
         if self.is_always_present() {
+            // An example without the key would be unrealistic, so that is tried last.
             candidates.rotate_left(1);
         }
         if is_independent {
             candidates = self.distinct(candidates);
         }
-        if is_multivalued {
+
+        if self.is_multivalued() {
             let single: Vec<String> = candidates
                 .iter()
-                .filter_map(|s| {
-                    if let DimensionValue::One(text) = s { Some(text.clone()) } else { None }
+                .filter_map(|candidate| match candidate {
+                    DimensionValue::One(text) => Some(text.clone()),
+                    _ => None,
                 })
                 .collect();
             complete &= single.len() <= COMBINED_MAX;
@@ -280,6 +297,13 @@ impl CandidateBuilder<'_> {
         (candidates, complete)
     }
 
+    fn is_multivalued(&self) -> bool {
+        self.conditions.iter().any(|condition| {
+            condition.compiled.key.is_multivalued()
+                || condition.entry.operator.qualifier != Qualifier::None
+        })
+    }
+
     fn is_always_present(&self) -> bool {
         let Dimension::Context(name) = self.dimension else { return false };
         global_keys::lookup(name).is_some_and(|global| global.presence == Presence::Always)
@@ -287,24 +311,21 @@ impl CandidateBuilder<'_> {
 
     /// Returns one value per cell, most readable first, and `true` if they are complete.
     fn cell_values(&self) -> (Vec<String>, bool) {
-        let context = tidegate_policy::Context::default();
-        let request = tidegate_policy::Request {
+        let context = Context::default();
+        let request = Request {
             resource_account: self.base.resource_account,
-            ..tidegate_policy::Request::new(
-                &self.base.principal,
-                &self.base.action,
-                &self.base.resource,
-                &context,
-            )
+            ..Request::new(&self.base.principal, &self.base.action, &self.base.resource, &context)
         };
         let known = PartialRequest::new(&request, self.open);
-        let (mut patterns, mut listed, mut seeds) = (Vec::new(), Vec::new(), Vec::new());
+
+        let mut patterns = Vec::new();
+        let mut seeds = Vec::new();
+        let mut listed = Vec::new();
         for condition in self.conditions {
             let comparison = condition.entry.operator.comparison;
             listed.extend(values::boundary_values(comparison, &condition.entry.values));
             for template in condition.compiled.templates() {
-                let is_open = !template_dimensions(template, self.base, self.open).is_empty();
-                for glob in instances(template, known, is_open) {
+                for glob in instances(template, known, self.base) {
                     let (pattern, text) = match comparison {
                         Comparison::StringLike => (Some(Matcher::glob(&glob)), example(&glob)),
                         Comparison::ArnLike => (Matcher::arn(&glob), example(&glob)),
@@ -323,14 +344,13 @@ impl CandidateBuilder<'_> {
                 }
             }
             if comparison == Comparison::ArnLike {
-                patterns.push(Matcher::any_arn(false));
+                patterns.push(Matcher::any_arn());
                 seeds.push("arn:aws:x:::x".to_owned());
             }
         }
         seeds.push("x".to_owned());
         seeds.push(String::new());
-        // The character range allowed in policies.
-        let is_policy_char = |c: char| (' '..='\u{ff}').contains(&c);
+
         let Cells { texts, complete, .. } = cells(
             &patterns,
             seeds,
@@ -362,7 +382,8 @@ impl CandidateBuilder<'_> {
     fn organizations(&self) -> (Vec<DimensionValue>, bool) {
         // A resource in the caller's account shares the caller's organization.
         let values_for = |is_relevant: fn(&Key) -> bool| {
-            let conditions = self.conditions.iter().filter(|c| is_relevant(&c.compiled.key));
+            let conditions =
+                self.conditions.iter().filter(|condition| is_relevant(&condition.compiled.key));
             let conditions: Vec<ConditionSource<'_>> = conditions.copied().collect();
             CandidateBuilder { conditions: &conditions, ..*self }.cell_values()
         };
@@ -382,21 +403,24 @@ impl CandidateBuilder<'_> {
 
 /// Returns the text of a condition value that is compared without wildcards.
 fn literal(template: &Template, known: PartialRequest<'_>, glob: &Glob) -> String {
-    let steps = |template: &Template| match template {
-        Template::Plain(text) => Some(text.to_string()),
-        Template::Parts(parts) => {
-            let texts = parts.iter().map(|part| match part {
-                TemplatePart::Pattern(text) | TemplatePart::Escape(text) => Some(text.to_string()),
-                TemplatePart::Variable { key: Some(key), .. } if !known.is_known(key) => None,
-                TemplatePart::Variable { key, default } => {
-                    let value = key.as_ref().and_then(|key| key.single(known.request));
-                    value.or(default.as_deref()).map(str::to_owned)
-                }
-            });
-            texts.collect()
-        }
+    let parts = match template {
+        Template::Plain(text) => return text.to_string(),
+        Template::Parts(parts) => &***parts,
     };
-    steps(template).unwrap_or_else(|| glob.to_string())
+    let mut text = String::new();
+    for part in parts {
+        let value = match part {
+            TemplatePart::Pattern(text) | TemplatePart::Escape(text) => Some(&**text),
+            TemplatePart::Variable { key: Some(key), .. } if !known.is_known(key) => None,
+            TemplatePart::Variable { key, default } => {
+                key.as_ref().and_then(|key| key.single(known.request)).or(default.as_deref())
+            }
+        };
+        // `glob` has a sample in place of each open variable.
+        let Some(value) = value else { return glob.to_string() };
+        text.push_str(value);
+    }
+    text
 }
 
 /// Returns all subsets of a small set. For a larger one, returns the empty set, the full set and

@@ -6,6 +6,8 @@
 //! only with values that an external request can have. For example, it cannot have the zone's
 //! organization in `aws:PrincipalOrgID`, its accounts in `aws:SourceAccount` or `aws:SourceArn`, or
 //! its networks in `aws:SourceVpc`.
+//!
+//! This file lists the access of representative callers. [`proof`] then covers all other callers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,9 +17,9 @@ use std::{
 use super::{
     caller::{self, Caller, CallerKind},
     compare::{
-        ActionCell, ResourceCell, SearchLimit, TypedResource, action_cells, callers_in_condition,
-        compiled, conditions, extend_unique, literal_glob, pick_representatives, resource_cells,
-        resource_types_for, statements,
+        ActionCell, Representatives, ResourceCell, SearchLimit, TypedResource, action_cells,
+        callers_in_condition, compiled, conditions, extend_unique, literal_glob,
+        pick_representatives, resource_cells, resource_types_for, statements,
     },
     dimension::{CandidatePool, Dimension, DimensionValue, template_dimensions},
     documents::DocumentCache,
@@ -76,10 +78,12 @@ pub struct ExternalAccess {
 impl ExternalAccess {
     /// Returns the narrowest kind of exposure that includes this access.
     pub fn exposure(&self) -> Exposure {
-        match self.caller.kind {
-            _ if self.public => Exposure::Public,
-            kind if kind == CallerKind::Service || self.is_service_linked => Exposure::Any,
-            _ => Exposure::Account,
+        if self.public {
+            Exposure::Public
+        } else if self.caller.kind == CallerKind::Service || self.is_service_linked {
+            Exposure::Any
+        } else {
+            Exposure::Account
         }
     }
 }
@@ -169,16 +173,21 @@ fn list_representatives(
     let trusted: Vec<AccountId> =
         zone.accounts.iter().copied().chain([account.id, owner]).collect();
     let Some(outside_account) = caller::unmentioned_account([policy], &trusted) else { return };
-    let rest = account.resource_control.iter().flatten().flat_map(|policy| policy.statements());
+
+    let rcp_statements =
+        account.resource_control.iter().flatten().flat_map(|policy| policy.statements());
     let catalog = Catalog::new(&account.services);
     let (actions, complete) =
-        action_cells(&catalog, policy.statements().iter().chain(rest), &|| true);
+        action_cells(&catalog, policy.statements().iter().chain(rcp_statements), &|| true);
     if !complete {
         report.limits.insert(SearchLimit::Cells);
     }
+
     for caller in candidate_callers(&document, outside_account) {
-        let inside = caller.principal.account.is_some_and(|a| trusted.contains(&a));
-        if inside || report.findings.iter().any(|f| f.caller.principal == caller.principal) {
+        let is_trusted = caller.principal.account.is_some_and(|id| trusted.contains(&id));
+        let is_listed =
+            report.findings.iter().any(|listed| listed.caller.principal == caller.principal);
+        if is_trusted || is_listed {
             continue;
         }
         let set = foreign_set(Some(policy), account, owner, resource);
@@ -218,6 +227,7 @@ fn candidate_callers(
     all
 }
 
+/// Lists the access of one caller.
 struct AccessFinder<'a> {
     catalog: &'a Catalog<'a>,
     zone: &'a TrustZone,
@@ -236,10 +246,11 @@ impl AccessFinder<'_> {
         let compiled_statements: Vec<_> = self.statements.iter().filter_map(compiled).collect();
         let resources = self.resources(&resource_types_for(self.catalog, actions), report);
         let conditions = conditions(self.documents, self.statements);
-        let elements = compiled_statements.iter().filter_map(|s| s.resources.as_ref());
+        let elements =
+            compiled_statements.iter().filter_map(|statement| statement.resources.as_ref());
         let templates = elements.flat_map(|element| element.patterns.iter());
         let variables = templates
-            .flat_map(|t| template_dimensions(t, &self.base, Self::OPEN))
+            .flat_map(|template| template_dimensions(template, &self.base, Self::OPEN))
             .collect::<BTreeSet<_>>();
         let is_permitted = |dimension: &Dimension, value: &DimensionValue| {
             self.is_possible_externally(dimension, value)
@@ -257,21 +268,23 @@ impl AccessFinder<'_> {
                 if variables.is_empty() { SearchLimit::Values } else { SearchLimit::OpenVariables };
             report.limits.insert(limit);
         }
+
+        // Actions that are allowed under the same condition share a finding.
         let mut findings: BTreeMap<String, ExternalAccess> = BTreeMap::new();
-        for cell in actions {
-            for texts in &resources {
-                let Some((action, resource, fits)) = pick_representatives(cell, texts) else {
+        for action_cell in actions {
+            for resource_cell in &resources {
+                let Some(Representatives { action, resource, is_applicable }) =
+                    pick_representatives(action_cell, resource_cell)
+                else {
                     continue;
                 };
-                let resource_text = resource.text.clone();
-                let base = BaseRequest { action, resource: resource_text, ..self.base.clone() };
-                self.check_pair(
-                    (cell, fits.then_some(resource)),
-                    &base,
-                    &pool,
-                    &mut findings,
-                    report,
-                );
+                let base =
+                    BaseRequest { action, resource: resource.text.clone(), ..self.base.clone() };
+                let Some(access) = self.find_access(&base, &pool, report) else { continue };
+
+                let finding = findings.entry(access.when.to_string()).or_insert(access);
+                let resource = if is_applicable { Some(resource) } else { None };
+                extend_unique(&mut finding.actions, action_cell.action_names(resource));
             }
         }
         report.findings.extend(findings.into_values());
@@ -309,24 +322,25 @@ impl AccessFinder<'_> {
         resources
     }
 
-    fn check_pair(
+    /// Returns the access that an external request like `base` has, without a list of actions.
+    fn find_access(
         &self,
-        (cell, fits): (&ActionCell, Option<&TypedResource>),
         base: &BaseRequest,
         pool: &CandidatePool,
-        findings: &mut BTreeMap<String, ExternalAccess>,
         report: &mut ExternalAccessReport,
-    ) {
+    ) -> Option<ExternalAccess> {
         let request = base.query(Self::OPEN);
-        let globs = (literal_glob(base.action.lower()), literal_glob(&base.resource));
+        let action = literal_glob(base.action.lower());
+        let resource = literal_glob(&base.resource);
         let mut decision =
-            evaluate_symbolic_with(self.documents, self.set, &request, (&globs.0, &globs.1));
+            evaluate_symbolic_with(self.documents, self.set, &request, (&action, &resource));
         // The caller's identity policy is only an assumption, so do not report it as a grant.
         decision.grants.retain(|part| part.policy_type != PolicyType::Identity);
         let formula = decision.formula();
         if formula == Formula::False {
-            return;
+            return None;
         }
+
         let is_permitted = |dimension: &Dimension, value: &DimensionValue| {
             self.is_possible_externally(dimension, value)
         };
@@ -334,24 +348,23 @@ impl AccessFinder<'_> {
             Search { base, open: Self::OPEN, pool, filter: &is_permitted, max_steps: MAX_STEPS };
         let witness = match satisfy(&formula, search) {
             Ok(Some(witness)) if authorize(self.set, &witness.request()).is_allowed() => witness,
-            Ok(None) => return,
+            Ok(None) => return None,
             Ok(Some(_)) | Err(_) => {
                 report.limits.insert(SearchLimit::Choices);
-                return;
+                return None;
             }
         };
-        let when = Verdict::from(formula);
-        let access = findings.entry(when.to_string()).or_insert_with(|| ExternalAccess {
+
+        Some(ExternalAccess {
             resource: self.base.resource.clone(),
             caller: self.caller.clone(),
             public: false,
             is_service_linked: false,
-            when,
+            when: Verdict::from(formula),
             actions: Vec::new(),
             grants: decision.grants,
             witness,
-        });
-        extend_unique(&mut access.actions, cell.action_names(fits));
+        })
     }
 
     /// Returns `true` if an external request can have this value.

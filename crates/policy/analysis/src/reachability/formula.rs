@@ -89,6 +89,14 @@ impl Literal {
     }
 }
 
+/// A literal that compares a key with exact values.
+#[derive(Clone, Copy)]
+pub(super) struct Equality<'a> {
+    pub(super) entry: &'a ConditionEntry,
+    /// True if the key must have one of the values, and false if it must not.
+    pub(super) must_match: bool,
+}
+
 impl From<bool> for Formula {
     fn from(known: bool) -> Self {
         if known { Self::True } else { Self::False }
@@ -98,12 +106,12 @@ impl From<bool> for Formula {
 impl Formula {
     /// Returns the simplified conjunction of `parts`.
     pub fn all(parts: impl IntoIterator<Item = Self>) -> Self {
-        join(parts, true)
+        Connective::And.join(parts)
     }
 
     /// Returns the simplified disjunction of `parts`.
     pub fn any(parts: impl IntoIterator<Item = Self>) -> Self {
-        join(parts, false)
+        Connective::Or.join(parts)
     }
 
     /// Returns the negation.
@@ -161,19 +169,13 @@ impl Formula {
         }
     }
 
-    /// Returns the conjuncts (if `is_and`) or the disjuncts. Any other formula is its own only
-    /// part.
-    pub(super) fn parts(&self, is_and: bool) -> &[Self] {
-        match self {
-            Self::All(parts) if is_and => parts,
-            Self::Any(parts) if !is_and => parts,
-            other => core::slice::from_ref(other),
-        }
+    /// Returns the parts of a conjunction. Any other formula is its own only part.
+    pub(super) fn conjuncts(&self) -> &[Self] {
+        Connective::And.operands(self)
     }
 
-    /// Returns the condition of a literal that compares a key with exact values, and `true` if the
-    /// key must have one of them.
-    pub(super) fn equality(&self) -> Option<(&ConditionEntry, bool)> {
+    /// Returns the formula as a comparison of a key with exact values, if it is one.
+    pub(super) fn equality(&self) -> Option<Equality<'_>> {
         let (Self::Is(literal) | Self::Not(literal)) = self else { return None };
         let Predicate::Condition { entry, variables: false } = literal.predicate() else {
             return None;
@@ -182,7 +184,8 @@ impl Formula {
         let is_plain = operator.comparison == Comparison::StringEquals
             && operator.qualifier == Qualifier::None
             && !operator.if_exists;
-        is_plain.then_some((entry, matches!(self, Self::Is(_)) != operator.negated))
+        let must_match = matches!(self, Self::Is(_)) != operator.negated;
+        is_plain.then_some(Equality { entry, must_match })
     }
 
     /// Returns `true` if the two are a literal and its negation.
@@ -194,46 +197,81 @@ impl Formula {
     }
 }
 
-/// Builds a conjunction or disjunction, with flattening, deduplication and absorption.
-fn join(parts: impl IntoIterator<Item = Formula>, is_and: bool) -> Formula {
-    let (neutral, decisive) =
-        if is_and { (Formula::True, Formula::False) } else { (Formula::False, Formula::True) };
-    let mut all: Vec<Formula> = Vec::new();
-    for part in parts {
-        if part == decisive {
-            return decisive;
-        }
-        let nested = match part {
-            Formula::All(parts) if is_and => parts,
-            Formula::Any(parts) if !is_and => parts,
-            one => vec![one],
-        };
-        for part in nested {
-            if all.iter().any(|known| known.contradicts(&part)) {
-                return decisive;
-            }
-            if part != neutral && !all.contains(&part) {
-                all.push(part);
-            }
+/// The operator of a list of formulas.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Connective {
+    And,
+    Or,
+}
+
+impl Connective {
+    fn dual(self) -> Self {
+        match self {
+            Self::And => Self::Or,
+            Self::Or => Self::And,
         }
     }
-    let is_absorbed = |part: &Formula| {
-        let contains = |list: &[Formula], other: &Formula| list.contains(other);
-        all.iter().any(|other| {
-            let (own_parts, other_parts) = (part.parts(!is_and), other.parts(!is_and));
-            other != part
-                && other_parts.len() < own_parts.len()
-                && other_parts.iter().all(|p| contains(own_parts, p))
-        })
-    };
-    let keep: Vec<bool> = all.iter().map(|part| !is_absorbed(part)).collect();
-    let mut keep_flags = keep.iter();
-    all.retain(|_| keep_flags.next().copied().unwrap_or(true));
-    match all.len() {
-        0 => neutral,
-        1 => all.pop().unwrap_or(neutral),
-        _ if is_and => Formula::All(all),
-        _ => Formula::Any(all),
+
+    /// Returns the constant that has no effect on a list.
+    fn identity(self) -> Formula {
+        Formula::from(self == Self::And)
+    }
+
+    /// Returns the items of a list with this operator. Any other formula is its own only item.
+    fn operands(self, formula: &Formula) -> &[Formula] {
+        match (self, formula) {
+            (Self::And, Formula::All(parts)) | (Self::Or, Formula::Any(parts)) => parts,
+            _ => core::slice::from_ref(formula),
+        }
+    }
+
+    /// Builds a list, with flattening, deduplication and absorption.
+    fn join(self, parts: impl IntoIterator<Item = Formula>) -> Formula {
+        let identity = self.identity();
+        let decisive = self.dual().identity();
+
+        let mut operands: Vec<Formula> = Vec::new();
+        for part in parts {
+            if part == decisive {
+                return decisive;
+            }
+            if part == identity {
+                continue;
+            }
+            let flattened = match (self, part) {
+                (Self::And, Formula::All(parts)) | (Self::Or, Formula::Any(parts)) => parts,
+                (_, other) => vec![other],
+            };
+            for operand in flattened {
+                if operands.iter().any(|known| known.contradicts(&operand)) {
+                    return decisive;
+                }
+                if !operands.contains(&operand) {
+                    operands.push(operand);
+                }
+            }
+        }
+
+        let mut operands = self.remove_absorbed(operands);
+        match (operands.len(), self) {
+            (0 | 1, _) => operands.pop().unwrap_or(identity),
+            (_, Self::And) => Formula::All(operands),
+            (_, Self::Or) => Formula::Any(operands),
+        }
+    }
+
+    /// Removes the operands that another makes redundant, such as the second in `a and (a or b)`.
+    fn remove_absorbed(self, operands: Vec<Formula>) -> Vec<Formula> {
+        let absorbs = |one: &Formula, other: &Formula| {
+            let fewer = self.dual().operands(one);
+            let more = self.dual().operands(other);
+            fewer.len() < more.len() && fewer.iter().all(|part| more.contains(part))
+        };
+        let is_absorbed = |operand| operands.iter().any(|other| absorbs(other, operand));
+        let absorbed: Vec<bool> = operands.iter().map(is_absorbed).collect();
+
+        let kept = operands.into_iter().zip(absorbed).filter(|(_, is_absorbed)| !is_absorbed);
+        kept.map(|(operand, _)| operand).collect()
     }
 }
 

@@ -68,7 +68,11 @@ pub enum Unknowns {
 impl Unknowns {
     /// Returns `true` if principal tags are symbolic. Session tags can override those of a role.
     pub(crate) fn includes_tags(self, kind: PrincipalKind) -> bool {
-        self >= if kind == PrincipalKind::AssumedRole { Self::Session } else { Self::Entity }
+        if kind == PrincipalKind::AssumedRole {
+            self >= Self::Session
+        } else {
+            self >= Self::Entity
+        }
     }
 }
 
@@ -102,7 +106,14 @@ impl<'a> PartialRequest<'a> {
             | Key::CalledViaFirst(_)
             | Key::CalledViaLast(_)
             | Key::Context(_) => self.resource.is_some_and(|known| known.determines(key)),
-            _ if kind.is_accountless() => true,
+            _ => kind.is_accountless() || self.is_known_for_account_principal(key),
+        }
+    }
+
+    /// Like [`Self::is_known`], for the keys that describe a principal in an account.
+    fn is_known_for_account_principal(self, key: &Key) -> bool {
+        let kind = self.request.principal.kind;
+        match key {
             Key::UserId if kind == PrincipalKind::AssumedRole => self.open < Unknowns::SessionName,
             Key::UserId if kind == PrincipalKind::User => self.open < Unknowns::Entity,
             Key::PrincipalTag(_) => !self.open.includes_tags(kind),
@@ -152,7 +163,8 @@ impl<'a> PartialRequest<'a> {
             Template::Plain(text) => return PatternMatch::Exact(Glob::new(text)),
             Template::Parts(parts) => &***parts,
         };
-        let (mut steps, mut exact) = (Vec::new(), true);
+        let mut steps = Vec::new();
+        let mut exact = true;
         for part in parts {
             match part {
                 TemplatePart::Pattern(text) => steps.extend_from_slice(Glob::new(text).steps()),

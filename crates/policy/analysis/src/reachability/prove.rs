@@ -2,12 +2,13 @@
 //!
 //! [`callers`] divides all principals into classes that `Principal` elements cannot distinguish.
 //! For each class, [`circuit`] turns the query into a boolean circuit over patterns and conditions,
-//! and [`search`] enumerates the ways to satisfy it. A way is discarded only if it is impossible:
-//! no action or resource matches its patterns ([`patterns`]), or no value of some key meets its
-//! conditions ([`keys`]). Keys are assumed to be independent, and a policy variable to have any
-//! value. This admits more requests than exist, so if every way is discarded, there is no request.
+//! and [`search`] enumerates its satisfying assignments. An assignment is discarded only if it is
+//! impossible: no action or resource matches its patterns ([`patterns`]), or no value of some key
+//! meets its conditions ([`keys`]). Keys are assumed to be independent, and a policy variable to
+//! have any value. This admits more requests than exist, so if every assignment is discarded, there
+//! is no request.
 //!
-//! A way that remains is only a candidate. [`concretize`] tries to build a request from it, and
+//! One that remains is only a candidate. [`concretize`] tries to build a request from it, and
 //! [`tidegate_policy::authorize`] must confirm that request. If it cannot, or if the [`Budget`]
 //! runs out, the result is unknown.
 
@@ -163,7 +164,8 @@ impl<'a> Query<'a> {
         classes: impl IntoIterator<Item = &'c CallerClass>,
         budget: &Budget<'_>,
     ) -> Proof {
-        let (mut result, set_keys) = (Proof::Proved, self.set_keys());
+        let set_keys = self.set_keys();
+        let mut result = Proof::Proved;
         for class in classes {
             let circuit = circuit::build(self, class, &set_keys, budget);
             match circuit.and_then(|circuit| search::run(self, class, &circuit, budget)) {

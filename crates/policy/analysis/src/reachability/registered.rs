@@ -10,7 +10,7 @@ use tidegate_policy::{
 
 use super::{
     caller::CallerKind,
-    prove::Outcome,
+    prove::Proof,
     symbolic::Verdict,
     who_can::{PrincipalAccess, Target, who_can_while},
 };
@@ -66,18 +66,17 @@ impl Registered {
         let with_policy = Target { policy: self.policy.as_ref(), ..target };
         let mut rows = who_can_while(account, &with_policy, should_continue);
         rows.retain(|row| !row.caller.is_unique_id());
-        let pattern = Glob::new(&action.to_ascii_lowercase());
-        let is_exempt = Glob::new(resource).covers(&Glob::new(&self.arn))
-            && self.service() == "s3"
-            && BUCKET_POLICY_ACTIONS.iter().any(|exempt| pattern.covers(&Glob::new(exempt)));
+
+        let is_root_exempt = self.includes_bucket_policy_actions(action, resource);
+        let is_one_action = !action.contains(['*', '?']);
         for row in &mut rows {
             let is_owner = row.caller.principal.account == Some(self.owner);
+            let is_owner_root = is_owner && row.caller.kind == CallerKind::Root;
             if self.is_restricted && !is_owner {
-                (row.verdict, row.outcome) = (Verdict::Never, Outcome::Proved);
-                (row.witness, row.grants) = (None, Vec::new());
-            } else if is_exempt
-                && (is_owner && row.caller.kind == CallerKind::Root)
-                && (row.verdict == Verdict::Never || !action.contains(['*', '?']))
+                row.set_proof(&Proof::Proved);
+            } else if is_root_exempt
+                && is_owner_root
+                && (is_one_action || row.verdict == Verdict::Never)
             {
                 let mut without_policy =
                     who_can_while(account, &target, should_continue).into_iter();
@@ -89,32 +88,43 @@ impl Registered {
         rows
     }
 
+    /// Returns `true` if the patterns include one of the [`BUCKET_POLICY_ACTIONS`] on this bucket.
+    fn includes_bucket_policy_actions(&self, action: &str, resource: &str) -> bool {
+        let action = Glob::new(&action.to_ascii_lowercase());
+        self.service() == "s3"
+            && Glob::new(resource).covers(&Glob::new(&self.arn))
+            && BUCKET_POLICY_ACTIONS.iter().any(|exempt| action.covers(&Glob::new(exempt)))
+    }
+
     /// Returns the access of `member` wherever a statement of the policy changes it.
     pub fn what_can(&self, account: &Account, member: &Member) -> Vec<StatementAccess> {
-        let Some((policy, document)) = self.policy.as_ref().and_then(|p| Some((p, p.document()?)))
-        else {
-            return Vec::new();
-        };
+        let Some(policy) = &self.policy else { return Vec::new() };
+        let Some(document) = policy.document() else { return Vec::new() };
         let account = Account { members: vec![member.clone()], ..account.clone() };
         let access = |policy: Option<&Arc<CompiledPolicy>>, action: &str, resource: &str| {
             let variant = Self { policy: policy.cloned(), ..self.clone() };
             variant.who_can(&account, action, resource).into_iter().next()
         };
+
         let mut all = Vec::new();
         for (index, statement) in document.statements().iter().enumerate() {
             // A deny can also remove access that only this policy grants.
-            let is_deny = statement.effect == StatementEffect::Deny;
-            let statements = document.statements().iter();
-            let allows = statements.filter(|other| is_deny && other.effect != statement.effect);
-            let before = subset(policy, &document, allows.clone());
-            let after = subset(policy, &document, allows.chain([statement]));
+            let mut statements = Vec::new();
+            if statement.effect == StatementEffect::Deny {
+                let others = document.statements().iter();
+                statements.extend(others.filter(|other| other.effect == StatementEffect::Allow));
+            }
+            let before = subset(policy, &document, &statements);
+            statements.push(statement);
+            let after = subset(policy, &document, &statements);
+
             for (action, resource) in self.patterns(statement) {
                 let verdict = |policy| access(policy, &action, &resource).map(|row| row.verdict);
                 if verdict(before.as_ref()) != verdict(after.as_ref())
                     && let Some(access) = access(Some(policy), &action, &resource)
                 {
-                    let (effect, policy) = (statement.effect, Arc::clone(policy));
-                    let statement = StatementRef { policy, index };
+                    let effect = statement.effect;
+                    let statement = StatementRef { policy: Arc::clone(policy), index };
                     all.push(StatementAccess { statement, effect, action, resource, access });
                 }
             }
@@ -144,6 +154,7 @@ impl Registered {
             }
             _ => vec![&any_action],
         };
+
         let contents = (self.service() == "s3").then(|| format!("{}/*", self.arn));
         let is_pattern =
             |resource: &str| resource.starts_with(&self.arn) && !resource.contains('$');
@@ -153,19 +164,26 @@ impl Registered {
             }
             _ => [self.arn.as_str()].into_iter().chain(contents.as_deref()).collect(),
         };
-        let pairs = actions.iter().flat_map(|&a| resources.iter().map(move |&r| (a, r)));
-        pairs.map(|(action, resource)| (action.to_owned(), resource.to_owned())).collect()
+
+        let mut pairs = Vec::new();
+        for action in actions {
+            pairs.extend(
+                resources.iter().map(|resource| (action.to_owned(), (*resource).to_owned())),
+            );
+        }
+        pairs
     }
 }
 
 /// Compiles some of the statements of `document`. Returns `None` if there are none.
-fn subset<'a>(
+fn subset(
     policy: &CompiledPolicy,
     document: &PolicyDocument,
-    statements: impl Iterator<Item = &'a Statement>,
+    statements: &[&Statement],
 ) -> Option<Arc<CompiledPolicy>> {
     let version = if document.version() == Version::V2012 { "2012" } else { "2008" };
-    let statements = statements.map(Statement::to_json).collect::<Vec<_>>().join(",");
+    let statements =
+        statements.iter().map(|statement| statement.to_json()).collect::<Vec<_>>().join(",");
     if statements.is_empty() {
         return None;
     }

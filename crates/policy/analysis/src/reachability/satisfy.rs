@@ -156,7 +156,20 @@ fn dimensions(literal: &Literal, search: Search<'_>) -> Vec<Dimension> {
     }
 }
 
-impl Solver<'_> {
+impl<'a> Solver<'a> {
+    /// Returns an unassigned dimension that the result depends on, and its candidates.
+    fn next_dimension(
+        &self,
+        assignment: &Assignment<'_>,
+        known: &[Option<bool>],
+    ) -> Option<(&'a Dimension, &'a Vec<DimensionValue>)> {
+        let dependencies = self.dependencies.get(self.tree.unassigned_literal(known)?)?;
+        let dimension =
+            dependencies.iter().find(|dimension| !assignment.contains_key(dimension))?;
+        self.search.pool.candidates.get_key_value(dimension)
+    }
+
+    /// Searches the extensions of `assignment`. `known` has the literals that it already decides.
     fn solve(
         &mut self,
         assignment: &Assignment<'_>,
@@ -166,6 +179,7 @@ impl Solver<'_> {
         if self.steps > self.search.max_steps {
             return Err(SearchAborted);
         }
+
         let witness = self.search.base.with_assignment(assignment);
         let request = witness.request();
         for ((literal, dependencies), known) in
@@ -182,14 +196,8 @@ impl Solver<'_> {
             Some(false) => return Ok(None),
             None => {}
         }
-        let open =
-            self.tree.unassigned_literal(&known).and_then(|literal| self.dependencies.get(literal));
-        let next = open
-            .and_then(|dependencies| dependencies.iter().find(|d| !assignment.contains_key(d)))
-            .cloned();
-        let pool = self.search.pool;
-        let found = next.and_then(|dimension| pool.candidates.get_key_value(&dimension));
-        let Some((dimension, settings)) = found else { return Err(SearchAborted) };
+
+        let (dimension, settings) = self.next_dimension(assignment, &known).ok_or(SearchAborted)?;
         let mut outcome = Ok(None);
         for setting in settings.iter().filter(|setting| (self.search.filter)(dimension, setting)) {
             let mut extended = assignment.clone();

@@ -15,8 +15,22 @@ use crate::glob::Glob;
 use crate::{snapshot::PolicyLevels, used_keys::condition_keys};
 
 type Policy = Arc<CompiledPolicy>;
-/// A policy's address, and the value of each of its conditions where it is known.
-type Resolution = (usize, Vec<Option<bool>>);
+
+/// A policy, and what is known about its conditions.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Resolution {
+    address: usize,
+    /// Whether each condition holds, in the order of the statements. `None` if that is not known.
+    conditions: Vec<Option<bool>>,
+}
+
+/// The result of a [`Resolution`].
+struct Resolved {
+    /// Keeps the address from being reused for another policy.
+    _original: Policy,
+    /// `None` if no statement remains.
+    result: Option<Policy>,
+}
 
 const ALLOW_ALL: &str = r#"{"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
 const ALLOW_NONE: &str = r#"{"Statement": {"Effect": "Allow", "NotAction": "*", "Resource": "*"}}"#;
@@ -24,8 +38,7 @@ const ALLOW_NONE: &str = r#"{"Statement": {"Effect": "Allow", "NotAction": "*", 
 /// A cache of rewritten policies.
 #[derive(Default)]
 pub(crate) struct Simplifier {
-    /// The original, which keeps its address valid, and the result.
-    resolved: BTreeMap<Resolution, (Policy, Option<Policy>)>,
+    resolved: BTreeMap<Resolution, Resolved>,
     by_text: BTreeMap<(PolicyKind, String), Option<Policy>>,
 }
 
@@ -43,27 +56,40 @@ impl Simplifier {
             condition_keys(condition).all(&is_fixed).then(|| condition.evaluate(request) >= min)
         };
         self.map(set, |this, policy| {
-            let mut values = Vec::new();
+            let mut conditions = Vec::new();
             for statement in policy.statements() {
-                values.extend(statement.conditions.iter().map(|c| holds(statement.effect, c)));
+                for condition in &statement.conditions {
+                    conditions.push(holds(statement.effect, condition));
+                }
             }
-            let key = (Arc::as_ptr(policy).addr(), values);
-            if let Some((_, result)) = this.resolved.get(&key) {
-                return result.clone();
-            }
-            let mut values = key.1.iter().copied();
-            let result = this.rewrite(policy, |statement| {
-                let mut can_apply = true;
-                statement.conditions.retain(|_| {
-                    let value = values.next().flatten();
-                    can_apply &= value != Some(false);
-                    value.is_none()
-                });
-                can_apply
-            });
-            this.resolved.insert(key, (Arc::clone(policy), result.clone()));
-            result
+            this.remove_known_conditions(policy, conditions)
         })
+    }
+
+    /// Removes the conditions that are true, and the statements that have a false one.
+    fn remove_known_conditions(
+        &mut self,
+        policy: &Policy,
+        conditions: Vec<Option<bool>>,
+    ) -> Option<Policy> {
+        let resolution = Resolution { address: Arc::as_ptr(policy).addr(), conditions };
+        if let Some(resolved) = self.resolved.get(&resolution) {
+            return resolved.result.clone();
+        }
+
+        let mut values = resolution.conditions.iter().copied();
+        let result = self.rewrite(policy, |statement| {
+            let mut can_apply = true;
+            statement.conditions.retain(|_| {
+                let value = values.next().flatten();
+                can_apply &= value != Some(false);
+                value.is_none()
+            });
+            can_apply
+        });
+        let resolved = Resolved { _original: Arc::clone(policy), result: result.clone() };
+        self.resolved.insert(resolution, resolved);
+        result
     }
 
     /// Returns a set that is equivalent to `set` for the lowercase patterns `actions`.
@@ -86,16 +112,23 @@ impl Simplifier {
         set: &PolicySet,
         edit: impl Fn(&mut Self, &Policy) -> Option<Policy>,
     ) -> PolicySet {
-        let [all, none] = [ALLOW_ALL, ALLOW_NONE]
-            .map(|text| self.intern(text.into(), PolicyKind::Identity, &PolicySource::Session(0)));
-        let mut list = |policies: &[Policy]| {
+        let source = PolicySource::Session(0);
+        let allow_all = self.intern(ALLOW_ALL.into(), PolicyKind::Identity, &source);
+        let allow_none = self.intern(ALLOW_NONE.into(), PolicyKind::Identity, &source);
+
+        let mut edit_list = |policies: &Vec<Policy>| {
             sorted(policies.iter().filter_map(|policy| edit(self, policy)).collect())
         };
-        let [service_control, resource_control] = [&set.service_control, &set.resource_control]
-            .map(|levels| merge_levels(levels.iter().map(|level| list(level)), all.clone()));
-        let identity = list(&set.identity);
-        let [boundary, resource] = [&set.boundary, &set.resource]
-            .map(|policy| edit(self, policy.as_ref()?).or_else(|| none.clone()));
+        let service_control =
+            merge_levels(set.service_control.iter().map(&mut edit_list), allow_all.clone());
+        let resource_control =
+            merge_levels(set.resource_control.iter().map(&mut edit_list), allow_all);
+        let identity = edit_list(&set.identity);
+
+        // A policy of these types has an effect even if no statement remains.
+        let mut edit_one = |policy| edit(self, policy).or_else(|| allow_none.clone());
+        let boundary = set.boundary.as_ref().and_then(&mut edit_one);
+        let resource = set.resource.as_ref().and_then(&mut edit_one);
         PolicySet { identity, boundary, resource, service_control, resource_control, ..set.clone() }
     }
 
@@ -119,6 +152,7 @@ impl Simplifier {
         self.intern(text, document.kind(), policy.source()).or_else(|| Some(Arc::clone(policy)))
     }
 
+    /// Compiles `text`, or returns the policy that was compiled from the same text before.
     fn intern(&mut self, text: String, kind: PolicyKind, source: &PolicySource) -> Option<Policy> {
         let policy = self.by_text.entry((kind, text)).or_insert_with_key(|(_, text)| {
             let document = PolicyDocument::parse(text, kind).ok()?;
@@ -135,13 +169,19 @@ fn sorted(mut policies: Vec<Policy>) -> Vec<Policy> {
 }
 
 /// Merges the levels that allow everything into a first one, since only their denies matter.
-fn merge_levels(levels: impl Iterator<Item = Vec<Policy>>, all: Option<Policy>) -> PolicyLevels {
-    let (open, limited): (Vec<_>, Vec<_>) =
-        levels.partition(|level| level.iter().flat_map(|p| p.statements()).any(allows_everything));
-    let first = open.into_iter().flatten().filter(|policy| has_deny(policy)).chain(all);
-    [sorted(first.collect())].into_iter().chain(limited).collect()
+fn merge_levels(
+    levels: impl Iterator<Item = Vec<Policy>>,
+    allow_all: Option<Policy>,
+) -> PolicyLevels {
+    let (unlimited, limited): (Vec<_>, Vec<_>) = levels.partition(|level| {
+        level.iter().flat_map(|policy| policy.statements()).any(allows_everything)
+    });
+    let denies = unlimited.into_iter().flatten().filter(|policy| has_deny(policy));
+    let first = sorted(denies.chain(allow_all).collect());
+    [first].into_iter().chain(limited).collect()
 }
 
+/// Returns `true` if the statement allows every action on every resource, in any context.
 pub(crate) fn allows_everything(statement: &CompiledStatement) -> bool {
     let CompiledStatement { effect, actions, .. } = statement;
     *effect == StatementEffect::Allow
@@ -155,7 +195,9 @@ pub(crate) fn applies_everywhere(statement: &CompiledStatement) -> bool {
     let CompiledStatement { resources, conditions, .. } = statement;
     let is_star = |pattern: &Template| matches!(pattern, Template::Plain(text) if &**text == "*");
     conditions.is_empty()
-        && resources.as_ref().is_some_and(|r| !r.negated && r.patterns.iter().any(is_star))
+        && resources
+            .as_ref()
+            .is_some_and(|element| !element.negated && element.patterns.iter().any(is_star))
 }
 
 pub(crate) fn has_deny(policy: &CompiledPolicy) -> bool {
@@ -165,14 +207,20 @@ pub(crate) fn has_deny(policy: &CompiledPolicy) -> bool {
 /// Returns `false` if these levels of SCPs deny `action` for every resource and context.
 pub fn may_allow_action(levels: &[Vec<Policy>], action: &str) -> bool {
     let Ok(action) = Action::parse(action) else { return true };
-    let (principal, context) = (Principal::anonymous(), Context::default());
+    let principal = Principal::anonymous();
+    let context = Context::default();
     let request = Request::new(&principal, &action, "*", &context);
+
     levels.iter().all(|level| {
-        let with_effect = |effect| {
-            level.iter().flat_map(|policy| policy.statements()).filter(move |s| s.effect == effect)
-        };
-        with_effect(StatementEffect::Allow).any(|s| s.covers_action(&request))
-            && !with_effect(StatementEffect::Deny)
-                .any(|s| applies_everywhere(s) && s.covers_action(&request))
+        let mut has_allow = false;
+        let statements = level.iter().flat_map(|policy| policy.statements());
+        for statement in statements.filter(|statement| statement.covers_action(&request)) {
+            match statement.effect {
+                StatementEffect::Allow => has_allow = true,
+                StatementEffect::Deny if applies_everywhere(statement) => return false,
+                StatementEffect::Deny => {}
+            }
+        }
+        has_allow
     })
 }

@@ -17,7 +17,7 @@ use tidegate_policy::{
     Action, CompiledPolicy, PolicySet, PolicyType, Principal, Request, ResourceFacts, Statement,
     StatementEffect, StatementRef,
     internals::{
-        CompiledStatement, Logic, PrincipalMatch, Requirement, Rules, Truth, requirements,
+        CompiledStatement, Logic, PrincipalMatch, Requirement, Rules, Template, Truth, requirements,
     },
 };
 
@@ -147,8 +147,12 @@ pub fn evaluate_symbolic(set: &PolicySet, query: &SymbolicRequest<'_>) -> Symbol
 
 /// Parses the resource pattern of a query. `*` is the action's implied resource, if it has one.
 pub(crate) fn resource_glob(action: &str, resource: &str, caller_arn: &str) -> Glob {
-    let implied = tidegate_policy::implied_resource(action, caller_arn).filter(|_| resource == "*");
-    implied.map_or_else(|| Glob::new(resource), literal_glob)
+    if resource == "*"
+        && let Some(implied) = tidegate_policy::implied_resource(action, caller_arn)
+    {
+        return literal_glob(implied);
+    }
+    Glob::new(resource)
 }
 
 /// Like [`evaluate_symbolic`], with preloaded documents and parsed patterns. The action must be
@@ -169,6 +173,7 @@ pub(crate) fn evaluate_symbolic_with(
     request.resource_facts = Some(&facts);
     let known =
         PartialRequest { request: &request, open: query.open, resource: query.known_resource };
+
     let mut evaluator = SymbolicEvaluator {
         known,
         has_boundary: set.boundary.is_some(),
@@ -179,6 +184,7 @@ pub(crate) fn evaluate_symbolic_with(
         grants: Vec::new(),
     };
     let Ok(required) = requirements(&mut evaluator, set, &request);
+
     let limits = required.iter().filter(|required| required.policy_type != PolicyType::Identity);
     let limits = Formula::all(limits.map(|required| required.allowed.clone()));
     let allowed =
@@ -201,10 +207,11 @@ pub(crate) fn evaluate_witness(
         open,
         ..SymbolicRequest::new(&witness.principal, "*", "*")
     };
-    let globs = (literal_glob(witness.action.lower()), literal_glob(&witness.resource));
-    let (set, mut documents) = (witness.policies(set), DocumentCache::default());
-    documents.load(&set);
-    evaluate_symbolic_with(&documents, &set, &query, (&globs.0, &globs.1))
+    let action = literal_glob(witness.action.lower());
+    let resource = literal_glob(&witness.resource);
+    let set = witness.policies(set);
+    let documents = DocumentCache::new(&[&set]);
+    evaluate_symbolic_with(&documents, &set, &query, (&action, &resource))
 }
 
 struct SymbolicEvaluator<'a> {
@@ -340,26 +347,36 @@ impl SymbolicEvaluator<'_> {
             let is_inexact = rules == Rules::Aws
                 && text.contains('?')
                 && self.resource.steps().iter().any(is_wide);
-            listed.push(match self.known.resolve_pattern(template) {
-                _ if is_inexact => matches(),
-                PatternMatch::Exact(glob) if glob.covers(self.resource) => Formula::True,
-                PatternMatch::Exact(glob) | PatternMatch::UpperBound(glob)
-                    if glob.intersects(self.resource) =>
-                {
-                    matches()
-                }
-                _ => Formula::False,
+            listed.push(if is_inexact {
+                matches()
+            } else {
+                self.covers_pattern(template).map_or_else(matches, Formula::from)
             });
             resolved.push(match self.known.resolves(template) {
                 Some(resolves) => resolves.into(),
                 None => is(Predicate::Resolves { pattern, variables }),
             });
         }
+
+        // In `NotResource`, a variable without a value prevents an allow.
         let listed = Formula::any(listed);
         match (element.negated, context.is_allow) {
             (false, _) => listed,
             (true, false) => listed.negated(),
             (true, true) => Formula::all(resolved.into_iter().chain([listed.negated()])),
+        }
+    }
+
+    /// Returns whether `template` matches the resources, or `None` if it matches only some.
+    fn covers_pattern(&self, template: &Template) -> Option<bool> {
+        match self.known.resolve_pattern(template) {
+            PatternMatch::Exact(glob) if glob.covers(self.resource) => Some(true),
+            PatternMatch::Exact(glob) | PatternMatch::UpperBound(glob)
+                if glob.intersects(self.resource) =>
+            {
+                None
+            }
+            _ => Some(false),
         }
     }
 

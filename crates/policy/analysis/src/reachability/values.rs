@@ -72,7 +72,8 @@ fn dates(listed: &[Box<str>]) -> Vec<String> {
 /// fixed early date.
 fn format_date(millis: i64) -> String {
     let Ok(unsigned) = u64::try_from(millis) else { return "1000-01-01T00:00:00Z".to_owned() };
-    let (text, rest) = (UnixMillis(unsigned).to_string(), unsigned % 1_000);
+    let text = UnixMillis(unsigned).to_string();
+    let rest = unsigned % 1_000;
     if rest == 0 { text } else { text.replace('Z', &format!(".{rest:03}Z")) }
 }
 
@@ -95,38 +96,4 @@ fn addresses(listed: &[Box<str>]) -> Vec<String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use tidegate_policy::internals::Order;
-
-    fn values_for(comparison: Comparison, listed: &[&str]) -> Vec<String> {
-        boundary_values(comparison, &listed.iter().map(|text| Box::from(*text)).collect::<Vec<_>>())
-    }
-
-    #[test]
-    fn covers_both_sides_of_each_value() {
-        assert_eq!(
-            values_for(Comparison::Numeric(Order::LessThan), &["10", "5"]),
-            ["10", "5", "4", "11", "7.5"]
-        );
-        assert_eq!(
-            values_for(
-                Comparison::Date(Order::LessThan),
-                &["2026-01-01T00:00:00Z", "2026-01-01T00:00:01Z"]
-            ),
-            [
-                "2026-01-01T00:00:00Z",
-                "2026-01-01T00:00:01Z",
-                "2025-12-31T23:59:59Z",
-                "2026-01-01T00:00:02Z",
-                "2026-01-01T00:00:00.500Z"
-            ]
-        );
-        let found = values_for(Comparison::IpAddress, &["10.0.0.0/8", "255.255.255.255"]);
-        assert!(
-            ["10.0.0.0", "11.0.0.0", "255.255.255.255", "0.0.0.0"]
-                .iter()
-                .all(|text| found.contains(&(*text).to_owned()))
-        );
-    }
-}
+mod tests;

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     caller::{Caller, CallerKind},
     cells::Matcher,
-    documents::DocumentCache,
+    documents::{DocumentCache, is_same_statement},
     formula::Formula,
     known::PartialRequest,
     symbolic::{SymbolicDecision, SymbolicRequest, evaluate_symbolic_with},
@@ -36,8 +36,10 @@ pub struct Grant {
     pub statement: Option<StatementRef>,
     /// True if it applies only to other accounts' resources, which the RCPs do not govern.
     pub is_foreign: bool,
-    /// The action pattern (lowercased) and the resource pattern.
-    patterns: (Glob, Glob),
+    /// The parsed `action`, in lowercase.
+    action_glob: Glob,
+    /// The parsed `resource`.
+    resource_glob: Glob,
 }
 
 impl Grant {
@@ -51,9 +53,10 @@ impl Grant {
     pub fn allows(&self, request: &Request<'_>) -> bool {
         let matches = |glob: &Glob, text: &str| Matcher::glob(glob).matches(text);
         let owner = request.resource_account.or_else(|| AccountId::in_arn(request.resource));
-        (!self.is_foreign || owner.is_some() && owner != request.principal.account)
-            && matches(&self.patterns.0, request.action.lower())
-            && matches(&self.patterns.1, request.resource)
+        let is_foreign = owner.is_some() && owner != request.principal.account;
+        (is_foreign || !self.is_foreign)
+            && matches(&self.action_glob, request.action.lower())
+            && matches(&self.resource_glob, request.resource)
             && self.when.evaluate(request)
     }
 
@@ -112,10 +115,12 @@ pub fn what_can(account: &Account, member: &Member) -> Result<WhatCan, Unknown> 
         remove_redundant(&mut grants);
         grants
     };
+
     let mut grants = collect(&set);
     if !set.resource_control.is_empty() {
         let owner = |grant: &Grant| AccountId::in_arn(&grant.resource);
         grants.retain(|grant| owner(grant).is_none_or(|owner| owner == account.id));
+
         let mut foreign = collect(&PolicySet { resource_control: Vec::new(), ..set.clone() });
         foreign.retain(|new| {
             let is_same = |listed: &Grant| {
@@ -127,6 +132,7 @@ pub fn what_can(account: &Account, member: &Member) -> Result<WhatCan, Unknown> 
         });
         grants.extend(foreign.into_iter().map(|grant| Grant { is_foreign: true, ..grant }));
     }
+
     let services = summarize(&Catalog::new(&account.services), &grants);
     Ok(WhatCan { grants, services })
 }
@@ -140,19 +146,19 @@ struct GrantCollector<'a> {
 impl GrantCollector<'_> {
     /// Returns the root user's grant: everything that no policy restricts.
     fn root(&self) -> Vec<Grant> {
-        let (action, resource) = (Glob::new("*"), Glob::new("*"));
-        let when = self.evaluate(&action, &resource).formula();
+        let any = Glob::new("*");
+        let when = self.evaluate(&any, &any).formula();
         if when == Formula::False {
             return Vec::new();
         }
-        let patterns = (action, resource);
         vec![Grant {
             action: "*".into(),
             resource: "*".into(),
             when,
             statement: None,
             is_foreign: false,
-            patterns,
+            action_glob: any.clone(),
+            resource_glob: any,
         }]
     }
 
@@ -184,11 +190,10 @@ impl GrantCollector<'_> {
             let pattern = Glob::new(&action.to_ascii_lowercase());
             for resource in self.resources(statement) {
                 let evaluation = self.evaluate(&pattern, &resource);
-                let own = evaluation.grants.iter().find(|part| {
-                    part.statement.index == statement_ref.index
-                        && Arc::ptr_eq(&part.statement.policy, &statement_ref.policy)
-                });
+                let mut grants = evaluation.grants.iter();
+                let own = grants.find(|grant| is_same_statement(&grant.statement, statement_ref));
                 let Some(own) = own else { continue };
+
                 let denied = evaluation.denies.iter().map(|deny| deny.when.clone().negated());
                 let when = [own.when.clone(), evaluation.limits.clone()].into_iter().chain(denied);
                 let grant = Grant {
@@ -197,7 +202,8 @@ impl GrantCollector<'_> {
                     when: Formula::all(when),
                     statement: Some(statement_ref.clone()),
                     is_foreign: false,
-                    patterns: (pattern.clone(), resource),
+                    action_glob: pattern.clone(),
+                    resource_glob: resource,
                 };
                 if grant.when != Formula::False {
                     all.push(grant);
@@ -210,7 +216,8 @@ impl GrantCollector<'_> {
     fn resources(&self, statement: &CompiledStatement) -> Vec<Glob> {
         let listed = statement.resources.as_ref().filter(|element| !element.negated);
         let Some(element) = listed else { return vec![Glob::new("*")] };
-        let (action, context) = (Action::placeholder(), Context::default());
+        let action = Action::placeholder();
+        let context = Context::default();
         let request = Request::new(&self.caller.principal, &action, "*", &context);
         let known = PartialRequest::new(&request, self.caller.open);
         element.patterns.iter().filter_map(|template| known.upper_bound(template)).collect()
@@ -225,24 +232,26 @@ impl GrantCollector<'_> {
     }
 }
 
-/// Removes grants that another grant subsumes.
+/// Removes grants that another grant subsumes. Of two that subsume each other, keeps the first.
 fn remove_redundant(grants: &mut Vec<Grant>) {
-    let covers = |one: &Grant, other: &Grant| {
-        one.patterns.0.covers(&other.patterns.0) && one.patterns.1.covers(&other.patterns.1)
-    };
-    let subsumes = |(a, left): (usize, &Grant), (b, right): (usize, &Grant)| {
-        let same = left.when == right.when;
-        // If two grants subsume each other, keep the first.
-        let first = a < b || !(same && covers(right, left));
-        a != b && covers(left, right) && (same || left.when == Formula::True) && first
-    };
-    let keep: Vec<bool> = grants
-        .iter()
-        .enumerate()
-        .map(|grant| !grants.iter().enumerate().any(|other| subsumes(other, grant)))
-        .collect();
-    let mut keep = keep.into_iter();
-    grants.retain(|_| keep.next().unwrap_or(true));
+    let mut kept = Vec::new();
+    for (index, grant) in grants.iter().enumerate() {
+        let mut earlier = grants.iter().take(index);
+        let mut later = grants.iter().skip(index + 1);
+        let is_redundant = earlier.any(|other| subsumes(other, grant))
+            || later.any(|other| subsumes(other, grant) && !subsumes(grant, other));
+        if !is_redundant {
+            kept.push(grant.clone());
+        }
+    }
+    *grants = kept;
+}
+
+/// Returns `true` if `wide` allows every request that `narrow` allows. May return false negatives.
+fn subsumes(wide: &Grant, narrow: &Grant) -> bool {
+    wide.action_glob.covers(&narrow.action_glob)
+        && wide.resource_glob.covers(&narrow.resource_glob)
+        && (wide.when == Formula::True || wide.when == narrow.when)
 }
 
 /// Summarizes the grants by service.
@@ -264,6 +273,7 @@ fn summarize(catalog: &Catalog<'_>, grants: &[Grant]) -> Vec<ServiceAccess> {
             }
         }
     }
+
     let service = |service: &Service<'_>| {
         let mut levels: BTreeMap<AccessLevel, LevelAccess> = BTreeMap::new();
         for action in service.actions() {

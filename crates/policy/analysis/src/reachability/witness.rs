@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     SymbolicRequest, Unknowns,
     dimension::{Dimension, DimensionValue},
+    references::resource_tag,
     who_can::allow_all_policy,
 };
 use tidegate_base::AccountId;
@@ -47,8 +48,11 @@ impl Witness {
 
     /// Returns `set` with the permissions boundary that the principal must have, if any.
     pub fn policies(&self, set: &PolicySet) -> PolicySet {
-        let boundary = set.boundary.clone().or_else(|| self.has_boundary.then(allow_all_policy)?);
-        PolicySet { boundary, ..set.clone() }
+        let mut set = set.clone();
+        if self.has_boundary && set.boundary.is_none() {
+            set.boundary = allow_all_policy();
+        }
+        set
     }
 
     /// Returns the condition keys and values from the context, the session, the caller's tags and
@@ -64,24 +68,28 @@ impl Witness {
         if let Some(session) = &self.principal.session {
             all.extend(session.iter().map(|(key, value)| (canonical_key_name(key), value.clone())));
         }
-        let tags = |name: &'static str, tags: &[(Arc<str>, Arc<str>)]| {
-            let one = move |(key, value): &(Arc<str>, Arc<str>)| {
-                (format!("{name}/{key}"), Value::from(&**value))
-            };
-            tags.iter().map(one).collect::<Vec<_>>()
-        };
-        all.extend(tags("aws:PrincipalTag", &self.principal.tags));
-        let org_entry = |name: &str, organization: Option<&Organization>| {
-            organization.map(|found| (format!("aws:{name}OrgID"), Value::from(found.id())))
-        };
-        all.extend(org_entry("Principal", self.principal.organization.as_deref()));
-        all.extend(self.owner.map(|id| ("aws:ResourceAccount".to_owned(), id.as_str().into())));
+
+        all.extend(tag_entries("aws:PrincipalTag", &self.principal.tags));
+        if let Some(organization) = &self.principal.organization {
+            all.push(("aws:PrincipalOrgID".to_owned(), organization.id().into()));
+        }
+
+        if let Some(owner) = self.owner {
+            all.push(("aws:ResourceAccount".to_owned(), owner.as_str().into()));
+        }
         if let Some(facts) = &self.facts {
-            all.extend(tags("aws:ResourceTag", &facts.tags));
-            all.extend(org_entry("Resource", facts.organization.as_deref()));
+            all.extend(tag_entries("aws:ResourceTag", &facts.tags));
+            if let Some(organization) = &facts.organization {
+                all.push(("aws:ResourceOrgID".to_owned(), organization.id().into()));
+            }
         }
         all
     }
+}
+
+/// Returns the condition key `prefix/…` and the value of each tag.
+fn tag_entries(prefix: &str, tags: &[(Arc<str>, Arc<str>)]) -> Vec<(String, Value)> {
+    tags.iter().map(|(key, value)| (format!("{prefix}/{key}"), Value::from(&**value))).collect()
 }
 
 /// Returns `key` with AWS's capitalization.
@@ -157,28 +165,28 @@ impl BaseRequest {
     /// Builds the request with the assigned context values. Unassigned keys are absent.
     pub(crate) fn with_assignment(&self, assignment: &Assignment<'_>) -> Witness {
         let mut principal = self.principal.clone();
-        let (mut context, mut session) = (Context::default(), Context::default());
+        let mut context = Context::default();
+        let mut session = Context::default();
         if let Some(known) = &principal.session {
             known.iter().for_each(|(key, value)| session.insert(key, value.clone()));
         }
         let mut facts = self
             .policy_must_allow
             .then(|| ResourceFacts { policy_must_allow: true, ..ResourceFacts::default() });
+
         for (dimension, setting) in assignment {
             match (dimension, setting.value()) {
                 (Dimension::Context(name), Some(value)) => match &mut facts {
-                    Some(facts) if is_resource_fact(name) => {
-                        set_resource_key(facts, name, &value);
-                    }
-                    _ if Context::is_tag_key(name) => {
-                        value.as_slice().iter().for_each(|tag| context.add(name, tag.as_str()));
-                    }
-                    _ => context.insert(name, value),
+                    Some(facts) if is_resource_fact(name) => set_resource_key(facts, name, &value),
+                    _ => set_context_key(&mut context, name, value),
                 },
                 (Dimension::Session(name), Some(value)) => session.insert(name, value),
                 (Dimension::PrincipalTag(tag), Some(Value::One(value))) => {
-                    let tags =
-                        principal.tags.iter().filter(|t| !t.0.eq_ignore_ascii_case(tag)).cloned();
+                    let tags = principal
+                        .tags
+                        .iter()
+                        .filter(|(key, _)| !key.eq_ignore_ascii_case(tag))
+                        .cloned();
                     let extended = tags.chain([(Arc::from(&**tag), Arc::from(value))]);
                     principal.tags = extended.collect();
                 }
@@ -193,6 +201,7 @@ impl BaseRequest {
                 _ => {}
             }
         }
+
         // `*` is not a valid session name.
         if principal.kind == PrincipalKind::AssumedRole && principal.arn.ends_with("/*") {
             principal = with_session_name(principal, "any-session");
@@ -211,6 +220,17 @@ impl BaseRequest {
     }
 }
 
+/// Sets a key. Several values of a tag key stand for tags whose keys differ only in case.
+fn set_context_key(context: &mut Context, name: &str, value: Value) {
+    if Context::is_tag_key(name) {
+        for tag in value.as_slice() {
+            context.add(name, tag.as_str());
+        }
+    } else {
+        context.insert(name, value);
+    }
+}
+
 fn is_resource_fact(name: &str) -> bool {
     matches!(Key::new(name), Key::ResourceTag(_) | Key::ResourceOrgId(_) | Key::ResourceOrgPaths(_))
 }
@@ -218,16 +238,16 @@ fn is_resource_fact(name: &str) -> bool {
 fn set_resource_key(facts: &mut ResourceFacts, name: &str, value: &Value) {
     let first = value.as_slice().first().map_or_default(String::as_str);
     let known = facts.organization.as_deref();
-    let (id, path) = (
-        known.map_or_default(Organization::id).to_owned(),
-        known.and_then(|o| o.paths().first()).cloned().unwrap_or_default(),
-    );
-    match name.strip_prefix("aws:resourcetag/") {
-        Some(tag) => facts.tags.push((tag.into(), first.into())),
-        None if name == "aws:resourceorgid" => {
-            facts.organization = Some(Arc::new(Organization::new(first, &path)));
-        }
-        None => facts.organization = Some(Arc::new(Organization::new(&id, first))),
+    let id = known.map_or_default(Organization::id).to_owned();
+    let path = known.and_then(|known| known.paths().first()).cloned().unwrap_or_default();
+
+    let key = Key::new(name);
+    if let Some(tag) = resource_tag(&key) {
+        facts.tags.push((tag.into(), first.into()));
+    } else if matches!(key, Key::ResourceOrgId(_)) {
+        facts.organization = Some(Arc::new(Organization::new(first, &path)));
+    } else {
+        facts.organization = Some(Arc::new(Organization::new(&id, first)));
     }
 }
 

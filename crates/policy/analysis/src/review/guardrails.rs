@@ -216,7 +216,7 @@ fn losses(
 
     let after = with_only_new_guardrails(snapshots);
     let services = ServiceDefinitions::default();
-    let comparison = compare_organizations([snapshots.before, &after], None, &services);
+    let comparison = compare_organizations([snapshots.before, &after], None, &services, &|_, _| {});
     assumptions.extend(comparison.assumptions.iter().map(ToString::to_string));
 
     let mut losses = Vec::new();

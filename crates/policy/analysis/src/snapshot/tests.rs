@@ -106,7 +106,7 @@ fn a_gap_makes_only_its_principal_unknown() {
             let names = found.unknown_principals.keys().filter_map(|arn| arn.rsplit('/').next());
             assert_eq!(names.collect::<Vec<_>>(), [name]);
             let versions = [old, new].map(|account| Snapshot::from(account.clone()));
-            let all = compare_organizations(versions.each_ref(), None, &new.services);
+            let all = compare_organizations(versions.each_ref(), None, &new.services, &|_, _| {});
             for change in [AccessChange::Widened, AccessChange::Narrowed] {
                 assert_eq!([found.outcome(change), all.outcome(change)], [Outcome::Unknown; 2]);
             }

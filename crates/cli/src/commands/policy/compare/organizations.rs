@@ -62,7 +62,7 @@ pub(super) fn run(
         }
     }
     let replay = args.trail.replay_for([&old.compiled, &new.compiled], true, only)?;
-    let result = compare_organizations([&old.compiled, &new.compiled], only, services);
+    let result = compare_organizations([&old.compiled, &new.compiled], only, services, &|_, _| {});
     let assumed =
         Assumptions::for_organization(&new.compiled).and_versions(accounts()).and_comparison(only);
     let assumed = assumed.and_all(result.assumptions.iter().copied());

@@ -24,30 +24,36 @@ pub(crate) fn find(
     let mut visited = BTreeSet::from([start.clone()]);
     let mut queue = VecDeque::from([(start, String::new())]);
     while let Some((state, text)) = queue.pop_front() {
-        let live = || state.iter().filter_map(|(n, at)| Some((*n, *patterns.get(*n)?, at)));
         // Each required pattern is live, so the rest are the ones to avoid.
-        let (required, avoided) = (|| live().take(matches.len()), || live().skip(matches.len()));
-        if avoided().any(|(_, pattern, at)| accepts_any_suffix(pattern, at)) {
+        let live: Vec<LivePattern<'_>> = state
+            .iter()
+            .filter_map(|(index, positions)| {
+                Some(LivePattern { index: *index, matcher: patterns.get(*index)?, positions })
+            })
+            .collect();
+        let (required, avoided) = live.split_at_checked(matches.len()).ok_or(Exhausted)?;
+        if avoided.iter().any(LivePattern::accepts_any_suffix) {
             continue;
         }
-        if required().all(|(_, pattern, at)| pattern.accepts(at))
-            && !avoided().any(|(_, pattern, at)| pattern.accepts(at))
-        {
+        if required.iter().all(LivePattern::accepts) && !avoided.iter().any(LivePattern::accepts) {
             return Ok(Some(text));
         }
+
         let mut chars = BTreeSet::new();
-        live().for_each(|(_, pattern, at)| pattern.next_chars(at, &mut chars));
+        for pattern in &live {
+            pattern.matcher.next_chars(pattern.positions, &mut chars);
+        }
         let other = filler(&chars, allows_char);
         for c in other.into_iter().chain(chars).filter(|c| allows_char(*c)) {
             budget.spend(matches.len() + 1)?;
-            if required().any(|(_, pattern, at)| pattern.step(at, c).is_empty()) {
+            if required.iter().any(|pattern| pattern.step(c).is_empty()) {
                 continue;
             }
-            budget.spend(
-                STATE_STEPS + text.len() / 8 + state.iter().map(|s| 2 * s.1.len()).sum::<usize>(),
-            )?;
-            let next = live().map(|(n, pattern, at)| (n, pattern.step(at, c)));
-            let next: State = next.filter(|(_, at)| !at.is_empty()).collect();
+            let positions: usize = live.iter().map(|pattern| pattern.positions.len()).sum();
+            budget.spend(STATE_STEPS + text.len() / 8 + 2 * positions)?;
+
+            let next = live.iter().map(|pattern| (pattern.index, pattern.step(c)));
+            let next: State = next.filter(|(_, positions)| !positions.is_empty()).collect();
             if visited.insert(next.clone()) {
                 queue.push_back((next, format!("{text}{c}")));
             }
@@ -56,7 +62,24 @@ pub(crate) fn find(
     Ok(None)
 }
 
-/// Returns `true` if `pattern` has reached a final `*`.
-fn accepts_any_suffix(pattern: &Matcher, positions: &Positions) -> bool {
-    pattern.0.last() == Some(&many(CharClass::Any)) && pattern.accepts(positions)
+/// A pattern that can still match an extension of the text so far.
+struct LivePattern<'a> {
+    index: usize,
+    matcher: &'a Matcher,
+    positions: &'a Positions,
+}
+
+impl LivePattern<'_> {
+    fn accepts(&self) -> bool {
+        self.matcher.accepts(self.positions)
+    }
+
+    /// Returns `true` if the pattern has reached a final `*`.
+    fn accepts_any_suffix(&self) -> bool {
+        self.matcher.0.last() == Some(&many(CharClass::Any)) && self.accepts()
+    }
+
+    fn step(&self, c: char) -> Positions {
+        self.matcher.step(self.positions, c)
+    }
 }

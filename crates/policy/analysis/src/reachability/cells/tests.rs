@@ -37,8 +37,8 @@ fn filters_actions_and_arns() {
         ("arn:aws:s3", false, false),
         ("arn:aws:s3:::", true, false),
     ] {
-        assert_eq!(Matcher::any_arn(false).matches(text), arn, "{text}");
-        assert_eq!(Matcher::any_arn(true).matches(text), strict, "{text}");
+        assert_eq!(Matcher::any_arn().matches(text), arn, "{text}");
+        assert_eq!(Matcher::well_formed_arn().matches(text), strict, "{text}");
     }
 }
 
@@ -67,7 +67,7 @@ proptest! {
         let mut patterns: Vec<Matcher> = globs.iter().map(|text| glob(text)).collect();
         patterns.push(Matcher::literal_ignore_case(&cased));
         patterns.extend(Matcher::arn(&Glob::new(&arn)));
-        patterns.push(Matcher::any_arn(false));
+        patterns.push(Matcher::any_arn());
         let found = cells(&patterns, [], NO_FILTER, &|| true);
         prop_assert!(found.complete);
         let signatures: BTreeSet<_> =

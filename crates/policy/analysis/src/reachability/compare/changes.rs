@@ -4,55 +4,59 @@ use std::sync::Arc;
 
 use tidegate_policy::{CompiledPolicy, PolicySet, StatementRef};
 
-use crate::reachability::documents::DocumentCache;
+use super::Versions;
+use crate::reachability::documents::{DocumentCache, policy_statements};
 
 /// Returns the statements that are in only one version, or `None` if the sets also differ in
 /// structure.
 pub(super) fn changed_statements(
     documents: &DocumentCache,
-    old: &PolicySet,
-    new: &PolicySet,
+    sets: Versions<&PolicySet>,
 ) -> Option<Vec<StatementRef>> {
-    let shape = |set: &PolicySet| {
-        let source = set.resource.as_ref().map(|policy| policy.source().clone());
-        (
-            (set.boundary.is_some(), set.session.is_some(), set.endpoint.is_some(), source),
-            (set.service_control.len(), set.resource_control.len()),
-        )
-    };
-    if shape(old) != shape(new) {
+    if !has_same_structure(sets.old, sets.new) {
         return None;
     }
-    let slots = |set: &PolicySet| {
-        let single = [&set.boundary, &set.resource, &set.endpoint];
-        let mut slots: Vec<Vec<_>> =
-            single.into_iter().map(|policy| policy.iter().cloned().collect()).collect();
-        slots.push(set.identity.clone());
-        slots.push(set.session.clone().unwrap_or_default());
-        slots.extend(set.service_control.iter().chain(&set.resource_control).cloned());
-        slots
-    };
-    let mut changed_statements = Vec::new();
-    for (before, after) in slots(old).into_iter().zip(slots(new)) {
-        let all = |policies: &[Arc<CompiledPolicy>]| -> Vec<StatementRef> {
-            let each = policies.iter().flat_map(|policy| {
-                (0..policy.len()).map(|index| StatementRef { policy: policy.clone(), index })
-            });
-            each.collect()
-        };
-        let (before, after) = (all(&before), all(&after));
-        let is_in = |one: &StatementRef, others: &[StatementRef]| {
-            others.iter().any(|other| {
-                match (documents.statement(one), documents.statement(other)) {
-                    (Some((a, variables)), Some((b, same))) => {
-                        variables == same && a.eq_ignoring_span(b)
-                    }
-                    _ => false,
-                }
-            })
-        };
-        changed_statements.extend(before.iter().filter(|one| !is_in(one, &after)).cloned());
-        changed_statements.extend(after.iter().filter(|one| !is_in(one, &before)).cloned());
+
+    let mut changed = Vec::new();
+    for (old, new) in policy_lists(sets.old).zip(policy_lists(sets.new)) {
+        let old: Vec<StatementRef> = old.iter().flat_map(policy_statements).collect();
+        let new: Vec<StatementRef> = new.iter().flat_map(policy_statements).collect();
+        changed.extend(old.iter().filter(|one| !contains(documents, &new, one)).cloned());
+        changed.extend(new.iter().filter(|one| !contains(documents, &old, one)).cloned());
     }
-    Some(changed_statements)
+    Some(changed)
+}
+
+/// Returns `true` if both sets have the same types and levels of policies. Even a policy without a
+/// matching statement affects a request if it is, for example, a permissions boundary.
+fn has_same_structure(old: &PolicySet, new: &PolicySet) -> bool {
+    let source = |set: &PolicySet| set.resource.as_ref().map(|policy| policy.source().clone());
+    old.boundary.is_some() == new.boundary.is_some()
+        && old.session.is_some() == new.session.is_some()
+        && old.endpoint.is_some() == new.endpoint.is_some()
+        && source(old) == source(new)
+        && old.service_control.len() == new.service_control.len()
+        && old.resource_control.len() == new.resource_control.len()
+}
+
+/// Iterates over the lists of policies within which a statement can move without any effect.
+fn policy_lists(set: &PolicySet) -> impl Iterator<Item = &[Arc<CompiledPolicy>]> {
+    let types = [
+        set.boundary.as_slice(),
+        set.resource.as_slice(),
+        set.endpoint.as_slice(),
+        set.identity.as_slice(),
+        set.session.as_deref().unwrap_or_default(),
+    ];
+    let levels = set.service_control.iter().chain(&set.resource_control).map(Vec::as_slice);
+    types.into_iter().chain(levels)
+}
+
+/// Returns `true` if `list` has a statement that is equal to `statement`.
+fn contains(documents: &DocumentCache, list: &[StatementRef], statement: &StatementRef) -> bool {
+    let Some((wanted, has_variables)) = documents.statement(statement) else { return false };
+    let mut sources = list.iter().filter_map(|other| documents.statement(other));
+    sources.any(|(other, other_has_variables)| {
+        has_variables == other_has_variables && wanted.eq_ignoring_span(other)
+    })
 }

@@ -13,7 +13,9 @@ use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, PrincipalKind,
 };
 
-use super::{CHANGES, CompareScope, Comparison, Effort, isolate_policy};
+use super::{
+    CHANGES, CompareScope, Comparer, Comparison, Detail, SearchLimit, Versions, isolate_policy,
+};
 use crate::{reachability::who_can::allow_all_policy, snapshot::Member};
 
 const OTHER_ALLOW: &str = "with another policy that allows it";
@@ -27,6 +29,13 @@ const RESOURCE_ALLOW: &str = "with a resource policy that allows it";
 const FOREIGN: &str = "on another account's resource, which the RCPs do not govern";
 const EXEMPTION: &str = "with a resource policy that exempts it from a deny through NotPrincipal";
 
+/// Whether the input has every trust policy that can name a principal.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum TrustPolicies {
+    Known,
+    Unknown,
+}
+
 /// Compares two versions of a policy of type `kind`, next to any other policies. `sets` are the
 /// results of [`super::isolate_policy`]. Stops as [`super::compare_while`] does.
 pub fn compare_policies(
@@ -35,7 +44,7 @@ pub fn compare_policies(
     scope: &CompareScope,
     should_continue: &dyn Fn() -> bool,
 ) -> Comparison {
-    Effort::listing(should_continue).compare_policies(sets, kind, scope)
+    Comparer::new(should_continue).compare_policies(sets.into(), kind, scope)
 }
 
 /// Compares two versions of a policy that could be of several types. A change is proved absent only
@@ -47,26 +56,27 @@ pub fn compare_as_each_kind(
     readings: &[(PolicyKind, [Arc<CompiledPolicy>; 2])],
     scope: impl Fn([&PolicySet; 2]) -> CompareScope,
 ) -> Comparison {
-    let mut total = Comparison::default();
-    for (index, (kind, versions)) in readings.iter().enumerate() {
-        let sets = versions.each_ref().map(|policy| isolate_policy(policy, *kind));
-        let effort = Effort { lists_differences: index == 0, ..Effort::listing(&|| true) };
-        let mut found = effort.compare_policies(sets.each_ref(), *kind, &scope(sets.each_ref()));
-        if index == 0 {
-            total = found;
-        } else {
-            found.differences.retain(|difference| !total.has_change(difference.change));
-            found.unproved.retain(|change, _| !total.has_change(*change));
-            found.limits.clear();
-            total.merge_overlapping(found.assuming(match kind {
-                PolicyKind::ServiceControl => "as an SCP, with other policies that allow it",
-                PolicyKind::ResourceControl => "as an RCP, with other policies that allow it",
-                _ => "as another type of policy, with other policies that allow it",
-            }));
-        }
+    let compare_as = |kind, versions: &[Arc<CompiledPolicy>; 2], detail| {
+        let sets = versions.each_ref().map(|policy| isolate_policy(policy, kind));
+        let scope = scope(sets.each_ref());
+        Comparer::with_detail(detail).compare_policies(sets.each_ref().into(), kind, &scope)
+    };
+    let [(likely_kind, versions), others @ ..] = readings else { return Comparison::default() };
+    let mut total = compare_as(*likely_kind, versions, Detail::Differences);
+
+    for (kind, versions) in others {
         if CHANGES.iter().all(|change| total.has_change(*change)) {
             break;
         }
+        let mut found = compare_as(*kind, versions, Detail::Example);
+        found.differences.retain(|difference| !total.has_change(difference.change));
+        found.unproved.retain(|change, _| !total.has_change(*change));
+        found.limits.clear();
+        total.merge_overlapping(found.assuming(match kind {
+            PolicyKind::ServiceControl => "as an SCP, with other policies that allow it",
+            PolicyKind::ResourceControl => "as an RCP, with other policies that allow it",
+            _ => "as another type of policy, with other policies that allow it",
+        }));
     }
     total
 }
@@ -78,29 +88,34 @@ pub fn compare_with_resource_policy(
     scope: &CompareScope,
     should_continue: &dyn Fn() -> bool,
 ) -> Comparison {
-    Effort::listing(should_continue).compare_with_resource_policy(sets, scope, true)
+    let comparer = Comparer::new(should_continue);
+    comparer.compare_with_resource_policy(sets.into(), scope, TrustPolicies::Unknown)
 }
 
-impl Effort<'_> {
+impl Comparer<'_> {
     /// Compares `sets` after applying `edit` to both.
     pub(super) fn compare_edited(
         self,
-        sets: [&PolicySet; 2],
+        sets: Versions<&PolicySet>,
         scope: &CompareScope,
         edit: impl Fn(&mut PolicySet),
     ) -> Comparison {
         let mut sets = sets.map(PolicySet::clone);
-        sets.iter_mut().for_each(edit);
-        self.compare(sets.each_ref(), scope)
+        edit(&mut sets.old);
+        edit(&mut sets.new);
+        self.compare(sets.as_ref(), scope)
     }
 
-    pub(super) fn compare_policies(
+    /// Implements [`compare_policies`].
+    fn compare_policies(
         self,
-        sets: [&PolicySet; 2],
+        sets: Versions<&PolicySet>,
         kind: PolicyKind,
         scope: &CompareScope,
     ) -> Comparison {
         let mut total = self.compare(sets, scope);
+
+        // Another allow reveals whether the policy denies a request or only omits it.
         let with_other_allow =
             |edit: fn(&mut PolicySet)| self.compare_edited(sets, scope, edit).assuming(OTHER_ALLOW);
         total.merge_overlapping(match kind {
@@ -122,6 +137,7 @@ impl Effort<'_> {
             // Nothing replaces a trust policy's allow, and an RCP is already next to an allow.
             PolicyKind::Trust | PolicyKind::ResourceControl => Comparison::default(),
         });
+
         if matches!(kind, PolicyKind::Resource | PolicyKind::Trust) {
             let mut waived = self.compare_waivers(sets, scope);
             // A root user has no policies to waive, so its differences only repeat those above.
@@ -135,7 +151,11 @@ impl Effort<'_> {
     }
 
     /// Compares which of a caller's own policies two isolated resource policies waive.
-    pub(super) fn compare_waivers(self, sets: [&PolicySet; 2], scope: &CompareScope) -> Comparison {
+    pub(super) fn compare_waivers(
+        self,
+        sets: Versions<&PolicySet>,
+        scope: &CompareScope,
+    ) -> Comparison {
         let mut scope = scope.clone();
         if scope.coverage.is_open() {
             // The root user has no policies to waive, so it is a poor example.
@@ -148,16 +168,20 @@ impl Effort<'_> {
         total
     }
 
-    /// Like [`compare_with_resource_policy`]. Trust policies count only if `includes_trust` is set.
+    /// Like [`compare_with_resource_policy`]. Known trust policies are compared separately, so
+    /// they do not count.
     pub(super) fn compare_with_resource_policy(
         self,
-        sets: [&PolicySet; 2],
+        sets: Versions<&PolicySet>,
         scope: &CompareScope,
-        includes_trust: bool,
+        trust: TrustPolicies,
     ) -> Comparison {
         // The resources of IAM and Tidegate have no policies, apart from trust policies.
         let mut excluded = vec!["iam:*", "tidegate:*"];
-        excluded.extend((!includes_trust).then_some("sts:*"));
+        if trust == TrustPolicies::Known {
+            excluded.push("sts:*");
+        }
+
         // Naming a role waives less than `*` does.
         let principals = scope.callers.iter().map(|caller| &caller.principal);
         let roles = principals.filter(|principal| principal.kind == PrincipalKind::AssumedRole);
@@ -169,7 +193,7 @@ impl Effort<'_> {
             ]));
             let found = match policy {
                 Some(_) => self.compare_edited(sets, scope, |set| set.resource.clone_from(&policy)),
-                None => Comparison::unknown(super::SearchLimit::Callers),
+                None => Comparison::unknown(SearchLimit::Callers),
             };
             total.merge_overlapping(found.assuming(RESOURCE_ALLOW));
         }
@@ -181,25 +205,31 @@ impl Effort<'_> {
     pub(super) fn add_foreign_resources(
         self,
         total: &mut Comparison,
-        sets: [&PolicySet; 2],
+        sets: Versions<&PolicySet>,
         scope: &CompareScope,
         home: AccountId,
     ) {
         if sets.iter().all(|set| set.resource_control.is_empty()) {
             return;
         }
-        // An S3 ARN does not name its owner, and an object's key can contain any account ID.
-        let deny_own = resource_policy(&json!({
-            "Effect": "Deny", "Principal": "*", "NotAction": "s3:*",
-            "Resource": format!("arn:*:*:*:{home}:*"),
-        }));
-        // Those wildcards also match colons, so they would hide a foreign name that has the ID.
+
+        // The wildcards of this deny also match colons, so it would hide a foreign resource whose
+        // name contains the ID. S3 is left out because its ARNs do not name their owners.
         let mut policies = sets.into_iter().flat_map(PolicySet::all);
-        let deny_own = deny_own.filter(|_| !policies.any(|policy| has_id_in_name(policy, home)));
+        let deny_own = if policies.any(|policy| has_id_in_name(policy, home)) {
+            None
+        } else {
+            resource_policy(&json!({
+                "Effect": "Deny", "Principal": "*", "NotAction": "s3:*",
+                "Resource": format!("arn:*:*:*:{home}:*"),
+            }))
+        };
         let mut found = self.compare_edited(sets, scope, |set| {
             set.resource_control.clear();
             set.identity.extend(deny_own.clone());
         });
+
+        // Only the actions that `total` lacks are worth a second entry.
         found.differences.retain_mut(|new| {
             let listed = total.differences.iter().filter(|listed| listed.change == new.change);
             let listed: BTreeSet<&String> = listed.flat_map(|listed| &listed.actions).collect();
@@ -213,11 +243,11 @@ impl Effort<'_> {
     /// a boundary cancels that exemption, whatever the boundary allows.
     pub(super) fn compare_with_exemption(
         self,
-        sets: [&PolicySet; 2],
+        sets: Versions<&PolicySet>,
         member: &Member,
     ) -> Comparison {
-        let session = member.is_any_session().then(|| member.with_session_name("exempt"));
-        let member = session.as_ref().unwrap_or(member);
+        // A `NotPrincipal` must list a role's session by name. A user stays as it is.
+        let member = &member.with_session_name("exempt");
         let principal = &member.principal;
         let account = principal.account.as_ref().map(AccountId::as_str);
         let names = json!({"AWS": [account, &*principal.entity_arn, &*principal.arn]});
@@ -227,7 +257,7 @@ impl Effort<'_> {
             {"Effect": "Deny", "NotPrincipal": names, "NotAction": actions, "Resource": "*"},
         ]));
         if policy.is_none() {
-            return Comparison::unknown(super::SearchLimit::Callers);
+            return Comparison::unknown(SearchLimit::Callers);
         }
         let scope = CompareScope::for_member(member);
         self.compare_edited(sets, &scope, |set| set.resource.clone_from(&policy))
@@ -239,7 +269,8 @@ impl Effort<'_> {
 fn has_id_in_name(policy: &CompiledPolicy, id: AccountId) -> bool {
     let Some(document) = policy.document() else { return true };
     let field = format!(":{id}");
-    let mut patterns = document.statements().iter().flat_map(|s| s.resources.listed());
+    let mut patterns =
+        document.statements().iter().flat_map(|statement| statement.resources.listed());
     patterns.any(|arn| {
         arn.contains(&field) && !arn.contains(":s3:") && AccountId::in_arn(arn) != Some(id)
     })
@@ -253,38 +284,4 @@ pub(crate) fn resource_policy(statements: &Value) -> Option<Arc<CompiledPolicy>>
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::reachability::Outcome::{Proved, Refuted};
-
-    #[test]
-    fn a_proof_holds_for_each_kind() {
-        use PolicyKind::{Boundary, Identity, ServiceControl, Session};
-        let allow = |action| json!({"Effect": "Allow", "Action": action, "Resource": "*"});
-        let deny_root = |action| {
-            json!({"Effect": "Deny", "Action": action, "Resource": "*",
-                "Condition": {"ArnLike": {"aws:PrincipalArn": "arn:aws:iam::*:root"}}})
-        };
-        let all: &[_] = &[Identity, Boundary, Session, ServiceControl];
-        for (versions, kinds, expected) in [
-            (["*", "sqs:*"].map(deny_root), all, [Refuted, Proved]),
-            (["*", "sqs:*"].map(deny_root), &[Identity], [Proved, Proved]),
-            (["sqs:*", "sqs:Get*"].map(allow), all, [Proved, Refuted]),
-            (["sqs:*", "SQS:**"].map(allow), all, [Proved, Proved]),
-        ] {
-            let read = |&kind: &PolicyKind| {
-                let compile = |statement: &Value| {
-                    let text = json!({"Statement": statement}).to_string();
-                    let document = PolicyDocument::parse(&text, kind).unwrap();
-                    Arc::new(CompiledPolicy::compile(PolicySource::Resource("p".into()), &document))
-                };
-                (kind, versions.each_ref().map(compile))
-            };
-            let readings: Vec<_> = kinds.iter().map(read).collect();
-            let found = compare_as_each_kind(&readings, |[old, new]| {
-                CompareScope::all_callers(old, new, None)
-            });
-            assert_eq!(CHANGES.map(|change| found.outcome(change)), expected, "{versions:?}");
-        }
-    }
-}
+mod tests;

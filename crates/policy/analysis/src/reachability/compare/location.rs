@@ -13,11 +13,11 @@ use std::{
 use serde_json::json;
 use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{
-    CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySet, PolicySource,
+    CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal,
     StatementRef, internals::Key,
 };
 
-use super::{CompareScope, Coverage, compiled, statements};
+use super::{CompareScope, Coverage, Versions, compiled, statements};
 use crate::{
     reachability::{documents::DocumentCache, known::KnownResource, witness::BaseRequest},
     used_keys::keys,
@@ -25,22 +25,30 @@ use crate::{
 
 pub(super) const REGION_KEY: &str = "aws:RequestedRegion";
 
-/// The services whose resources are served only in their own region, by the name in their ARNs.
-/// Each has the actions that can refer to a resource in another region, or that lack
-/// `aws:ResourceAccount` (AWS, "AWS global condition context keys"). An action has a prefix only
-/// if it belongs to another service. Nothing is assumed about unlisted services, such as S3 and
-/// Bedrock, which route requests between regions.
-const REGIONAL_SERVICES: &[(&str, &[&str])] = &[
-    ("athena", &[]),
-    ("autoscaling", &[]),
-    ("batch", &[]),
-    ("cloudformation", &["*StackSet*", "*StackInstance*"]),
-    ("codebuild", &[]),
-    ("cognito-idp", &["*Replica*"]),
-    ("dynamodb", &["*GlobalTable*", "*Replica*", "Restore*"]),
-    (
-        "ec2",
-        &[
+/// A service whose resources are served only in their own region.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RegionalService {
+    /// The service's name in ARNs.
+    name: &'static str,
+    /// The actions that can refer to a resource in another region, or that lack
+    /// `aws:ResourceAccount` (AWS, "AWS global condition context keys"). An action has a prefix
+    /// only if it belongs to another service.
+    exceptions: &'static [&'static str],
+}
+
+/// Nothing is assumed about unlisted services, such as S3 and Bedrock, which route requests between
+/// regions.
+const REGIONAL_SERVICES: &[RegionalService] = &[
+    RegionalService { name: "athena", exceptions: &[] },
+    RegionalService { name: "autoscaling", exceptions: &[] },
+    RegionalService { name: "batch", exceptions: &[] },
+    RegionalService { name: "cloudformation", exceptions: &["*StackSet*", "*StackInstance*"] },
+    RegionalService { name: "codebuild", exceptions: &[] },
+    RegionalService { name: "cognito-idp", exceptions: &["*Replica*"] },
+    RegionalService { name: "dynamodb", exceptions: &["*GlobalTable*", "*Replica*", "Restore*"] },
+    RegionalService {
+        name: "ec2",
+        exceptions: &[
             "Copy*",
             "CreateVolume",
             "*Ipam*",
@@ -50,25 +58,38 @@ const REGIONAL_SERVICES: &[(&str, &[&str])] = &[
             "route53:*",
             "vpce:*",
         ],
-    ),
-    ("ecr", &["*Replica*"]),
-    ("ecs", &[]),
-    ("eks", &[]),
-    ("elasticache", &["Copy*", "*Global*"]),
-    ("elasticfilesystem", &["*Replica*"]),
-    ("elasticloadbalancing", &[]),
-    ("es", &["*Connection*", "ESCrossCluster*", "*Replica*"]),
-    ("firehose", &[]),
-    ("kinesis", &[]),
-    ("kms", &["Replicate*", "Synchronize*", "UpdatePrimaryRegion"]),
-    ("lambda", &["*Replication"]),
-    ("logs", &[]),
-    ("rds", &["Copy*", "CreateDBCluster", "CrossRegion*", "*Global*", "*Replica*", "Restore*"]),
-    ("secretsmanager", &["*Replica*"]),
-    ("sns", &[]),
-    ("sqs", &[]),
-    ("ssm", &["*Association*", "*Automation*"]),
-    ("states", &[]),
+    },
+    RegionalService { name: "ecr", exceptions: &["*Replica*"] },
+    RegionalService { name: "ecs", exceptions: &[] },
+    RegionalService { name: "eks", exceptions: &[] },
+    RegionalService { name: "elasticache", exceptions: &["Copy*", "*Global*"] },
+    RegionalService { name: "elasticfilesystem", exceptions: &["*Replica*"] },
+    RegionalService { name: "elasticloadbalancing", exceptions: &[] },
+    RegionalService { name: "es", exceptions: &["*Connection*", "ESCrossCluster*", "*Replica*"] },
+    RegionalService { name: "firehose", exceptions: &[] },
+    RegionalService { name: "kinesis", exceptions: &[] },
+    RegionalService {
+        name: "kms",
+        exceptions: &["Replicate*", "Synchronize*", "UpdatePrimaryRegion"],
+    },
+    RegionalService { name: "lambda", exceptions: &["*Replication"] },
+    RegionalService { name: "logs", exceptions: &[] },
+    RegionalService {
+        name: "rds",
+        exceptions: &[
+            "Copy*",
+            "CreateDBCluster",
+            "CrossRegion*",
+            "*Global*",
+            "*Replica*",
+            "Restore*",
+        ],
+    },
+    RegionalService { name: "secretsmanager", exceptions: &["*Replica*"] },
+    RegionalService { name: "sns", exceptions: &[] },
+    RegionalService { name: "sqs", exceptions: &[] },
+    RegionalService { name: "ssm", exceptions: &["*Association*", "*Automation*"] },
+    RegionalService { name: "states", exceptions: &[] },
 ];
 
 /// A value that an ARN determines.
@@ -81,12 +102,66 @@ enum Fact {
 }
 
 impl Fact {
-    fn key_and_value(&self) -> (&'static str, &str) {
+    fn key(&self) -> &'static str {
         match self {
-            Self::Region(region) => (REGION_KEY, region),
-            Self::Account(id) => ("aws:ResourceAccount", id.as_str()),
-            Self::Organization(id) => ("aws:ResourceOrgID", id),
+            Self::Region(_) => REGION_KEY,
+            Self::Account(_) => "aws:ResourceAccount",
+            Self::Organization(_) => "aws:ResourceOrgID",
         }
+    }
+
+    fn value(&self) -> &str {
+        match self {
+            Self::Region(value) | Self::Organization(value) => value,
+            Self::Account(id) => id.as_str(),
+        }
+    }
+
+    /// Returns what `arn` implies about a request. `caller` is the only caller, if there is one.
+    fn implied_by(arn: ArnRef<'_>, scope: &CompareScope, caller: Option<&Principal>) -> Vec<Self> {
+        let mut facts = Vec::new();
+        if is_region(arn.region) {
+            facts.push(Self::Region(arn.region.into()));
+        }
+        if scope.owner.is_none()
+            && let Some(owner) = arn.account_id()
+        {
+            facts.push(Self::Account(owner));
+            if let Some(caller) = caller
+                && caller.account == Some(owner)
+                && let Some(organization) = &caller.organization
+            {
+                facts.push(Self::Organization(organization.id().into()));
+            }
+        }
+        facts
+    }
+
+    /// Returns a policy that matches the requests for `resources` that contradict this fact.
+    fn contradiction(
+        &self,
+        service: &RegionalService,
+        resources: &BTreeSet<&str>,
+    ) -> Option<Arc<CompiledPolicy>> {
+        let qualify = |action: &&str| {
+            if action.contains(':') {
+                (*action).to_owned()
+            } else {
+                format!("{}:{action}", service.name)
+            }
+        };
+        let (element, actions) = match service.exceptions {
+            [] => ("Action", json!("*")),
+            exceptions => ("NotAction", exceptions.iter().map(qualify).collect()),
+        };
+        let statement = json!({
+            "Effect": "Allow", element: actions, "Resource": resources,
+            "Condition": {"StringNotEquals": {self.key(): self.value()}},
+        });
+
+        let text = json!({"Version": "2012-10-17", "Statement": statement}).to_string();
+        let document = PolicyDocument::parse(&text, PolicyKind::Identity).ok()?;
+        Some(Arc::new(CompiledPolicy::compile(PolicySource::Session(0), &document)))
     }
 }
 
@@ -96,13 +171,14 @@ pub(super) struct Locations {
     /// For each of the `facts`, a statement that matches the requests that contradict it.
     pub(super) contradictions: Vec<StatementRef>,
     facts: Vec<Fact>,
+    /// The organization of the only caller, if there is one.
     organization: Option<Arc<Organization>>,
 }
 
 impl Locations {
     /// Reads the resource patterns of `sets`, and adds the resulting statements to `documents`.
     pub(super) fn new(
-        sets: [&PolicySet; 2],
+        sets: Versions<&PolicySet>,
         scope: &CompareScope,
         documents: &mut DocumentCache,
     ) -> Self {
@@ -112,43 +188,27 @@ impl Locations {
         };
         let organization = caller.and_then(|caller| caller.organization.clone());
         let used: Vec<&Key> = sets.into_iter().flat_map(PolicySet::all).flat_map(keys).collect();
-        let mut patterns = BTreeMap::<_, BTreeSet<&str>>::new();
-        let all = documents.all().into_iter().flat_map(PolicyDocument::statements);
-        for pattern in all.flat_map(|statement| statement.resources.listed()) {
+
+        let mut patterns = BTreeMap::<(Fact, &RegionalService), BTreeSet<&str>>::new();
+        let sources = documents.all().into_iter().flat_map(PolicyDocument::statements);
+        for pattern in sources.flat_map(|statement| statement.resources.listed()) {
             let Some(arn) = ArnRef::parse(pattern) else { continue };
-            let service = REGIONAL_SERVICES.iter().find(|(name, _)| *name == arn.service);
+            let service = REGIONAL_SERVICES.iter().find(|service| service.name == arn.service);
             let Some(service) = service else { continue };
-            let owner = arn.account_id().filter(|_| scope.owner.is_none());
-            let is_own = owner.is_some() && owner == caller.and_then(|caller| caller.account);
-            let facts = [
-                is_region(arn.region).then(|| Fact::Region(arn.region.into())),
-                owner.map(Fact::Account),
-                organization.as_ref().filter(|_| is_own).map(|o| Fact::Organization(o.id().into())),
-            ];
-            for fact in facts.into_iter().flatten() {
-                if used.contains(&&Key::new(fact.key_and_value().0)) {
+            for fact in Fact::implied_by(arn, scope, caller) {
+                if used.contains(&&Key::new(fact.key())) {
                     patterns.entry((fact, service)).or_default().insert(pattern);
                 }
             }
         }
-        let list = patterns.iter().map(|((fact, (service, exceptions)), resources)| {
-            let (key, value) = fact.key_and_value();
-            let qualify = |action: &str| {
-                if action.contains(':') { action.to_owned() } else { format!("{service}:{action}") }
+
+        let mut identity = Vec::new();
+        for ((fact, service), resources) in &patterns {
+            let Some(policy) = fact.contradiction(service, resources) else {
+                return Self::default();
             };
-            let (element, actions) = match exceptions {
-                [] => ("Action", json!("*")),
-                _ => ("NotAction", exceptions.iter().copied().map(qualify).collect()),
-            };
-            json!({"Effect": "Allow", element: actions, "Resource": resources,
-                "Condition": {"StringNotEquals": {key: value}}})
-        });
-        let identity = list.map(|statement| {
-            let text = json!({"Version": "2012-10-17", "Statement": statement}).to_string();
-            let document = PolicyDocument::parse(&text, PolicyKind::Identity).ok()?;
-            Some(Arc::new(CompiledPolicy::compile(PolicySource::Session(0), &document)))
-        });
-        let Some(identity) = identity.collect() else { return Self::default() };
+            identity.push(policy);
+        }
         let facts = patterns.into_keys().map(|(fact, _)| fact).collect();
         let set = PolicySet { identity, ..PolicySet::default() };
         documents.load(&set);
@@ -171,9 +231,13 @@ impl Locations {
     /// Returns the facts that hold for all requests in the cells of `base`, if there are any. They
     /// come from the patterns that it matches, because the rest of its ARN is only an example.
     pub(super) fn known_resource(&self, base: &BaseRequest) -> Option<KnownResource> {
-        self.facts.first()?;
+        if self.facts.is_empty() {
+            return None;
+        }
         let witness = base.with_assignment(&BTreeMap::new());
-        let (request, mut known) = (witness.request(), None::<KnownResource>);
+        let request = witness.request();
+
+        let mut known: Option<KnownResource> = None;
         for (statement, fact) in self.contradictions.iter().zip(&self.facts) {
             let statement = compiled(statement)?;
             if statement.covers_action(&request) && statement.covers_resource(&request) {

@@ -47,35 +47,41 @@ pub struct Loss {
 impl Comparison {
     /// Returns the certain losses, followed by the possible ones in order of their conditions.
     pub fn losses(&self) -> Vec<Loss> {
-        let narrowed = self.differences.iter().filter(|d| d.change == AccessChange::Narrowed);
-        summarize(narrowed.map(|found| (Loss::new(found, found.assumption), found)))
+        summarize(self.of(AccessChange::Narrowed).map(|difference| Part {
+            loss: Loss::new(difference, difference.assumption),
+            actions: &difference.actions,
+        }))
     }
 }
 
 impl OrganizationComparison {
     /// Returns the certain losses, followed by the possible ones in order of their conditions.
     pub fn losses(&self) -> Vec<Loss> {
-        let narrowed = self.groups.iter().filter(|g| g.difference.change == AccessChange::Narrowed);
-        summarize(narrowed.map(|group| {
+        summarize(self.of(AccessChange::Narrowed).map(|group| {
             let loss = Loss {
                 kind: group.kind.clone(),
                 resource_accounts: group.resource_accounts.clone(),
                 ..Loss::new(&group.difference, group.assumption())
             };
-            (loss, &group.difference)
+            Part { loss, actions: &group.difference.actions }
         }))
     }
 }
 
 impl Loss {
     fn new(difference: &Difference, assumption: Option<&'static str>) -> Self {
-        let when = (!difference.is_total).then(|| wording::loss_condition(difference));
-        let parts: Vec<&str> = when.as_deref().into_iter().chain(assumption).collect();
+        let mut conditions = Vec::new();
+        if !difference.is_total {
+            conditions.push(wording::loss_condition(difference));
+        }
+        conditions.extend(assumption.map(str::to_owned));
+
+        let is_certain = conditions.is_empty();
         Self {
-            is_certain: parts.is_empty(),
+            is_certain,
             principals: difference.callers.clone(),
             actions: summarize_actions(&difference.actions.iter().collect()),
-            condition: (!parts.is_empty()).then(|| parts.join(", ")),
+            condition: if is_certain { None } else { Some(conditions.join(", ")) },
             assumption,
             resources: difference.resources.clone(),
             witness: difference.witness.clone(),
@@ -90,33 +96,50 @@ impl Loss {
     }
 }
 
-fn summarize<'a>(all: impl Iterator<Item = (Loss, &'a Difference)>) -> Vec<Loss> {
-    let (certain, mut possible): (Vec<_>, Vec<_>) = all.partition(|(loss, _)| loss.is_certain);
-    possible.sort_by(|(a, _), (b, _)| a.context().cmp(&b.context()));
-    let possible = possible.chunk_by(|(a, _), (b, _)| a.context() == b.context());
-    certain.into_iter().map(|(loss, _)| loss).chain(possible.flat_map(merge)).collect()
+/// The loss in one difference, before it is merged with others.
+struct Part<'a> {
+    loss: Loss,
+    /// The actions that `loss` summarizes.
+    actions: &'a [String],
+}
+
+fn summarize<'a>(parts: impl Iterator<Item = Part<'a>>) -> Vec<Loss> {
+    let (certain, mut possible): (Vec<_>, Vec<_>) = parts.partition(|part| part.loss.is_certain);
+    let mut losses: Vec<Loss> = certain.into_iter().map(|part| part.loss).collect();
+
+    possible.sort_by(|a, b| a.loss.context().cmp(&b.loss.context()));
+    for same_context in possible.chunk_by(|a, b| a.loss.context() == b.loss.context()) {
+        losses.extend(merge(same_context));
+    }
+    losses
 }
 
 /// Merges losses with the same context, so that each principal is in only one.
-fn merge(losses: &[(Loss, &Difference)]) -> Vec<Loss> {
-    let mut by_principal = BTreeMap::<_, Vec<usize>>::new();
-    for (index, (loss, _)) in losses.iter().enumerate() {
-        for principal in &loss.principals {
-            by_principal.entry(principal).or_default().push(index);
+fn merge(parts: &[Part<'_>]) -> Vec<Loss> {
+    let mut indexes_by_principal = BTreeMap::<_, Vec<usize>>::new();
+    for (index, part) in parts.iter().enumerate() {
+        for principal in &part.loss.principals {
+            indexes_by_principal.entry(principal).or_default().push(index);
         }
     }
-    let mut by_indexes = BTreeMap::<_, Vec<_>>::new();
-    for (principal, indexes) in by_principal {
-        by_indexes.entry(indexes).or_default().push(Arc::clone(principal));
+
+    // Principals that are in the same parts share a loss.
+    let mut principals_by_indexes = BTreeMap::<_, Vec<_>>::new();
+    for (principal, indexes) in indexes_by_principal {
+        principals_by_indexes.entry(indexes).or_default().push(Arc::clone(principal));
     }
-    let merged = by_indexes.into_iter().filter_map(|(indexes, principals)| {
-        let parts = || indexes.iter().filter_map(|index| losses.get(*index));
-        let actions = summarize_actions(&parts().flat_map(|(_, found)| &found.actions).collect());
-        let mut loss = Loss { principals, actions, ..parts().next()?.0.clone() };
-        parts().for_each(|(part, _)| extend_unique(&mut loss.resources, part.resources.clone()));
-        Some(loss)
-    });
-    let mut merged: Vec<Loss> = merged.collect();
+
+    let mut merged = Vec::new();
+    for (indexes, principals) in principals_by_indexes {
+        let shared: Vec<&Part<'_>> = indexes.iter().filter_map(|index| parts.get(*index)).collect();
+        let Some(first) = shared.first() else { continue };
+        let actions = summarize_actions(&shared.iter().flat_map(|part| part.actions).collect());
+        let mut loss = Loss { principals, actions, ..first.loss.clone() };
+        for part in shared {
+            extend_unique(&mut loss.resources, part.loss.resources.clone());
+        }
+        merged.push(loss);
+    }
     merged.sort_by_key(|loss| loss.principals.iter().all(|arn| iam_arn::is_root(arn)));
     merged
 }

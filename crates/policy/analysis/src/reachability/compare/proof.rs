@@ -9,12 +9,13 @@ use tidegate_policy::{
 };
 
 use super::{
-    AccessChange, CompareScope, Comparison, Coverage, Difference, SearchLimit, literal_glob,
+    AccessChange, CompareScope, Comparison, Coverage, Difference, SearchLimit, Versions,
+    literal_glob,
 };
 use crate::{
     glob::Glob,
     reachability::{
-        documents::DocumentCache,
+        documents::{DocumentCache, is_same_statement, policies},
         known::Unknowns,
         prove::{Budget, CallerClass, Proof, Query, all_classes, allows_witness},
         symbolic::{Verdict, evaluate_witness},
@@ -50,20 +51,21 @@ pub(crate) fn allow_statements(policy: &Arc<CompiledPolicy>) -> impl Iterator<It
 
 /// Proofs about one pair of versions.
 pub(super) struct Prover<'a> {
-    old: &'a PolicySet,
-    new: &'a PolicySet,
+    sets: Versions<&'a PolicySet>,
     scope: &'a CompareScope,
     documents: &'a DocumentCache,
     /// Statements that match the requests that cannot be lost, because nobody can make them.
     contradictions: &'a [StatementRef],
+    /// `None` if there are too many.
     classes: Option<Vec<CallerClass>>,
+    /// The patterns to which the scope is restricted. An empty list matches everything.
     actions: Vec<Glob>,
     resources: Vec<Glob>,
 }
 
 impl<'a> Prover<'a> {
     pub(super) fn new(
-        [old, new]: [&'a PolicySet; 2],
+        sets: Versions<&'a PolicySet>,
         scope: &'a CompareScope,
         documents: &'a DocumentCache,
         contradictions: &'a [StatementRef],
@@ -71,14 +73,19 @@ impl<'a> Prover<'a> {
         let mut classes = if scope.coverage == Coverage::Listed {
             Some(scope.callers.iter().cloned().map(CallerClass::from).collect())
         } else {
-            relevant_classes(documents, [old, new], scope.owner, &scope.names([old, new]))
+            relevant_classes(
+                documents,
+                [sets.old, sets.new],
+                scope.owner,
+                &scope.names(documents, sets),
+            )
         };
         if let Some(classes) = &mut classes {
             classes.retain(|class| scope.coverage.includes(&class.caller.principal));
         }
         let actions = scope.service.iter().map(|name| Glob::new(&format!("{name}:*"))).collect();
         let resources = scope.resource.iter().map(|resource| literal_glob(resource)).collect();
-        Self { old, new, scope, documents, contradictions, classes, actions, resources }
+        Self { sets, scope, documents, contradictions, classes, actions, resources }
     }
 
     /// Searches for a request with this change, to which `statement` applies if it is given.
@@ -89,9 +96,8 @@ impl<'a> Prover<'a> {
         budget: &Budget<'_>,
     ) -> Proof {
         let Some(classes) = &self.classes else { return Proof::Unknown(SearchLimit::Budget) };
-        let (allowed_by, denied_by) = self.sets(change);
         let query = Query {
-            denied_by: Some(denied_by),
+            denied_by: Some(self.denying_version(change)),
             statement,
             excluded_statements: match change {
                 AccessChange::Widened => &[],
@@ -101,8 +107,9 @@ impl<'a> Prover<'a> {
             resources: &self.resources,
             owner: self.scope.owner,
             policy_must_allow: self.scope.policy_must_allow,
-            ..Query::new(self.documents, allowed_by)
+            ..Query::new(self.documents, self.allowing_version(change))
         };
+
         // A principal has one ID. Its ARN does not say whether a policy names that one.
         let is_arn = matches!(self.scope.coverage, Coverage::Arn(_));
         let (uncertain, certain): (Vec<_>, Vec<_>) =
@@ -116,16 +123,24 @@ impl<'a> Prover<'a> {
         }
     }
 
-    /// Returns the version that allows a request with this change, and the one that does not.
-    fn sets(&self, change: AccessChange) -> (&'a PolicySet, &'a PolicySet) {
+    /// Returns the version that allows a request with this change.
+    fn allowing_version(&self, change: AccessChange) -> &'a PolicySet {
         match change {
-            AccessChange::Widened => (self.new, self.old),
-            AccessChange::Narrowed => (self.old, self.new),
+            AccessChange::Widened => self.sets.new,
+            AccessChange::Narrowed => self.sets.old,
         }
     }
 
-    /// Adds a difference for each of the `changed` allow statements that causes this change in a
-    /// way that is not listed yet.
+    /// Returns the version that denies a request with this change.
+    fn denying_version(&self, change: AccessChange) -> &'a PolicySet {
+        match change {
+            AccessChange::Widened => self.sets.old,
+            AccessChange::Narrowed => self.sets.new,
+        }
+    }
+
+    /// Adds a difference for each of the `changed` allow statements that causes this change for
+    /// requests that are not listed yet.
     pub(super) fn explain(
         &self,
         change: AccessChange,
@@ -133,50 +148,52 @@ impl<'a> Prover<'a> {
         comparison: &mut Comparison,
         budget: &Budget<'_>,
     ) {
-        let policies = super::policies(self.sets(change).0);
-        for statement in policies.flat_map(allow_statements) {
-            let is_same = |other: &StatementRef| {
-                other.index == statement.index && Arc::ptr_eq(&other.policy, &statement.policy)
+        for statement in policies(self.allowing_version(change)).flat_map(allow_statements) {
+            if budget.spend(changed.len()).is_err() {
+                return;
+            }
+            if !changed.iter().any(|other| is_same_statement(other, &statement)) {
+                continue;
+            }
+            if comparison.of(change).any(|listed| allows_witness(&statement, &listed.witness)) {
+                continue;
+            }
+
+            let Proof::Refuted(witness) = self.prove(change, Some(&statement), budget) else {
+                continue;
             };
-            let is_shown =
-                |d: &Difference| d.change == change && allows_witness(&statement, &d.witness);
-            if budget.spend(changed.len()).is_ok()
-                && changed.iter().any(is_same)
-                && !comparison.differences.iter().any(is_shown)
-                && let Proof::Refuted(witness) = self.prove(change, Some(&statement), budget)
-            {
-                let action = witness.action.to_string();
-                let is_listed = |d: &Difference| {
-                    d.change == change
-                        && d.actions.contains(&action)
-                        && d.before.holds(&witness.request()) != d.after.holds(&witness.request())
-                };
-                if !comparison.differences.iter().any(is_listed) {
-                    comparison.differences.push(self.difference(change, *witness));
-                }
+            let action = witness.action.to_string();
+            let is_listed = comparison
+                .of(change)
+                .any(|listed| listed.actions.contains(&action) && listed.verdicts_differ(&witness));
+            if !is_listed {
+                comparison.differences.push(self.difference(change, *witness));
             }
         }
     }
 
     /// Describes the requests that are like `witness`.
     pub(super) fn difference(&self, change: AccessChange, witness: Witness) -> Difference {
-        let only = self.scope.callers.first().filter(|_| !self.scope.coverage.is_open());
-        let (name, open) = match only {
-            Some(caller) => (Arc::clone(&caller.name), caller.open),
-            None if witness.principal.kind == PrincipalKind::Anonymous => {
-                ("anonymous".into(), Unknowns::Session)
+        let (name, open) = match self.scope.callers.first() {
+            Some(caller) if !self.scope.coverage.is_open() => {
+                (Arc::clone(&caller.name), caller.open)
             }
-            None => (Arc::clone(&witness.principal.arn), Unknowns::Account),
+            _ => match witness.principal.kind {
+                PrincipalKind::Anonymous => ("anonymous".into(), Unknowns::Session),
+                _ => (Arc::clone(&witness.principal.arn), Unknowns::Account),
+            },
         };
-        let verdict = |set| evaluate_witness(set, &witness, open).verdict();
+        let verdicts = self.sets.map(|set| evaluate_witness(set, &witness, open).verdict());
+        let is_total = change == AccessChange::Narrowed
+            && witness.owner.is_none()
+            && verdicts.new == Verdict::Never;
+
         Difference {
             change,
             callers: vec![name],
-            before: verdict(self.old),
-            after: verdict(self.new),
-            is_total: change == AccessChange::Narrowed
-                && witness.owner.is_none()
-                && verdict(self.new) == Verdict::Never,
+            before: verdicts.old,
+            after: verdicts.new,
+            is_total,
             actions: vec![witness.action.to_string()],
             resources: vec![witness.resource.clone()],
             witness,

@@ -46,10 +46,18 @@ pub struct Difference {
 impl Difference {
     /// Returns `true` if both describe the same change, apart from their callers.
     fn is_like(&self, other: &Self) -> bool {
-        let verdicts = |d: &Self| (d.before.to_string(), d.after.to_string());
-        (self.change, self.assumption, &self.actions, &self.resources)
-            == (other.change, other.assumption, &other.actions, &other.resources)
-            && verdicts(self) == verdicts(other)
+        self.change == other.change
+            && self.assumption == other.assumption
+            && self.actions == other.actions
+            && self.resources == other.resources
+            && self.before.to_string() == other.before.to_string()
+            && self.after.to_string() == other.after.to_string()
+    }
+
+    /// Returns `true` if exactly one of the verdicts allows `witness`.
+    pub(super) fn verdicts_differ(&self, witness: &Witness) -> bool {
+        let request = witness.request();
+        self.before.holds(&request) != self.after.holds(&request)
     }
 
     /// Returns `true` if this lists the requests of `other`, for its own callers.
@@ -58,11 +66,10 @@ impl Difference {
             let all: BTreeSet<&String> = all.iter().collect();
             some.iter().all(|one| all.contains(one))
         };
-        let request = other.witness.request();
         self.change == other.change
             && includes(&self.actions, &other.actions)
             && includes(&self.resources, &other.resources)
-            && self.before.holds(&request) != self.after.holds(&request)
+            && self.verdicts_differ(&other.witness)
     }
 }
 
@@ -160,7 +167,8 @@ impl Comparison {
         for new in core::mem::take(&mut other.differences) {
             let mut unlisted: Vec<&Arc<str>> = new.callers.iter().collect();
             for listed in &self.differences {
-                if unlisted.iter().any(|c| listed.callers.contains(c)) && listed.includes(&new) {
+                let shares_caller = unlisted.iter().any(|caller| listed.callers.contains(caller));
+                if shares_caller && listed.includes(&new) {
                     unlisted.retain(|caller| !listed.callers.contains(caller));
                 }
             }
@@ -220,7 +228,7 @@ impl Comparison {
 
     /// Returns the reason if the result for `change` is unknown.
     pub fn unknown_reason(&self, change: AccessChange) -> Option<SearchLimit> {
-        self.unproved.get(&change).copied().filter(|_| !self.has_change(change))
+        if self.has_change(change) { None } else { self.unproved.get(&change).copied() }
     }
 
     /// Returns `true` if some requests are undecided, even if others have a difference.
@@ -230,6 +238,11 @@ impl Comparison {
 
     /// Returns `true` if any difference is in the given direction.
     pub fn has_change(&self, change: AccessChange) -> bool {
-        self.differences.iter().any(|difference| difference.change == change)
+        self.of(change).next().is_some()
+    }
+
+    /// Iterates over the differences in one direction.
+    pub fn of(&self, change: AccessChange) -> impl Iterator<Item = &Difference> {
+        self.differences.iter().filter(move |difference| difference.change == change)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use super::Versions;
 use crate::{
     glob::Glob,
     reachability::{
@@ -16,7 +17,7 @@ use crate::{
 use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{
     CompiledPolicy, ConditionEntry, PolicyDocument, PolicyKind, PolicySet, Principal,
-    PrincipalKind, PrincipalPair, catalog::ServiceDefinitions,
+    PrincipalKind, PrincipalPair, catalog::ServiceDefinitions, internals::Key,
 };
 
 /// The principals that a comparison covers.
@@ -93,7 +94,11 @@ impl CompareScope {
 
     /// Returns the principals that a proof must tell apart from all others, even if no `Principal`
     /// element names them.
-    pub(super) fn names(&self, sets: [&PolicySet; 2]) -> Vec<PrincipalPair> {
+    pub(super) fn names(
+        &self,
+        _documents: &DocumentCache,
+        sets: Versions<&PolicySet>,
+    ) -> Vec<PrincipalPair> {
         match &self.coverage {
             Coverage::Listed => Vec::new(),
             Coverage::Arn(arn) => {
@@ -167,6 +172,7 @@ impl CompareScope {
             all.iter().filter_map(|policy| documents.get(policy)).collect();
         let has_resource_policy = old.resource.is_some() || new.resource.is_some();
         let home = if has_resource_policy { owner.unwrap_or(unmentioned) } else { unmentioned };
+
         let mut callers = vec![
             representative(
                 Principal::user(home, "/", "some-user", "AIDASOMEUSER"),
@@ -195,6 +201,7 @@ impl CompareScope {
         for entry in statements.flat_map(|statement| &statement.conditions) {
             callers.extend(callers_in_condition(entry, home));
         }
+
         caller::remove_duplicates(&mut callers);
         for caller in &mut callers {
             // A representative's ARN is known, but its tags and organization are not.
@@ -210,28 +217,32 @@ fn representative(principal: Principal, kind: CallerKind) -> Caller {
 
 /// Returns callers that match a condition on a principal key.
 pub(crate) fn callers_in_condition(entry: &ConditionEntry, home: AccountId) -> Vec<Caller> {
-    let values = entry.values.iter().map(|value| example(&Glob::new(value)));
-    let key = entry.key.to_ascii_lowercase();
-    let by_value = |value: String| match key.as_str() {
-        "aws:principalarn" => caller_from_arn_pattern(&value, home),
-        "aws:principalaccount" => Caller::from_arn(&value),
-        "aws:username" => {
-            let user = Principal::user(home, "/", &value, "AIDASOMEUSER");
-            (!value.is_empty()).then(|| representative(user, CallerKind::User))
+    let key = Key::new(&entry.key);
+    let examples = entry.values.iter().map(|pattern| example(&Glob::new(pattern)));
+    examples.filter_map(|value| caller_with_value(&key, &value, home)).collect()
+}
+
+/// Creates a caller for which `key` has `value`, if the key identifies callers.
+fn caller_with_value(key: &Key, value: &str, home: AccountId) -> Option<Caller> {
+    match key {
+        Key::PrincipalArn => caller_from_arn_pattern(value, home),
+        Key::PrincipalAccount => Caller::from_arn(value),
+        Key::Username if !value.is_empty() => {
+            let user = Principal::user(home, "/", value, "AIDASOMEUSER");
+            Some(representative(user, CallerKind::User))
         }
-        "aws:userid" => caller_from_user_id(&value, home),
-        "aws:principaltype" if value == "Account" => {
+        Key::UserId => caller_from_user_id(value, home),
+        Key::PrincipalType if value == "Account" => {
             Some(representative(Principal::root(home), CallerKind::Root))
         }
-        "aws:principalservicename" => {
-            Some(representative(Principal::service(&value), CallerKind::Service))
+        Key::PrincipalServiceName => {
+            Some(representative(Principal::service(value), CallerKind::Service))
         }
-        "aws:principalisawsservice" => {
+        Key::PrincipalIsService => {
             Some(representative(Principal::service("any.amazonaws.com"), CallerKind::Service))
         }
         _ => None,
-    };
-    values.filter_map(by_value).collect()
+    }
 }
 
 /// Creates a caller from an example of an ARN pattern. A wildcard account becomes `home`.
@@ -264,7 +275,6 @@ fn caller_from_user_id(id: &str, home: AccountId) -> Option<Caller> {
 
 /// Returns a policy set in which `policy` alone decides, because everything else allows.
 pub fn isolate_policy(policy: &Arc<CompiledPolicy>, kind: PolicyKind) -> PolicySet {
-    let one = || vec![vec![Arc::clone(policy)]];
     let all: Vec<Arc<CompiledPolicy>> = allow_all_policy().into_iter().collect();
     let mut set = PolicySet { identity: all.clone(), session: Some(all), ..PolicySet::default() };
     match kind {
@@ -272,7 +282,7 @@ pub fn isolate_policy(policy: &Arc<CompiledPolicy>, kind: PolicyKind) -> PolicyS
         PolicyKind::Boundary => set.boundary = Some(Arc::clone(policy)),
         PolicyKind::Session => set.session = Some(vec![Arc::clone(policy)]),
         PolicyKind::Resource | PolicyKind::Trust => set.resource = Some(Arc::clone(policy)),
-        PolicyKind::ServiceControl => set.service_control = one(),
+        PolicyKind::ServiceControl => set.service_control = vec![vec![Arc::clone(policy)]],
         // An RCP only denies, and applies to callers from anywhere.
         PolicyKind::ResourceControl => {
             set.resource = allow_all_policy();

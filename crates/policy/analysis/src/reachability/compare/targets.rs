@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{
     glob::Glob,
     reachability::{
-        cells::{CellFilter, Cells, Matcher, Signature, cells, is_action_char, signature},
+        cells::{
+            CellFilter, Cells, Matcher, Signature, cells, is_action_char, is_policy_char, signature,
+        },
         dimension::{example, instances, template_dimensions},
         known::PartialRequest,
         witness::BaseRequest,
@@ -16,6 +18,13 @@ use tidegate_policy::{
     catalog::{Catalog, CatalogAction, ResourceType, Service},
     internals::CompiledStatement,
 };
+
+/// Maximum services whose resource types are considered. Policies with more are effectively global.
+const SERVICES_MAX: usize = 40;
+/// The number of a cell's actions that are tried against every resource of another cell.
+const TRIED_ACTIONS_MAX: usize = 64;
+/// The number of a cell's resources that are tried against every action of another cell.
+const TRIED_RESOURCES_MAX: usize = 4;
 
 /// A class of actions that no policy distinguishes.
 #[derive(Clone, Debug)]
@@ -39,21 +48,47 @@ impl ActionCell<'_> {
     /// Returns the cell's catalog actions that apply to `resource`, if given. Falls back to the
     /// representative.
     pub(crate) fn action_names(&self, resource: Option<&TypedResource>) -> Vec<String> {
-        let fits = |action: &&&CatalogAction| resource.is_none_or(|typed| typed.supports(action));
-        let known: Vec<String> =
-            self.catalog_actions.iter().filter(fits).map(ToString::to_string).collect();
-        if known.is_empty() { vec![self.action.to_string()] } else { known }
+        let mut names = Vec::new();
+        for action in &self.catalog_actions {
+            if resource.is_none_or(|resource| resource.supports(action)) {
+                names.push(action.to_string());
+            }
+        }
+        if names.is_empty() { vec![self.action.to_string()] } else { names }
     }
 }
 
-/// Returns the distinct action patterns of `statements`.
+/// Returns the distinct action patterns of `statements` that do not match every action.
 fn action_patterns<'a>(
     statements: impl IntoIterator<Item = &'a CompiledStatement>,
-) -> BTreeSet<&'a str> {
-    let statements = statements.into_iter();
-    statements
-        .flat_map(|s| s.actions.patterns.iter().map(|p| &**p).chain(s.exempt_action))
-        .collect()
+) -> Vec<&'a str> {
+    let mut patterns = BTreeSet::new();
+    for statement in statements {
+        patterns.extend(statement.actions.patterns.iter().map(|pattern| &**pattern));
+        patterns.extend(statement.exempt_action);
+    }
+    patterns.remove("*");
+    patterns.into_iter().collect()
+}
+
+/// Groups all catalog actions by the patterns that match them.
+fn group_catalog_actions<'c>(
+    catalog: &'c Catalog<'c>,
+    patterns: &[&str],
+) -> BTreeMap<Signature, Vec<&'c CatalogAction<'c>>> {
+    let mut signatures: BTreeMap<(&str, &str), Signature> = BTreeMap::new();
+    for (index, pattern) in patterns.iter().enumerate() {
+        for action in catalog.expand(pattern) {
+            signatures.entry((action.service, action.name)).or_default().push(index);
+        }
+    }
+
+    let mut groups: BTreeMap<Signature, Vec<_>> = BTreeMap::new();
+    for action in catalog.services().flat_map(Service::actions) {
+        let signature = signatures.remove(&(action.service, action.name)).unwrap_or_default();
+        groups.entry(signature).or_default().push(action);
+    }
+    groups
 }
 
 /// Returns the action cells, and `true` if they are complete.
@@ -63,35 +98,39 @@ pub(crate) fn action_cells<'a, 'c>(
     should_continue: &dyn Fn() -> bool,
 ) -> (Vec<ActionCell<'c>>, bool) {
     let patterns = action_patterns(statements);
-    let listed: Vec<&str> = patterns.iter().copied().filter(|pattern| *pattern != "*").collect();
-    let mut covered: BTreeMap<(&str, &str), Signature> = BTreeMap::new();
-    for (index, pattern) in listed.iter().enumerate() {
-        for action in catalog.expand(pattern) {
-            covered.entry((action.service, action.name)).or_default().push(index);
+    let mut groups = group_catalog_actions(catalog, &patterns);
+
+    // The search also finds the cells that have no action in the catalog.
+    let matchers: Vec<Matcher> =
+        patterns.iter().map(|pattern| Matcher::glob(&Glob::new(pattern))).collect();
+    let seeds = groups.values().filter_map(|actions| actions.first());
+    let seeds: Vec<String> = seeds.map(|action| action.to_string().to_ascii_lowercase()).collect();
+    let any_action = Matcher::any_action();
+    let filter = CellFilter { must_match: Some(&any_action), allows_char: is_action_char };
+    let Cells { texts, complete, .. } = cells(&matchers, seeds, filter, should_continue);
+
+    let mut action_cells = Vec::new();
+    for text in texts {
+        let catalog_actions = groups.remove(&signature(&matchers, &text)).unwrap_or_default();
+        let name = catalog_actions.first().map_or(text, ToString::to_string);
+        if let Ok(action) = Action::parse(&name) {
+            action_cells.push(ActionCell { action, catalog_actions });
         }
     }
-    let mut known: BTreeMap<Signature, Vec<&'c CatalogAction<'c>>> = BTreeMap::new();
-    for action in catalog.services().flat_map(Service::actions) {
-        let cell_signature = covered.remove(&(action.service, action.name)).unwrap_or_default();
-        known.entry(cell_signature).or_default().push(action);
-    }
-    let matchers: Vec<Matcher> =
-        listed.iter().map(|pattern| Matcher::glob(&Glob::new(pattern))).collect();
-    let seeds = known.values().filter_map(|actions| actions.first());
-    let seeds: Vec<String> = seeds.map(|action| action.to_string().to_ascii_lowercase()).collect();
-    let any = Matcher::any_action();
-    let Cells { texts, complete, .. } = cells(
-        &matchers,
-        seeds,
-        CellFilter { must_match: Some(&any), allows_char: is_action_char },
-        should_continue,
-    );
-    let cell = |text: String| {
-        let known = known.remove(&signature(&matchers, &text)).unwrap_or_default();
-        let name = known.first().map_or(text, ToString::to_string);
-        Some(ActionCell { action: Action::parse(&name).ok()?, catalog_actions: known })
-    };
-    (texts.into_iter().filter_map(cell).collect(), complete)
+    (action_cells, complete)
+}
+
+/// Returns the resource types of the services of `actions`.
+pub(crate) fn resource_types_for<'c>(
+    catalog: &'c Catalog<'c>,
+    actions: &[ActionCell<'_>],
+) -> Vec<&'c ResourceType<'c>> {
+    let prefixes: BTreeSet<&str> = actions.iter().map(|cell| cell.action.service()).collect();
+    let prefixes = prefixes.into_iter().take(SERVICES_MAX);
+    prefixes
+        .filter_map(|prefix| catalog.service(prefix))
+        .flat_map(Service::resource_types)
+        .collect()
 }
 
 /// A resource and the catalog types that it can have.
@@ -128,46 +167,80 @@ pub(crate) fn resource_cells<'a, 'c>(
     base: &BaseRequest,
     should_continue: &dyn Fn() -> bool,
 ) -> (Vec<ResourceCell<'c>>, bool) {
-    let elements = statements.into_iter().filter_map(|s| s.resources.as_ref());
+    let elements = statements.into_iter().filter_map(|statement| statement.resources.as_ref());
     let mut globs = BTreeSet::new();
-    let mut exact = true;
+    let mut has_open_variables = false;
     for template in elements.flat_map(|element| element.patterns.iter()) {
-        let is_open = !template_dimensions(template, base, known.open).is_empty();
-        exact &= !is_open;
-        globs.extend(instances(template, known, is_open));
+        has_open_variables |= !template_dimensions(template, base, known.open).is_empty();
+        globs.extend(instances(template, known, base));
     }
     let matchers: Vec<Matcher> = globs.iter().map(Matcher::glob).collect();
-    let any = Matcher::any_arn(true);
+
+    // Realistic examples come from the catalog's ARN formats and from the patterns themselves.
+    let any_arn = Matcher::well_formed_arn();
     let account = base.resource_account.or(base.principal.account);
-    let account = account.map_or_default(|a| a.to_string());
-    let mut seeds: Vec<String> = types.iter().map(|t| fill_placeholders(t.arn, &account)).collect();
-    seeds.extend(globs.iter().map(example));
+    let account = account.map_or_default(|account| account.to_string());
+    let formats = types.iter().map(|resource_type| fill_placeholders(resource_type.arn, &account));
+    let seeds = formats.chain(globs.iter().map(example)).filter(|text| any_arn.matches(text));
     let mut groups: BTreeMap<Signature, Vec<String>> = BTreeMap::new();
-    let star = core::iter::once("*".to_owned());
-    for text in star.chain(seeds.into_iter().filter(|text| any.matches(text))) {
+    for text in ["*".to_owned()].into_iter().chain(seeds) {
         let group = groups.entry(signature(&matchers, &text)).or_default();
         if !group.contains(&text) {
             group.push(text);
         }
     }
-    let firsts: Vec<String> = groups.values().filter_map(|texts| texts.first()).cloned().collect();
-    let is_policy_char = |c: char| (' '..='\u{ff}').contains(&c);
-    let found = cells(
-        &matchers,
-        firsts,
-        CellFilter { must_match: Some(&any), allows_char: is_policy_char },
-        should_continue,
-    );
+
+    // The search finds the cells that have no such example.
+    let seeds: Vec<String> = groups.values().filter_map(|texts| texts.first()).cloned().collect();
+    let filter = CellFilter { must_match: Some(&any_arn), allows_char: is_policy_char };
+    let found = cells(&matchers, seeds, filter, should_continue);
     for text in found.texts {
-        let group = groups.entry(signature(&matchers, &text)).or_default();
-        if group.is_empty() {
-            group.push(text);
+        groups.entry(signature(&matchers, &text)).or_insert_with(|| vec![text]);
+    }
+
+    let mut resource_cells = Vec::new();
+    for texts in groups.into_values() {
+        resource_cells
+            .push(texts.into_iter().map(|text| TypedResource::new(catalog, text)).collect());
+    }
+    (resource_cells, found.complete && !has_open_variables)
+}
+
+/// An action and a resource that represent a pair of cells.
+pub(crate) struct Representatives<'a> {
+    pub(crate) action: Action,
+    pub(crate) resource: &'a TypedResource<'a>,
+    /// True if the action applies to the resource's type.
+    pub(crate) is_applicable: bool,
+}
+
+/// Picks an action and a resource from their cells, preferring an action that applies to the
+/// resource.
+pub(crate) fn pick_representatives<'a>(
+    actions: &ActionCell<'a>,
+    resources: &'a ResourceCell<'a>,
+) -> Option<Representatives<'a>> {
+    let applicable = |action: &CatalogAction<'_>, resource| {
+        let action = Action::parse(&action.to_string()).ok()?;
+        Some(Representatives { action, resource, is_applicable: true })
+    };
+    let mut shortest_first: Vec<&TypedResource> = resources.iter().collect();
+    shortest_first.sort_by_key(|resource| resource.text.len());
+
+    for action in actions.catalog_actions.iter().take(TRIED_ACTIONS_MAX) {
+        if let Some(resource) = shortest_first.iter().find(|resource| resource.supports(action)) {
+            return applicable(action, *resource);
         }
     }
-    let typed = |texts: Vec<String>| {
-        texts.into_iter().map(|text| TypedResource::new(catalog, text)).collect()
-    };
-    (groups.into_values().map(typed).collect(), found.complete && exact)
+    for resource in shortest_first.into_iter().take(TRIED_RESOURCES_MAX) {
+        if let Some(action) =
+            actions.catalog_actions.iter().find(|action| resource.supports(action))
+        {
+            return applicable(action, resource);
+        }
+    }
+    let resource = resources.first()?;
+    Some(Representatives { action: actions.action.clone(), resource, is_applicable: false })
 }
 
 /// Replaces the placeholders in a catalog ARN template with sample values.

@@ -4,9 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use tidegate_base::AccountId;
-use tidegate_policy::{
-    CompiledPolicy, ConditionEntry, Operator, PolicySet, PolicyType, PrincipalKind,
-};
+use tidegate_policy::{CompiledPolicy, ConditionEntry, Operator, PolicyType, PrincipalKind};
 
 use super::{Exposure, ExternalAccess, ExternalAccessReport, TrustZone, restricting_conditions};
 use crate::{
@@ -49,11 +47,13 @@ pub(super) fn complete(
         report.add_unknown(resource.arn, Exposure::Public, SearchLimit::Budget);
         return;
     };
-    classes.retain(|class| class.caller.principal.account.is_none_or(|a| !trusted.contains(&a)));
+    classes.retain(|class| class.caller.principal.account.is_none_or(|id| !trusted.contains(&id)));
+
+    // Only services can use a service-linked role. That matters if it escapes an RCP.
     let has_rcps = set.resource_control.iter().flatten().any(|policy| has_deny(policy));
     let is_exempt = |class: &CallerClass| has_rcps && class.caller.principal.service_linked;
     classes.sort_by_key(is_exempt);
-    let public_classes = classes.iter().filter(|class| class.is_public() && !is_exempt(class));
+
     let itself = literal_glob(resource.arn);
     let within = |separator| {
         Glob::from_steps(itself.steps().iter().copied().chain([Step::Char(separator), Step::Star]))
@@ -68,66 +68,92 @@ pub(super) fn complete(
         ..Query::new(&documents, &set)
     };
     let not_public = [internal.clone(), restricting_conditions(&documents.all())].concat();
-    let public = Query { excluded: &not_public, ..query };
+    let public_query = Query { excluded: &not_public, ..query };
+    let service_query = Query { excluded: &internal_to_services, ..query };
+
     let budget = Budget::new(should_continue);
+    let public_classes: Vec<&CallerClass> =
+        classes.iter().filter(|class| class.is_public() && !is_exempt(class)).collect();
     for finding in &mut report.findings {
-        let action = [literal_glob(finding.witness.action.lower())];
-        let path = [literal_glob(&finding.witness.resource)];
-        let members = public_classes.clone().filter(|c| finding.caller.represents(c));
-        let query = Query { actions: &action, resources: &path, ..public };
-        finding.public = query.prove(members, &budget).witness().is_some();
+        finding.public = is_public(finding, &public_classes, public_query, &budget);
     }
-    for (class, query, is_public) in (public_classes.map(|class| (class, public, true)))
-        .chain(classes.iter().map(|class| (class, query, false)))
-    {
-        let exposure = match class.caller.principal.kind {
-            _ if is_public => Exposure::Public,
-            kind if kind == PrincipalKind::Service || is_exempt(class) => Exposure::Any,
-            _ => Exposure::Account,
-        };
+
+    // Public access comes first, so that a class is reported with its worst exposure.
+    let mut checks = Vec::new();
+    for class in public_classes {
+        checks.push(Check { class, exposure: Exposure::Public, query: public_query });
+    }
+    for class in &classes {
+        checks.push(if is_exempt(class) {
+            Check { class, exposure: Exposure::Any, query }
+        } else if class.caller.principal.kind == PrincipalKind::Service {
+            Check { class, exposure: Exposure::Any, query: service_query }
+        } else {
+            Check { class, exposure: Exposure::Account, query }
+        });
+    }
+    for check in checks {
         if !should_continue() {
             return report.add_unknown(resource.arn, Exposure::Public, SearchLimit::Budget);
         }
-        let is_listed = |f: &ExternalAccess| f.exposure() <= exposure && f.caller.covers(class);
-        if report.findings.iter().any(is_listed) {
-            continue;
-        }
-        let excluded = if exposure == Exposure::Any && !is_exempt(class) {
-            internal_to_services.as_slice()
-        } else {
-            query.excluded
-        };
-        let query = Query { excluded, ..query };
-        match query.prove([class], &budget) {
-            Proof::Proved => {}
-            Proof::Unknown(limit) => report.add_unknown(resource.arn, exposure, limit),
-            Proof::Refuted(witness) => {
-                let access = finding(&set, resource.arn, class, *witness);
-                let access = ExternalAccess { is_service_linked: is_exempt(class), ..access };
-                report.findings.push(ExternalAccess { public: is_public, ..access });
-            }
-        }
+        check.run(resource.arn, report, &budget);
     }
 }
 
-fn finding(
-    set: &PolicySet,
-    resource: &str,
-    class: &CallerClass,
-    witness: Witness,
-) -> ExternalAccess {
-    let caller = class.caller.generalized();
-    let mut decision = evaluate_witness(set, &witness, caller.open);
-    decision.grants.retain(|part| part.policy_type != PolicyType::Identity);
-    ExternalAccess {
-        resource: resource.to_owned(),
-        caller,
-        public: false,
-        is_service_linked: false,
-        when: decision.verdict(),
-        actions: vec![witness.action.to_string()],
-        grants: decision.grants,
-        witness,
+/// Returns `true` if anyone can make a request with the action and resource of `finding`.
+fn is_public(
+    finding: &ExternalAccess,
+    public_classes: &[&CallerClass],
+    public_query: Query<'_>,
+    budget: &Budget<'_>,
+) -> bool {
+    let query = Query {
+        actions: &[literal_glob(finding.witness.action.lower())],
+        resources: &[literal_glob(&finding.witness.resource)],
+        ..public_query
+    };
+    let classes = public_classes.iter().copied().filter(|class| finding.caller.represents(class));
+    query.prove(classes, budget).witness().is_some()
+}
+
+/// A search for one kind of exposure to one class of callers.
+struct Check<'a> {
+    class: &'a CallerClass,
+    exposure: Exposure,
+    query: Query<'a>,
+}
+
+impl Check<'_> {
+    /// Adds the result to `report`, unless a finding already covers it.
+    fn run(&self, resource: &str, report: &mut ExternalAccessReport, budget: &Budget<'_>) {
+        let is_covered = report.findings.iter().any(|finding| {
+            finding.exposure() <= self.exposure && finding.caller.covers(self.class)
+        });
+        if is_covered {
+            return;
+        }
+        match self.query.prove([self.class], budget) {
+            Proof::Proved => {}
+            Proof::Unknown(limit) => report.add_unknown(resource, self.exposure, limit),
+            Proof::Refuted(witness) => report.findings.push(self.finding(resource, *witness)),
+        }
+    }
+
+    fn finding(&self, resource: &str, witness: Witness) -> ExternalAccess {
+        let caller = self.class.caller.generalized();
+        let mut decision = evaluate_witness(self.query.allowed_by, &witness, caller.open);
+        // The caller's identity policy is only an assumption.
+        decision.grants.retain(|grant| grant.policy_type != PolicyType::Identity);
+        ExternalAccess {
+            resource: resource.to_owned(),
+            public: self.exposure == Exposure::Public,
+            is_service_linked: self.exposure == Exposure::Any && caller.principal.service_linked,
+            caller,
+            when: decision.verdict(),
+            actions: vec![witness.action.to_string()],
+            grants: decision.grants,
+            witness,
+        }
     }
 }
 

@@ -145,14 +145,22 @@ pub(crate) fn all_classes(
     let names = Arc::new(Names::new(documents, accounts, more));
     let mut numbers = (0..1_000_000_000_000).rev().filter_map(|n| AccountId::from_u64(n).ok());
     let other_account = numbers.find(|account| !names.accounts.contains(account))?;
-    let unused = ["some-user", "some-role", "AIDASOMEUSER", "AROASOMEROLE"];
-    let [user, role, user_id, role_id] = unused.map(|name| names.unused(name));
-    let mut builder = Classes { names: &names, user, role, user_id, role_id, all: Vec::new() };
+    let mut builder = Classes {
+        names: &names,
+        user: names.unused("some-user"),
+        role: names.unused("some-role"),
+        user_id: names.unused("AIDASOMEUSER"),
+        role_id: names.unused("AROASOMEROLE"),
+        all: Vec::new(),
+    };
+
     for partition in &names.partitions {
         for account in names.accounts.iter().chain([&other_account]) {
             builder.add_account(partition, *account)?;
         }
     }
+
+    // An ARN does not determine these attributes, so any class can have each of them.
     for id in &names.ids {
         builder.add_variants(|class| with_id(class, id))?;
     }
@@ -201,9 +209,46 @@ fn with_session_id(class: &CallerClass, id: &str) -> Option<CallerClass> {
     let mut class = class.clone();
     let principal = &mut class.caller.principal;
     let arn = format!("{}{session}", principal.arn.strip_suffix(ANY_SESSION)?);
-    (principal.arn, principal.user_id) = (arn.into(), id.into());
-    (class.caller.kind, class.caller.name) = (CallerKind::RoleSession, id.into());
+    principal.arn = arn.into();
+    principal.user_id = id.into();
+    class.caller.kind = CallerKind::RoleSession;
+    class.caller.name = id.into();
     Some(class)
+}
+
+/// An account in one partition.
+#[derive(Clone, Copy)]
+struct Home<'a> {
+    partition: &'a str,
+    account: AccountId,
+    /// The attributes that are open for a principal of the account that no policy names.
+    unnamed: Unknowns,
+}
+
+/// The attributes that are open for a principal whose ARN a policy names.
+const NAMED: Unknowns = Unknowns::Attributes;
+
+/// A user or a role.
+struct Entity {
+    path: String,
+    name: String,
+    open: Unknowns,
+}
+
+impl Home<'_> {
+    /// Returns the rest of each named ARN in the account whose resource starts with `prefix`.
+    fn named<'n>(self, names: &'n Names, service: &str, prefix: &str) -> Vec<&'n str> {
+        names.after(&format!("arn:{}:{service}::{}:{prefix}", self.partition, self.account))
+    }
+
+    /// Returns the named users or roles, followed by one called `other` that stands for the rest.
+    fn entities(self, names: &Names, prefix: &str, other: &str) -> Vec<Entity> {
+        let named = self.named(names, "iam", prefix).into_iter().map(split_name);
+        let mut entities: Vec<_> =
+            named.map(|(path, name)| Entity { path, name, open: NAMED }).collect();
+        entities.push(Entity { path: "/".to_owned(), name: other.to_owned(), open: self.unnamed });
+        entities
+    }
 }
 
 /// The classes found so far, and the names for principals that no policy names.
@@ -216,6 +261,7 @@ struct Classes<'a> {
     all: Vec<CallerClass>,
 }
 
+// The methods return `None` once there are too many classes.
 impl Classes<'_> {
     fn add(&mut self, kind: CallerKind, principal: Principal, open: Unknowns) -> Option<()> {
         let name = match kind {
@@ -238,50 +284,66 @@ impl Classes<'_> {
     }
 
     fn add_account(&mut self, partition: &str, account: AccountId) -> Option<()> {
-        let names = self.names;
-        let is_named = names.accounts.contains(&account);
-        let (named, other) =
-            (Unknowns::Attributes, if is_named { Unknowns::Identity } else { Unknowns::Account });
-        let listed =
-            |service, kind| names.after(&format!("arn:{partition}:{service}::{account}:{kind}"));
-        let entities = |kind, name: &str| {
-            let listed = listed("iam", kind).into_iter().map(split_name);
-            let listed = listed.map(|(path, name)| (path, name, named));
-            listed.chain([("/".to_owned(), name.to_owned(), other)]).collect::<Vec<_>>()
+        let is_named = self.names.accounts.contains(&account);
+        let unnamed = if is_named { Unknowns::Identity } else { Unknowns::Account };
+        let home = Home { partition, account, unnamed };
+        self.add_roles(home)?;
+        self.add_users(home)?;
+
+        let root = Principal::root(account).in_partition(partition);
+        self.add(CallerKind::Root, root, if is_named { NAMED } else { unnamed })
+    }
+
+    /// Adds the roles of an account, and their named sessions.
+    fn add_roles(&mut self, home: Home<'_>) -> Option<()> {
+        let mut roles = home.entities(self.names, "role/", &self.role);
+        roles.push(Entity {
+            path: SERVICE_LINKED_PATH.to_owned(),
+            name: self.role.clone(),
+            open: home.unnamed,
+        });
+        let sessions = home.named(self.names, "sts", "assumed-role/");
+        let id = self.role_id.clone();
+        let session_of = |path: &str, role: &str, session: &str| {
+            Principal::role_session(home.account, path, role, &id, session)
+                .in_partition(home.partition)
         };
-        let (users, mut roles) = (entities("user/", &self.user), entities("role/", &self.role));
-        roles.push((SERVICE_LINKED_PATH.to_owned(), self.role.clone(), other));
-        let (user_id, role_id, other_name) =
-            (self.user_id.clone(), self.role_id.clone(), self.user.clone());
-        let mut add = |kind, principal: Principal, open| {
-            self.add(kind, principal.in_partition(partition), open)
-        };
-        let sessions = listed("sts", "assumed-role/");
-        for (path, name, open) in &roles {
-            let role = |path: &str, name: &str, session: &str| {
-                Principal::role_session(account, path, name, &role_id, session)
-            };
-            add(CallerKind::Role, role(path, name, ANY_SESSION), *open)?;
-            for (role_name, session) in sessions.iter().filter_map(|text| text.split_once('/')) {
-                if *open == other {
+
+        for Entity { path, name, open } in &roles {
+            self.add(CallerKind::Role, session_of(path, name, ANY_SESSION), *open)?;
+            for (role, session) in sessions.iter().filter_map(|text| text.split_once('/')) {
+                if *open != NAMED {
                     // A session's ARN omits the path, so it can belong to a role that is not named.
                     let path = format!("{path}{name}/");
-                    add(CallerKind::RoleSession, role(&path, role_name, session), other)?;
-                } else if role_name == name {
-                    add(CallerKind::RoleSession, role(path, name, session), named)?;
+                    self.add(CallerKind::RoleSession, session_of(&path, role, session), *open)?;
+                } else if role == name {
+                    self.add(CallerKind::RoleSession, session_of(path, name, session), NAMED)?;
                 }
             }
         }
-        let federated = listed("sts", "federated-user/");
-        for (path, name, open) in &users {
-            add(CallerKind::User, Principal::user(account, path, name, &user_id), *open)?;
-            let sessions = federated.iter().map(|session| (*session, named));
-            for (session, open) in sessions.chain([(&*other_name, other)]) {
-                let principal = Principal::federated_user(account, path, name, &user_id, session);
-                add(CallerKind::FederatedUser, principal, open)?;
+        Some(())
+    }
+
+    /// Adds the users of an account, and the federated sessions that each can create.
+    fn add_users(&mut self, home: Home<'_>) -> Option<()> {
+        let sessions = home.named(self.names, "sts", "federated-user/");
+        let other_session = self.user.clone();
+        let id = self.user_id.clone();
+
+        for Entity { path, name, open } in home.entities(self.names, "user/", &self.user) {
+            let user = Principal::user(home.account, &path, &name, &id);
+            self.add(CallerKind::User, user.in_partition(home.partition), open)?;
+
+            let federated = |session: &str| {
+                Principal::federated_user(home.account, &path, &name, &id, session)
+                    .in_partition(home.partition)
+            };
+            for session in &sessions {
+                self.add(CallerKind::FederatedUser, federated(session), NAMED)?;
             }
+            self.add(CallerKind::FederatedUser, federated(&other_session), home.unnamed)?;
         }
-        add(CallerKind::Root, Principal::root(account), if is_named { named } else { other })
+        Some(())
     }
 
     fn add_accountless(&mut self) -> Option<()> {

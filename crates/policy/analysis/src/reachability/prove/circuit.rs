@@ -67,7 +67,13 @@ enum NodeId {
     Matches(Subject, Pattern),
     HasValue(String),
     IsAmbiguous(String),
-    Condition(String, Operator, Vec<Box<str>>, bool, Truth),
+    Condition {
+        name: String,
+        operator: Operator,
+        values: Vec<Box<str>>,
+        variables: bool,
+        min_truth: Truth,
+    },
 }
 
 /// A query for one class of callers.
@@ -89,8 +95,8 @@ pub(super) fn build<'a>(
     set_keys: &'a BTreeSet<String>,
     budget: &Budget<'_>,
 ) -> Result<Circuit<'a>, Exhausted> {
-    let (action, known) =
-        (Action::placeholder(), query.known_resource.cloned().unwrap_or_default());
+    let action = Action::placeholder();
+    let known = query.known_resource.cloned().unwrap_or_default();
     let facts = ResourceFacts { policy_must_allow: query.policy_must_allow, ..known.facts };
     let request = Request {
         resource_account: query.owner,
@@ -101,6 +107,7 @@ pub(super) fn build<'a>(
     let circuit = Circuit { nodes, goal: FALSE, known: Valuation::new(), set_keys };
     let ids = BTreeMap::new();
     let mut builder = Builder { query, class, request: &request, budget, circuit, ids };
+
     let mut goal = vec![builder.allowed(query.allowed_by)?];
     if let Some(set) = query.denied_by {
         goal.push(!builder.allowed(set)?);
@@ -111,14 +118,8 @@ pub(super) fn build<'a>(
             .is_some();
         goal.extend([named.into(), builder.applies(found)?]);
     }
-    for (subject, globs) in [(Subject::Action, query.actions), (Subject::Resource, query.resources)]
-    {
-        if !globs.is_empty() {
-            budget.spend(globs.iter().map(|glob| glob.steps().len()).sum())?;
-            let each = globs.iter().map(|glob| builder.matches(subject, glob.into())).collect();
-            goal.push(builder.any(each));
-        }
-    }
+    goal.push(builder.matches_any(Subject::Action, query.actions)?);
+    goal.push(builder.matches_any(Subject::Resource, query.resources)?);
     for found in query.excluded_statements {
         goal.push(!builder.applies(found)?);
     }
@@ -240,6 +241,7 @@ impl Builder<'_, '_> {
         if action == FALSE {
             return Ok(FALSE);
         }
+
         let resource =
             statement.rules().iter().map(|rules| self.covers_resource(statement, *rules));
         let resource = resource.collect::<Result<_, _>>()?;
@@ -261,7 +263,8 @@ impl Builder<'_, '_> {
         rules: Rules,
     ) -> Result<Signal, Exhausted> {
         let Some(element) = &statement.resources else { return Ok(TRUE) };
-        let (mut listed, mut resolved) = (Vec::new(), Vec::new());
+        let mut listed = Vec::new();
+        let mut resolved = Vec::new();
         // A pattern with an ambiguous variable makes a deny apply, and keeps an allow from
         // applying.
         let is_listed_if_ambiguous = (statement.effect == StatementEffect::Deny) != element.negated;
@@ -295,6 +298,16 @@ impl Builder<'_, '_> {
             return TRUE;
         }
         self.intern(NodeId::Matches(subject, pattern.clone()), || Node::Matches(subject, pattern))
+    }
+
+    /// Returns when `subject` matches one of `globs`. An empty list matches everything.
+    fn matches_any(&mut self, subject: Subject, globs: &[Glob]) -> Result<Signal, Exhausted> {
+        if globs.is_empty() {
+            return Ok(TRUE);
+        }
+        self.budget.spend(globs.iter().map(|glob| glob.steps().len()).sum())?;
+        let each = globs.iter().map(|glob| self.matches(subject, glob.into())).collect();
+        Ok(self.any(each))
     }
 
     fn has_value(&mut self, name: &str) -> Signal {
@@ -364,7 +377,8 @@ impl Builder<'_, '_> {
         variables: bool,
         min_truth: Truth,
     ) -> Result<Signal, Exhausted> {
-        let (name, operator) = (key_name(&condition.key), entry.operator);
+        let name = key_name(&condition.key);
+        let operator = entry.operator;
         self.learn(&condition.key);
         let is_two_valued = !condition.can_be_unknown() && !condition.depends_on_rules();
         // Tags whose keys differ only in case can make any condition unknown.
@@ -373,9 +387,12 @@ impl Builder<'_, '_> {
         let test = ConditionTest::new(entry.clone(), condition, variables, min_truth);
         test.variables.iter().for_each(|variable| self.learn(&Key::new(variable)));
         let known = &self.circuit.known;
-        if let (Some(value), true) = (known.get(&name), test.is_closed(known)) {
+        if let Some(value) = known.get(&name)
+            && test.is_closed(known)
+        {
             return Ok(test.holds(value.as_ref(), known, None).into());
         }
+
         // The negated and `IfExists` forms are expressed by the plain one, so that conditions with
         // open variables can be compared across forms.
         let is_simple = is_two_valued
@@ -386,22 +403,28 @@ impl Builder<'_, '_> {
             let entry = ConditionEntry { operator: plain, ..entry.clone() };
             // A negated condition is true if the plain one is false, and unknown if that is
             // unknown.
-            let min_truth = match min_truth {
-                Truth::True if operator.negated => Truth::Unknown,
-                _ if operator.negated => Truth::True,
-                _ => min_truth,
+            let min_truth = match (operator.negated, min_truth) {
+                (true, Truth::True) => Truth::Unknown,
+                (true, _) => Truth::True,
+                (false, _) => min_truth,
             };
-            let (matches, has_value) =
-                (self.condition(&entry, variables, min_truth)?, self.has_value(&name));
+            let matches = self.condition(&entry, variables, min_truth)?;
+            let has_value = self.has_value(&name);
             return Ok(if operator.negated {
                 !matches
             } else {
                 self.any(vec![matches, !has_value])
             });
         }
+
         let has_value = if is_simple { self.has_value(&name) } else { TRUE };
-        let id =
-            NodeId::Condition(name.clone(), operator, entry.values.clone(), variables, min_truth);
+        let id = NodeId::Condition {
+            name: name.clone(),
+            operator,
+            values: entry.values.clone(),
+            variables,
+            min_truth,
+        };
         let holds = self.intern(id, || Node::Key(name, Box::new(KeyTest::Condition(test))));
         Ok(self.all(vec![has_value, holds]))
     }

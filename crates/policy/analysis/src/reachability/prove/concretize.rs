@@ -22,6 +22,7 @@ use super::{
 use crate::reachability::{
     dimension::{Dimension, DimensionValue},
     known::Unknowns,
+    references::is_resource_organization,
     witness::{BaseRequest, Witness},
 };
 
@@ -41,12 +42,15 @@ pub(super) fn concretize(
     budget: &Budget<'_>,
 ) -> Result<Option<Witness>, Exhausted> {
     let mut builder = Concretizer { query, class, circuit, candidate, budget, attempts: 0 };
-    let resources = candidate.patterns.values().flat_map(|r| r.matches.iter().chain(&r.avoids));
+    let resources =
+        candidate.patterns.values().flat_map(|all| all.matches.iter().chain(&all.avoids));
     let mut variables: BTreeSet<&str> =
         resources.flat_map(|pattern| pattern.variables()).map(|(name, _)| name).collect();
-    let tests = candidate.keys.values().flatten().filter_map(|c| c.condition());
+    let tests = candidate.keys.values().flatten().filter_map(|constraint| constraint.condition());
     variables.extend(tests.flat_map(|test| &test.variables).map(String::as_str));
-    let (account, username) = (key_name(&Key::PrincipalAccount), key_name(&Key::Username));
+
+    let account = key_name(&Key::PrincipalAccount);
+    let username = key_name(&Key::Username);
     let mut order = Vec::new();
     if class.caller.open == Unknowns::Account {
         order.push(account.as_str());
@@ -116,35 +120,44 @@ impl Concretizer<'_> {
 
     /// Returns the value of a key for the member that represents the class.
     fn representative_value(&self, name: &str) -> Option<String> {
-        let (action, context) = (Action::placeholder(), Context::default());
+        let action = Action::placeholder();
+        let context = Context::default();
         let request = Request::new(&self.class.caller.principal, &action, "*", &context);
         let text = Key::new(name).single(&request)?;
         Some(text.strip_suffix('*').map_or(text.to_owned(), |id| format!("{id}any-session")))
     }
 
-    /// Returns the values to try for a key that others depend on.
-    fn options(&self, name: &str, fixed: &Valuation) -> Result<Vec<Option<Value>>, Exhausted> {
-        let mut texts: Vec<String> = self.representative_value(name).into_iter().collect();
-        texts.extend(self.some_value(name, fixed)?);
-        let arn = key_name(&Key::PrincipalArn);
-        let mut sources: Vec<&str> = self.candidate.keys.keys().copied().collect();
-        sources.retain(|source| *source == arn || *source == "aws:userid");
-        for source in sources {
+    /// Returns values of `name` that agree with the caller's ARN or unique ID.
+    fn values_from_caller(&self, name: &str, fixed: &Valuation) -> Result<Vec<String>, Exhausted> {
+        let mut texts = Vec::new();
+        for source in self.candidate.keys.keys() {
+            if !matches!(Key::new(source), Key::PrincipalArn | Key::UserId) {
+                continue;
+            }
             let text = self.some_value(source, fixed)?.unwrap_or_default();
-            let parts: Vec<&str> = match Key::new(name) {
-                Key::PrincipalAccount => text.split(':').collect(),
-                Key::Username => text.rsplit('/').take(1).collect(),
-                _ => Vec::new(),
-            };
-            texts.extend(parts.into_iter().map(str::to_owned));
+            match Key::new(name) {
+                Key::PrincipalAccount => texts.extend(text.split(':').map(str::to_owned)),
+                Key::Username => texts.extend(text.rsplit('/').next().map(str::to_owned)),
+                _ => {}
+            }
         }
+        Ok(texts)
+    }
+
+    /// Returns values of the variable `name` with which the patterns that use it may match.
+    fn values_from_patterns(
+        &self,
+        name: &str,
+        fixed: &Valuation,
+    ) -> Result<Vec<String>, Exhausted> {
+        let mut texts = Vec::new();
         if let Some(resource) = self.text(Subject::Resource, fixed)? {
             for pattern in self.candidate.patterns.values().flat_map(|all| &all.matches) {
                 texts.extend(pattern.captures(name, &resource, self.budget)?);
             }
         }
         for (key, constraints) in &self.candidate.keys {
-            let tests = constraints.iter().filter_map(|c| c.condition());
+            let tests = constraints.iter().filter_map(|constraint| constraint.condition());
             for test in tests.filter(|test| test.variables.contains(name)) {
                 let text = self.some_value(key, fixed)?.unwrap_or_default();
                 for pattern in &test.patterns {
@@ -152,17 +165,32 @@ impl Concretizer<'_> {
                 }
             }
         }
+        Ok(texts)
+    }
+
+    /// Returns the values to try for a key that others depend on.
+    fn options(&self, name: &str, fixed: &Valuation) -> Result<Vec<Option<Value>>, Exhausted> {
+        let mut texts: Vec<String> = self.representative_value(name).into_iter().collect();
+        texts.extend(self.some_value(name, fixed)?);
+        texts.extend(self.values_from_caller(name, fixed)?);
+        texts.extend(self.values_from_patterns(name, fixed)?);
         texts.extend(["y", "888888888888"].map(str::to_owned));
-        let (domain, mut seen) = (self.domain(name, fixed), BTreeSet::new());
         self.budget.spend(texts.len().saturating_mul(WITNESS_STEPS))?;
+
+        let domain = self.domain(name, fixed);
+        let mut seen = BTreeSet::new();
         texts.retain(|text| domain.contains(text) && seen.insert(text.clone()));
         let mut values: Vec<_> = texts.into_iter().map(|text| Some(Value::One(text))).collect();
-        values.extend(domain.is_optional().then_some(None));
+        if domain.is_optional() {
+            values.push(None);
+        }
         if Context::is_tag_key(name) {
             values.push(Some(Value::Many(vec!["x".to_owned(), "y".to_owned()])));
         }
         let constraints = self.constraints(name);
-        values.retain(|value| constraints.iter().all(|c| c.admits(value.as_ref(), fixed, None)));
+        values.retain(|value| {
+            constraints.iter().all(|constraint| constraint.admits(value.as_ref(), fixed, None))
+        });
         Ok(values)
     }
 
@@ -183,6 +211,7 @@ impl Concretizer<'_> {
     /// Solves the keys that are not fixed, and builds and confirms the request.
     fn complete(&self, mut values: Valuation) -> Result<Option<Witness>, Exhausted> {
         self.budget.spend(WITNESS_STEPS + self.circuit.nodes.len())?;
+        // Set if a value works only where tag keys ignore case, as they do in IAM.
         let mut is_iam = false;
         for (name, constraints) in &self.candidate.keys {
             if values.contains_key(*name) {
@@ -192,7 +221,9 @@ impl Concretizer<'_> {
             let usual = self.representative_value(name).filter(|text| domain.contains(text));
             let usual = usual.map(Value::One);
             let value = if usual.is_some()
-                && constraints.iter().all(|c| c.admits(usual.as_ref(), &values, None))
+                && constraints
+                    .iter()
+                    .all(|constraint| constraint.admits(usual.as_ref(), &values, None))
             {
                 usual
             } else {
@@ -207,13 +238,18 @@ impl Concretizer<'_> {
             };
             values.insert((*name).to_owned(), value);
         }
-        let action = self.text(Subject::Action, &values)?.and_then(|a| Action::parse(&a).ok());
-        let action = action.filter(|a| !is_iam || matches!(a.service(), "iam" | "sts"));
-        let (Some(action), Some(resource), Some(principal)) =
-            (action, self.text(Subject::Resource, &values)?, principal(self.class, &values))
-        else {
+
+        let action = self.text(Subject::Action, &values)?;
+        let resource = self.text(Subject::Resource, &values)?;
+        let Some(action) = action.and_then(|text| Action::parse(&text).ok()) else {
             return Ok(None);
         };
+        if is_iam && !matches!(action.service(), "iam" | "sts") {
+            return Ok(None);
+        }
+        let Some(resource) = resource else { return Ok(None) };
+        let Some(principal) = principal(self.class, &values) else { return Ok(None) };
+
         let Query { owner, policy_must_allow, .. } = *self.query;
         let base =
             BaseRequest { principal, action, resource, resource_account: owner, policy_must_allow };
@@ -233,14 +269,17 @@ impl Concretizer<'_> {
 /// Returns the member of `class` that has the given keys, apart from its tags, organization and
 /// session. Returns `None` if its name would be invalid.
 fn principal(class: &CallerClass, values: &Valuation) -> Option<Principal> {
-    let (usual, text) = (&class.caller.principal, |key| fixed_text(values, &key));
+    let usual = &class.caller.principal;
+    let text = |key| fixed_text(values, &key);
     if usual.kind == PrincipalKind::Service {
         let name = text(Key::PrincipalServiceName).or(text(Key::PrincipalServiceNames));
         return Some(name.map_or_else(|| usual.clone(), Principal::service));
     }
-    let Some(account) = usual.account.filter(|_| class.caller.open > Unknowns::Session) else {
+    let Some(account) = usual.account else { return Some(usual.clone()) };
+    if class.caller.open <= Unknowns::Session {
         return Some(usual.clone());
-    };
+    }
+
     let account = text(Key::PrincipalAccount).map_or(Some(account), |text| text.parse().ok())?;
     let user_id = text(Key::UserId).unwrap_or(&usual.user_id);
     let (id, session) = user_id.split_once(':').unwrap_or((user_id, ""));
@@ -250,6 +289,7 @@ fn principal(class: &CallerClass, values: &Valuation) -> Option<Principal> {
     if !name.chars().all(|c| c.is_ascii_alphanumeric() || "+=,.@_-".contains(c)) {
         return None;
     }
+
     let principal = match usual.kind {
         PrincipalKind::User => Principal::user(account, &path, name, id),
         PrincipalKind::AssumedRole => Principal::role_session(account, &path, name, id, session),
@@ -289,18 +329,23 @@ fn with_values(base: &BaseRequest, values: &Valuation) -> Witness {
             Value::Many(texts) => (dimension, DimensionValue::Many(texts)),
         }));
     }
+
     let path = fixed_text(values, &Key::PrincipalOrgPaths);
     if let Some(id) = fixed_text(values, &Key::PrincipalOrgId).or_else(|| path?.split('/').next()) {
         let path = path.map_or_else(|| format!("{id}/r-root/"), str::to_owned);
         settings.push((Dimension::Organization, DimensionValue::Many(vec![id.to_owned(), path])));
     }
+
     let mut witness = base.with_assignment(&settings.iter().map(|(d, value)| (d, value)).collect());
     if base.resource_account.is_none() {
+        let owner = fixed_text(values, &Key::ResourceAccount);
+        witness.owner = owner.and_then(|text| text.parse().ok());
         // Only a resource in another account can be in another organization.
-        let has_organization = values.keys().any(|name| name.starts_with("aws:resourceorg"));
-        let other = AccountId::from_u64(888_888_888_888).ok().filter(|_| has_organization);
-        let owner = fixed_text(values, &Key::ResourceAccount).and_then(|text| text.parse().ok());
-        witness.owner = owner.or(other);
+        if witness.owner.is_none()
+            && values.keys().any(|name| is_resource_organization(&Key::new(name)))
+        {
+            witness.owner = AccountId::from_u64(888_888_888_888).ok();
+        }
     }
     witness
 }

@@ -3,6 +3,8 @@
 //! The conditions divide values into classes, and the evaluator is run on one value of each. That
 //! is exact for conditions of one type whose variables have values. Other conditions are left out,
 //! which can only make a list easier to meet.
+//!
+//! A test is *closed* if each of its policy variables has a fixed value.
 
 use std::collections::BTreeSet;
 
@@ -105,8 +107,10 @@ impl ConditionTest {
         if let Some(case) = case {
             context.mark_iam_tag_keys(case);
         }
+
         // In a simulation, a principal without a name has no keys of its own.
-        let (principal, action) = (Principal::federated(""), Action::placeholder());
+        let principal = Principal::federated("");
+        let action = Action::placeholder();
         self.condition.evaluate(&Request::new(
             &principal,
             &action,
@@ -133,15 +137,18 @@ impl ConditionTest {
     /// Returns `true` if `other` holds whenever this does, because it is the same string or ARN
     /// comparison with a more permissive list of values.
     fn implies(&self, other: &Self, budget: &Budget<'_>) -> Result<bool, Exhausted> {
-        let (own, theirs) = (self.entry.operator, other.entry.operator);
+        let own = self.entry.operator;
+        let theirs = other.entry.operator;
         let (narrow, wide) = if own.negated { (other, self) } else { (self, other) };
-        if (own.qualifier, own.negated) != (theirs.qualifier, theirs.negated)
-            || own.if_exists && !theirs.if_exists
+        if own.qualifier != theirs.qualifier
+            || own.negated != theirs.negated
+            || (own.if_exists && !theirs.if_exists)
             || self.min_truth < other.min_truth
             || family(own.comparison) != Some(Comparison::StringLike)
         {
             return Ok(false);
         }
+
         budget.spend(narrow.entry.values.len().saturating_mul(wide.entry.values.len()))?;
         let is_listed = |value: &str| {
             wide.entry.values.iter().any(|listed| &**listed == value)
@@ -150,6 +157,7 @@ impl ConditionTest {
         if own.comparison == theirs.comparison && narrow.entry.values.iter().all(|v| is_listed(v)) {
             return Ok(true);
         }
+
         let is_plain = |test: &Self| {
             let comparison = test.entry.operator.comparison;
             matches!(comparison, Comparison::StringEquals | Comparison::StringLike)
@@ -230,27 +238,37 @@ pub(super) fn is_possible(
     known: &Valuation,
     budget: &Budget<'_>,
 ) -> Result<bool, Exhausted> {
-    let tests = |holds| constraints.iter().filter(move |c| c.holds == holds);
+    let tests = |holds| constraints.iter().filter(move |constraint| constraint.holds == holds);
     budget.spend(constraints.len().saturating_mul(constraints.len()))?;
-    for met in tests(true).filter_map(|c| c.condition()) {
-        for unmet in tests(false).filter_map(|c| c.condition()) {
+    for met in tests(true).filter_map(|constraint| constraint.condition()) {
+        for unmet in tests(false).filter_map(|constraint| constraint.condition()) {
             if met.implies(unmet, budget)? {
                 return Ok(false);
             }
         }
     }
+
     if let Some(value) = known.get(&domain.name) {
-        return Ok(constraints.iter().all(|c| c.admits(value.as_ref(), known, None)));
+        return Ok(constraints
+            .iter()
+            .all(|constraint| constraint.admits(value.as_ref(), known, None)));
     }
-    let is_exact = |c: &Constraint<'_>| c.condition().is_none_or(|test| test.is_exact(known));
+
+    // Each family of operators is solved on its own, which can only admit more values.
+    let is_exact = |constraint: &Constraint<'_>| {
+        constraint.condition().is_none_or(|test| test.is_exact(known))
+    };
     let exact: Vec<Constraint<'_>> = constraints.iter().copied().filter(is_exact).collect();
-    let families = exact.iter().filter_map(|c| c.family()).chain([Comparison::StringLike]);
+    let families =
+        exact.iter().filter_map(|constraint| constraint.family()).chain([Comparison::StringLike]);
     for family in families.collect::<BTreeSet<_>>() {
-        let is_relevant = |c: &Constraint<'_>| c.family().is_none_or(|own| own == family);
+        let is_relevant =
+            |constraint: &Constraint<'_>| constraint.family().is_none_or(|own| own == family);
         let constraints: Vec<Constraint<'_>> = exact.iter().copied().filter(is_relevant).collect();
         let mut domain = domain.clone();
         if family != Comparison::StringLike {
-            (domain.shapes, domain.forbidden) = (Vec::new(), Vec::new());
+            domain.shapes.clear();
+            domain.forbidden.clear();
         }
         if matches!(solve(&constraints, &domain, known, budget)?, Solution::Impossible) {
             return Ok(false);

@@ -28,8 +28,14 @@ pub(super) fn key_name(key: &Key) -> String {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Piece {
     Step(Step),
-    /// A key and its default.
-    Variable(Box<(String, Option<Box<str>>)>),
+    Variable(Box<Variable>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Variable {
+    /// The lowercase name of a condition key.
+    key: String,
+    default: Option<Box<str>>,
 }
 
 const STAR: Piece = Piece::Step(Step::Star);
@@ -82,7 +88,9 @@ impl Pattern {
                             pieces.extend(literal(default.as_deref()?));
                         }
                         TemplatePart::Variable { key: Some(key), default } => {
-                            pieces.push(Piece::Variable((key_name(key), default.clone()).into()));
+                            let variable =
+                                Variable { key: key_name(key), default: default.clone() };
+                            pieces.push(Piece::Variable(Box::new(variable)));
                         }
                     }
                 }
@@ -102,7 +110,7 @@ impl Pattern {
     /// Iterates over the keys of the variables, each with whether it has a default.
     pub(super) fn variables(&self) -> impl Iterator<Item = (&str, bool)> {
         self.pieces.iter().filter_map(|piece| match piece {
-            Piece::Variable(variable) => Some((&*variable.0, variable.1.is_some())),
+            Piece::Variable(variable) => Some((&*variable.key, variable.default.is_some())),
             Piece::Step(_) => None,
         })
     }
@@ -112,9 +120,9 @@ impl Pattern {
         let mut pieces = Vec::with_capacity(self.len());
         for piece in &self.pieces {
             match piece {
-                Piece::Variable(variable) => match fixed.get(&variable.0) {
+                Piece::Variable(variable) => match fixed.get(&variable.key) {
                     Some(Some(Value::One(value))) => pieces.extend(literal(value)),
-                    Some(_) => pieces.extend(literal(variable.1.as_deref()?)),
+                    Some(_) => pieces.extend(literal(variable.default.as_deref()?)),
                     None => pieces.push(piece.clone()),
                 },
                 Piece::Step(_) => pieces.push(piece.clone()),
@@ -154,7 +162,7 @@ impl Pattern {
                     matcher.one(CharClass::Exact(*c))
                 }
                 Piece::Variable(variable)
-                    if variable.0 == "aws:username" && variable.1.is_none() =>
+                    if Key::new(&variable.key) == Key::Username && variable.default.is_none() =>
                 {
                     matcher.one(CharClass::NotSlash).many(CharClass::NotSlash)
                 }
@@ -175,21 +183,30 @@ impl Pattern {
     pub(super) fn covers(&self, other: &Self, budget: &Budget<'_>) -> Result<bool, Exhausted> {
         let accepts = |own: &Piece, piece: &Piece| match own {
             Piece::Step(Step::Any) => {
-                piece.is_narrow_char() || *piece == ANY && self.is_strict == other.is_strict
+                piece.is_narrow_char() || (*piece == ANY && self.is_strict == other.is_strict)
             }
             _ => own == piece,
         };
-        let (mut index, mut read, mut retry) = (0, 0, None);
+
+        // `index` is a position in this pattern, and `read` is one in `other`. After a mismatch,
+        // the last `*` takes one more piece, and matching resumes from the positions in `retry`.
+        let mut index = 0;
+        let mut read = 0;
+        let mut retry = None;
         while let Some(piece) = other.pieces.get(read) {
             match (self.pieces.get(index), retry) {
                 (Some(Piece::Step(Step::Star)), _) => {
                     index += 1;
                     retry = Some((index, read));
                 }
-                (Some(own), _) if accepts(own, piece) => (index, read) = (index + 1, read + 1),
+                (Some(own), _) if accepts(own, piece) => {
+                    index += 1;
+                    read += 1;
+                }
                 (_, Some((after_star, from))) => {
                     budget.spend((read - from) / 8 + 1)?;
-                    (index, read) = (after_star, from + 1);
+                    index = after_star;
+                    read = from + 1;
                     retry = Some((index, read));
                 }
                 (_, None) => return Ok(false),
@@ -201,7 +218,8 @@ impl Pattern {
     /// Returns `true` if the literal prefixes show that no string matches both patterns.
     pub(super) fn is_disjoint(&self, other: &Self) -> bool {
         let is_char = |piece: &Piece| matches!(piece, Piece::Step(Step::Char(_)));
-        let (mut left, mut right) = (self.pieces.iter(), other.pieces.iter());
+        let mut left = self.pieces.iter();
+        let mut right = other.pieces.iter();
         loop {
             match (left.next(), right.next()) {
                 (Some(a), Some(b)) if is_char(a) && a == b => {}
@@ -220,19 +238,29 @@ impl Pattern {
     ) -> Result<Vec<String>, Exhausted> {
         /// Maximum number of values returned.
         const CAPTURES_MAX: usize = 4;
-        let is_name = |piece: &Piece| matches!(piece, Piece::Variable(v) if v.0 == name);
+        let is_name =
+            |piece: &Piece| matches!(piece, Piece::Variable(variable) if variable.key == name);
         let mut halves = self.pieces.splitn(2, is_name).map(|half| self.bound(half));
         let (Some(before), Some(after)) = (halves.next(), halves.next()) else {
             return Ok(Vec::new());
         };
         budget.spend(text.len().saturating_mul(text.len()))?;
-        let splits = || (0..=text.len()).filter_map(|at| Some((at, text.split_at_checked(at)?)));
-        let ends: Vec<usize> =
-            splits().filter(|(_, (_, tail))| after.matches(tail)).map(|(at, _)| at).collect();
-        let starts = splits().filter(|(_, (head, _))| before.matches(head));
-        let all =
-            starts.flat_map(|(start, _)| ends.iter().filter_map(move |e| text.get(start..*e)));
-        Ok(all.take(CAPTURES_MAX).map(str::to_owned).collect())
+
+        // A value starts where the text before it matches, and ends where the text after it does.
+        let mut starts = Vec::new();
+        let mut ends = Vec::new();
+        for position in 0..=text.len() {
+            let Some((head, tail)) = text.split_at_checked(position) else { continue };
+            if before.matches(head) {
+                starts.push(position);
+            }
+            if after.matches(tail) {
+                ends.push(position);
+            }
+        }
+        let ranges = starts.iter().flat_map(|start| ends.iter().map(|end| *start..*end));
+        let values = ranges.filter_map(|range| text.get(range));
+        Ok(values.take(CAPTURES_MAX).map(str::to_owned).collect())
     }
 }
 
@@ -261,7 +289,8 @@ impl Requirements<'_> {
         budget: &Budget<'_>,
     ) -> Result<Option<String>, Exhausted> {
         budget.spend(self.avoids.len().saturating_mul(self.matches.len()))?;
-        let may_match = |p: &&&Pattern| !self.matches.iter().any(|other| p.is_disjoint(other));
+        let may_match =
+            |avoided: &&&Pattern| !self.matches.iter().any(|other| avoided.is_disjoint(other));
         let avoids = self.avoids.iter().filter(may_match).filter(|pattern| pattern.is_exact());
         let avoids: Vec<Matcher> = avoids.map(|pattern| pattern.upper_bound()).collect();
         let mut matches: Vec<Matcher> = self.matches.iter().map(|p| p.upper_bound()).collect();
@@ -269,7 +298,10 @@ impl Requirements<'_> {
             Subject::Action => cells::is_action_char,
             Subject::Resource => |_| true,
         };
-        matches.extend((subject == Subject::Action).then(Matcher::any_action));
+        if subject == Subject::Action {
+            matches.push(Matcher::any_action());
+        }
+
         for seed in self.seeds(subject, is_realistic) {
             budget.spend((matches.len() + avoids.len()).saturating_mul(seed.len()))?;
             let text =
@@ -281,8 +313,9 @@ impl Requirements<'_> {
                 return Ok(Some(seed));
             }
         }
+
         if is_realistic && subject == Subject::Resource {
-            let arn = [matches.as_slice(), &[Matcher::any_arn(true)]].concat();
+            let arn = [matches.as_slice(), &[Matcher::well_formed_arn()]].concat();
             if let Some(text) = cells::find(&arn, &avoids, allows_char, budget)? {
                 return Ok(Some(text));
             }
@@ -296,8 +329,9 @@ impl Requirements<'_> {
         const ACTIONS_MAX: usize = 64;
         let mut seeds = Vec::new();
         let longest = self.matches.iter().max_by_key(|pattern| pattern.len());
-        if let (Subject::Action, true, Some(glob)) =
-            (subject, is_realistic, longest.and_then(|pattern| pattern.glob()))
+        if is_realistic
+            && subject == Subject::Action
+            && let Some(glob) = longest.and_then(|pattern| pattern.glob())
         {
             let actions = catalog::expand(&glob.to_string());
             seeds.extend(actions.iter().take(ACTIONS_MAX).map(ToString::to_string));

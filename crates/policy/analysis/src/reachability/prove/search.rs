@@ -1,4 +1,4 @@
-//! A backtracking search for the ways to satisfy a circuit.
+//! A backtracking search for the assignments that satisfy a circuit.
 
 use std::collections::BTreeMap;
 
@@ -33,6 +33,15 @@ enum Next {
     Decide(Signal),
     /// The goal is true whatever the unassigned nodes are.
     Satisfied,
+}
+
+/// A signal to branch on. The least of several is the best one to try first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Branch {
+    /// True if the signal only makes a conjunction false, instead of choosing from a disjunction.
+    is_exclusion: bool,
+    alternatives: usize,
+    signal: Signal,
 }
 
 /// Searches for a request by a member of `class` that satisfies `circuit`.
@@ -85,6 +94,7 @@ impl<'a> Search<'a> {
                 return Ok(None);
             }
             let Some(signal) = decision else { return self.confirm(&state) };
+
             let mut branch = state.clone();
             if self.assign(&mut branch, signal)?
                 && let Some(proof) = self.explore(branch, depth + 1)?
@@ -97,6 +107,8 @@ impl<'a> Search<'a> {
         }
     }
 
+    /// Tries to build a request for a satisfying `state`.
+    /// Returns a result if the search should stop.
     fn confirm(&mut self, state: &State) -> Result<Option<Proof>, Exhausted> {
         let candidate = self.candidate(&self.assigned(state).concat());
         let witness = concretize(self.query, self.class, self.circuit, &candidate, self.budget)?;
@@ -104,7 +116,10 @@ impl<'a> Search<'a> {
             return Ok(Some(Proof::Refuted(Box::new(witness))));
         }
         self.unconfirmed += 1;
-        Ok((self.unconfirmed > UNCONFIRMED_MAX).then_some(Proof::Unknown(SearchLimit::Unconfirmed)))
+        if self.unconfirmed > UNCONFIRMED_MAX {
+            return Ok(Some(Proof::Unknown(SearchLimit::Unconfirmed)));
+        }
+        Ok(None)
     }
 
     /// Makes `signal` true, with its direct consequences. Returns `false` on a conflict.
@@ -150,7 +165,8 @@ impl<'a> Search<'a> {
     /// disjunction, because a request that must match a pattern has few possibilities left.
     fn propagate(&self, state: &mut State) -> Result<Next, Exhausted> {
         loop {
-            let (mut is_changed, mut best) = (false, None);
+            let mut is_changed = false;
+            let mut best: Option<Branch> = None;
             for (node, gate) in self.circuit.nodes.iter().enumerate() {
                 let Node::All { inputs, is_choice } = gate else { continue };
                 self.budget.spend(inputs.len() + 1)?;
@@ -160,11 +176,17 @@ impl<'a> Search<'a> {
                     !own
                 } else {
                     match (open().next(), open().count(), value(state, own)) {
+                        // All inputs are true.
                         (None, ..) => own,
+                        // The conjunction is false, so one of its open inputs must be.
                         (Some(input), 1, Some(false)) => !input,
                         (Some(input), count, Some(false)) => {
-                            let option = (!is_choice, count, !input);
-                            best = Some(best.map_or(option, |best| option.min(best)));
+                            let branch = Branch {
+                                is_exclusion: !is_choice,
+                                alternatives: count,
+                                signal: !input,
+                            };
+                            best = Some(best.map_or(branch, |best| branch.min(best)));
                             continue;
                         }
                         _ => continue,
@@ -176,7 +198,7 @@ impl<'a> Search<'a> {
                 }
             }
             if !is_changed {
-                return Ok(best.map_or(Next::Satisfied, |(_, _, signal)| Next::Decide(signal)));
+                return Ok(best.map_or(Next::Satisfied, |branch| Next::Decide(branch.signal)));
             }
         }
     }
@@ -201,8 +223,11 @@ impl<'a> Search<'a> {
             match self.circuit.nodes.get(signal.node) {
                 Some(Node::Matches(subject, pattern)) => {
                     let all = candidate.patterns.entry(*subject).or_default();
-                    if signal.is_positive { &mut all.matches } else { &mut all.avoids }
-                        .push(pattern);
+                    if signal.is_positive {
+                        all.matches.push(pattern);
+                    } else {
+                        all.avoids.push(pattern);
+                    }
                 }
                 Some(Node::Key(name, test)) => {
                     let constraint = Constraint { test, holds: signal.is_positive };

@@ -18,8 +18,9 @@ const UNTAGGED_ACTIONS: [&str; 4] =
 /// Returns the facts about the target's resource. `account` need not be its owner.
 pub(super) fn known_resource(account: &Account, target: &Target<'_>) -> KnownResource {
     let mut known = KnownResource::default();
-    let given = target.owner.filter(|_| !target.is_owner_assumed);
+    let given = if target.is_owner_assumed { None } else { target.owner };
     let Some(owner) = given.or_else(|| AccountId::in_arn(target.resource)) else { return known };
+
     let service = target.action.split(':').next().unwrap_or_default().to_ascii_lowercase();
     // The bucket behind an access point can belong to another account.
     if OWNER_KEY_SERVICES.contains(&&*service) && !target.resource.contains(":accesspoint/") {
@@ -28,6 +29,7 @@ pub(super) fn known_resource(account: &Account, target: &Target<'_>) -> KnownRes
     if owner != account.id {
         return known;
     }
+
     known.facts.organization.clone_from(&account.organization);
     if let Some(entity) = tagged_entity(account, target) {
         known.has_all_tags = true;

@@ -7,15 +7,10 @@ use tidegate_policy::{
     Action, CompiledPolicy, Context, PolicySet, Principal, Request, internals::Key,
 };
 
-use super::{
-    AccessEvaluator, PrincipalAccess, Target, add_foreign_access, facts::known_resource, who_can,
-};
+use super::{AccessEvaluator, PrincipalAccess, Target, add_foreign_access, target_glob, who_can};
 use crate::{
-    glob::Glob,
-    reachability::{
-        caller::CallerKind, documents::DocumentCache, simplify::Simplifier, symbolic::resource_glob,
-    },
-    snapshot::{Account, Snapshot},
+    reachability::{caller::CallerKind, documents::DocumentCache, simplify::Simplifier},
+    snapshot::{Account, Member, Snapshot},
 };
 
 /// Like [`who_can`], but evaluates callers from the organization's other accounts with their own
@@ -37,12 +32,15 @@ pub fn who_can_in_organization(
         }
         return rows;
     };
+
     let lacks_trust = target.is_only_roles()
         && target.policy.is_none()
         && organization.unread.contains_key(&owner);
-    if let Some(owner) = accounts.get(&owner).filter(|_| !lacks_trust) {
+    if !lacks_trust && let Some(owner) = accounts.get(&owner) {
         return finder.access_to(owner, target);
     }
+
+    // Nothing is known about the owner, so each account answers for its own principals.
     let own_rows = |account: &Account| {
         let mut rows = who_can(account, target);
         rows.retain(|row| row.caller.principal.account == Some(account.id));
@@ -68,11 +66,16 @@ impl Finder<'_> {
             // A pattern for the roles of all accounts need not match one in each of them.
             rows.retain(|row| row.role.is_some());
         }
+
+        // The policies that govern the target, by the role that each belongs to.
         let mut policies: BTreeMap<Option<String>, &Arc<CompiledPolicy>> = BTreeMap::new();
         for role in rows.iter().map(|row| &row.role) {
             let policy = role.as_ref().map_or(target.policy, |role| owner.trust(role).ok());
-            policies.extend(policy.map(|policy| (role.clone(), policy)));
+            if let Some(policy) = policy {
+                policies.insert(role.clone(), policy);
+            }
         }
+
         let Snapshot { accounts, unread } = self.organization;
         let is_other = |id: &AccountId| *id != owner.id && !unread.contains_key(id);
         // The rows that assume an allow in a known account are replaced by its actual principals.
@@ -82,12 +85,18 @@ impl Finder<'_> {
                 caller.kind != CallerKind::Account && home.member(&caller.name).is_none()
             })
         });
-        for home in accounts.values().filter(|home| is_other(&home.id) && !policies.is_empty()) {
+        if policies.is_empty() {
+            return rows;
+        }
+
+        for home in accounts.values().filter(|home| is_other(&home.id)) {
             let home = self.resolve(home, owner);
             for (role, policy) in &policies {
                 let resource = role.as_deref().unwrap_or(target.resource);
-                let found = named_members(&home, owner, &Target { resource, ..*target }, policy);
-                rows.extend(found.into_iter().map(|r| PrincipalAccess { role: role.clone(), ..r }));
+                let target = Target { resource, policy: Some(policy), ..*target };
+                for row in named_members(&home, owner, &target) {
+                    rows.push(PrincipalAccess { role: role.clone(), ..row });
+                }
             }
         }
         rows
@@ -95,8 +104,10 @@ impl Finder<'_> {
 
     /// Evaluates the conditions on the resource's organization in an account's SCPs and RCPs.
     fn resolve(&mut self, account: &Account, owner: &Account) -> Account {
-        let (principal, action) = (Principal::anonymous(), Action::placeholder());
-        let (context, facts) = (Context::default(), owner.resource_facts());
+        let principal = Principal::anonymous();
+        let action = Action::placeholder();
+        let context = Context::default();
+        let facts = owner.resource_facts();
         let request = Request {
             resource_facts: Some(&facts),
             ..Request::new(&principal, &action, "*", &context)
@@ -113,34 +124,27 @@ impl Finder<'_> {
     }
 }
 
-/// Returns the access of the members of `home` that the `policy` of another account matches.
-fn named_members(
-    home: &Account,
-    owner: &Account,
-    target: &Target<'_>,
-    policy: &Arc<CompiledPolicy>,
-) -> Vec<PrincipalAccess> {
-    let (action, document) = (target.action.to_ascii_lowercase(), policy.document());
-    let root = home.members.first().map_or("", |member| &*member.arn);
-    let mut evaluator = AccessEvaluator {
-        account: owner,
-        target,
-        owner: owner.id,
-        known: known_resource(owner, target),
-        policy: Some(policy),
-        patterns: (Glob::new(&action), resource_glob(&action, target.resource, root)),
-        documents: &mut DocumentCache::default(),
-        should_continue: &|| true,
+/// Returns the access of the members of `home` that the policy of another account's `target`
+/// matches.
+fn named_members(home: &Account, owner: &Account, target: &Target<'_>) -> Vec<PrincipalAccess> {
+    let Some(policy) = target.policy else { return Vec::new() };
+    let document = policy.document();
+    let is_matched = |caller: &Member| {
+        let has_boundary = caller.boundary.is_some();
+        let mut statements = policy.statements().iter();
+        statements
+            .any(|statement| statement.match_principal(&caller.principal, has_boundary).is_some())
     };
+    let mut documents = DocumentCache::default();
+    let resource = target_glob(home, target);
+    let mut evaluator = AccessEvaluator::new(owner, target, resource, &mut documents, &|| true);
+
     let mut rows = Vec::new();
     for member in &home.members {
-        let sessions = member.named_sessions(&document).into_iter();
-        let sessions: Vec<_> = sessions.map(|name| member.with_session_name(name)).collect();
+        let names = member.named_sessions(&document).into_iter();
+        let sessions: Vec<_> = names.map(|name| member.with_session_name(name)).collect();
         for caller in [member].into_iter().chain(&sessions) {
-            let mut statements = policy.statements().iter();
-            if statements
-                .any(|s| s.match_principal(&caller.principal, caller.boundary.is_some()).is_some())
-            {
+            if is_matched(caller) {
                 rows.push(evaluator.evaluate_member(home, caller));
             }
         }

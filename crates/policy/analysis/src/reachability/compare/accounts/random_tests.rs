@@ -8,12 +8,14 @@ use proptest::{
     test_runner::{Config, TestRng, TestRunner},
 };
 use serde_json::{Value, json};
-use tidegate_policy::{Action, Context, Principal, Request, ResourceFacts, authorize};
+use tidegate_policy::{
+    Action, CompiledPolicy, Context, Principal, Request, ResourceFacts, authorize,
+};
 
 use super::*;
 use crate::reachability::{
     AccessChange, Outcome,
-    compare::{CHANGES, resource_policy},
+    compare::{CHANGES, Detail, resource_policy},
     who_can::allow_all_policy,
 };
 
@@ -235,7 +237,7 @@ fn real_changes(accounts: [&Account; 2]) -> Vec<(AccessChange, &'static str, Str
 fn check_random_edits(cases: u32) {
     let config =
         Config { cases, max_shrink_iters: 0, failure_persistence: None, ..Config::default() };
-    let effort = Effort { lists_differences: false, ..Effort::listing(&|| true) };
+    let comparer = Comparer::with_detail(Detail::Example);
     let counts = [(); 3].map(|()| Cell::new(0));
     let inputs = Just(()).prop_perturb(|(), rng| {
         let mut generator = Generator(rng);
@@ -247,7 +249,7 @@ fn check_random_edits(cases: u32) {
     });
     let result = TestRunner::new(config).run(&inputs, |(versions, only)| {
         let accounts = versions.each_ref().map(account);
-        let found = compare_with_effort(accounts.each_ref(), only, effort);
+        let found = compare_with(comparer, accounts.each_ref().into(), only, &|_, _| {});
         for (change, caller, request) in real_changes(accounts.each_ref()) {
             let is_covered = only.is_none_or(|only| only == caller);
             let is_proved = found.outcome(change) == Outcome::Proved;

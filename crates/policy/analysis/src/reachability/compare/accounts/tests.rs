@@ -1,7 +1,7 @@
 //! Tests for comparing two versions of an account.
 
 use serde_json::{Value, json};
-use tidegate_policy::PolicySource;
+use tidegate_policy::{CompiledPolicy, PolicyKind, PolicySource};
 
 use super::*;
 use crate::{
@@ -184,7 +184,7 @@ fn one_principal_can_be_an_outsider() {
         let new = account("s3:*", trusted);
         assert_eq!(widened(&old, &new, Some(only)), expected, "{trusted} {only}");
         let all = [old.clone(), new].map(Snapshot::from);
-        let found = compare_organizations(all.each_ref(), Some(only), &old.services);
+        let found = compare_organizations(all.each_ref(), Some(only), &old.services, &|_, _| {});
         assert_eq!(found.outcome(AccessChange::Widened), expected, "{trusted} {only}");
     }
 }

@@ -14,11 +14,8 @@ use crate::reachability::{
 /// Describes which of the previously allowed requests are now denied. Omits the requirements that
 /// both versions have.
 pub(super) fn loss_condition(difference: &Difference) -> String {
-    let [before, after] = [&difference.before, &difference.after].map(|verdict| match verdict {
-        Verdict::Always => &[],
-        Verdict::Never => [Formula::False].as_slice(),
-        Verdict::When(formula) => formula.parts(true),
-    });
+    let before = requirements(&difference.before);
+    let after = requirements(&difference.after);
     let only_in = |own: &[Formula], other: &[Formula]| {
         Formula::all(own.iter().filter(|part| !other.contains(part)).cloned())
     };
@@ -32,18 +29,32 @@ pub(super) fn loss_condition(difference: &Difference) -> String {
     }
 }
 
+/// Returns the formulas that must all be true for `verdict` to allow a request.
+fn requirements(verdict: &Verdict) -> &[Formula] {
+    match verdict {
+        Verdict::Always => &[],
+        Verdict::Never => [Formula::False].as_slice(),
+        Verdict::When(formula) => formula.conjuncts(),
+    }
+}
+
 /// Shortens "is a or b, and is not a" to "is b", which is the result of editing a list of values.
 fn describe_edited_list(formula: &Formula) -> Option<String> {
-    let [one, other] = formula.parts(true) else { return None };
-    let ([(listed, true), (excluded, false)] | [(excluded, false), (listed, true)]) =
-        [one.equality()?, other.equality()?]
-    else {
-        return None;
+    let [first, second] = formula.conjuncts() else { return None };
+    let first = first.equality()?;
+    let second = second.equality()?;
+    let (listed, excluded) = match (first.must_match, second.must_match) {
+        (true, false) => (first.entry, second.entry),
+        (false, true) => (second.entry, first.entry),
+        _ => return None,
     };
+
     let mut values = listed.values.clone();
     values.retain(|value| !excluded.values.contains(value));
-    (listed.key.eq_ignore_ascii_case(&excluded.key) && !values.is_empty())
-        .then(|| format!("{} is {}", listed.key, values.join(" or ")))
+    if values.is_empty() || !listed.key.eq_ignore_ascii_case(&excluded.key) {
+        return None;
+    }
+    Some(format!("{} is {}", listed.key, values.join(" or ")))
 }
 
 fn describe(formula: &Formula) -> String {
@@ -82,9 +93,11 @@ fn describe_literal(literal: &Literal, holds: bool) -> String {
     }
 }
 
+/// Describes the requests for which `entry` has the result `holds`.
 fn describe_condition(entry: &ConditionEntry, holds: bool) -> String {
     let ConditionEntry { operator, key, values } = entry;
-    let (values, matches) = (values.join(" or "), holds != operator.negated);
+    let values = values.join(" or ");
+
     let is_false = values.eq_ignore_ascii_case("false");
     let relation = match operator.comparison {
         Comparison::Null => return format!("{key} {} set", is(holds == is_false)),
@@ -103,14 +116,19 @@ fn describe_condition(entry: &ConditionEntry, holds: bool) -> String {
         Comparison::Date(Order::GreaterThanEquals) => "at or after ",
         _ => "",
     };
+
+    // Negating a set operator swaps "every value" and "a value".
+    let matches = holds != operator.negated;
     let is_universal = (operator.qualifier == Qualifier::ForAllValues) == holds;
-    // The last item says whether the phrase is true of a missing key.
-    let (subject, verb, includes_missing) = match (operator.qualifier, is_universal, matches) {
-        (Qualifier::None, ..) => ("", is(matches), !matches),
-        (_, true, true) => ("every value of ", "is", true),
-        (_, true, false) => ("no value of ", "is", true),
-        (_, false, _) => ("a value of ", is(matches), false),
+    let (subject, verb, includes_missing) = if operator.qualifier == Qualifier::None {
+        ("", is(matches), !matches)
+    } else if is_universal {
+        (if matches { "every value of " } else { "no value of " }, "is", true)
+    } else {
+        ("a value of ", is(matches), false)
     };
+
+    // `IfExists` needs a mention only if the phrase says the opposite of a missing key.
     let presence = match (operator.if_exists, holds, includes_missing) {
         (true, true, false) => " or missing",
         (true, false, true) => " but the key is set",

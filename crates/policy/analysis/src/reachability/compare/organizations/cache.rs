@@ -4,24 +4,20 @@
 //! with its position in each version of the tree. Actions that the change does not mention are
 //! dropped. Most principals are then left with one of a few policy sets.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    rc::Rc,
-    sync::Arc,
-};
+use std::{collections::BTreeMap, rc::Rc, sync::Arc};
 
 use tidegate_policy::{
-    Action, Context, PolicySet, PrincipalKind, Request, ResourceFacts,
-    internals::{Key, PrincipalMatch},
+    Action, Context, PolicySet, PrincipalKind, Request,
+    internals::{Key, PrincipalMatch, Values},
 };
 
-use super::super::{
-    CompareScope, Comparison, SearchLimit, changes::changed_statements, compare_all_actions,
-    compiled,
-};
 use crate::{
     glob::Glob,
     reachability::{
+        compare::{
+            CompareScope, Comparer, Comparison, Detail, SearchLimit, Versions,
+            changes::changed_statements, compiled,
+        },
         documents::DocumentCache,
         known::{PartialRequest, Unknowns},
         simplify::Simplifier,
@@ -32,53 +28,74 @@ use crate::{
 
 /// Everything that the result of a comparison depends on, other than the names in its examples.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Inputs {
-    /// The addresses of the simplified policies in each version, by type and level.
-    policies: [Vec<Vec<usize>>; 2],
-    /// The keys that these policies use, with the principal's values in each version.
-    attributes: [BTreeSet<String>; 2],
+struct CacheKey {
+    /// The addresses of the simplified policies, by type and level.
+    policies: Versions<Vec<Vec<usize>>>,
+    /// The principal's values for the condition keys that these policies use.
+    attributes: Versions<BTreeMap<String, Vec<String>>>,
     /// How each statement of the resource policies names the principal.
-    named: Vec<Option<PrincipalMatch>>,
-    caller: (PrincipalKind, Unknowns),
+    principal_matches: Vec<Option<PrincipalMatch>>,
+    principal_kind: PrincipalKind,
+    open: Unknowns,
+    /// `None` if any account can own the resource.
     is_cross_account: Option<bool>,
     resource: Option<String>,
 }
 
-impl Inputs {
-    fn new(sets: &[PolicySet; 2], requests: [PartialRequest<'_>; 2], scope: &CompareScope) -> Self {
-        let [_, PartialRequest { request, open, .. }] = requests;
-        let policies = sets.each_ref().map(|set| {
-            let own = [set.identity.as_slice(), set.boundary.as_slice(), set.resource.as_slice()];
-            // Simplified RCPs have exactly one level, so the list is unambiguous.
-            let levels = set.resource_control.iter().chain(&set.service_control).map(Vec::as_slice);
-            let lists = own.into_iter().chain(levels);
-            lists.map(|list| list.iter().map(|p| Arc::as_ptr(p).addr()).collect()).collect()
-        });
-        let attributes = requests.map(|known| {
-            let used = sets.iter().flat_map(PolicySet::all).flat_map(keys);
-            used.filter_map(|key| Some(format!("{key:?}={:?}", key.values(known.request)?)))
-                .collect()
-        });
-        let named = sets.iter().flat_map(|set| {
-            let statements = set.resource.iter().flat_map(|policy| policy.statements());
-            statements.map(|s| s.match_principal(request.principal, set.boundary.is_some()))
-        });
+impl CacheKey {
+    fn new(
+        sets: &Versions<PolicySet>,
+        requests: Versions<PartialRequest<'_>>,
+        scope: &CompareScope,
+    ) -> Self {
+        let request = requests.new.request;
+        let mut principal_matches = Vec::new();
+        for set in sets.iter() {
+            for statement in set.resource.iter().flat_map(|policy| policy.statements()) {
+                let has_boundary = set.boundary.is_some();
+                principal_matches.push(statement.match_principal(request.principal, has_boundary));
+            }
+        }
+
         Self {
-            policies,
-            attributes,
-            named: named.collect(),
-            caller: (request.principal.kind, open),
+            policies: sets.as_ref().map(policy_addresses),
+            attributes: requests.map(|known| used_attributes(sets, known.request)),
+            principal_matches,
+            principal_kind: request.principal.kind,
+            open: requests.new.open,
             is_cross_account: scope.owner.map(|_| request.is_cross_account()),
             resource: scope.resource.clone(),
         }
     }
 }
 
+fn policy_addresses(set: &PolicySet) -> Vec<Vec<usize>> {
+    let types = [set.identity.as_slice(), set.boundary.as_slice(), set.resource.as_slice()];
+    // Simplified RCPs have exactly one level, so it is clear where the SCPs start.
+    let levels = set.resource_control.iter().chain(&set.service_control).map(Vec::as_slice);
+    let lists = types.into_iter().chain(levels);
+    lists.map(|list| list.iter().map(|policy| Arc::as_ptr(policy).addr()).collect()).collect()
+}
+
+/// Returns the values in `request` of the condition keys that `sets` use.
+fn used_attributes(
+    sets: &Versions<PolicySet>,
+    request: &Request<'_>,
+) -> BTreeMap<String, Vec<String>> {
+    let mut attributes = BTreeMap::new();
+    for key in sets.iter().flat_map(PolicySet::all).flat_map(keys) {
+        if let Some(values) = key.values(request).map(Values::iter) {
+            attributes.insert(key.to_string(), values.map(str::to_owned).collect());
+        }
+    }
+    attributes
+}
+
 /// The comparisons so far.
 #[derive(Default)]
 pub(super) struct ComparisonCache {
     simplifier: Simplifier,
-    results: BTreeMap<Inputs, Rc<Comparison>>,
+    results: BTreeMap<CacheKey, Rc<Comparison>>,
 }
 
 impl ComparisonCache {
@@ -86,66 +103,74 @@ impl ComparisonCache {
     /// `scope` names, if any. The result's examples can name an equivalent principal.
     pub(super) fn compare(
         &mut self,
-        member: [&Member; 2],
-        sets: [PolicySet; 2],
-        owner: Option<[&Account; 2]>,
+        member: Versions<&Member>,
+        sets: Versions<PolicySet>,
+        owner: Option<Versions<&Account>>,
         scope: &CompareScope,
     ) -> Rc<Comparison> {
-        let (action, context) = (Action::placeholder(), Context::default());
-        let facts = owner.map_or([None, None], |owner| owner.map(|a| Some(a.resource_facts())));
-        let facts: [Option<&ResourceFacts>; 2] = facts.each_ref().map(Option::as_ref);
-        let requests = zip(member, facts).map(|(member, resource_facts)| Request {
+        let action = Action::placeholder();
+        let context = Context::default();
+        let facts = Versions {
+            old: owner.map(|owner| owner.old.resource_facts()),
+            new: owner.map(|owner| owner.new.resource_facts()),
+        };
+        let requests = member.zip_with(facts.as_ref(), |member, facts| Request {
             resource_account: scope.owner,
-            resource_facts,
+            resource_facts: facts.as_ref(),
             ..Request::new(&member.principal, &action, "*", &context)
         });
         let open = scope.callers.first().map_or(Unknowns::Account, |caller| caller.open);
-        let requests = requests.each_ref().map(|request| PartialRequest::new(request, open));
-        let sets = zip(sets, requests).map(|(mut set, known)| {
-            if known.request.principal.service_linked {
-                (set.service_control, set.resource_control) = (Vec::new(), Vec::new());
-            }
-            self.simplifier.resolve(&set, known.request, |key| match key {
-                Key::ResourceAccount | Key::ResourceOrgId(_) | Key::ResourceOrgPaths(_) => {
-                    owner.is_some()
-                }
-                _ => known.is_known(key),
-            })
-        });
-        let inputs = Inputs::new(&sets, requests, scope);
-        if let Some(result) = self.results.get(&inputs) {
+        let requests = requests.as_ref().map(|request| PartialRequest::new(request, open));
+
+        let sets = sets.zip_with(requests, |set, known| self.resolve(set, known));
+        let key = CacheKey::new(&sets, requests, scope);
+        if let Some(result) = self.results.get(&key) {
             return Rc::clone(result);
         }
-        let sets = match changed_actions(&sets) {
+
+        // Without the unaffected actions, the policies may be those of an earlier principal.
+        let sets = match changed_actions(sets.as_ref()) {
             Some(actions) => sets.map(|set| self.simplifier.restrict(&set, &actions)),
             None => sets,
         };
-        let result = self.results.entry(Inputs::new(&sets, requests, scope));
-        let mut result = Rc::clone(result.or_insert_with(|| {
-            let [old, new] = &sets;
-            Rc::new(compare_all_actions(old, new, scope))
+        let entry = self.results.entry(CacheKey::new(&sets, requests, scope));
+        let mut result = Rc::clone(entry.or_insert_with(|| {
+            Rc::new(Comparer::with_detail(Detail::AllActions).compare(sets.as_ref(), scope))
         }));
+
         // What could not be evaluated in advance was compared with only the new attributes.
-        if matches!(&inputs.attributes, [old, new] if old != new) {
+        if key.attributes.differ() {
             Rc::make_mut(&mut result).merge(Comparison::unknown(SearchLimit::Position));
         }
-        self.results.insert(inputs, Rc::clone(&result));
+        self.results.insert(key, Rc::clone(&result));
         result
+    }
+
+    /// Evaluates the conditions of `set` that are the same for all requests like `known`.
+    fn resolve(&mut self, mut set: PolicySet, known: PartialRequest<'_>) -> PolicySet {
+        if known.request.principal.service_linked {
+            set.service_control.clear();
+            set.resource_control.clear();
+        }
+        self.simplifier.resolve(&set, known.request, |key| match key {
+            Key::ResourceAccount | Key::ResourceOrgId(_) | Key::ResourceOrgPaths(_) => {
+                known.request.resource_facts.is_some()
+            }
+            _ => known.is_known(key),
+        })
     }
 }
 
 /// Returns patterns for all actions that the versions can decide differently, if they are listed.
-fn changed_actions([old, new]: &[PolicySet; 2]) -> Option<Vec<Glob>> {
-    let documents = DocumentCache::new(&[old, new]);
+fn changed_actions(sets: Versions<&PolicySet>) -> Option<Vec<Glob>> {
+    let documents = DocumentCache::new(&[sets.old, sets.new]);
     let mut patterns = Vec::new();
-    for statement in changed_statements(&documents, old, new)? {
-        let actions = &compiled(&statement).filter(|s| !s.actions.negated)?.actions;
+    for statement in changed_statements(&documents, sets)? {
+        let actions = &compiled(&statement)?.actions;
+        if actions.negated {
+            return None;
+        }
         patterns.extend(actions.patterns.iter().map(|pattern| Glob::new(pattern)));
     }
     Some(patterns)
-}
-
-/// Pairs the old values and the new values.
-pub(super) fn zip<A, B>([old, new]: [A; 2], [before, after]: [B; 2]) -> [(A, B); 2] {
-    [(old, before), (new, after)]
 }

@@ -70,7 +70,7 @@ pub struct OrganizationComparison {
 impl OrganizationComparison {
     /// Returns the result for the claim that no request has this change.
     pub fn outcome(&self, change: AccessChange) -> Outcome {
-        if self.groups.iter().any(|group| group.difference.change == change) {
+        if self.of(change).next().is_some() {
             Outcome::Refuted
         } else if self.unknown.keys().any(|(_, unknown)| *unknown == change) {
             Outcome::Unknown
@@ -79,6 +79,12 @@ impl OrganizationComparison {
         }
     }
 
+    /// Iterates over the groups with one direction of change.
+    pub fn of(&self, change: AccessChange) -> impl Iterator<Item = &DifferenceGroup> {
+        self.groups.iter().filter(move |group| group.difference.change == change)
+    }
+
+    /// Records that neither change was decided for a principal or an account.
     pub(super) fn add_unknown(&mut self, subject: &str, reason: &'static str) {
         for change in CHANGES {
             self.unknown.entry((reason, change)).or_default().insert(subject.into());
@@ -96,6 +102,42 @@ struct SharedResult {
     /// The first of the principals.
     example: Option<Member>,
     resource_accounts: BTreeSet<AccountId>,
+}
+
+/// The properties that the differences in one [`DifferenceGroup`] share.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct GroupKey<'a> {
+    kind: &'a AccessKind,
+    change: AccessChange,
+    assumption: Option<&'static str>,
+    resource_accounts: &'a BTreeSet<AccountId>,
+    actions: BTreeSet<&'a String>,
+    before: String,
+    after: String,
+}
+
+impl SharedResult {
+    fn group_key<'a>(&'a self, difference: &'a Difference) -> GroupKey<'a> {
+        GroupKey {
+            kind: &self.kind,
+            change: self.change,
+            assumption: difference.assumption,
+            resource_accounts: &self.resource_accounts,
+            actions: difference.actions.iter().collect(),
+            before: difference.before.to_string(),
+            after: difference.after.to_string(),
+        }
+    }
+
+    /// Creates a group for `difference` that has no callers yet.
+    fn new_group(&self, difference: &Difference) -> DifferenceGroup {
+        let witness = made_by(&difference.witness, self.example.as_ref());
+        DifferenceGroup {
+            kind: self.kind.clone(),
+            difference: Difference { callers: Vec::new(), witness, ..difference.clone() },
+            resource_accounts: self.resource_accounts.clone(),
+        }
+    }
 }
 
 /// Restates a shared example for `member`, which is equivalent to the example's principal.
@@ -130,6 +172,7 @@ pub(super) enum Subject<'a> {
 pub(super) struct Collector {
     pub(super) report: OrganizationComparison,
     results: Vec<SharedResult>,
+    /// The index in `results` for the address of a comparison, a kind and a change.
     positions: BTreeMap<(usize, AccessKind, AccessChange), usize>,
 }
 
@@ -175,30 +218,23 @@ impl Collector {
         }
     }
 
+    /// Groups the equal differences of all comparisons.
     pub(super) fn finish(mut self) -> OrganizationComparison {
         let mut groups = BTreeMap::new();
-        for SharedResult { kind, comparison, change, principals, example, resource_accounts } in
-            &self.results
-        {
-            self.report.limits.extend(&comparison.limits);
-            for found in comparison.differences.iter().filter(|found| found.change == *change) {
-                let actions: BTreeSet<&String> = found.actions.iter().collect();
-                let conditions = (found.before.to_string(), found.after.to_string());
-                let key = (kind, change, found.assumption, resource_accounts, actions, conditions);
-                let group = groups.entry(key).or_insert_with(|| DifferenceGroup {
-                    kind: kind.clone(),
-                    difference: Difference {
-                        callers: Vec::new(),
-                        witness: made_by(&found.witness, example.as_ref()),
-                        ..found.clone()
-                    },
-                    resource_accounts: resource_accounts.clone(),
-                });
-                let callers = if principals.is_empty() { &found.callers } else { principals };
-                group.difference.callers.extend_from_slice(callers);
-                extend_unique(&mut group.difference.resources, found.resources.iter().cloned());
+        for result in &self.results {
+            self.report.limits.extend(&result.comparison.limits);
+            for difference in result.comparison.of(result.change) {
+                let entry = groups.entry(result.group_key(difference));
+                let merged = &mut entry.or_insert_with(|| result.new_group(difference)).difference;
+                if result.principals.is_empty() {
+                    merged.callers.extend_from_slice(&difference.callers);
+                } else {
+                    merged.callers.extend_from_slice(&result.principals);
+                }
+                extend_unique(&mut merged.resources, difference.resources.iter().cloned());
             }
         }
+
         for mut group in groups.into_values() {
             group.difference.callers.sort();
             group.difference.callers.dedup();

@@ -81,10 +81,12 @@ fn lists_exactly_the_principals_whose_decisions_change() {
     ];
     for (n, old) in versions.iter().enumerate() {
         for (m, new) in versions.iter().enumerate().skip(n) {
-            let result = compare_organizations([old, new], None, &ServiceDefinitions::default());
+            let result =
+                compare_organizations([old, new], None, &ServiceDefinitions::default(), &|_, _| {});
             assert!(result.unknown.is_empty(), "{n} to {m}: {:?}", result.unknown);
             let (before, after) = (allowed(old), allowed(new));
-            for (change, requests) in zip(CHANGES, [&after - &before, &before - &after]) {
+            for (change, requests) in CHANGES.into_iter().zip([&after - &before, &before - &after])
+            {
                 let groups = result.groups.iter().filter(|g| g.kind == AccessKind::Identity);
                 let found = groups.map(|g| &g.difference).filter(|d| d.change == change);
                 assert_eq!(
@@ -102,7 +104,12 @@ fn a_move_is_unknown_if_a_policy_tests_the_path_of_the_resource() {
     let condition = json!({"ForAnyValue:StringEquals": {"aws:ResourceOrgPaths": "b"}});
     let policy = document("Allow", "*", "*", &condition);
     let versions = ["a", "b"].map(|unit| organization(unit, &[&policy]));
-    let result = compare_organizations(versions.each_ref(), None, &ServiceDefinitions::default());
+    let result = compare_organizations(
+        versions.each_ref(),
+        None,
+        &ServiceDefinitions::default(),
+        &|_, _| {},
+    );
     assert_eq!(result.outcome(AccessChange::Widened), Outcome::Unknown);
 }
 
@@ -145,7 +152,7 @@ fn one_principal_is_affected_by_roles_in_every_account() {
         ] {
             let (versions, services) = ([old, new].map(with_role), ServiceDefinitions::default());
             let [one, all] = [Some(BOB), None].map(|only| {
-                compare_organizations(versions.each_ref(), only, &services)
+                compare_organizations(versions.each_ref(), only, &services, &|_, _| {})
                     .outcome(AccessChange::Widened)
             });
             assert!(one == expected && all >= one, "{old:?} to {new:?}: {one:?}, {all:?}");

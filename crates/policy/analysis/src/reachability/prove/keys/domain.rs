@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tidegate_base::{AccountId, ArnRef};
+use tidegate_base::ArnRef;
 use tidegate_policy::{
     Context, PrincipalKind, Request, Value, catalog,
     internals::{Key, Values},
@@ -24,7 +24,8 @@ use crate::{
 /// Returns `true` if `key` has the same value in every request by a member of `class`. `request` is
 /// one such request.
 pub(crate) fn is_known(key: &Key, class: &CallerClass, request: &Request<'_>) -> bool {
-    let (kind, open) = (request.principal.kind, class.caller.open);
+    let kind = request.principal.kind;
+    let open = class.caller.open;
     match key {
         Key::PrincipalType => true,
         Key::Username if kind != PrincipalKind::User => true,
@@ -63,12 +64,13 @@ pub(crate) enum Arity {
 /// Returns the arity of a key. A context key is single-valued only if AWS documents it as such and
 /// it is not in `set_keys`.
 pub(crate) fn arity(name: &str, set_keys: &BTreeSet<String>) -> Arity {
-    let key = Key::new(name);
+    if Context::is_tag_key(name) {
+        return Arity::Tags;
+    }
     let is_documented_single = || catalog::condition_key(name).is_some_and(|key| !key.multivalued);
-    match key {
-        _ if Context::is_tag_key(name) => Arity::Tags,
+    match Key::new(name) {
         Key::PrincipalOrgPaths | Key::PrincipalServiceNames => Arity::ListOfOne,
-        _ if key.is_multivalued() => Arity::Any,
+        key if key.is_multivalued() => Arity::Any,
         Key::Context(_) if set_keys.contains(name) || !is_documented_single() => Arity::Any,
         _ => Arity::Single,
     }
@@ -93,7 +95,8 @@ impl Domain {
         fixed: &Valuation,
         set_keys: &BTreeSet<String>,
     ) -> Self {
-        let (key, others) = (Key::new(name), &class.others);
+        let key = Key::new(name);
+        let others = &class.others;
         let accounts = || others.accounts.iter().map(|account| Matcher::literal(account.as_str()));
         let (shapes, forbidden) = match &key {
             Key::PrincipalAccount => (vec![Matcher::default().account()], accounts().collect()),
@@ -132,8 +135,12 @@ pub(crate) fn fixed_text<'a>(fixed: &'a Valuation, key: &Key) -> Option<&'a str>
 
 /// Appends the caller's account to `matcher`.
 fn with_account(matcher: Matcher, class: &CallerClass, fixed: &Valuation) -> Matcher {
-    let own = class.caller.principal.account.filter(|_| class.caller.open < Unknowns::Account);
-    match own.as_ref().map(AccountId::as_str).or(fixed_text(fixed, &Key::PrincipalAccount)) {
+    if class.caller.open < Unknowns::Account
+        && let Some(own) = class.caller.principal.account
+    {
+        return matcher.text(own.as_str());
+    }
+    match fixed_text(fixed, &Key::PrincipalAccount) {
         Some(account) => matcher.text(account),
         None => matcher.account(),
     }
@@ -148,6 +155,7 @@ fn principal_arn(class: &CallerClass, fixed: &Valuation) -> (Vec<Matcher>, Vec<M
     let account = with_account(start.clone(), class, fixed);
     let any_name = |matcher: Matcher| matcher.many(CharClass::Any).one(CharClass::NotSlash);
     let linked = any_name(account.clone().text(":role").text(SERVICE_LINKED_PATH));
+
     let mut forbidden: Vec<Matcher> = Vec::new();
     let mut shapes = vec![match principal.kind {
         PrincipalKind::User => any_name(account.text(":user/")),
@@ -159,6 +167,7 @@ fn principal_arn(class: &CallerClass, fixed: &Valuation) -> (Vec<Matcher>, Vec<M
         PrincipalKind::FederatedUser => any_name(account.text(":federated-user/")),
         _ => account.text(":root"),
     }];
+
     let name = match principal.kind {
         PrincipalKind::User => fixed_text(fixed, &Key::Username),
         // Unlike a session's unique ID, its ARN contains the name of its role.
@@ -168,6 +177,8 @@ fn principal_arn(class: &CallerClass, fixed: &Valuation) -> (Vec<Matcher>, Vec<M
         _ => None,
     };
     shapes.extend(name.map(|name| Matcher::default().many(CharClass::Any).text("/").text(name)));
+
+    // The named accounts and principals have classes of their own.
     if class.caller.open == Unknowns::Account {
         let accounts = class.others.accounts.iter();
         forbidden.extend(accounts.map(|a| start.clone().text(a.as_str()).many(CharClass::Any)));
@@ -189,7 +200,8 @@ fn session_name(class: &CallerClass) -> Option<&str> {
 
 /// Returns the shapes and the forbidden patterns of `aws:userid`.
 fn user_id(class: &CallerClass, fixed: &Valuation) -> (Vec<Matcher>, Vec<Matcher>) {
-    let (principal, ids) = (&class.caller.principal, class.others.ids.iter());
+    let principal = &class.caller.principal;
+    let ids = class.others.ids.iter();
     let account = with_account(Matcher::default(), class, fixed);
     let any_id = |prefix| Matcher::literal(prefix).many(CharClass::NotColon);
     let (shape, forbidden) = match principal.kind {

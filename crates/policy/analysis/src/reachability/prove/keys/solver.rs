@@ -1,6 +1,6 @@
 //! Searches the classes of a key's values for one that meets a list of constraints.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use tidegate_policy::{
     TagKeyCase, Value,
@@ -37,7 +37,7 @@ pub(in super::super) fn solve(
     fixed: &Valuation,
     budget: &Budget<'_>,
 ) -> Result<Solution, Exhausted> {
-    let tests = constraints.iter().filter_map(|c| c.condition());
+    let tests = constraints.iter().filter_map(|constraint| constraint.condition());
     let tests: Vec<&ConditionTest> = tests.filter(|test| test.is_closed(fixed)).collect();
     let mut solver = Solver { constraints, tests, domain, fixed, budget, case: None };
     let mut solution = solver.solve()?;
@@ -65,6 +65,8 @@ impl Solver<'_> {
         if !self.domain.is_required && self.admits(None)? {
             return Ok(Solution::Found(None, self.case));
         }
+
+        // Readable examples are tried before the classes are enumerated.
         let (mut patterns, mut texts) = self.patterns();
         texts.extend(["x", "!", "arn:aws:x:::x", ""].map(str::to_owned));
         self.budget.spend(texts.len().saturating_mul(self.domain.forbidden.len() + 1))?;
@@ -72,6 +74,7 @@ impl Solver<'_> {
         if let Some(value) = self.find_single(&texts)? {
             return Ok(Solution::Found(Some(value), self.case));
         }
+
         // Set operators ignore the empty string, so it is in a class of its own.
         patterns.push(Matcher::literal(""));
         patterns.extend(self.domain.shapes.iter().skip(1).chain(&self.domain.forbidden).cloned());
@@ -81,6 +84,7 @@ impl Solver<'_> {
         let mut found = cells(&patterns, [], filter, &|| self.budget.spend(0).is_ok());
         self.budget.spend(found.steps)?;
         found.texts.retain(|text| self.domain.contains(text));
+
         let mut value = self.find_single(&found.texts)?;
         texts.extend(found.texts);
         match self.domain.arity {
@@ -101,15 +105,19 @@ impl Solver<'_> {
 
     /// Returns the patterns of the string tests, and example values for all tests.
     fn patterns(&self) -> (Vec<Matcher>, Vec<String>) {
-        let (mut patterns, mut texts) = (Vec::new(), Vec::new());
+        let mut patterns = Vec::new();
+        let mut texts = Vec::new();
         let mut listed: BTreeMap<Comparison, Vec<Box<str>>> = BTreeMap::new();
         for test in &self.tests {
             let comparison = test.entry.operator.comparison;
             let all = listed.entry(family(comparison).unwrap_or(comparison)).or_default();
             all.extend_from_slice(&test.entry.values);
-            patterns.extend((comparison == Comparison::ArnLike).then(|| Matcher::any_arn(false)));
+            if comparison == Comparison::ArnLike {
+                patterns.push(Matcher::any_arn());
+            }
             for pattern in test.patterns.iter().filter_map(|p| p.substitute(self.fixed)) {
-                let (Some(glob), text) = (pattern.glob(), pattern.example()) else { continue };
+                let Some(glob) = pattern.glob() else { continue };
+                let text = pattern.example();
                 let lower = glob.steps().iter().map(|step| match step {
                     Step::Char(c) if self.ignores_case() => Step::Char(c.to_ascii_lowercase()),
                     step => *step,
@@ -147,7 +155,10 @@ impl Solver<'_> {
 
     fn admits(&self, value: Option<&Value>) -> Result<bool, Exhausted> {
         self.spend(value)?;
-        Ok(self.constraints.iter().all(|c| c.admits(value, self.fixed, self.case)))
+        Ok(self
+            .constraints
+            .iter()
+            .all(|constraint| constraint.admits(value, self.fixed, self.case)))
     }
 
     fn find_single(&self, texts: &[String]) -> Result<Option<Value>, Exhausted> {
@@ -166,19 +177,25 @@ impl Solver<'_> {
     /// Searches for the values of tags whose keys differ only in case. A condition is true or false
     /// only if it is so for each of them, and is unknown otherwise.
     fn find_tags(&self, texts: &[String]) -> Result<Option<Value>, Exhausted> {
-        let conditions = self.constraints.iter().filter_map(|c| Some((*c, c.condition()?)));
-        let (for_all, for_some): (Vec<_>, Vec<_>) =
-            conditions.partition(|(c, test)| c.holds == (test.min_truth == Truth::True));
-        let admits =
-            |c: Constraint<'_>, text: &str| c.admits(Some(&Value::from(text)), self.fixed, None);
+        let conditions = self
+            .constraints
+            .iter()
+            .filter_map(|constraint| Some((*constraint, constraint.condition()?)));
+        let (for_all, for_some): (Vec<_>, Vec<_>) = conditions
+            .partition(|(constraint, test)| constraint.holds == (test.min_truth == Truth::True));
+        let admits = |constraint: Constraint<'_>, text: &str| {
+            constraint.admits(Some(&Value::from(text)), self.fixed, None)
+        };
         let mut usable = Vec::new();
         for text in texts {
             self.spend(Some(&Value::from(text.as_str())))?;
-            if for_all.iter().all(|(c, _)| admits(*c, text)) {
+            if for_all.iter().all(|(constraint, _)| admits(*constraint, text)) {
                 usable.push(text);
             }
         }
-        let chosen = for_some.iter().map(|(c, _)| usable.iter().find(|text| admits(*c, text)));
+        let chosen = for_some
+            .iter()
+            .map(|(constraint, _)| usable.iter().find(|text| admits(*constraint, text)));
         let Some(chosen) = chosen.collect::<Option<BTreeSet<_>>>() else { return Ok(None) };
         // A single value can stand for two values of its class.
         let more = usable.iter().filter(|text| !chosen.contains(text));
@@ -198,25 +215,27 @@ impl Solver<'_> {
             let sizes = (list.as_slice().is_empty(), items().next().is_none());
             Ok::<_, Exhausted>((truths.collect::<Vec<_>>(), are_arns, sizes))
         };
-        let (mut seen, mut items) = (BTreeSet::new(), Vec::new());
+
+        let mut seen = BTreeSet::new();
+        let mut items = Vec::new();
         for text in texts {
             if seen.insert(summary(&Value::Many(vec![text.clone()]))?) {
                 items.push(text.clone());
             }
         }
+
         seen.clear();
-        let (mut lists, mut next) = (vec![Value::Many(Vec::new())], 0);
-        while let Some(list) = lists.get(next).cloned() {
+        let mut lists = VecDeque::from([Value::Many(Vec::new())]);
+        while let Some(list) = lists.pop_front() {
             if self.admits(Some(&list))? {
                 return Ok(Some(list));
             }
             for item in &items {
                 let longer = Value::Many([list.as_slice(), core::slice::from_ref(item)].concat());
                 if seen.insert(summary(&longer)?) {
-                    lists.push(longer);
+                    lists.push_back(longer);
                 }
             }
-            next += 1;
         }
         Ok(None)
     }
