@@ -156,6 +156,17 @@ impl Matcher {
     }
 
     pub(crate) fn matches(&self, text: &str) -> bool {
+        // Most texts differ from a pattern's literal prefix, which is much cheaper to check.
+        let mut chars = text.chars();
+        for item in &self.0 {
+            let PatternItem { class: CharClass::Exact(expected), repeated: false } = *item else {
+                break;
+            };
+            if chars.next() != Some(expected) {
+                return false;
+            }
+        }
+
         let mut state = self.start_state();
         for c in text.chars() {
             if state.is_empty() {

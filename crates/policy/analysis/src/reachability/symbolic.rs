@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::{
     compare::literal_glob,
-    documents::DocumentCache,
+    documents::{DocumentCache, is_same_statement},
     formula::{Formula, Literal, Predicate},
     known::{KnownResource, PartialRequest, PatternMatch, Unknowns},
     witness::Witness,
@@ -163,6 +163,27 @@ pub(crate) fn evaluate_symbolic_with(
     query: &SymbolicRequest<'_>,
     (action, resource): (&Glob, &Glob),
 ) -> SymbolicDecision {
+    evaluate_actions(documents, set, query, Actions::Matching(action), resource)
+}
+
+/// The actions of the requests to evaluate.
+#[derive(Clone, Copy)]
+pub(super) enum Actions<'a> {
+    /// Those that match a lowercase pattern.
+    Matching(&'a Glob),
+    /// Those that these statements cover, and no others. No action pattern is read, which saves
+    /// most of the work for a policy that has thousands.
+    CoveredBy(&'a [StatementRef]),
+}
+
+/// Like [`evaluate_symbolic_with`], for any description of the actions.
+pub(super) fn evaluate_actions(
+    documents: &DocumentCache,
+    set: &PolicySet,
+    query: &SymbolicRequest<'_>,
+    actions: Actions<'_>,
+    resource: &Glob,
+) -> SymbolicDecision {
     let any_action = Action::placeholder();
     let KnownResource { facts, context, owner, .. } =
         query.known_resource.cloned().unwrap_or_default();
@@ -177,7 +198,7 @@ pub(crate) fn evaluate_symbolic_with(
     let mut evaluator = SymbolicEvaluator {
         known,
         has_boundary: set.boundary.is_some(),
-        action,
+        actions,
         resource,
         documents,
         denies: Vec::new(),
@@ -217,7 +238,7 @@ pub(crate) fn evaluate_witness(
 struct SymbolicEvaluator<'a> {
     known: PartialRequest<'a>,
     has_boundary: bool,
-    action: &'a Glob,
+    actions: Actions<'a>,
     resource: &'a Glob,
     documents: &'a DocumentCache,
     denies: Vec<StatementMatch>,
@@ -279,7 +300,12 @@ impl SymbolicEvaluator<'_> {
             is_allow: statement.effect == StatementEffect::Allow,
             has_variables: variables,
         };
-        let actions = self.covers_action(&context, statement, source);
+        let actions = match self.actions {
+            Actions::Matching(action) => Self::covers_action(action, &context, statement, source),
+            Actions::CoveredBy(covering) => {
+                covering.iter().any(|other| is_same_statement(other, statement_ref)).into()
+            }
+        };
         if actions == Formula::False {
             return Formula::False;
         }
@@ -290,20 +316,20 @@ impl SymbolicEvaluator<'_> {
     }
 
     fn covers_action(
-        &self,
+        action: &Glob,
         context: &StatementContext<'_>,
         statement: &CompiledStatement,
         source: &Statement,
     ) -> Formula {
         let texts = source.actions.listed();
         let matches = |(index, pattern): (usize, &str)| {
-            if self.action.is_trivially_disjoint(pattern) {
+            if action.is_trivially_disjoint(pattern) {
                 return Formula::False;
             }
             let glob = Glob::new(pattern);
-            if glob.covers(self.action) {
+            if glob.covers(action) {
                 Formula::True
-            } else if glob.intersects(self.action) {
+            } else if glob.intersects(action) {
                 // Compiling can add and remove patterns, so the source may not have this one.
                 let text = texts.get(index).filter(|text| text.eq_ignore_ascii_case(pattern));
                 let text = text.cloned().unwrap_or_else(|| pattern.into());

@@ -91,6 +91,9 @@ fn compare_with(
         // Comparing each of them is then enough, unless the changed trust policy was skipped.
         let callers =
             if role.is_changed && !is_compared_alone { Callers::All } else { Callers::Named };
+        if callers == Callers::Named && role.is_only_for_services {
+            continue;
+        }
         for member in &members {
             let is_changed = member.is_changed || role.is_changed;
             if is_compared_alone || (is_changed && is_selected(member.arn)) {

@@ -4,6 +4,9 @@
 //! ([`crate::reachability::cells`]). For each representative caller and pair of cells, each version
 //! yields a formula. If the formulas differ, [`satisfy`] looks for a request context that satisfies
 //! only one. Every witness is confirmed with [`tidegate_policy::authorize`].
+//!
+//! A managed policy can have thousands of action cells, but only a few statements. The formulas
+//! depend only on which statements cover an action, so the cells share them ([`FormulaCache`]).
 
 use core::cell::Cell;
 use std::{
@@ -15,13 +18,12 @@ use tidegate_base::ArnRef;
 use tidegate_policy::{
     Action, Context, PolicySet, Principal, Request, StatementRef, Value, authorize,
     catalog::{Catalog, ResourceType},
-    internals::CompiledStatement,
 };
 
 use super::{
     AccessChange, ActionCell, CHANGES, CompareScope, Comparison, Detail, Difference,
     Representatives, ResourceCell, SearchLimit, TypedResource, Versions, action_cells, compiled,
-    conditions, extend_unique, literal_glob,
+    conditions,
     location::{Locations, REGION_KEY},
     pick_representatives, resource_cells, resource_types_for,
 };
@@ -32,9 +34,13 @@ use crate::reachability::{
     formula::Formula,
     known::{KnownResource, PartialRequest},
     satisfy::{Search, satisfy, step_limit},
-    symbolic::{SymbolicRequest, Verdict, evaluate_symbolic_with},
+    symbolic::Verdict,
     witness::{Assignment, BaseRequest, Witness},
 };
+
+mod formulas;
+
+use formulas::FormulaCache;
 
 /// Maximum action and resource pairs per caller. Above it, pairs whose action does not apply to the
 /// resource are skipped first.
@@ -61,7 +67,7 @@ pub(super) struct Lister<'a> {
 
 /// The requests of one caller whose action and resource are in one pair of cells.
 struct RequestClass<'a> {
-    caller: &'a Caller,
+    formulas: &'a FormulaCache<'a>,
     /// The request that represents the class.
     base: BaseRequest,
     pool: &'a CandidatePool,
@@ -103,6 +109,9 @@ struct Group {
     difference: Difference,
     /// True if the actions apply to the resources.
     is_applicable: bool,
+    /// The actions and the resources of `difference`, for fast lookups.
+    actions: BTreeSet<String>,
+    resources: BTreeSet<String>,
 }
 
 impl Groups {
@@ -115,13 +124,26 @@ impl Groups {
         // Applicable classes take precedence, since no real request has, say, an object action on
         // a queue.
         if self.0.get(&key).is_none_or(|group| class.is_applicable && !group.is_applicable) {
-            self.0.insert(key.clone(), Group { difference, is_applicable: class.is_applicable });
+            let group = Group {
+                difference,
+                is_applicable: class.is_applicable,
+                actions: BTreeSet::new(),
+                resources: BTreeSet::new(),
+            };
+            self.0.insert(key.clone(), group);
         }
-        if let Some(group) = self.0.get_mut(&key)
-            && group.is_applicable == class.is_applicable
-        {
-            extend_unique(&mut group.difference.actions, class.actions(detail));
-            extend_unique(&mut group.difference.resources, [resource]);
+        let Some(group) = self.0.get_mut(&key) else { return };
+        if group.is_applicable != class.is_applicable {
+            return;
+        }
+
+        for action in class.actions(detail) {
+            if group.actions.insert(action.clone()) {
+                group.difference.actions.push(action);
+            }
+        }
+        if group.resources.insert(resource.clone()) {
+            group.difference.resources.push(resource);
         }
     }
 }
@@ -154,15 +176,9 @@ impl Lister<'_> {
         true
     }
 
-    /// Returns `true` if `matches` is true of a changed statement, or if those are not known.
-    fn any_change(&self, matches: impl Fn(&CompiledStatement) -> bool) -> bool {
-        let Some(changed) = self.changed_statements else { return true };
-        changed.iter().filter_map(compiled).any(matches)
-    }
-
     /// Returns the action cells in the scope that a changed statement covers.
     fn affected_actions(&self, comparison: &mut Comparison) -> Vec<ActionCell<'_>> {
-        let statements = self.statements.iter().chain(&self.locations.contradictions);
+        let statements = self.all_statements();
         let (mut cells, is_complete) =
             action_cells(self.catalog, statements.filter_map(compiled), self.should_continue);
         if !is_complete {
@@ -173,12 +189,9 @@ impl Lister<'_> {
                 cells.into_iter().filter_map(|cell| cell.restrict_to_service(service)).collect();
         }
 
-        let principal = Principal::anonymous();
-        let context = Context::default();
-        cells.retain(|cell| {
-            let request = Request::new(&principal, &cell.action, "*", &context);
-            self.any_change(|statement| statement.covers_action(&request))
-        });
+        if let Some(changed) = self.changed_statements {
+            cells.retain(|cell| changed.iter().any(|statement| covers(statement, &cell.action)));
+        }
         cells
     }
 
@@ -198,7 +211,12 @@ impl Lister<'_> {
         let mut groups = Groups::default();
         let has_too_many_pairs = actions.len().saturating_mul(resources.len()) > PAIRS_MAX;
         let mut pairs = 0;
+        let mut caches = BTreeMap::new();
         for action_cell in actions {
+            let formulas = &*caches
+                .entry(self.coverage(&action_cell.action))
+                .or_insert_with_key(|coverage| FormulaCache::new(self, caller, coverage));
+
             for resource_cell in &resources {
                 if self.is_canceled(comparison) {
                     return groups;
@@ -212,7 +230,7 @@ impl Lister<'_> {
                     comparison.limits.insert(SearchLimit::Pairs);
                     continue;
                 }
-                if !self.change_affects_pair(known, &action, &resource.text) {
+                if !formulas.is_affected(known, &resource.text) {
                     continue;
                 }
                 pairs += 1;
@@ -222,7 +240,7 @@ impl Lister<'_> {
                 }
 
                 let class = RequestClass {
-                    caller,
+                    formulas,
                     base: self.base_request(caller, action, &resource.text),
                     pool: &pool,
                     action_cell,
@@ -234,6 +252,16 @@ impl Lister<'_> {
             }
         }
         groups
+    }
+
+    /// Iterates over the statements that distinguish actions.
+    fn all_statements(&self) -> impl Iterator<Item = &StatementRef> {
+        self.statements.iter().chain(&self.locations.contradictions)
+    }
+
+    /// Returns whether each of [`Self::all_statements`] covers `action`.
+    fn coverage(&self, action: &Action) -> Vec<bool> {
+        self.all_statements().map(|statement| covers(statement, action)).collect()
     }
 
     fn base_request(&self, caller: &Caller, action: Action, resource: &str) -> BaseRequest {
@@ -299,28 +327,6 @@ impl Lister<'_> {
         (resources, pool)
     }
 
-    /// Returns `true` if a changed statement may cover `action` and `resource`.
-    fn change_affects_pair(
-        &self,
-        known: PartialRequest<'_>,
-        action: &Action,
-        resource: &str,
-    ) -> bool {
-        let request = Request { action, resource, ..*known.request };
-        let resource = literal_glob(resource);
-        let may_match =
-            |template| known.upper_bound(template).is_some_and(|glob| glob.covers(&resource));
-        let Some(changed) = self.changed_statements else { return true };
-
-        changed.iter().filter_map(compiled).any(|statement| {
-            statement.covers_action(&request)
-                && match &statement.resources {
-                    Some(element) if !element.negated => element.patterns.iter().any(may_match),
-                    _ => true,
-                }
-        })
-    }
-
     /// Adds the gain and the loss in `class` to `groups`, if it has them.
     fn compare_class(
         &self,
@@ -328,23 +334,21 @@ impl Lister<'_> {
         comparison: &mut Comparison,
         groups: &mut Groups,
     ) {
-        let anywhere = self.evaluate(class.caller, &class.base, None);
-        let location = self.locations.known_resource(&class.base);
-        let located =
-            location.as_ref().map(|known| self.evaluate(class.caller, &class.base, Some(known)));
-
+        let evaluation = class.formulas.evaluate(&class.base);
         for change in CHANGES {
             // Only the search for lost access relies on where a resource is.
-            let (location, formulas) = match (change, &located) {
-                (AccessChange::Narrowed, Some(located)) => (location.as_ref(), located),
-                _ => (None, &anywhere),
+            let (location, formulas) = match (change, &evaluation.located) {
+                (AccessChange::Narrowed, Some(located)) => {
+                    (Some(&located.location), &located.formulas)
+                }
+                _ => (None, &evaluation.anywhere),
             };
             if !formulas.differ() {
                 continue;
             }
             let search = Search {
                 base: &class.base,
-                open: class.caller.open,
+                open: class.formulas.caller.open,
                 pool: class.pool,
                 filter: &|_, _| true,
                 max_steps: step_limit(self.aborted_searches.get()),
@@ -356,13 +360,13 @@ impl Lister<'_> {
 
             let difference = Difference {
                 change,
-                callers: vec![Arc::clone(&class.caller.name)],
+                callers: vec![Arc::clone(&class.formulas.caller.name)],
                 before: Verdict::from(formulas.old.clone()),
                 after: Verdict::from(formulas.new.clone()),
                 is_total: change == AccessChange::Narrowed && allows_nothing(&formulas.new, search),
                 actions: Vec::new(),
                 resources: Vec::new(),
-                witness: self.align_region(class, change, &anywhere, witness),
+                witness: self.align_region(class, change, &evaluation.anywhere, witness),
                 assumption: None,
             };
             groups.add(class, difference, self.detail);
@@ -428,27 +432,12 @@ impl Lister<'_> {
             let moved = in_region(region);
             if self.confirms(change, &moved) {
                 let base = BaseRequest { resource: moved.resource.clone(), ..class.base.clone() };
-                if self.evaluate(class.caller, &base, None) == *formulas {
+                if class.formulas.evaluate(&base).anywhere == *formulas {
                     return moved;
                 }
             }
         }
         witness
-    }
-
-    /// Returns when each version allows `base`.
-    fn evaluate(
-        &self,
-        caller: &Caller,
-        base: &BaseRequest,
-        known_resource: Option<&KnownResource>,
-    ) -> Versions<Formula> {
-        let request = SymbolicRequest { known_resource, ..base.query(caller.open) };
-        let action = literal_glob(base.action.lower());
-        let resource = literal_glob(&base.resource);
-        self.sets.map(|set| {
-            evaluate_symbolic_with(self.documents, set, &request, (&action, &resource)).formula()
-        })
     }
 
     /// Returns `true` if the concrete evaluator confirms the change for `witness`.
@@ -460,6 +449,14 @@ impl Lister<'_> {
             AccessChange::Narrowed => !allows(self.sets.new) && allows(self.sets.old),
         }
     }
+}
+
+/// Returns `true` if `statement` applies to `action`.
+fn covers(statement: &StatementRef, action: &Action) -> bool {
+    let principal = Principal::anonymous();
+    let context = Context::default();
+    let request = Request::new(&principal, action, "*", &context);
+    compiled(statement).is_some_and(|statement| statement.covers_action(&request))
 }
 
 /// Returns `true` if no request context satisfies `formula`. May return false negatives.

@@ -242,7 +242,7 @@ impl<'a> OrganizationComparer<'a> {
         }
 
         let affects_all_roles = owner.has_new_rcps || owner.rcps_see_move_of(home);
-        for role in &owner.roles {
+        for role in owner.roles.iter().filter(|role| !role.is_only_for_services) {
             let is_affected = affects_all_roles
                 || (has_new_trust && role.is_changed)
                 || (home.is_moved && role.policies().any(uses_principal_path));

@@ -76,17 +76,25 @@ fn group_catalog_actions<'c>(
     catalog: &'c Catalog<'c>,
     patterns: &[&str],
 ) -> BTreeMap<Signature, Vec<&'c CatalogAction<'c>>> {
-    let mut signatures: BTreeMap<(&str, &str), Signature> = BTreeMap::new();
+    // The signatures of the matched actions, by service and name.
+    let mut signatures: BTreeMap<&str, BTreeMap<&str, Signature>> = BTreeMap::new();
     for (index, pattern) in patterns.iter().enumerate() {
         for action in catalog.expand(pattern) {
-            signatures.entry((action.service, action.name)).or_default().push(index);
+            let by_name = signatures.entry(action.service).or_default();
+            by_name.entry(action.name).or_default().push(index);
         }
     }
 
     let mut groups: BTreeMap<Signature, Vec<_>> = BTreeMap::new();
-    for action in catalog.services().flat_map(Service::actions) {
-        let signature = signatures.remove(&(action.service, action.name)).unwrap_or_default();
-        groups.entry(signature).or_default().push(action);
+    for service in catalog.services() {
+        // No pattern mentions most services.
+        let Some(mut by_name) = signatures.remove(service.prefix) else {
+            groups.entry(Signature::new()).or_default().extend(service.actions());
+            continue;
+        };
+        for action in service.actions() {
+            groups.entry(by_name.remove(action.name).unwrap_or_default()).or_default().push(action);
+        }
     }
     groups
 }

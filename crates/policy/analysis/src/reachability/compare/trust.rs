@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{
-    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, Principal,
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, Principal, PrincipalBlock,
     internals::{CompiledStatement, PrincipalMatch},
 };
 
@@ -27,6 +27,8 @@ pub(super) struct TrustChange<'a> {
     policies: Versions<Option<&'a Arc<CompiledPolicy>>>,
     pub(super) documents: Vec<PolicyDocument>,
     pub(super) is_changed: bool,
+    /// True if no statement can apply to a user or a role, as for most roles of a large account.
+    pub(super) is_only_for_services: bool,
 }
 
 impl<'a> TrustChange<'a> {
@@ -36,9 +38,12 @@ impl<'a> TrustChange<'a> {
         } else {
             accounts.map(|account| account.trust(arn).ok())
         };
-        let documents = policies.iter().flatten().filter_map(|policy| policy.document()).collect();
+        let documents: Vec<_> =
+            policies.iter().flatten().filter_map(|policy| policy.document()).collect();
         let is_changed = policies.map(|policy| policy.map(|policy| policy.text())).differ();
-        Self { arn, accounts, policies, documents, is_changed }
+        let is_only_for_services = documents.len() == policies.iter().flatten().count()
+            && documents.iter().all(names_only_services);
+        Self { arn, accounts, policies, documents, is_changed, is_only_for_services }
     }
 
     /// Iterates over the versions of the trust policy that exist.
@@ -114,6 +119,16 @@ impl<'a> TrustChange<'a> {
             widest_match(statement, &member.principal) > Some(PrincipalMatch::Account)
         })
     }
+}
+
+/// Returns `true` if every statement names only services and identity providers.
+fn names_only_services(document: &PolicyDocument) -> bool {
+    document.statements().iter().all(|statement| match &statement.principals {
+        PrincipalBlock::Principal(listed) => {
+            listed.iter().all(|(kind, _)| matches!(&**kind, "Service" | "Federated"))
+        }
+        PrincipalBlock::NotPrincipal(_) | PrincipalBlock::None => false,
+    })
 }
 
 /// Matches `principal` as if it had a boundary, with which a `NotPrincipal` matches the most.
