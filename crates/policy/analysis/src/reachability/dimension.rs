@@ -96,7 +96,7 @@ pub(crate) fn key_dimensions(key: &Key, base: &BaseRequest, open: Unknowns) -> V
             }
         }
         Key::CalledViaFirst(name) | Key::CalledViaLast(name) => {
-            vec![context("aws:calledvia"), context(name)]
+            vec![context(&global_keys::CALLED_VIA.to_ascii_lowercase()), context(name)]
         }
         _ => Vec::new(),
     }

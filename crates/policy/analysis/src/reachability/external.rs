@@ -36,6 +36,7 @@ use tidegate_base::{AccountId, Arn};
 use tidegate_policy::{
     Action, CompiledPolicy, PolicySet, PolicyType, StatementRef, authorize,
     catalog::{Catalog, ResourceType},
+    global_keys::{self, Origin},
 };
 
 mod proof;
@@ -386,24 +387,19 @@ impl AccessFinder<'_> {
             return *dimension != Dimension::Organization
                 || !texts.iter().any(is_zone_organization);
         };
-        match &**key {
-            "aws:sourceaccount" | "aws:sourceowner" | "aws:vpceaccount" => {
-                !texts.iter().any(|text| is_zone_account(text))
-            }
-            // KMS sets this key to the caller's account.
-            "kms:calleraccount" => {
-                let own = self.caller.principal.account;
-                texts.iter().all(|text| own.is_some_and(|own| own.as_str() == text))
-            }
-            "aws:sourcearn" | "aws:sourcevpcarn" => !texts.iter().any(is_zone_arn),
-            "aws:sourceorgid" | "aws:sourceorgpaths" | "aws:vpceorgid" | "aws:vpceorgpaths" => {
-                !texts.iter().any(is_zone_organization)
-            }
-            "aws:sourcevpc" | "aws:sourcevpce" => {
-                !texts.iter().any(|text| self.zone.networks.contains(text))
-            }
-            _ => true,
+
+        if key.eq_ignore_ascii_case(public::KMS_CALLER_ACCOUNT) {
+            let own = self.caller.principal.account;
+            return texts.iter().all(|text| own.is_some_and(|own| own.as_str() == text));
         }
+        let is_in_zone = |text: &String| match global_keys::origin(key) {
+            Some(Origin::Account) => is_zone_account(text),
+            Some(Origin::Arn) => is_zone_arn(text),
+            Some(Origin::Organization) => is_zone_organization(text),
+            Some(Origin::Vpc) => self.zone.networks.contains(text),
+            _ => false,
+        };
+        !texts.iter().any(is_in_zone)
     }
 }
 

@@ -12,7 +12,7 @@ use super::{
 use tidegate_base::AccountId;
 use tidegate_policy::{
     Action, Context, Organization, PolicySet, Principal, PrincipalKind, Request, ResourceFacts,
-    SessionContext, Value, catalog, internals::Key,
+    SessionContext, Value, catalog, global_keys, internals::Key,
 };
 
 /// An example request.
@@ -69,27 +69,29 @@ impl Witness {
             all.extend(session.iter().map(|(key, value)| (canonical_key_name(key), value.clone())));
         }
 
-        all.extend(tag_entries("aws:PrincipalTag", &self.principal.tags));
+        all.extend(tag_entries(global_keys::PRINCIPAL_TAG, &self.principal.tags));
         if let Some(organization) = &self.principal.organization {
-            all.push(("aws:PrincipalOrgID".to_owned(), organization.id().into()));
+            all.push((global_keys::PRINCIPAL_ORG_ID.to_owned(), organization.id().into()));
         }
 
         if let Some(owner) = self.owner {
-            all.push(("aws:ResourceAccount".to_owned(), owner.as_str().into()));
+            all.push((global_keys::RESOURCE_ACCOUNT.to_owned(), owner.as_str().into()));
         }
         if let Some(facts) = &self.facts {
-            all.extend(tag_entries("aws:ResourceTag", &facts.tags));
+            all.extend(tag_entries(global_keys::RESOURCE_TAG, &facts.tags));
             if let Some(organization) = &facts.organization {
-                all.push(("aws:ResourceOrgID".to_owned(), organization.id().into()));
+                all.push((global_keys::RESOURCE_ORG_ID.to_owned(), organization.id().into()));
             }
         }
         all
     }
 }
 
-/// Returns the condition key `prefix/…` and the value of each tag.
+/// Returns the condition key and the value of each tag.
 fn tag_entries(prefix: &str, tags: &[(Arc<str>, Arc<str>)]) -> Vec<(String, Value)> {
-    tags.iter().map(|(key, value)| (format!("{prefix}/{key}"), Value::from(&**value))).collect()
+    tags.iter()
+        .map(|(key, value)| (global_keys::tag_key(prefix, key), Value::from(&**value)))
+        .collect()
 }
 
 /// Returns `key` with AWS's capitalization.

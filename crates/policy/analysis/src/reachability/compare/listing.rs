@@ -18,14 +18,13 @@ use tidegate_base::ArnRef;
 use tidegate_policy::{
     Action, Context, PolicySet, Principal, Request, StatementRef, Value, authorize,
     catalog::{Catalog, ResourceType},
+    global_keys::REQUESTED_REGION,
 };
 
 use super::{
     AccessChange, ActionCell, CHANGES, CompareScope, Comparison, Detail, Difference,
     Representatives, ResourceCell, SearchLimit, TypedResource, Versions, action_cells, compiled,
-    conditions,
-    location::{Locations, REGION_KEY},
-    pick_representatives, resource_cells, resource_types_for,
+    conditions, location::Locations, pick_representatives, resource_cells, resource_types_for,
 };
 use crate::reachability::{
     caller::Caller,
@@ -417,10 +416,10 @@ impl Lister<'_> {
         }
         let in_region = |region: &str| Witness {
             resource: ArnRef { region, ..arn }.to_string(),
-            context: witness.context.clone().with(REGION_KEY, region),
+            context: witness.context.clone().with(REQUESTED_REGION, region),
             ..witness.clone()
         };
-        let requested = match witness.context.get(REGION_KEY) {
+        let requested = match witness.context.get(REQUESTED_REGION) {
             Some(Value::One(region)) => Some(region.as_str()),
             _ => None,
         };

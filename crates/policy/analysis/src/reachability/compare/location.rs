@@ -14,7 +14,9 @@ use serde_json::json;
 use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{
     CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal,
-    StatementRef, internals::Key,
+    StatementRef,
+    global_keys::{REQUESTED_REGION, RESOURCE_ACCOUNT, RESOURCE_ORG_ID},
+    internals::Key,
 };
 
 use super::{CompareScope, Coverage, Versions, compiled, statements};
@@ -22,8 +24,6 @@ use crate::{
     reachability::{documents::DocumentCache, known::KnownResource, witness::BaseRequest},
     used_keys::keys,
 };
-
-pub(super) const REGION_KEY: &str = "aws:RequestedRegion";
 
 /// A service whose resources are served only in their own region.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -104,9 +104,9 @@ enum Fact {
 impl Fact {
     fn key(&self) -> &'static str {
         match self {
-            Self::Region(_) => REGION_KEY,
-            Self::Account(_) => "aws:ResourceAccount",
-            Self::Organization(_) => "aws:ResourceOrgID",
+            Self::Region(_) => REQUESTED_REGION,
+            Self::Account(_) => RESOURCE_ACCOUNT,
+            Self::Organization(_) => RESOURCE_ORG_ID,
         }
     }
 
@@ -243,7 +243,7 @@ impl Locations {
             if statement.covers_action(&request) && statement.covers_resource(&request) {
                 let known = known.get_or_insert_default();
                 match fact {
-                    Fact::Region(region) => known.context.insert(REGION_KEY, region.as_str()),
+                    Fact::Region(region) => known.context.insert(REQUESTED_REGION, region.as_str()),
                     Fact::Account(id) => known.owner = Some(*id),
                     Fact::Organization(_) => {
                         known.facts.organization.clone_from(&self.organization);

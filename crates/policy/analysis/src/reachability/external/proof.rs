@@ -1,12 +1,19 @@
 //! Proves that there is no external access of some kind, or finds the access that the listing of
 //! representative callers missed.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use tidegate_base::AccountId;
-use tidegate_policy::{CompiledPolicy, ConditionEntry, Operator, PolicyType, PrincipalKind};
+use tidegate_policy::{
+    CompiledPolicy, ConditionEntry, Operator, PolicyType, PrincipalKind,
+    global_keys::{self, Origin, Source},
+    internals::Qualifier,
+};
 
-use super::{Exposure, ExternalAccess, ExternalAccessReport, TrustZone, restricting_conditions};
+use super::{
+    Exposure, ExternalAccess, ExternalAccessReport, TrustZone, public::KMS_CALLER_ACCOUNT,
+    restricting_conditions,
+};
 use crate::{
     glob::{Glob, Step},
     reachability::{
@@ -163,36 +170,43 @@ pub(crate) fn internal_conditions(
     zone: &TrustZone,
     knows_caller_account: bool,
 ) -> Vec<ConditionEntry> {
-    let accounts: BTreeSet<String> = zone.accounts.iter().map(ToString::to_string).collect();
-    let arns = accounts.iter().map(|account| format!("arn:*:*:*:{account}:*")).collect();
+    let accounts: Vec<String> = zone.accounts.iter().map(ToString::to_string).collect();
+    let arns: Vec<String> = accounts.iter().map(|id| format!("arn:*:*:*:{id}:*")).collect();
     let organization = zone.organization.iter().flat_map(|id| [id.clone(), format!("{id}/*")]);
-    let own_account =
-        knows_caller_account.then(|| "${aws:PrincipalAccount}".to_owned()).into_iter().collect();
-    let (like, arn_like) = ("ForAnyValue:StringLike", "ForAnyValue:ArnLike");
-    let organization_keys = [
-        "aws:PrincipalOrgID",
-        "aws:PrincipalOrgPaths",
-        "aws:SourceOrgID",
-        "aws:SourceOrgPaths",
-        "aws:VpceOrgID",
-        "aws:VpceOrgPaths",
-    ];
-    let rules: [(&str, &[&str], &BTreeSet<String>); 5] = [
-        (like, &["aws:SourceAccount", "aws:SourceOwner", "aws:VpceAccount"], &accounts),
-        (arn_like, &["aws:SourceArn", "aws:SourceVpcArn"], &arns),
-        (like, &organization_keys, &organization.collect()),
-        (like, &["aws:SourceVpc", "aws:SourceVpce"], &zone.networks),
-        // KMS sets this key to the caller's account.
-        ("ForAnyValue:StringNotEquals", &["kms:CallerAccount"], &own_account),
-    ];
-    let mut all = Vec::new();
-    let trusted_caller = (like, &["kms:CallerAccount"][..], &accounts);
-    for (operator, keys, values) in rules.into_iter().chain([trusted_caller]) {
-        let Some(operator) = Operator::parse(operator) else { continue };
-        for key in keys.iter().filter(|_| !values.is_empty()) {
-            let values = values.iter().map(|value| value.as_str().into()).collect();
-            all.push(ConditionEntry { operator, key: (*key).into(), values });
-        }
+    let organization: Vec<String> = organization.collect();
+    let networks: Vec<String> = zone.networks.iter().cloned().collect();
+
+    let mut conditions = Vec::new();
+    for key in global_keys::all() {
+        // The caller's class already decides whether its account is trusted.
+        let describes_caller = key.source == Source::Principal;
+        conditions.extend(match key.origin {
+            Some(Origin::Account) if !describes_caller => {
+                any_value("StringLike", key.name, &accounts)
+            }
+            Some(Origin::Arn) if !describes_caller => any_value("ArnLike", key.name, &arns),
+            Some(Origin::Organization) => any_value("StringLike", key.name, &organization),
+            Some(Origin::Vpc) => any_value("StringLike", key.name, &networks),
+            _ => None,
+        });
     }
-    all
+
+    if knows_caller_account {
+        let own_account = format!("${{{}}}", global_keys::PRINCIPAL_ACCOUNT);
+        conditions.extend(any_value("StringNotEquals", KMS_CALLER_ACCOUNT, &[own_account]));
+    }
+    conditions.extend(any_value("StringLike", KMS_CALLER_ACCOUNT, &accounts));
+    conditions
+}
+
+/// Returns a `ForAnyValue` condition, or `None` if there are no values.
+fn any_value(operator: &str, key: &str, values: &[String]) -> Option<ConditionEntry> {
+    if values.is_empty() {
+        return None;
+    }
+    Some(ConditionEntry {
+        operator: Operator::parse(operator)?.with_qualifier(Qualifier::ForAnyValue),
+        key: key.into(),
+        values: values.iter().map(|value| value.as_str().into()).collect(),
+    })
 }

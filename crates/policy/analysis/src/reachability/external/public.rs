@@ -9,38 +9,31 @@ use std::collections::BTreeSet;
 use tidegate_base::AccountId;
 use tidegate_policy::{
     ConditionEntry, PolicyDocument,
+    global_keys::{self, Origin},
     internals::{Comparison, Network, Qualifier},
 };
 
 use crate::shared_providers;
 
-/// Keys that identify the source of a request. `aws:VpcSourceIp` does not, because anyone can
-/// create a VPC with any addresses.
-const RESTRICTING_KEYS: [&str; 20] = [
-    "aws:principalaccount",
-    "aws:principalarn",
-    "aws:principalorgid",
-    "aws:principalorgpaths",
-    "aws:sourceaccount",
-    "aws:sourcearn",
-    "aws:sourceip",
-    "aws:sourceorgid",
-    "aws:sourceorgpaths",
-    "aws:sourceowner",
-    "aws:sourcevpc",
-    "aws:sourcevpcarn",
-    "aws:sourcevpce",
-    "aws:userid",
-    "aws:vpceaccount",
-    "aws:vpceorgid",
-    "aws:vpceorgpaths",
-    "kms:calleraccount",
-    "s3:dataaccesspointaccount",
-    "s3:dataaccesspointarn",
+/// KMS sets this key to the caller's account.
+pub(super) const KMS_CALLER_ACCOUNT: &str = "kms:CallerAccount";
+
+/// A service's own key that tells where a request comes from, as some global keys do.
+struct ServiceKey {
+    name: &'static str,
+    origin: Origin,
+}
+
+const SERVICE_KEYS: [ServiceKey; 3] = [
+    ServiceKey { name: KMS_CALLER_ACCOUNT, origin: Origin::Account },
+    ServiceKey { name: "s3:DataAccessPointAccount", origin: Origin::Account },
+    ServiceKey { name: "s3:DataAccessPointArn", origin: Origin::Arn },
 ];
 
-/// The shortest IPv4 and IPv6 prefixes that count as a restriction.
-const PREFIX_LEN_MIN: (u32, u32) = (8, 32);
+/// The shortest IPv4 prefix that counts as a restriction.
+const IPV4_PREFIX_MIN: u32 = 8;
+/// The shortest IPv6 prefix that counts as a restriction.
+const IPV6_PREFIX_MIN: u32 = 32;
 /// The most IPv4 addresses that the networks of a restriction contain together.
 const ADDRESSES_MAX: u64 = 1 << 28;
 
@@ -50,9 +43,9 @@ pub(crate) fn restricting_conditions(documents: &[&PolicyDocument]) -> Vec<Condi
     let statements = documents.iter().flat_map(|document| document.statements());
     let mut all = Vec::new();
     for entry in statements.flat_map(|statement| &statement.conditions) {
-        let (key, comparison) = (entry.key.to_ascii_lowercase(), entry.operator.comparison);
+        let key = entry.key.to_ascii_lowercase();
         let mut values = entry.values.clone();
-        values.retain(|value| is_fixed(&key, comparison, value));
+        values.retain(|value| is_fixed(&key, entry.operator.comparison, value));
         if values.is_empty() {
             continue;
         }
@@ -61,6 +54,7 @@ pub(crate) fn restricting_conditions(documents: &[&PolicyDocument]) -> Vec<Condi
             all.push(ConditionEntry { operator, key: entry.key.clone(), values: values.clone() });
         }
     }
+
     if count_addresses(&all) > ADDRESSES_MAX {
         all.retain(|entry| entry.operator.comparison != Comparison::IpAddress);
     }
@@ -86,22 +80,44 @@ fn is_fixed(key: &str, comparison: Comparison, value: &str) -> bool {
     if shared_providers::issuer_of_tenant_key(key).is_some() {
         return is_string && (is_literal || shared_providers::names_tenant(head));
     }
-    let is_owner = ["${aws:ResourceAccount}", "${aws:ResourceOrgID}"]
-        .iter()
-        .any(|variable| variable.eq_ignore_ascii_case(value));
-    match key {
-        _ if !RESTRICTING_KEYS.contains(&key) => false,
-        "aws:sourceip" if comparison == Comparison::IpAddress => is_narrow_network(value),
-        _ if key.ends_with("arn") && comparison == Comparison::ArnLike => {
-            names_account(value) || is_literal && is_complete_arn(value)
-        }
-        _ if !is_string || value.eq_ignore_ascii_case("anonymous") => false,
-        // In a string comparison, a wildcard before the account can extend into the resource name.
-        _ if key.ends_with("arn") => is_literal || is_complete_arn(head) && names_account(head),
-        "aws:userid" => is_literal || head.contains(':'),
-        _ if key.ends_with("paths") => is_literal || is_owner || head.contains('/'),
-        _ => is_literal || is_owner,
+
+    let Some(origin) = origin(key) else { return false };
+    if origin == Origin::PublicAddress && comparison == Comparison::IpAddress {
+        return is_narrow_network(value);
     }
+    if origin == Origin::Arn && comparison == Comparison::ArnLike {
+        return names_account(value) || (is_literal && is_complete_arn(value));
+    }
+    if !is_string || value.eq_ignore_ascii_case("anonymous") {
+        return false;
+    }
+    if is_literal {
+        return true;
+    }
+
+    let is_path = global_keys::lookup(key).is_some_and(|key| key.multivalued);
+    match origin {
+        // In a string comparison, a wildcard before the account can extend into the resource name.
+        Origin::Arn => is_complete_arn(head) && names_account(head),
+        // Any session of one role.
+        Origin::UniqueId => head.contains(':'),
+        // Any path in one organization.
+        Origin::Organization if is_path && head.contains('/') => true,
+        _ => is_owner_variable(value),
+    }
+}
+
+/// Returns what `key` identifies, if it reliably tells where a request comes from.
+fn origin(key: &str) -> Option<Origin> {
+    let service_key = SERVICE_KEYS.iter().find(|known| known.name.eq_ignore_ascii_case(key));
+    service_key.map(|known| known.origin).or_else(|| global_keys::origin(key))
+}
+
+/// Returns `true` if `value` is a variable for the account or the organization of the resource.
+fn is_owner_variable(value: &str) -> bool {
+    let name = value.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
+    let key = name.and_then(global_keys::canonical_name);
+    matches!(key, Some(global_keys::RESOURCE_ACCOUNT | global_keys::RESOURCE_ORG_ID))
 }
 
 /// Returns `true` if `text` has all six fields. An ARN operator ignores the fields that are
@@ -120,8 +136,8 @@ fn names_account(pattern: &str) -> bool {
 
 fn is_narrow_network(block: &str) -> bool {
     match Network::parse(block) {
-        Some(Network::V4 { mask, .. }) => mask.count_ones() >= PREFIX_LEN_MIN.0,
-        Some(Network::V6 { mask, .. }) => mask.count_ones() >= PREFIX_LEN_MIN.1,
+        Some(Network::V4 { mask, .. }) => mask.count_ones() >= IPV4_PREFIX_MIN,
+        Some(Network::V6 { mask, .. }) => mask.count_ones() >= IPV6_PREFIX_MIN,
         None => false,
     }
 }

@@ -20,7 +20,7 @@ use tidegate_policy::{
 
 use super::{
     Budget, CallerClass, Exhausted, Query,
-    keys::{self, Arity, ConditionTest, KeyTest, TAG_KEY_KEYS},
+    keys::{self, Arity, ConditionTest, KeyTest, lists_tag_keys},
     patterns::{Pattern, Subject, Valuation, key_name},
 };
 use crate::{glob::Glob, reachability::compare::compiled};
@@ -382,7 +382,7 @@ impl Builder<'_, '_> {
         self.learn(&condition.key);
         let is_two_valued = !condition.can_be_unknown() && !condition.depends_on_rules();
         // Tags whose keys differ only in case can make any condition unknown.
-        let is_about_tags = Context::is_tag_key(&name) || TAG_KEY_KEYS.contains(&&*name);
+        let is_about_tags = Context::is_tag_key(&name) || lists_tag_keys(&name);
         let min_truth = if is_two_valued && !is_about_tags { Truth::True } else { min_truth };
         let test = ConditionTest::new(entry.clone(), condition, variables, min_truth);
         test.variables.iter().for_each(|variable| self.learn(&Key::new(variable)));

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use tidegate_policy::{
-    Action, ConditionEntry, Context, Principal, Request, TagKeyCase, Value,
+    Action, ConditionEntry, Context, Principal, Request, TagKeyCase, Value, global_keys,
     internals::{Comparison, Condition, Truth, simulated_context},
 };
 
@@ -25,8 +25,12 @@ mod solver;
 pub(super) use domain::{Arity, Domain, arity, fixed_text, is_known, value_in};
 pub(super) use solver::{Solution, solve};
 
-/// Keys that are compared without regard to case in requests that tag IAM resources.
-pub(super) const TAG_KEY_KEYS: [&str; 2] = ["aws:tagkeys", "sts:transitivetagkeys"];
+/// Returns `true` for the keys whose values are tag keys. They are compared without regard to case
+/// in requests that tag IAM resources.
+pub(super) fn lists_tag_keys(name: &str) -> bool {
+    global_keys::is(name, global_keys::TAG_KEYS)
+        || name.eq_ignore_ascii_case("sts:TransitiveTagKeys")
+}
 
 /// A test of one key.
 #[derive(Debug)]
@@ -123,13 +127,13 @@ impl ConditionTest {
     fn is_exact(&self, fixed: &Valuation) -> bool {
         let comparison = self.entry.operator.comparison;
         let folds_case =
-            comparison == Comparison::StringEqualsIgnoreCase || TAG_KEY_KEYS.contains(&&*self.name);
+            comparison == Comparison::StringEqualsIgnoreCase || lists_tag_keys(&self.name);
         let is_supported = |pattern: Pattern| {
             pattern.glob().is_some() && (!folds_case || pattern.example().is_ascii())
         };
         self.is_closed(fixed)
             && !self.condition.depends_on_rules()
-            && !(self.has_variables && TAG_KEY_KEYS.contains(&&*self.name))
+            && !(self.has_variables && lists_tag_keys(&self.name))
             && values::covers_all_outcomes(comparison, &self.entry.values)
             && self.patterns.iter().filter_map(|p| p.substitute(fixed)).all(is_supported)
     }
@@ -162,7 +166,7 @@ impl ConditionTest {
             let comparison = test.entry.operator.comparison;
             matches!(comparison, Comparison::StringEquals | Comparison::StringLike)
                 && !test.condition.depends_on_rules()
-                && !TAG_KEY_KEYS.contains(&&*test.name)
+                && !lists_tag_keys(&test.name)
         };
         if !is_plain(self) || !is_plain(other) {
             return Ok(false);

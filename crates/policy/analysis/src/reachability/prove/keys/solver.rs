@@ -9,7 +9,7 @@ use tidegate_policy::{
 
 use super::{
     super::{Budget, Exhausted, patterns::Valuation},
-    Arity, ConditionTest, Constraint, Domain, TAG_KEY_KEYS, family,
+    Arity, ConditionTest, Constraint, Domain, family, lists_tag_keys,
 };
 use crate::{
     glob::{Glob, Step},
@@ -42,7 +42,7 @@ pub(in super::super) fn solve(
     let mut solver = Solver { constraints, tests, domain, fixed, budget, case: None };
     let mut solution = solver.solve()?;
     for case in [TagKeyCase::Ignored, TagKeyCase::Distinct] {
-        if matches!(solution, Solution::Impossible) && TAG_KEY_KEYS.contains(&&*domain.name) {
+        if matches!(solution, Solution::Impossible) && lists_tag_keys(&domain.name) {
             solver.case = Some(case);
             solution = solver.solve()?;
         }
