@@ -2,15 +2,13 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{known::Unknowns, prove::CallerClass};
+use super::{known::Unknowns, prove::CallerClass, references::mentioned_accounts};
 use crate::{
     cases::PrincipalSpec,
     snapshot::{ANY_SESSION, Member},
 };
 use tidegate_base::{AccountId, Arn};
-use tidegate_policy::{
-    CompiledPolicy, PolicyDocument, Principal, PrincipalBlock, PrincipalKind, PrincipalPair,
-};
+use tidegate_policy::{PolicyDocument, Principal, PrincipalBlock, PrincipalKind, PrincipalPair};
 
 /// The class of principals that a [`Caller`] represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -260,14 +258,11 @@ pub(crate) fn has_not_principal(document: &PolicyDocument) -> bool {
 
 /// Returns an account ID that is not in `others` and that no policy mentions.
 pub(crate) fn unmentioned_account<'a>(
-    policies: impl IntoIterator<Item = &'a Arc<CompiledPolicy>>,
+    documents: impl IntoIterator<Item = &'a PolicyDocument>,
     others: &[AccountId],
 ) -> Option<AccountId> {
-    let texts: Vec<&str> = policies.into_iter().map(|policy| policy.text()).collect();
-    let is_unused = |account: &AccountId| {
-        !others.contains(account) && !texts.iter().any(|text| text.contains(account.as_str()))
-    };
-    (1..=texts.len() as u64 + 1_000)
-        .filter_map(|offset| AccountId::from_u64(1_000_000_000_000 - offset).ok())
-        .find(is_unused)
+    let mentioned: BTreeSet<AccountId> =
+        documents.into_iter().flat_map(mentioned_accounts).collect();
+    let mut ids = (0..1_000_000_000_000).rev().filter_map(|id| AccountId::from_u64(id).ok());
+    ids.find(|id| !others.contains(id) && !mentioned.contains(id))
 }

@@ -173,7 +173,7 @@ fn list_representatives(
     let Some(document) = policy.document() else { return };
     let trusted: Vec<AccountId> =
         zone.accounts.iter().copied().chain([account.id, owner]).collect();
-    let Some(outside_account) = caller::unmentioned_account([policy], &trusted) else { return };
+    let Some(outside_account) = caller::unmentioned_account([&document], &trusted) else { return };
 
     let rcp_statements =
         account.resource_control.iter().flatten().flat_map(|policy| policy.statements());

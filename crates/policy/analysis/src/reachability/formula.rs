@@ -5,9 +5,12 @@ use std::collections::BTreeSet;
 
 use tidegate_policy::{
     ConditionEntry, Request, StatementRef,
-    internals::{Comparison, Qualifier, Rules, Truth},
+    internals::{Comparison, Key, Qualifier, Rules, Truth},
     wildcard_matches,
 };
+
+use super::compare::compiled;
+use crate::used_keys::variables;
 
 /// A boolean formula over requests, in negation normal form.
 ///
@@ -68,6 +71,28 @@ impl Literal {
     /// Returns the test that the literal performs.
     pub fn predicate(&self) -> &Predicate {
         &self.predicate
+    }
+
+    /// Returns the condition keys that the literal reads, including those in policy variables.
+    pub(super) fn keys(&self) -> Vec<&Key> {
+        let Some(statement) = compiled(&self.statement) else { return Vec::new() };
+        let in_pattern = |rules| {
+            let pattern = statement.patterns(rules).get(self.index);
+            pattern.map_or_default(|pattern| variables(core::slice::from_ref(pattern)).collect())
+        };
+        match &self.predicate {
+            Predicate::Action(_) => Vec::new(),
+            Predicate::Resource { rules, .. } => in_pattern(*rules),
+            Predicate::Resolves { .. } => in_pattern(Rules::Aws),
+            Predicate::Condition { .. } => {
+                let Some(condition) = statement.conditions.get(self.index) else {
+                    return Vec::new();
+                };
+                let in_values =
+                    variables(condition.templates()).chain(variables(condition.strict_templates()));
+                in_values.chain([&condition.key]).collect()
+            }
+        }
     }
 
     /// Evaluates the literal against a request.

@@ -15,7 +15,10 @@ use super::{
     trust::{TrustChange, outsider_scope, unknown_trust},
 };
 use crate::{
-    reachability::documents::policies,
+    reachability::{
+        documents::policies,
+        references::{distinguishes, resource_tag},
+    },
     snapshot::{Account, Member, Unknown},
 };
 
@@ -56,8 +59,12 @@ fn compare_with(
     let mut total = Comparison::default();
 
     // Users and roles are also resources, which any policy can select by their tags.
-    let resource_tags: BTreeSet<&str> =
-        members.iter().filter_map(|member| member.versions.both()).flat_map(changed_tags).collect();
+    let resource_tags: BTreeSet<String> = members
+        .iter()
+        .filter_map(|member| member.versions.both())
+        .flat_map(changed_tags)
+        .map(str::to_lowercase)
+        .collect();
     let lacks_trust = accounts.new.roles().any(|role| accounts.new.trust(role).is_err());
     let trusts_id = roles.iter().flat_map(|role| &role.documents).any(names_unique_id);
     for (done, member) in members.iter().enumerate() {
@@ -298,36 +305,31 @@ impl<'a> MemberChange<'a> {
         total
     }
 
-    /// Returns `true` if the member's access can depend on one of the changed `resource_tags`, or
-    /// on an attribute of its own that changed. A comparison evaluates both versions with the same
-    /// attributes, so it cannot see such a change.
-    fn depends_on_changed_attributes(&self, resource_tags: &BTreeSet<&str>) -> bool {
+    /// Returns `true` if the member's access can depend on an attribute of its own that changed, or
+    /// on one of the changed `resource_tags`, which are lowercase. A comparison evaluates both
+    /// versions with the same attributes, so it cannot see such a change.
+    fn depends_on_changed_attributes(&self, resource_tags: &BTreeSet<String>) -> bool {
         // A bucket or key policy can test any tag, and the account does not include those policies.
         if self.versions.both().is_some_and(|member| !changed_tags(member).is_empty()) {
             return true;
         }
-        let mut keys: Vec<String> =
-            resource_tags.iter().map(|tag| format!("ResourceTag/{tag}")).collect();
-        if let Some(Versions { old, new }) = self.versions.both() {
-            let (old, new) = (&old.principal, &new.principal);
-            if old.entity_id != new.entity_id {
-                keys.extend([&*old.entity_id, &*new.entity_id, "aws:userid"].map(str::to_owned));
-            }
-            if old.entity_arn != new.entity_arn {
-                let changed = [&*old.entity_arn, &*new.entity_arn, "aws:PrincipalArn"];
-                keys.extend(changed.map(str::to_owned));
-            }
+        // A session keeps its ARN if its role is created again under another path.
+        let principals = self.versions.both().map(|member| member.map(|member| &member.principal));
+        let recreated = principals.filter(|Versions { old, new }| {
+            old.entity_id != new.entity_id || old.entity_arn != new.entity_arn
+        });
+        if resource_tags.is_empty() && recreated.is_none() {
+            return false;
         }
+
+        let is_changed_tag = |tag: &str| resource_tags.contains(&tag.to_lowercase());
         let sets = self.sets(None);
-        let trust = self.accounts.iter().flat_map(|account| account.known_trust().map(|(_, p)| p));
-        let mut texts = (sets.iter().flat_map(policies).chain(trust))
-            .map(|policy| policy.text().to_ascii_lowercase());
-        // A JSON escape could spell any key.
-        !keys.is_empty()
-            && texts.any(|text| {
-                text.contains('\\')
-                    || keys.iter().any(|key| text.contains(&key.to_ascii_lowercase()))
-            })
+        let trust = self.accounts.into_iter().flat_map(Account::known_trust);
+        let mut all = sets.iter().flat_map(policies).chain(trust.map(|(_, policy)| policy));
+        all.any(|policy| {
+            policy.referenced_keys().filter_map(resource_tag).any(is_changed_tag)
+                || recreated.is_some_and(|Versions { old, new }| distinguishes(policy, old, new))
+        })
     }
 }
 

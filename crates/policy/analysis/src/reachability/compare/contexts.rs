@@ -272,7 +272,8 @@ fn has_id_in_name(policy: &CompiledPolicy, id: AccountId) -> bool {
     let mut patterns =
         document.statements().iter().flat_map(|statement| statement.resources.listed());
     patterns.any(|arn| {
-        arn.contains(&field) && !arn.contains(":s3:") && AccountId::in_arn(arn) != Some(id)
+        let is_s3 = arn.split(':').nth(2) == Some("s3");
+        arn.contains(&field) && !is_s3 && AccountId::in_arn(arn) != Some(id)
     })
 }
 

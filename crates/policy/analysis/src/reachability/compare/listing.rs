@@ -30,8 +30,9 @@ use crate::reachability::{
     caller::Caller,
     dimension::{CandidatePool, template_dimensions},
     documents::DocumentCache,
-    formula::Formula,
+    formula::{Formula, Literal},
     known::{KnownResource, PartialRequest},
+    references::is_resource_organization,
     satisfy::{Search, satisfy, step_limit},
     symbolic::Verdict,
     witness::{Assignment, BaseRequest, Witness},
@@ -464,6 +465,7 @@ fn allows_nothing(formula: &Formula, search: Search<'_>) -> bool {
         return true;
     }
     // The pool's values for a resource's organization hold only for the caller's account.
-    let tests_organization = formula.to_string().to_ascii_lowercase().contains("aws:resourceorg");
+    let tests_organization =
+        formula.literals().into_iter().flat_map(Literal::keys).any(is_resource_organization);
     search.pool.complete && !tests_organization && matches!(satisfy(formula, search), Ok(None))
 }

@@ -73,12 +73,7 @@ impl<'a> Prover<'a> {
         let mut classes = if scope.coverage == Coverage::Listed {
             Some(scope.callers.iter().cloned().map(CallerClass::from).collect())
         } else {
-            relevant_classes(
-                documents,
-                [sets.old, sets.new],
-                scope.owner,
-                &scope.names(documents, sets),
-            )
+            relevant_classes(documents, [sets.old, sets.new], scope.owner, &scope.names(documents))
         };
         if let Some(classes) = &mut classes {
             classes.retain(|class| scope.coverage.includes(&class.caller.principal));

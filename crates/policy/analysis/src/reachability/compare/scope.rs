@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::Versions;
 use crate::{
     glob::Glob,
     reachability::{
@@ -10,6 +9,7 @@ use crate::{
         dimension::example,
         documents::{DocumentCache, policies},
         known::Unknowns,
+        references::listed_values,
         who_can::allow_all_policy,
     },
     snapshot::{ANY_SESSION, Member},
@@ -94,11 +94,7 @@ impl CompareScope {
 
     /// Returns the principals that a proof must tell apart from all others, even if no `Principal`
     /// element names them.
-    pub(super) fn names(
-        &self,
-        _documents: &DocumentCache,
-        sets: Versions<&PolicySet>,
-    ) -> Vec<PrincipalPair> {
+    pub(super) fn names(&self, documents: &DocumentCache) -> Vec<PrincipalPair> {
         match &self.coverage {
             Coverage::Listed => Vec::new(),
             Coverage::Arn(arn) => {
@@ -110,11 +106,15 @@ impl CompareScope {
                 vec![(kind.into(), (**arn).into())]
             }
             Coverage::AllExcept(names) => {
-                let all = || sets.into_iter().flat_map(policies);
-                let is_mentioned = |name: &&Arc<str>| {
-                    !name.ends_with(ANY_SESSION) && all().any(|p| p.text().contains(&***name))
+                // A value can continue after the name, with a wildcard or a session name.
+                let values: Vec<&str> =
+                    documents.all().into_iter().flat_map(listed_values).collect();
+                let is_mentioned = |name: &str| {
+                    !name.ends_with(ANY_SESSION)
+                        && values.iter().any(|value| value.starts_with(name))
                 };
-                names.iter().filter(is_mentioned).map(|n| ("AWS".into(), (**n).into())).collect()
+                let mentioned = names.iter().filter(|name| is_mentioned(name));
+                mentioned.map(|name| ("AWS".into(), (**name).into())).collect()
             }
         }
     }
@@ -163,13 +163,14 @@ impl CompareScope {
     /// policies name in a principal or a condition, plus callers that they do not name.
     fn representatives(old: &PolicySet, new: &PolicySet, owner: Option<AccountId>) -> Vec<Caller> {
         let documents = DocumentCache::new(&[old, new]);
-        let all: Vec<&Arc<CompiledPolicy>> = policies(old).chain(policies(new)).collect();
-        let others: Vec<AccountId> = owner.into_iter().collect();
-        let Some(unmentioned) = caller::unmentioned_account(all.iter().copied(), &others) else {
+        let all = policies(old).chain(policies(new));
+        let documents: Vec<&PolicyDocument> =
+            all.filter_map(|policy| documents.get(policy)).collect();
+        let Some(unmentioned) =
+            caller::unmentioned_account(documents.iter().copied(), owner.as_slice())
+        else {
             return Vec::new();
         };
-        let documents: Vec<&PolicyDocument> =
-            all.iter().filter_map(|policy| documents.get(policy)).collect();
         let has_resource_policy = old.resource.is_some() || new.resource.is_some();
         let home = if has_resource_policy { owner.unwrap_or(unmentioned) } else { unmentioned };
 
@@ -185,8 +186,8 @@ impl CompareScope {
         ];
         if has_resource_policy {
             let used = [home, unmentioned];
-            let outside_account =
-                caller::unmentioned_account(all.iter().copied(), &used).unwrap_or(unmentioned);
+            let outside_account = caller::unmentioned_account(documents.iter().copied(), &used)
+                .unwrap_or(unmentioned);
             let wildcard: PrincipalPair = ("*".into(), "*".into());
             let mut pairs = caller::principal_entries(documents.iter().copied());
             pairs.insert(&wildcard);

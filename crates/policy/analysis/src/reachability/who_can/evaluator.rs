@@ -109,7 +109,7 @@ impl<'a> AccessEvaluator<'a> {
     fn named_outsiders(&self, document: Option<&PolicyDocument>) -> Vec<Caller> {
         let Some(document) = document else { return Vec::new() };
         let known_accounts = [self.account.id, self.owner];
-        let Some(outside) = caller::unmentioned_account(self.target.policy, &known_accounts) else {
+        let Some(outside) = caller::unmentioned_account([document], &known_accounts) else {
             return Vec::new();
         };
 

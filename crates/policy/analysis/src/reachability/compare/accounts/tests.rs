@@ -153,6 +153,7 @@ fn rcps_govern_only_the_resources_of_their_account() {
         ("*", Outcome::Refuted),
         ("arn:aws:sqs:eu-west-1:999999999999:q", Outcome::Refuted),
         ("arn:aws:sqs:eu-west-1:999999999999:q:123456789012:a", Outcome::Refuted),
+        ("arn:aws:sqs:eu-west-1:999999999999:s3:123456789012:a", Outcome::Refuted),
         ("arn:aws:sqs:eu-west-1:123456789012:q", Outcome::Proved),
         ("arn:aws:sqs:*:123456789012:*", Outcome::Proved),
     ] {

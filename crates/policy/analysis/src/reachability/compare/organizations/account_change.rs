@@ -12,7 +12,7 @@ use tidegate_policy::{CompiledPolicy, PolicySet, Principal, internals::Key};
 use crate::{
     reachability::{
         compare::{Versions, trust::TrustChange},
-        references::uses_resource_tags,
+        references::{distinguishes, uses_resource_tags},
         who_can::foreign_set,
     },
     snapshot::{Account, Member, PolicyLevels, Snapshot},
@@ -164,6 +164,6 @@ pub(super) fn depends_on_changed_attributes(
         }
     }
 
-    let ids = member.map(|member| &*member.principal.entity_id);
-    ids.differ() && owner_policies().any(|policy| ids.iter().any(|id| policy.text().contains(id)))
+    let Versions { old, new } = member.map(|member| &member.principal);
+    old.entity_id != new.entity_id && owner_policies().any(|policy| distinguishes(policy, old, new))
 }
