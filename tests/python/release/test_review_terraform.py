@@ -1,4 +1,4 @@
-"""`tidegate policy review` on a plan from the real Terraform. All tests share one plan."""
+"""`tidegate policy review` on plans from the real Terraform. Each project is planned once."""
 
 import functools
 import json
@@ -13,6 +13,7 @@ from support.review import addresses, check_report
 from support.terraform import write_cli_config
 from support.tools import require
 
+SOURCE = pathlib.Path(__file__).with_name("review_project")
 TOPIC = f"arn:aws:sns:eu-west-1:{OWN}:alerts"
 SUBSCRIBE = trust({"AWS": "arn:aws:iam::999999999999:root"}, "sns:Subscribe", Resource=TOPIC)
 EXISTING = {"id": TOPIC, "arn": TOPIC, "owner": OWN, "region": "eu-west-1"}
@@ -23,6 +24,8 @@ STATE = {
 }
 WORKERS = {"reader": [], "greedy": [allow("*")]}
 READER, GREEDY = (f'module.worker["{name}"].aws_iam_role_policy.this' for name in WORKERS)
+SERVICE_POLICY = "module.service.aws_iam_role_policy.this"
+RESOLVE = ("--resolve", ".")
 
 
 def state() -> dict:
@@ -39,32 +42,58 @@ def contents(folder: pathlib.Path) -> dict:
     return {path: path.is_file() and path.read_bytes() for path in folder.rglob("*")}
 
 
+def save_plan(folder: pathlib.Path, *args: str) -> None:
+    run = functools.partial(subprocess.check_output, cwd=folder)
+    run(["terraform", "get"])
+    run(["terraform", "plan", "-refresh=false", "-out=plan", *args])
+    (folder / "plan.json").write_bytes(run(["terraform", "show", "-json", "plan"]))
+
+
 @pytest.fixture(scope="module")
-def project(tmp_path_factory):
-    """A copy of the folder `project`, with its `plan.json`."""
+def workspace(tmp_path_factory):
+    """A folder for the projects, and an environment in which Terraform cannot reach AWS."""
     require("terraform")
-    folder = tmp_path_factory.mktemp("review") / "project"
-    shutil.copytree(pathlib.Path(__file__).with_name("review_project"), folder)
-    (folder / "terraform.tfstate").write_text(json.dumps(state()))
-    (folder / "workers.tfvars.json").write_text(json.dumps({"workers": WORKERS}))
+    folder = tmp_path_factory.mktemp("review")
     environment = {
         "AWS_ACCESS_KEY_ID": "example",
         "AWS_SECRET_ACCESS_KEY": "example",
         "AWS_ENDPOINT_URL": "http://127.0.0.1:1",
+        "AWS_MAX_ATTEMPTS": "1",
         "CHECKPOINT_DISABLE": "1",
         # Fewer garbage collections make the provider start faster.
         "GOGC": "400",
-        "MARKER": folder.with_name("marker"),
+        "MARKER": folder / "marker",
         "TF_CLI_CONFIG_FILE": write_cli_config(folder),
     }
     with pytest.MonkeyPatch.context() as patch:
         for name, value in environment.items():
             patch.setenv(name, str(value))
-        run = functools.partial(subprocess.check_output, cwd=folder)
-        run(["terraform", "get"])
-        run(["terraform", "plan", "-refresh=false", "-var-file=workers.tfvars.json", "-out=plan"])
-        (folder / "plan.json").write_bytes(run(["terraform", "show", "-json", "plan"]))
         yield folder
+
+
+@pytest.fixture(scope="module")
+def project(workspace):
+    """A copy of the folder `review_project`, with its `plan.json`."""
+    folder = shutil.copytree(SOURCE, workspace / "project")
+    (folder / "terraform.tfstate").write_text(json.dumps(state()))
+    (folder / "workers.tfvars.json").write_text(json.dumps({"workers": WORKERS}))
+    save_plan(folder, "-var-file=workers.tfvars.json")
+    return folder
+
+
+@pytest.fixture(scope="module")
+def review_other(tidegate, workspace):
+    """Reviews the project in a subfolder of `review_project`."""
+
+    @functools.cache
+    def review(name: str, *args: str) -> dict:
+        folder = workspace / name
+        if not folder.exists():
+            save_plan(shutil.copytree(SOURCE / name, folder))
+        command = ["review", "plan.json", "--account-id", OWN, "-o", "json", *args]
+        return check_report(run_policy(tidegate, folder, *command))
+
+    return review
 
 
 @pytest.fixture(scope="module")
@@ -114,3 +143,37 @@ def test_tests_of_the_project_do_not_run(project, resolved):
 
 def test_no_file_is_left_or_changed(project, original_contents, resolved):
     assert contents(project) == original_contents
+
+
+def statements(report: dict, address: str) -> list[dict]:
+    findings = [finding for finding in report["findings"] if address in finding["addresses"]]
+    return [each["statement"] for finding in findings for each in finding["statements"]]
+
+
+@pytest.mark.parametrize("args", [(), RESOLVE], ids=["first", "second"])
+@pytest.mark.parametrize("user", ["variable", "function"])
+def test_second_plan_keeps_the_finding_on_a_rebuilt_statement(review_other, user, args):
+    report = review_other("rebuilt", *args)
+    assert f"aws_iam_user_policy.{user}" in addresses(report, "administrator")
+
+
+def test_policy_variable_is_not_escaped(review_other):
+    found = statements(review_other("rebuilt", *RESOLVE), "aws_iam_user_policy.variable")
+    resources = {resource for statement in found for resource in statement["Resource"]}
+    assert resources == {"arn:aws:s3:::data", "arn:aws:iam::*:user/${aws:username}"}
+
+
+def test_policy_that_differs_is_also_reviewed_as_resolved(review_other):
+    found = statements(review_other("rebuilt", *RESOLVE), "aws_iam_user_policy.function")
+    assert ["sqs:*"] in [statement["Action"] for statement in found]
+
+
+def test_deferred_account_and_service_are_known_without_a_second_plan(review_other):
+    assert addresses(review_other("deferred"), "unknown") == {SERVICE_POLICY}
+
+
+def test_module_with_deferred_data_sources_resolves(review_other):
+    report = review_other("deferred", *RESOLVE)
+    assert report["result"] == "passed"
+    resources = [statement["Resource"] for statement in statements(report, SERVICE_POLICY)]
+    assert [f"arn:aws:sqs:eu-west-1:{OWN}:jobs"] in resources

@@ -8,6 +8,7 @@ mod address;
 mod config;
 mod document;
 mod fill;
+mod fingerprint;
 mod identifiers;
 mod instance;
 mod json;
@@ -15,6 +16,7 @@ mod links;
 mod parse;
 mod providers;
 mod raw;
+mod rebuilt;
 mod second;
 mod sensitive;
 #[cfg(test)]

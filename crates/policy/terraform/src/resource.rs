@@ -48,5 +48,6 @@ pub struct Resource {
     pub configured: BTreeSet<String>,
     /// A SHA-256 digest, in hexadecimal, of everything that the plan shows about it and about the
     /// sources of its unknown values. Two plans of the same code and state have the same digest.
+    /// It cannot cover the constants in a hidden `jsonencode`, which a plan does not show.
     pub fingerprint: String,
 }

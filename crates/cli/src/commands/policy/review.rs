@@ -17,7 +17,7 @@ use tidegate_terraform::{Base, Plan};
 
 use self::{
     report::{Report, Row},
-    second_plan::ResolveArgs,
+    second_plan::{Changes, ResolveArgs},
 };
 use super::{
     account::{AccountContextArgs, require_organization},
@@ -133,9 +133,12 @@ pub(super) async fn run(args: &ReviewArgs, format: OutputFormat) -> Result<ExitC
     }
     let mut accepted = args.accepted.as_deref().map(read_accepted).transpose()?.unwrap_or_default();
     let trusted = args.trusted.as_deref().map(read_trusted).transpose()?.unwrap_or_default();
-    let change = read_change(args).await?;
+    let Changes { resolved: change, rebuilt } = read_change(args).await?;
     let mut replay = args.trail.replay([&change.before, &change.after], change.is_complete())?;
-    let review = review_with_progress(args, &change, &trusted)?;
+    let mut review = review_with_progress(args, &change, &trusted)?;
+    if let Some(rebuilt) = &rebuilt {
+        second_plan::unite(&mut review, review_with_progress(args, rebuilt, &trusted)?);
+    }
 
     if let Some(path) = &args.accepted
         && args.update_accepted
@@ -182,7 +185,7 @@ fn review_with_progress(
 }
 
 /// Reads the plan, and applies it to the export.
-async fn read_change(args: &ReviewArgs) -> Result<Change, BoxError> {
+async fn read_change(args: &ReviewArgs) -> Result<Changes, BoxError> {
     let context = &args.context;
     let (base, id) = match args.account.as_deref() {
         Some(path) if is_export(path) => {
@@ -208,10 +211,9 @@ async fn read_change(args: &ReviewArgs) -> Result<Change, BoxError> {
     };
     let text = files::read_input(&args.plan)
         .map_err(|error| format!("{error}; expected the output of `terraform show -json PLAN`"))?;
-    let mut plan = Plan::parse(&text, id)
+    let plan = Plan::parse(&text, id)
         .map_err(|error| format!("cannot review `{}`: {error}", display_name(&args.plan)))?;
-    args.resolve.fill(&mut plan).await?;
-    Ok(tidegate_terraform::apply(plan.resources(), base)?)
+    args.resolve.apply(plan, base).await
 }
 
 fn read_trusted(path: &Path) -> Result<Trusted, String> {

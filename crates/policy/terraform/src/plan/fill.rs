@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value as Raw;
 
+use super::fingerprint::Fingerprinter;
 use super::identifiers::{self, Format, Part};
 use super::instance::{Instance, holds_policy};
 use super::links::{self, Argument, Extent};
 use super::parse::Plan;
+use super::providers::data_sources;
 use super::raw::RawExt;
 use super::{document, sensitive};
 use crate::resource::{Resource, Resources};
@@ -34,8 +36,10 @@ impl Plan {
         resources.sensitive.extend(sensitive::unmarked_policies(self));
 
         let mut filler = Filler::new(self);
+        let mut fingerprinter = Fingerprinter::new(self);
         for instance in self.instances.values() {
             let mut resource = instance.resource.clone();
+            resource.fingerprint = fingerprinter.fingerprint(instance);
             if let Some(after) = &mut resource.after {
                 *after = filler.attributes(instance);
                 for mask in &instance.sensitive_masks {
@@ -137,7 +141,8 @@ impl<'a> Filler<'a> {
             return Some(self.identifier(instance, &format, &instance.label(name)).into());
         }
 
-        let argument = Argument { instance, name, expression: instance.expression(name) };
+        let argument =
+            Argument { instance, name, expression: instance.expression(name), condition_key: None };
         Some(self.argument(argument, value))
     }
 
@@ -183,9 +188,11 @@ impl<'a> Filler<'a> {
         match value {
             Value::Object(fields) => {
                 let mut filled = BTreeMap::new();
+                let condition_key = value.get("variable").known_str();
                 for (name, field) in fields {
                     let expression = argument.expression.at(name);
-                    let nested = Argument { instance: argument.instance, name, expression };
+                    let nested =
+                        Argument { instance: argument.instance, name, expression, condition_key };
                     filled.insert(name.clone(), self.argument(nested, field));
                 }
                 Value::Object(filled)
@@ -221,7 +228,13 @@ impl<'a> Filler<'a> {
         for source in links::sources(self.plan, argument, extent).unwrap_or_default() {
             let value = self.attribute(source.instance, source.attribute);
             let Some(text) = value.text() else { return Vec::new() };
-            if needs_arn && !is_arn(&text) {
+            let fits = if data_sources::describes_provider(source.instance) {
+                let consumer = argument.condition_key.unwrap_or(argument.name);
+                data_sources::is_whole_value(source.instance, source.attribute, consumer)
+            } else {
+                !needs_arn || is_arn(&text)
+            };
+            if !fits {
                 return Vec::new();
             }
             values.push(value);

@@ -29,6 +29,8 @@ pub(super) struct Instance {
     pub(super) deferred: BTreeSet<String>,
     /// Its attributes in the latest round of the second plan, if that included it.
     pub(super) second: Option<Value>,
+    /// Whether it is a managed resource whose arguments were all known in that round.
+    pub(super) is_importable: bool,
 }
 
 impl Instance {

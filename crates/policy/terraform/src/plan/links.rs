@@ -23,6 +23,8 @@ pub(super) struct Argument<'a, 'n> {
     pub(super) instance: &'a Instance,
     pub(super) name: &'n str,
     pub(super) expression: &'a Raw,
+    /// The `variable` of the `condition` block that it is in.
+    pub(super) condition_key: Option<&'n str>,
 }
 
 /// The part of an argument that is unknown.
@@ -97,6 +99,7 @@ fn default_attribute(argument: &str, extent: Extent) -> Option<&'static str> {
             Extent::Whole,
         )
         | ("roles" | "users" | "groups", Extent::Items(_)) => Some("id"),
+        ("account", Extent::Whole) => Some("account_id"),
         ("names", Extent::Items(_)) => Some("name"),
         _ => None,
     }

@@ -50,6 +50,8 @@ pub struct Plan {
     /// The known values that the plan marks as sensitive.
     pub(super) sensitive: BTreeSet<String>,
     pub(super) assumptions: BTreeSet<String>,
+    /// Whether a round of the second plan has failed with imports.
+    pub(super) rejects_imports: bool,
 }
 
 impl fmt::Debug for Plan {
@@ -71,6 +73,7 @@ impl Plan {
             referenced: referenced_attributes(&json),
             sensitive: sensitive::known_values(&json, &config),
             assumptions: BTreeSet::new(),
+            rejects_imports: false,
             config,
         };
         for entry in json.at("resource_changes").items() {
@@ -154,10 +157,18 @@ impl Plan {
             before,
             after,
             configured: configured_attributes(&block),
+            // `Plan::resources` sets this.
             fingerprint: String::new(),
         };
         let sensitive_masks = vec![change.at("after_sensitive").clone()];
-        let instance = Instance { resource, block, sensitive_masks, deferred, second: None };
+        let instance = Instance {
+            resource,
+            block,
+            sensitive_masks,
+            deferred,
+            second: None,
+            is_importable: false,
+        };
         self.instances.insert(address, instance);
         Ok(())
     }

@@ -3,6 +3,8 @@
 //! A plan does not state the account of a provider. Providers with the same credentials share one,
 //! so their instances are grouped, and any instance of a group can reveal it.
 
+pub(super) mod data_sources;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value as Raw, json};
@@ -35,14 +37,15 @@ struct Partition {
     name: &'static str,
     /// The start of the names of its regions.
     region_prefix: &'static str,
+    dns_suffix: &'static str,
 }
 
 /// The partitions. A region is in the first one whose prefix it has.
 const PARTITIONS: [Partition; 4] = [
-    Partition { name: "aws-cn", region_prefix: "cn-" },
-    Partition { name: "aws-us-gov", region_prefix: "us-gov-" },
-    Partition { name: "aws-eusc", region_prefix: "eusc-" },
-    Partition { name: "aws", region_prefix: "" },
+    Partition { name: "aws-cn", region_prefix: "cn-", dns_suffix: "amazonaws.com.cn" },
+    Partition { name: "aws-us-gov", region_prefix: "us-gov-", dns_suffix: "amazonaws.com" },
+    Partition { name: "aws-eusc", region_prefix: "eusc-", dns_suffix: "amazonaws.eu" },
+    Partition { name: "aws", region_prefix: "", dns_suffix: "amazonaws.com" },
 ];
 
 /// What a plan reveals about the providers that have the same credentials.
@@ -76,6 +79,10 @@ pub(super) fn locate(instances: &mut BTreeMap<String, Instance>, config: &Config
         let group = Group::infer(&members, config);
         for instance in members {
             group.locate(instance, config);
+            data_sources::fill_location(instance, config);
+            if group.account.is_some() || !may_span_accounts {
+                data_sources::fill_account(instance);
+            }
             if may_span_accounts {
                 assumptions.extend(group.account_assumption(instance));
             }
@@ -128,8 +135,13 @@ impl Group {
         }
         let key = provider_key(instance);
         let inherited = self.regions.get(key).cloned().or_else(|| declared_region(config, key));
+        let is_hidden = if instance.resource.is_data {
+            instance.is_hidden("region") && data_sources::sets_argument(instance, "region", config)
+        } else {
+            instance.is_hidden("region")
+        };
         match inherited {
-            Some(region) if !instance.is_hidden("region") => region,
+            Some(region) if !is_hidden => region,
             _ => Unknown::name(format!("{key}.region")).into(),
         }
     }

@@ -8,14 +8,20 @@
 //! arguments. The next round *stubs* the document: it removes the arguments with an override file
 //! and supplies the document's JSON, which reveals the expressions that use it.
 //!
+//! `depends_on` defers even an overridden data source, as long as a dependency is to be created.
+//! Later rounds then *import* the overridden resources, so that Terraform plans no change for them.
+//! An override also replaces the import itself, so no provider is asked.
+//!
 //! | module | purpose |
 //! |--|--|
 //! | `overrides` | the values that stand in for the results of providers |
+//! | `data_sources` | keeps data sources from being read with placeholders |
 //! | `words` | the placeholders of each run |
 //! | `files` | the files that Terraform reads |
 //! | `output` | what Terraform prints |
 //! | `merge` | copies the revealed values into the first plan |
 
+mod data_sources;
 mod files;
 mod merge;
 mod output;
@@ -26,34 +32,40 @@ mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde_json::Value as Raw;
+
 use self::files::BlockLocation;
 use self::overrides::Override;
 use self::words::Words;
 use super::address::without_keys;
-use super::fill::Filler;
+
 use super::instance::{Instance, holds_policy};
 use super::json::Json;
 use super::parse::Plan;
 use crate::value::Value;
 
-const ROUNDS_MAX: usize = 5;
+const ROUNDS_MAX: usize = 8;
 /// Parts of the names of the types in which any argument can affect access.
 const ACCESS_TYPES: [&str; 7] =
     ["_iam_", "_organizations_", "_ssoadmin_", "_policy", "_permission", "_grant", "_access_block"];
 
 /// The files for one round of the second plan. They contain sensitive values.
 pub struct SecondPlan {
-    /// The contents of a `.tftest.json` file.
+    /// The contents of a `.tftest.hcl` file.
     pub test: String,
     /// The contents of a `.tfvars.json` file.
     pub variables: String,
     /// The contents of an `_override.tf.json` file, by module directory.
     pub overrides: BTreeMap<String, String>,
+    /// The contents of a `.tf` file in the root module. It is empty if nothing is imported.
+    pub imports: String,
     round: usize,
     /// The addresses of the instances that Terraform must plan.
     targets: BTreeSet<String>,
     /// The documents whose arguments are removed.
     stubs: BTreeSet<BlockLocation>,
+    /// The addresses of the imported resources.
+    imported: BTreeSet<String>,
     words: Words,
 }
 
@@ -75,26 +87,28 @@ impl Plan {
         }
 
         let manifest = serde_json::from_str(manifest).unwrap_or_default();
-        let mut filler = Filler::new(self);
-        let mut overrides = Vec::new();
-        let mut stubs = previous.map_or_default(|previous| previous.stubs.clone());
-        // The instances of a block share its arguments, so either all are stubbed or none is.
-        let mut incomplete_documents = BTreeSet::new();
-        for instance in &declared {
-            let values = overrides::values(self, &mut filler, instance);
-            if instance.is_document()
-                && let Some(block) = BlockLocation::of(instance, &manifest)
-            {
-                if values.is_none() {
-                    incomplete_documents.insert(block);
-                } else if instance.second.is_some() {
-                    stubs.insert(block);
-                }
+        let deferred = data_sources::deferred_blocks(&declared, &manifest);
+        let mut imported = BTreeSet::new();
+        if let Some(previous) = previous
+            && !self.rejects_imports
+        {
+            imported.clone_from(&previous.imported);
+
+            if declared.iter().any(|i| awaits_dependencies(i, &manifest, previous, &deferred)) {
+                let importable = declared.iter().filter(|instance| instance.is_importable);
+                imported.extend(importable.map(|instance| instance.resource.address.clone()));
             }
-            overrides.extend(values.map(|values| Override { instance, values }));
         }
-        stubs.retain(|block| !incomplete_documents.contains(block));
-        if previous.is_some_and(|previous| previous.stubs == stubs) {
+
+        let overrides = overrides::choose(self, &declared, &imported);
+        // Without an override, the provider would really import the resource.
+        let overridden = overrides.iter().map(|entry| entry.instance.resource.address.clone());
+        let imported: BTreeSet<_> =
+            overridden.filter(|address| imported.contains(address)).collect();
+
+        let stubs = stubs(&declared, &overrides, &manifest, previous);
+        if previous.is_some_and(|previous| previous.stubs == stubs && previous.imported == imported)
+        {
             return None;
         }
 
@@ -103,10 +117,12 @@ impl Plan {
         Some(SecondPlan {
             test: files::test(&targets, &overrides, &words),
             variables: self.config.variables.to_string(),
-            overrides: files::override_files(&stubs),
+            overrides: files::override_files(&stubs, &deferred),
+            imports: files::imports(&imported),
             round,
             targets,
             stubs,
+            imported,
             words,
         })
     }
@@ -114,8 +130,53 @@ impl Plan {
 
 /// Returns `true` if an instance is in the configuration. A forgotten or deposed object is not.
 fn is_declared(instance: &Instance) -> bool {
-    let is_deposed = instance.resource.address.ends_with(')');
-    !instance.block.is_null() && instance.resource.after.is_some() && !is_deposed
+    let address = &instance.resource.address;
+    let is_deposed = address.ends_with(')');
+    // Terraform escapes line breaks in an address. A raw one could add commands to the test.
+    let is_valid = !address.contains(char::is_control);
+    !instance.block.is_null() && instance.resource.after.is_some() && !is_deposed && is_valid
+}
+
+/// Returns `true` if the previous round deferred a data source that only imports can reveal.
+fn awaits_dependencies(
+    instance: &Instance,
+    manifest: &Raw,
+    previous: &SecondPlan,
+    deferred: &BTreeMap<BlockLocation, &str>,
+) -> bool {
+    // A data source that was read is not among the changes.
+    if !instance.resource.is_data || instance.second.is_none() {
+        return false;
+    }
+    let Some(block) = BlockLocation::of(instance, manifest) else { return false };
+    if instance.is_document() {
+        previous.stubs.contains(&block)
+    } else {
+        !deferred.contains_key(&block)
+    }
+}
+
+/// Returns the blocks of the documents that an earlier round deferred, and whose JSON is known.
+fn stubs(
+    declared: &[&Instance],
+    overrides: &[Override<'_>],
+    manifest: &Raw,
+    previous: Option<&SecondPlan>,
+) -> BTreeSet<BlockLocation> {
+    let overridden: BTreeSet<_> =
+        overrides.iter().map(|entry| &entry.instance.resource.address).collect();
+    let mut stubs = previous.map_or_default(|previous| previous.stubs.clone());
+    let mut incomplete = BTreeSet::new();
+    for document in declared.iter().filter(|instance| instance.is_document()) {
+        let Some(block) = BlockLocation::of(document, manifest) else { continue };
+        if !overridden.contains(&document.resource.address) {
+            incomplete.insert(block);
+        } else if document.second.is_some() {
+            stubs.insert(block);
+        }
+    }
+    // The instances of a block share its arguments, so either all are stubbed or none is.
+    &stubs - &incomplete
 }
 
 /// Returns all instances of the blocks that hide access or write a policy.

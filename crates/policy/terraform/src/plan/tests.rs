@@ -6,7 +6,7 @@ use serde_json::{Value as Raw, json};
 
 use super::raw::planned_value;
 use super::{Plan, document, sensitive};
-use crate::value::Value;
+use crate::{Resources, Value};
 
 pub(super) const QUEUE: &str = "arn:aws:sqs:eu-west-1:111122223333:jobs-<aws_sqs_queue.q.name>";
 pub(super) const JSON: &str = "data.aws_iam_policy_document.d.json";
@@ -46,6 +46,16 @@ pub(super) fn new(address: &str, after: &Raw, unknown: &[&str], expressions: &Ra
 
 /// Returns a plan in which an attribute of `aws_x_policy.x` is unknown and has these references.
 pub(super) fn plan(attribute: &str, references: &[&str]) -> Plan {
+    plan_with(attribute, references, &[], &Raw::Null)
+}
+
+/// Returns [`plan`] with more instances, and a second provider unless that is null.
+pub(super) fn plan_with(
+    attribute: &str,
+    references: &[&str],
+    more: &[Raw],
+    other_provider: &Raw,
+) -> Plan {
     let (none, statement) = (json!({}), json!({"statement": [{"actions": ["s3:*"]}]}));
     let all = [
         new("aws_sqs_queue.q", &json!({"name_prefix": "jobs-"}), &["arn", "name", "policy"], &none),
@@ -53,23 +63,28 @@ pub(super) fn plan(attribute: &str, references: &[&str]) -> Plan {
         new("data.aws_iam_policy_document.d", &statement, &["json"], &none),
         new("aws_x_policy.x", &none, &[attribute], &json!({attribute: {"references": references}})),
     ];
+    let all = [&all, more].concat();
     let provider = json!({"name": "aws", "expressions": {
         "region": {"constant_value": "eu-west-1"},
         "assume_role": [{"role_arn": {"constant_value": "arn:aws:iam::111122223333:role/ci"}}],
     }});
-    let config = json!({"provider_config": {"aws": provider}, "root_module": {"resources": all}});
+    let providers = json!({"aws": provider, "aws.other": other_provider});
+    let config = json!({"provider_config": providers, "root_module": {"resources": all}});
     let json = json!({"format_version": "1.2", "resource_changes": all, "configuration": config});
     Plan::parse(&json.to_string(), None).unwrap()
 }
 
-/// Checks that the attribute contains `expected`, or else is hidden.
-pub(super) fn check(plan: &Plan, attribute: &str, expected: Option<&str>) {
-    let resources = plan.resources();
+/// Returns an attribute of `aws_x_policy.x`, with the labels of its unknown parts.
+pub(super) fn attribute(resources: &Resources, name: &str) -> String {
     let instance = resources.instances.iter().find(|i| i.kind == "aws_x_policy").unwrap();
-    let text = resources
-        .placeholders
-        .display(&instance.after.as_ref().unwrap().get(attribute).text().unwrap().render());
-    assert!(text.contains(expected.unwrap_or("<aws_x_policy.x.")), "{attribute}: {text}");
+    let text = instance.after.as_ref().unwrap().get(name).text().unwrap();
+    resources.placeholders.display(&text.render())
+}
+
+/// Checks that the attribute contains `expected`, or else is hidden.
+pub(super) fn check(plan: &Plan, name: &str, expected: Option<&str>) {
+    let text = attribute(&plan.resources(), name);
+    assert!(text.contains(expected.unwrap_or("<aws_x_policy.x.")), "{name}: {text}");
 }
 
 #[test]
@@ -105,6 +120,48 @@ fn links_only_unambiguous_references() {
         ("policy", &["aws_x_policy.x.policy"], None),
     ] {
         check(&plan(attribute, references), attribute, expected);
+    }
+}
+
+/// Returns the deferred data source `data.KIND.c`.
+fn deferred(kind: &str, after: &Raw, unknown: &[&str], expressions: &Raw) -> Raw {
+    new(&format!("data.{kind}.c"), after, unknown, expressions)
+}
+
+#[test]
+fn takes_deferred_data_sources_from_the_provider() {
+    let none = json!({});
+    let argument = |expression| json!({"region": expression});
+    let unknown_region = argument(json!({"references": ["aws_sqs_queue.q.id"]}));
+    let service = json!({"service_name": "logs"});
+    for (kind, after, expressions, name, expected) in [
+        ("aws_region", &none, &none, "region", Some("eu-west-1")),
+        ("aws_region", &none, &unknown_region, "region", None),
+        ("aws_partition", &none, &none, "partition", Some("aws")),
+        ("aws_partition", &none, &none, "dns_suffix", Some("amazonaws.com")),
+        ("aws_caller_identity", &none, &none, "account_id", Some("111122223333")),
+        ("aws_caller_identity", &none, &none, "arn", None),
+        ("aws_service_principal", &service, &none, "name", Some("logs.amazonaws.com")),
+    ] {
+        let source = deferred(kind, after, &[name], expressions);
+        let plan = plan_with("policy", &[], &[source], &Raw::Null);
+        let after = plan.instances[&format!("data.{kind}.c")].after();
+        assert_eq!(after.get(name).known_str(), expected, "{kind}.{name}");
+    }
+}
+
+#[test]
+fn links_the_account_only_where_it_is_certain_and_whole() {
+    let other = json!({"name": "aws", "expressions": {"profile": {"constant_value": "vendor"}}});
+    for (attribute, provider, expected) in [
+        ("source_account", "aws", Some("111122223333")),
+        ("bucket", "aws", None),
+        ("source_account", "aws.other", Some("<data.aws_caller_identity.c.account_id>")),
+    ] {
+        let mut caller = deferred("aws_caller_identity", &json!({}), &["account_id"], &json!({}));
+        caller["provider_config_key"] = provider.into();
+        let references = ["data.aws_caller_identity.c.account_id"];
+        check(&plan_with(attribute, &references, &[caller], &other), attribute, expected);
     }
 }
 

@@ -1,15 +1,24 @@
 //! Runs Terraform to fill in the policies that a plan hides.
+//!
+//! `--resolve` must not make a review weaker. If the second plan contradicts a policy that was
+//! rebuilt from the first, both versions are reviewed. If it fails, the first plan is reviewed.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use tempfile::{Builder, NamedTempFile};
-use tidegate_terraform::{Plan, PlanError, SecondPlan};
+use tidegate_policy_analysis::review::{Change, Finding, Review, UnexaminedChange};
+use tidegate_terraform::{Base, Plan, PlanError, SecondPlan, apply};
 use tokio::process::Command;
 
-use crate::commands::shutdown_signal;
+use crate::commands::{output::notice, shutdown_signal};
 use crate::{BoxError, files};
+
+const BOTH_VERSIONS: &str = "the second plan differs from a policy that was rebuilt from its \
+    document, so the findings of both versions are listed";
+const UNCONFIRMED: &str = "its policy was rebuilt from a policy document, and the second plan \
+    failed to confirm it; fix the second plan, or omit --resolve";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ResolveArgs {
@@ -29,42 +38,76 @@ pub(super) struct ResolveArgs {
     terraform: Option<PathBuf>,
 }
 
+/// The versions of a plan's change that have to be reviewed.
+pub(super) struct Changes {
+    /// The change with the values of the second plan, if there is one.
+    pub(super) resolved: Change,
+    /// The same with the rebuilt policies that the second plan contradicts, if there are any.
+    pub(super) rebuilt: Option<Change>,
+}
+
 impl ResolveArgs {
     /// Returns the project's directory, if `--resolve` is set.
     pub(super) fn dir(&self) -> Option<&Path> {
         self.resolve.as_deref()
     }
 
-    /// Fills in the hidden values of `plan`, if `--resolve` is set.
-    pub(super) async fn fill(&self, plan: &mut Plan) -> Result<(), BoxError> {
-        let Some(dir) = &self.resolve else { return Ok(()) };
+    /// Applies `plan` to `base`. With `--resolve`, its hidden values are filled in first.
+    pub(super) async fn apply(&self, mut plan: Plan, base: Base) -> Result<Changes, BoxError> {
+        let Some(dir) = &self.resolve else {
+            return Ok(Changes { resolved: apply(plan.resources(), base)?, rebuilt: None });
+        };
         if !dir.is_dir() {
-            return Err(format!(
-                "--resolve needs the project's directory, not `{}`",
-                dir.display()
-            )
-            .into());
+            let dir = dir.display();
+            return Err(format!("--resolve needs the project's directory, not `{dir}`").into());
         }
+
         let manifest = read_module_manifest(dir);
+        let first = plan.resources();
+        let rebuilt_addresses = plan.rebuilt_addresses();
+
+        // Dropping `fill` stops Terraform and removes the files.
+        let outcome = tokio::select! {
+            biased;
+            _ = shutdown_signal() => return Err("the second plan was interrupted".into()),
+            outcome = self.fill(&mut plan, dir, &manifest) => outcome,
+        };
+        tokio::spawn(exit_on_signal());
+
+        if let Err(reason) = outcome {
+            notice!("reviewing the first plan only: {reason}");
+            let mut change = apply(first, base)?;
+            change.assumptions.push(format!("only the first plan is reviewed: {reason}"));
+            for address in rebuilt_addresses {
+                let reason = UNCONFIRMED.to_owned();
+                change.unexamined.push(UnexaminedChange { address, reason, content: None });
+            }
+            return Ok(Changes { resolved: change, rebuilt: None });
+        }
+
+        let resolved = plan.resources();
+        let rebuilt = match resolved.with_rebuilt_policies(&first) {
+            Some(resources) => Some(apply(resources, base.clone())?),
+            None => None,
+        };
+        Ok(Changes { resolved: apply(resolved, base)?, rebuilt })
+    }
+
+    /// Runs the rounds of the second plan, and merges their results into `plan`.
+    async fn fill(&self, plan: &mut Plan, dir: &Path, manifest: &str) -> Result<(), BoxError> {
         let mut previous = None;
-        while let Some(round) = plan.second_plan(&manifest, previous.as_ref()) {
-            // Dropping `run` stops Terraform and removes the files.
-            let output = tokio::select! {
-                biased;
-                _ = shutdown_signal() => return Err("the second plan was interrupted".into()),
-                output = self.run(dir, &round) => output?,
-            };
+        while let Some(round) = plan.second_plan(manifest, previous.as_ref()) {
+            let output = self.run(dir, &round).await?;
             plan.merge(&round, &output).map_err(|error| match error {
                 PlanError::SecondPlan(_) => format!(
                     "{error}; check that `terraform init` and `terraform plan` succeed in {} with \
-                     Terraform 1.11 or later, or omit --resolve",
+                     Terraform 1.11 or later",
                     dir.display()
                 ),
                 _ => error.to_string(),
             })?;
             previous = Some(round);
         }
-        tokio::spawn(exit_on_signal());
         Ok(())
     }
 
@@ -74,11 +117,15 @@ impl ResolveArgs {
         let tests = Builder::new().prefix(".tidegate-").tempdir_in(dir);
         let tests = tests.map_err(files::write_error(dir))?;
         let name = tests.path().file_name().unwrap_or_default().to_string_lossy();
-        files::write_private(&tests.path().join("plan.tftest.json"), &round.test)?;
+        files::write_private(&tests.path().join("plan.tftest.hcl"), &round.test)?;
         files::write_private(&tests.path().join("plan.tfvars.json"), &round.variables)?;
-        let _overrides = (round.overrides.iter())
-            .map(|(module, text)| override_file(&dir.join(module), text))
-            .collect::<Result<Vec<_>, _>>()?;
+        let mut module_files = Vec::new();
+        for (module, text) in &round.overrides {
+            module_files.push(module_file(&dir.join(module), "_override.tf.json", text)?);
+        }
+        if !round.imports.is_empty() {
+            module_files.push(module_file(dir, "_import.tf", &round.imports)?);
+        }
 
         let program = match &self.terraform {
             Some(path) if path.components().count() > 1 => std::path::absolute(path)?,
@@ -87,7 +134,7 @@ impl ResolveArgs {
         let mut command = Command::new(&program);
         command
             .args(["test", "-verbose", "-json"])
-            .args([format!("-test-directory={name}"), format!("-filter={name}/plan.tftest.json")]);
+            .args([format!("-test-directory={name}"), format!("-filter={name}/plan.tftest.hcl")]);
         for file in &self.var_file {
             command.arg("-var-file").arg(std::path::absolute(file)?);
         }
@@ -112,9 +159,29 @@ pub(super) fn read_module_manifest(dir: &Path) -> String {
     files::read(&dir.join(data).join("modules/modules.json")).unwrap_or_default()
 }
 
-/// Creates an override file in a module's directory. It is removed when dropped.
-fn override_file(dir: &Path, text: &str) -> Result<NamedTempFile, String> {
-    let file = Builder::new().prefix("tidegate-").suffix("_override.tf.json").tempfile_in(dir);
+/// Adds the results of reviewing [`Changes::rebuilt`] to those of [`Changes::resolved`].
+pub(super) fn unite(review: &mut Review, rebuilt: Review) {
+    // An acceptance also covers what a finding does not show, such as the denies around it.
+    let identity = |finding: &Finding| (serde_json::json!(finding), finding.acceptance.clone());
+    let listed: Vec<_> = review.findings.iter().map(identity).collect();
+    for finding in rebuilt.findings {
+        if !listed.contains(&identity(&finding)) {
+            review.findings.push(finding);
+        }
+    }
+    review.findings.sort_by_key(|finding| finding.kind);
+
+    for assumption in rebuilt.assumptions {
+        if !review.assumptions.contains(&assumption) {
+            review.assumptions.push(assumption);
+        }
+    }
+    review.assumptions.push(BOTH_VERSIONS.to_owned());
+}
+
+/// Creates a file in a module's directory. It is removed when dropped.
+fn module_file(dir: &Path, suffix: &str, text: &str) -> Result<NamedTempFile, String> {
+    let file = Builder::new().prefix("tidegate-").suffix(suffix).tempfile_in(dir);
     let mut file = file.map_err(files::write_error(dir))?;
     file.write_all(text.as_bytes()).map_err(files::write_error(dir))?;
     Ok(file)

@@ -19,11 +19,20 @@ const PLACEHOLDERS_ARE_NEUTRAL: &str =
 impl Plan {
     /// Takes the hidden values from the output of `terraform test -verbose -json`.
     pub fn merge(&mut self, round: &SecondPlan, output: &str) -> Result<(), PlanError> {
-        let output = Output::parse(output)?;
+        let output = match Output::parse(output) {
+            // For example, the project imports one of the resources itself. The next round
+            // does without imports, and what they would reveal stays unknown.
+            Err(PlanError::SecondPlan(_)) if !round.imported.is_empty() => {
+                self.rejects_imports = true;
+                return Ok(());
+            }
+            result => result?,
+        };
 
         let mut hidden_names = Vec::new();
         for (address, instance) in &mut self.instances {
             instance.second = None;
+            instance.is_importable = false;
             let (Some(first), Some(second)) =
                 (output.first.get(address), output.second.get(address))
             else {
@@ -33,11 +42,11 @@ impl Plan {
                 continue;
             };
 
-            let agreed = common_parts(
-                &planned_value(address, first, &|text| round.words.decode(text, &FIRST_RUN)),
-                &planned_value(address, second, &|text| round.words.decode(text, &SECOND_RUN)),
-                address,
-            );
+            let first_values =
+                planned_value(address, first, &|text| round.words.decode(text, &FIRST_RUN));
+            let second_values =
+                planned_value(address, second, &|text| round.words.decode(text, &SECOND_RUN));
+            let agreed = common_parts(&first_values, &second_values, address);
             if contradicts_known_policy(instance, &agreed) {
                 return Err(PlanError::Mismatch(without_keys(address)));
             }
@@ -50,6 +59,7 @@ impl Plan {
             }
             instance.sensitive_masks.push(first.at("after_sensitive").clone());
             instance.second = Some(agreed);
+            instance.is_importable = is_importable(instance, &first_values);
         }
 
         for address in hidden_names {
@@ -85,6 +95,17 @@ impl Plan {
             }
         }
     }
+}
+
+/// Returns `true` if a run planned a managed resource without any unknown argument. An override
+/// builds the imported state from the arguments, and a state cannot have unknown values.
+fn is_importable(instance: &Instance, planned: &Value) -> bool {
+    let resource = &instance.resource;
+    let is_unknown_argument = |(name, value): (&String, &Value)| {
+        let is_computed = value.is_unknown() && !resource.configured.contains(name);
+        value.has_unknown_leaf() && !is_computed
+    };
+    !resource.is_data && !planned.entries().any(is_unknown_argument)
 }
 
 /// Returns the parts that the values of both runs have in common. The other parts are unknown.

@@ -2,12 +2,13 @@
 //!
 //! Terraform uses them only for computed attributes that are not set. For those that are omitted,
 //! it generates a random string, 0, `false` or an empty collection. A referenced attribute that
-//! is not an identifier is therefore a [`Value::Unknown`], which gets a different value in each run.
+//! is not an identifier is therefore a [`Value::Unknown`], which differs between the runs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value as Raw;
 
+use super::data_sources::must_not_read;
 use crate::plan::address::without_keys;
 use crate::plan::fill::Filler;
 use crate::plan::instance::Instance;
@@ -33,19 +34,35 @@ enum Choice {
     UseProvider,
 }
 
-/// Returns the values of an instance, or `None` to let its provider plan it.
-pub(super) fn values<'a>(
-    plan: &Plan,
-    filler: &mut Filler<'a>,
-    instance: &'a Instance,
-) -> Option<Value> {
-    if instance.is_document() {
-        return document_values(filler, instance);
-    }
-    if instance.after().has_unknown_leaf() && !identifiers::has_plain_identifiers(instance) {
-        return None;
-    }
+/// Returns the overrides of the `declared` instances. The others are left to their providers.
+pub(super) fn choose<'a>(
+    plan: &'a Plan,
+    declared: &[&'a Instance],
+    imported: &BTreeSet<String>,
+) -> Vec<Override<'a>> {
+    let mut filler = Filler::new(plan);
+    let mut overrides = Vec::new();
+    for &instance in declared {
+        // A provider keeps unknown results unknown, which is better than a random value.
+        let prefers_provider =
+            instance.after().has_unknown_leaf() && !identifiers::has_plain_identifiers(instance);
+        let needs_override =
+            must_not_read(instance) || imported.contains(&instance.resource.address);
 
+        let values = if instance.is_document() {
+            document_values(&mut filler, instance)
+        } else if prefers_provider && !needs_override {
+            None
+        } else {
+            values(plan, &mut filler, instance)
+        };
+        overrides.extend(values.map(|values| Override { instance, values }));
+    }
+    overrides
+}
+
+/// Returns the values of an instance, or `None` if its provider has to plan it.
+fn values<'a>(plan: &Plan, filler: &mut Filler<'a>, instance: &'a Instance) -> Option<Value> {
     let referenced = plan.referenced.get(&without_keys(&instance.resource.address));
     let mut values = BTreeMap::new();
     for (name, value) in instance.after().entries() {
@@ -54,7 +71,7 @@ pub(super) fn values<'a>(
             Choice::Omit
         } else if instance.expression(name).is_array() {
             Choice::Set(nested_block_values(value))
-        } else if instance.resource.is_data && has_objects(value) {
+        } else if instance.resource.is_data && has_objects(value) && !must_not_read(instance) {
             Choice::UseProvider
         } else if value.has_unknown_leaf() {
             choose_unknown(filler, instance, name, path)
@@ -121,8 +138,9 @@ fn choose_unknown<'a>(
     name: &str,
     path: Option<&[Raw]>,
 ) -> Choice {
-    // A hidden attribute gets its value from its expression.
-    let needs_value = path.is_some() && !instance.is_hidden(name);
+    // A hidden argument gets its value from its expression. In a data source, results count as
+    // hidden too.
+    let needs_value = path.is_some() && (instance.resource.is_data || !instance.is_hidden(name));
     let unknown = Unknown::any(instance.label(name));
 
     // The mask of sensitive values is the only sign of an unknown value's type.
@@ -131,8 +149,15 @@ fn choose_unknown<'a>(
         if !needs_value || name == "tags_all" {
             return Choice::Omit;
         }
-        // An empty collection could drop statements, so any other one has to stay unknown.
-        let value = nested_identifier(filler, instance, name, path.unwrap_or_default());
+        // An empty collection could drop statements, so it needs an item or has to stay unknown.
+        let path = path.unwrap_or_default();
+        let value = if instance.resource.is_data {
+            Some(varying_collection(unknown, mask, path))
+        } else if identifiers::has_plain_identifiers(instance) {
+            nested_identifier(filler, instance, name, path)
+        } else {
+            None
+        };
         return value.map_or(Choice::UseProvider, Choice::Set);
     }
 
@@ -160,7 +185,27 @@ fn nested_identifier<'a>(
     let format = identifiers::generic_format(field)?;
     let label = format!("{}.{field}", instance.label(name));
 
-    let mut value = Value::from(filler.identifier(instance, &format, &label));
+    nest(filler.identifier(instance, &format, &label).into(), path)
+}
+
+/// Builds a collection with one item that differs between the runs. If the item has the wrong type,
+/// the second plan fails.
+fn varying_collection(item: Unknown, mask: &Raw, path: &[Raw]) -> Value {
+    if !path.is_empty()
+        && let Some(value) = nest(item.clone().into(), path)
+    {
+        return value;
+    }
+    if mask.is_array() {
+        Value::List(vec![item.into()])
+    } else {
+        Value::Object(BTreeMap::from([("key".to_owned(), item.into())]))
+    }
+}
+
+/// Returns a value that has `leaf` at `path`. Of the indexes, only 0 is supported.
+fn nest(leaf: Value, path: &[Raw]) -> Option<Value> {
+    let mut value = leaf;
     for step in path.iter().rev() {
         value = match step {
             Raw::String(key) => Value::Object(BTreeMap::from([(key.clone(), value)])),
