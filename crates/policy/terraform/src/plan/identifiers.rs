@@ -42,6 +42,10 @@ struct ResourceType {
     name_attribute: Option<String>,
     /// The formats of computed attributes, by attribute.
     formats: BTreeMap<String, Format>,
+    /// Whether the formats also hold for the data source of this type. They do if it looks up an
+    /// object by name in its provider's account.
+    #[serde(default)]
+    includes_data_source: bool,
 }
 
 /// The format of an identifier. It is written as text with parts in braces.
@@ -107,7 +111,7 @@ pub(super) fn name_attribute(kind: &str) -> &'static str {
 /// Returns `true` if the identifiers of an instance cannot contain wildcards or JSON syntax.
 pub(super) fn has_plain_identifiers(instance: &Instance) -> bool {
     if instance.resource.is_data {
-        return false;
+        return TYPES.get(&instance.resource.kind).is_some_and(|entry| entry.includes_data_source);
     }
     let after = instance.after();
     match instance.resource.kind.as_str() {
@@ -153,7 +157,13 @@ pub(super) fn format(instance: &Instance, name: &str) -> Option<Format> {
         _ => {}
     }
     if let Some(entry) = TYPES.get(kind) {
-        return entry.formats.get(name).cloned().or_else(|| generic_format(name));
+        let listed = entry.formats.get(name).cloned();
+        // The other results of a data source can be anything that was once set on the object.
+        return if instance.resource.is_data {
+            listed
+        } else {
+            listed.or_else(|| generic_format(name))
+        };
     }
 
     // The ID of an unlisted type can repeat any of its arguments.

@@ -60,6 +60,7 @@ aws_cloudwatch_event_rule:
   formats:
     arn: arn:{partition}:events:{region}:{account}:rule/{event_bus_name}/{name}
 aws_cloudwatch_log_group:
+  includes_data_source: true
   formats:
     arn: arn:{partition}:logs:{region}:{account}:log-group:{name}
     id: "{name}"
@@ -296,11 +297,13 @@ aws_sfn_state_machine:
     arn: arn:{partition}:states:{region}:{account}:stateMachine:{name}
     id: "{arn}"
 aws_sns_topic:
+  includes_data_source: true
   formats:
     arn: arn:{partition}:sns:{region}:{account}:{name}
     id: "{arn}"
     owner: "{account}"
 aws_sqs_queue:
+  includes_data_source: true
   formats:
     arn: arn:{partition}:sqs:{region}:{account}:{name}
     id: "{url}"

@@ -151,6 +151,21 @@ fn takes_deferred_data_sources_from_the_provider() {
 }
 
 #[test]
+fn derives_the_arn_of_a_data_source_only_from_a_lookup_by_name() {
+    for (kind, expected) in [
+        ("aws_cloudwatch_log_group", "arn:aws:logs:eu-west-1:111122223333:log-group:app"),
+        ("aws_secretsmanager_secret", "<data.aws_secretsmanager_secret.c.arn>"),
+    ] {
+        let source = deferred(kind, &json!({"name": "app"}), &["arn"], &json!({}));
+        let plan = plan_with("source_arn", &[], &[source], &Raw::Null);
+        let resources = plan.resources();
+        let source = resources.instances.iter().find(|resource| resource.kind == kind).unwrap();
+        let arn = source.after.as_ref().unwrap().get("arn").text().unwrap();
+        assert_eq!(resources.placeholders.display(&arn.render()), expected);
+    }
+}
+
+#[test]
 fn links_the_account_only_where_it_is_certain_and_whole() {
     let other = json!({"name": "aws", "expressions": {"profile": {"constant_value": "vendor"}}});
     for (attribute, provider, expected) in [

@@ -2,13 +2,15 @@
 //!
 //! The second plan knows their arguments, but only as placeholders. Reading a subnet with such an
 //! ID would fail, or find the wrong object. So one argument is made unknown again, which defers
-//! the data source as in the first plan. Where that is not possible, it is overridden.
+//! the data source as in the first plan. It is overridden instead if that is not possible, or if
+//! the format of its ARN is known.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value as Raw;
 
 use super::files::BlockLocation;
+use crate::plan::identifiers::has_plain_identifiers;
 use crate::plan::instance::{DOCUMENT, Instance};
 
 /// The types that compute their results from their arguments and provider, without any request.
@@ -43,7 +45,7 @@ pub(super) fn deferred_blocks<'a>(
     let mut known_blocks = BTreeSet::new();
     for instance in declared.iter().filter(|instance| instance.resource.is_data) {
         let Some(block) = BlockLocation::of(instance, manifest) else { continue };
-        if !must_not_read(instance) {
+        if !must_not_read(instance) || has_plain_identifiers(instance) {
             known_blocks.insert(block);
         } else if let Some(argument) = plain_argument(instance) {
             deferred.insert(block, argument);
