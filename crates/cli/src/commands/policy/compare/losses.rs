@@ -19,6 +19,7 @@ pub(super) struct Labels {
     pub(super) place: Option<String>,
 }
 
+/// Writes `losses`, in which those with the same context must be adjacent.
 pub(super) fn write(
     out: &mut String,
     losses: &[Loss],
@@ -27,15 +28,12 @@ pub(super) fn write(
     for group in losses.chunk_by(|a, b| !a.is_certain && a.context() == b.context()) {
         let Some(first) = group.first() else { continue };
         let Labels { resources, principals, place } = labels(first);
-        let count = |losses: &[Loss]| {
-            let count: usize = losses.iter().map(|loss| loss.principals.len()).sum();
-            format!("{}; `-o json` lists them", pluralize(count, "principal", "principals"))
-        };
+
         if let Some(condition) = &first.condition {
             writeln!(out, "possibly lost {}", escape(condition))?;
             // An SCP has this effect on everyone, whatever their own policies allow.
             if first.kind == AccessKind::ResourcePolicy && place.is_none() {
-                writeln!(out, "  by       {}", count(group))?;
+                writeln!(out, "  by       {}", count_principals(group))?;
                 continue;
             }
             for loss in group.iter().take(GROUPS_MAX) {
@@ -43,18 +41,25 @@ pub(super) fn write(
                 writeln!(out, "    by     {}", labels(loss).principals)?;
             }
             if let Some(rest @ [_, ..]) = group.get(GROUPS_MAX..) {
-                writeln!(out, "  and by   {}", count(rest))?;
+                writeln!(out, "  and by   {}", count_principals(rest))?;
             }
         } else {
             writeln!(out, "newly denied: {}", escape(&first.actions))?;
-            writeln!(out, "  on       {resources}\n  by       {principals}")?;
+            writeln!(out, "  on       {resources}")?;
+            writeln!(out, "  by       {principals}")?;
         }
+
         if let Some(place) = place {
             writeln!(out, "  applies  {place}")?;
         }
         writeln!(out, "  example  {}", escape(&first.witness.to_string()))?;
     }
     Ok(())
+}
+
+fn count_principals(losses: &[Loss]) -> String {
+    let count: usize = losses.iter().map(|loss| loss.principals.len()).sum();
+    format!("{}; `-o json` lists them", pluralize(count, "principal", "principals"))
 }
 
 pub(super) fn to_json(losses: &[Loss]) -> Value {

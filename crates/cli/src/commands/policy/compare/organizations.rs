@@ -16,12 +16,14 @@ use tidegate_policy_analysis::{
     Finding,
     export::{ExportedPolicy, OrganizationExport},
     lint_text_with,
-    reachability::{AccessChange, AccessKind, OrganizationComparison, compare_organizations},
+    reachability::{
+        AccessChange, AccessKind, DifferenceGroup, OrganizationComparison, compare_organizations,
+    },
 };
 
 use super::{
-    CHANGES, CompareArgs, Outcomes, change_name, difference_json, losses, parse_principal,
-    reject_policy_flags, truncated_list, write_gain,
+    CompareArgs, Outcomes, losses, parse_principal, reject_policy_flags,
+    report::{change_name, difference_json, truncated_list, write_gain},
 };
 use crate::{
     BoxError,
@@ -31,6 +33,7 @@ use crate::{
             assumptions::Assumptions,
             files::pluralize,
             organization::{Gaps, find_principal},
+            progress::Progress,
             trail,
         },
     },
@@ -41,7 +44,7 @@ const PRINCIPAL_LINES_MAX: usize = 20;
 /// The same limit for a possible loss.
 const POSSIBLE_LINES_MAX: usize = 3;
 
-/// Prints the comparison, and returns the outcome for each of [`CHANGES`].
+/// Reads and compares the exports, and prints the result.
 pub(super) fn run(
     args: &CompareArgs,
     services: &ServiceDefinitions,
@@ -50,6 +53,7 @@ pub(super) fn run(
     reject_policy_flags(args)?;
     let old = args.context.read_organization(&args.old, |_| true)?;
     let new = args.context.read_organization(&args.new, |_| true)?;
+
     let find = |name| find_principal(name, &[&old.compiled, &new.compiled]);
     let only = args.principal.as_ref().map(find).transpose()?;
     let only = only.as_deref();
@@ -61,8 +65,14 @@ pub(super) fn run(
             parse_principal(arn)?;
         }
     }
-    let replay = args.trail.replay_for([&old.compiled, &new.compiled], true, only)?;
-    let result = compare_organizations([&old.compiled, &new.compiled], only, services, &|_, _| {});
+
+    let snapshots = [&old.compiled, &new.compiled];
+    let replay = args.trail.replay_for(snapshots, true, only)?;
+    let progress = Progress::start();
+    let result = compare_organizations(snapshots, only, services, &|done, total| {
+        progress.report(|| format!("compared {done} of {total} principals"));
+    });
+
     let assumed =
         Assumptions::for_organization(&new.compiled).and_versions(accounts()).and_comparison(only);
     let assumed = assumed.and_all(result.assumptions.iter().copied());
@@ -71,10 +81,12 @@ pub(super) fn run(
     let unattached = new.export.policies.iter().filter(|policy| {
         policy.targets.is_empty() && old.export.policies.iter().all(|known| known.id != policy.id)
     });
+
     if format == OutputFormat::Table {
         let mut text = to_text(&result, &new.export)?;
         for (policy, finding) in &findings {
-            let (name, message) = (escape(&policy.name), escape(&finding.message));
+            let name = escape(&policy.name);
+            let message = escape(&finding.message);
             writeln!(text, "warning: `{name}` has {}: {message}", finding.code)?;
         }
         for policy in unattached {
@@ -87,7 +99,12 @@ pub(super) fn run(
         let json = assumed.add_to(to_json(&result, &findings, unattached));
         print_structured(format, &gaps.add_to(trail::add_to(json, replay.as_ref())))?;
     }
-    Ok((CHANGES.map(|change| result.outcome(change)), !result.unknown.is_empty(), replay))
+    Ok(Outcomes {
+        widened: result.outcome(AccessChange::Widened),
+        narrowed: result.outcome(AccessChange::Narrowed),
+        has_unknown: !result.unknown.is_empty(),
+        replay,
+    })
 }
 
 /// Returns the errors and unknown names in new, edited and newly attached SCPs and RCPs.
@@ -164,19 +181,13 @@ fn to_text(
     export: &OrganizationExport,
 ) -> Result<String, BoxError> {
     let mut out = String::new();
-    let by = |kind: &AccessKind, principals: &[Arc<str>], lines_max: usize| {
-        let prefix = if *kind == AccessKind::AnyCaller { "callers such as " } else { "" };
-        format!("{prefix}{}", principal_lines(principals, export, lines_max).join("\n           "))
-    };
-    let place = |kind: &AccessKind, owners: &BTreeSet<AccountId>| match kind {
-        AccessKind::OwnAccount => Some("in the principal's own account".to_owned()),
-        _ => (!owners.is_empty()).then(|| format!("in {}", account_list(owners, export))),
-    };
-    for group in result.groups.iter().filter(|g| g.difference.change == AccessChange::Widened) {
-        let parts =
-            [group.assumption().map(str::to_owned), place(&group.kind, &group.resource_accounts)];
-        let applies = parts.into_iter().flatten().reduce(|a, b| format!("{a}, {b}"));
-        let callers = by(&group.kind, &group.difference.callers, PRINCIPAL_LINES_MAX);
+    for group in result.of(AccessChange::Widened) {
+        let mut conditions = Vec::new();
+        conditions.extend(group.assumption().map(str::to_owned));
+        conditions.extend(place(&group.kind, &group.resource_accounts, export));
+        let applies = if conditions.is_empty() { None } else { Some(conditions.join(", ")) };
+
+        let callers = callers(&group.kind, &group.difference.callers, export, PRINCIPAL_LINES_MAX);
         write_gain(&mut out, &group.difference, &callers, applies.as_deref())?;
         out.push('\n');
     }
@@ -184,23 +195,28 @@ fn to_text(
         let lines_max = if loss.is_certain { PRINCIPAL_LINES_MAX } else { POSSIBLE_LINES_MAX };
         losses::Labels {
             resources: truncated_list(&loss.resources),
-            principals: by(&loss.kind, &loss.principals, lines_max),
-            place: place(&loss.kind, &loss.resource_accounts),
+            principals: callers(&loss.kind, &loss.principals, export, lines_max),
+            place: place(&loss.kind, &loss.resource_accounts, export),
         }
     })?;
+
     if !result.limits.is_empty() {
         let limits: Vec<&str> = result.limits.iter().map(|limit| limit.description()).collect();
         writeln!(out, "there may be more examples: {}", limits.join(", "))?;
     }
+
+    // Subjects that are unknown in both directions for the same reason share a line.
     let mut unknown = BTreeMap::<_, Vec<_>>::new();
     for ((reason, change), subjects) in &result.unknown {
         unknown.entry((reason, subjects)).or_default().push(change_name(*change));
     }
     for ((reason, subjects), changes) in unknown {
         let subjects: Vec<String> = subjects.iter().map(ToString::to_string).collect();
-        let (changes, subjects) = (changes.join(" or "), truncated_list(&subjects));
+        let subjects = truncated_list(&subjects);
+        let changes = changes.join(" or ");
         writeln!(out, "unknown whether {changes} for {subjects}: {reason}")?;
     }
+
     writeln!(out, "gain access: {}", summary(result, AccessChange::Widened))?;
     writeln!(out, "lose access: {}", summary(result, AccessChange::Narrowed))?;
     if !result.moved.is_empty() {
@@ -210,28 +226,72 @@ fn to_text(
     Ok(out)
 }
 
-/// Counts the principals that have a change.
-fn summary(result: &OrganizationComparison, change: AccessChange) -> String {
-    let (mut certain, mut conditional, mut assumed) = (Vec::new(), Vec::new(), Vec::new());
-    let mut has_any_caller = false;
-    for group in result.groups.iter().filter(|group| group.difference.change == change) {
-        let found = &group.difference;
-        match (&group.kind, group.assumption()) {
-            (AccessKind::AnyCaller, _) => has_any_caller = true,
-            (_, Some(_)) => assumed.extend(&found.callers),
-            _ if change == AccessChange::Narrowed && !found.is_total => {
-                conditional.extend(&found.callers);
-            }
-            _ => certain.extend(&found.callers),
+/// Names the accounts to whose resources a difference is limited.
+fn place(
+    kind: &AccessKind,
+    owners: &BTreeSet<AccountId>,
+    export: &OrganizationExport,
+) -> Option<String> {
+    if *kind == AccessKind::OwnAccount {
+        Some("in the principal's own account".to_owned())
+    } else if owners.is_empty() {
+        None
+    } else {
+        Some(format!("in {}", account_list(owners, export)))
+    }
+}
+
+/// Lists the callers of a difference, on lines that are indented to follow its `by` label.
+fn callers(
+    kind: &AccessKind,
+    principals: &[Arc<str>],
+    export: &OrganizationExport,
+    lines_max: usize,
+) -> String {
+    let prefix = if *kind == AccessKind::AnyCaller { "callers such as " } else { "" };
+    format!("{prefix}{}", principal_lines(principals, export, lines_max).join("\n           "))
+}
+
+/// How certain it is that a principal has a change, starting with the most certain.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Certainty {
+    Certain,
+    Conditional,
+    Assumed,
+}
+
+impl Certainty {
+    fn of(group: &DifferenceGroup) -> Self {
+        if group.assumption().is_some() {
+            Self::Assumed
+        } else if group.difference.change == AccessChange::Narrowed && !group.difference.is_total {
+            Self::Conditional
+        } else {
+            Self::Certain
         }
     }
-    let (mut parts, mut seen) = (Vec::<String>::new(), BTreeSet::<&Arc<str>>::new());
-    for (principals, suffix) in [
-        (certain, ""),
-        (conditional, " under a condition"),
-        (assumed, " depending on policies outside the export"),
-    ] {
-        match principals.into_iter().filter(|arn| seen.insert(*arn)).count() {
+
+    fn suffix(self) -> &'static str {
+        match self {
+            Self::Certain => "",
+            Self::Conditional => " under a condition",
+            Self::Assumed => " depending on policies outside the export",
+        }
+    }
+}
+
+/// Counts the principals that have a change. Each counts once, for its most certain difference.
+fn summary(result: &OrganizationComparison, change: AccessChange) -> String {
+    let mut by_certainty = BTreeMap::<Certainty, Vec<&Arc<str>>>::new();
+    for group in result.of(change).filter(|group| group.kind != AccessKind::AnyCaller) {
+        by_certainty.entry(Certainty::of(group)).or_default().extend(&group.difference.callers);
+    }
+
+    let mut parts = Vec::<String>::new();
+    let mut counted = BTreeSet::new();
+    for (certainty, principals) in by_certainty {
+        let suffix = certainty.suffix();
+        match principals.into_iter().filter(|arn| counted.insert(*arn)).count() {
             0 => {}
             count if parts.is_empty() => {
                 parts.push(pluralize(count, "principal", "principals") + suffix);
@@ -239,7 +299,10 @@ fn summary(result: &OrganizationComparison, change: AccessChange) -> String {
             count => parts.push(format!("{count} more{suffix}")),
         }
     }
-    parts.extend(has_any_caller.then(|| "callers that resource policies allow".to_owned()));
+
+    if result.of(change).any(|group| group.kind == AccessKind::AnyCaller) {
+        parts.push("callers that resource policies allow".to_owned());
+    }
     if result.unknown.keys().any(|(_, unknown)| *unknown == change) {
         let text = if parts.is_empty() { "none found, but some are" } else { "others are" };
         parts.push(format!("{text} unknown"));
@@ -253,7 +316,8 @@ fn principal_lines(
     export: &OrganizationExport,
     lines_max: usize,
 ) -> Vec<String> {
-    let (mut by_name, mut outside) = (BTreeMap::<&str, BTreeSet<AccountId>>::new(), Vec::new());
+    let mut by_name = BTreeMap::<&str, BTreeSet<AccountId>>::new();
+    let mut outside = Vec::new();
     for arn in principals {
         let account = AccountId::in_arn(arn).filter(|id| export.accounts.contains_key(id));
         match account.zip(ArnRef::parse(arn).map(|arn| arn.resource)) {
@@ -261,14 +325,20 @@ fn principal_lines(
             None => outside.push(arn.to_string()),
         }
     }
-    let mut lines = Vec::from_iter((!outside.is_empty()).then(|| truncated_list(&outside)));
+
+    let mut lines = Vec::new();
+    if !outside.is_empty() {
+        lines.push(truncated_list(&outside));
+    }
     let mut by_name = Vec::from_iter(by_name);
     by_name.sort_by_key(|(name, _)| *name == "root");
     for (name, accounts) in by_name.iter().take(lines_max) {
         lines.push(format!("{} in {}", escape(name), account_list(accounts, export)));
     }
     let omitted: usize = by_name.iter().skip(lines_max).map(|(_, ids)| ids.len()).sum();
-    lines.extend((omitted > 0).then(|| format!("and {omitted} more; `-o json` lists all")));
+    if omitted > 0 {
+        lines.push(format!("and {omitted} more; `-o json` lists all"));
+    }
     lines
 }
 
