@@ -13,7 +13,7 @@ use tidegate_base::text::escape;
 use tidegate_files::InputDir;
 use tidegate_policy_analysis::{
     snapshot::Snapshot,
-    trail::{BrokenCall, Replayer, Report},
+    trail::{BrokenCall, ReplayOptions, Replayer, Report},
 };
 
 use crate::{
@@ -61,8 +61,10 @@ impl TrailArgs {
         if !self.is_given() {
             return Ok(None);
         }
-        let (mut replayer, mut seen) =
-            (Replayer::new(snapshots, is_complete, only), BTreeSet::new());
+        let [old, new] = snapshots;
+        let options = ReplayOptions { is_complete, only_principal: only };
+        let mut replayer = Replayer::new(old, new, options);
+        let mut seen = BTreeSet::new();
         for path in &self.trail {
             if path.is_dir() {
                 read_directory(path, &mut seen, &mut replayer)?;

@@ -1,11 +1,15 @@
 //! Finds the caller of an event in the snapshots.
+//!
+//! A caller is either a member (a user, a role or the root user) of an account in the snapshots, or
+//! an *outsider*: a service, an identity provider's user, another account's principal, or an
+//! anonymous client.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::Principal;
 
-use super::event::Event;
+use super::{OldAndNew, event::Event};
 use crate::{
     reachability::{Caller, CallerKind},
     snapshot::{Member, Snapshot},
@@ -17,77 +21,135 @@ pub(super) struct LoggedCaller<'a> {
     pub(super) name: Arc<str>,
     pub(super) principal: Principal,
     /// Its version in each snapshot. An outsider has none.
-    pub(super) members: [Option<&'a Member>; 2],
+    pub(super) member: OldAndNew<Option<&'a Member>>,
     /// Whether the event names only the caller's account.
-    pub(super) is_opaque: bool,
+    pub(super) is_account_only: bool,
 }
 
-/// An account, a type of principal and a name. It has neither a path nor a session.
-type Name<'a> = (&'a str, &'a str, &'a str);
-
-fn parse_name(arn: &str) -> Option<Name<'_>> {
-    let ArnRef { account, resource, .. } = ArnRef::parse(arn)?;
-    let mut parts = resource.split('/');
-    Some(match parts.next()? {
-        "assumed-role" => (account, "role", parts.next()?),
-        kind => (account, kind, parts.next_back().unwrap_or_default()),
-    })
+/// The parts of an ARN that identify a principal. Events often omit the path, and add a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct PrincipalName<'a> {
+    account: &'a str,
+    /// The resource type, such as `role`.
+    kind: &'a str,
+    name: &'a str,
 }
 
-/// Returns `true` if the caller `name` cannot be the principal `only`.
-pub(super) fn differ(only: &str, name: &str) -> bool {
-    name != only && parse_name(only).is_none_or(|o| o.0 != name && Some(o) != parse_name(name))
+impl<'a> PrincipalName<'a> {
+    fn parse(arn: &'a str) -> Option<Self> {
+        let ArnRef { account, resource, .. } = ArnRef::parse(arn)?;
+        let mut parts = resource.split('/');
+        match parts.next()? {
+            "assumed-role" => Some(Self { account, kind: "role", name: parts.next()? }),
+            kind => Some(Self { account, kind, name: parts.next_back().unwrap_or_default() }),
+        }
+    }
+}
+
+/// Returns `true` if the caller with the name `caller` can be the principal `selected`.
+pub(super) fn may_be(caller: &str, selected: &str) -> bool {
+    if caller == selected {
+        return true;
+    }
+    let Some(selected) = PrincipalName::parse(selected) else { return false };
+    caller == selected.account || PrincipalName::parse(caller) == Some(selected)
 }
 
 /// An index of the principals in both snapshots.
 #[derive(Debug)]
-pub(super) struct Directory<'a> {
-    snapshots: [&'a Snapshot; 2],
-    by_name: [BTreeMap<Name<'a>, &'a Member>; 2],
+pub(super) struct PrincipalIndex<'a> {
+    snapshots: OldAndNew<&'a Snapshot>,
+    by_name: OldAndNew<BTreeMap<PrincipalName<'a>, &'a Member>>,
     /// The ARNs in the old snapshot, by unique ID.
     by_id: BTreeMap<&'a str, &'a str>,
 }
 
-impl<'a> Directory<'a> {
-    pub(super) fn new(snapshots: [&'a Snapshot; 2]) -> Self {
-        let members = |side: &'a Snapshot| side.accounts.values().flat_map(|a| &a.members);
-        let by_name = snapshots
-            .map(|side| members(side).filter_map(|m| Some((parse_name(&m.arn)?, m))).collect());
-        let by_id = members(snapshots[0]).map(|m| (&*m.principal.entity_id, &*m.arn)).collect();
+fn members(snapshot: &Snapshot) -> impl Iterator<Item = &Member> {
+    snapshot.accounts.values().flat_map(|account| &account.members)
+}
+
+fn members_by_name(snapshot: &Snapshot) -> BTreeMap<PrincipalName<'_>, &Member> {
+    members(snapshot)
+        .filter_map(|member| Some((PrincipalName::parse(&member.arn)?, member)))
+        .collect()
+}
+
+impl<'a> PrincipalIndex<'a> {
+    pub(super) fn new(snapshots: OldAndNew<&'a Snapshot>) -> Self {
+        let by_name =
+            OldAndNew { old: members_by_name(snapshots.old), new: members_by_name(snapshots.new) };
+        let by_id = members(snapshots.old)
+            .map(|member| (&*member.principal.entity_id, &*member.arn))
+            .collect();
         Self { snapshots, by_name, by_id }
     }
 
     /// Returns the versions of the user or role with this ARN, which need not have its path.
-    pub(super) fn members(&self, arn: &str) -> [Option<&'a Member>; 2] {
-        let name = parse_name(arn);
-        self.by_name.each_ref().map(|side| side.get(&name?).copied())
+    pub(super) fn member(&self, arn: &str) -> OldAndNew<Option<&'a Member>> {
+        let Some(name) = PrincipalName::parse(arn) else {
+            return OldAndNew { old: None, new: None };
+        };
+        OldAndNew {
+            old: self.by_name.old.get(&name).copied(),
+            new: self.by_name.new.get(&name).copied(),
+        }
     }
 
     /// Returns the caller, unless it is unidentified or missing from an account of the snapshots.
     pub(super) fn caller(&self, event: Event<'_>) -> Option<LoggedCaller<'a>> {
-        let by_id = || self.by_id.get(event.identity("principalId")?.split(':').next()?).copied();
-        let arn = event.identity("arn").or_else(by_id);
-        if let Some(members @ [Some(old), _]) = arn.map(|arn| self.members(arn)) {
-            let (name, principal) = (Arc::clone(&old.arn), old.principal.clone());
-            return Some(LoggedCaller { name, principal, members, is_opaque: false });
+        if let Some(caller) = self.calling_member(event) {
+            return Some(caller);
         }
+
         let Caller { name, kind, principal, .. } = outsider(event)?;
-        let is_inside = |id| self.snapshots.iter().any(|side| side.accounts.contains_key(&id));
-        (!principal.account.is_some_and(is_inside)).then(|| LoggedCaller {
+        if principal.account.is_some_and(|id| self.has_account(id)) {
+            return None;
+        }
+        Some(LoggedCaller {
             name,
             principal: principal.in_partition(event.partition()),
-            members: [None; 2],
-            is_opaque: kind == CallerKind::Account,
+            member: OldAndNew { old: None, new: None },
+            is_account_only: kind == CallerKind::Account,
         })
+    }
+
+    /// Returns the caller if it is in the old snapshot.
+    fn calling_member(&self, event: Event<'_>) -> Option<LoggedCaller<'a>> {
+        let arn = event.identity("arn").or_else(|| self.arn_by_unique_id(event))?;
+        let member = self.member(arn);
+        let old = member.old?;
+        Some(LoggedCaller {
+            name: Arc::clone(&old.arn),
+            principal: old.principal.clone(),
+            member,
+            is_account_only: false,
+        })
+    }
+
+    /// Finds the caller of an event that another account has logged, which omits the ARN.
+    fn arn_by_unique_id(&self, event: Event<'_>) -> Option<&'a str> {
+        // The session's name follows a colon.
+        let id = event.identity("principalId")?.split(':').next()?;
+        self.by_id.get(id).copied()
+    }
+
+    fn has_account(&self, id: AccountId) -> bool {
+        self.snapshots.old.accounts.contains_key(&id)
+            || self.snapshots.new.accounts.contains_key(&id)
     }
 }
 
+/// Builds a caller from the event alone.
 fn outsider(event: Event<'_>) -> Option<Caller> {
-    let is_anonymous = |id| matches!(event.identity(id), Some("anonymous" | "ANONYMOUS_PRINCIPAL"));
-    let provider = |name| Caller::without_account(CallerKind::Provider, Principal::federated(name));
+    let is_anonymous =
+        |field| matches!(event.identity(field), Some("anonymous" | "ANONYMOUS_PRINCIPAL"));
+    if is_anonymous("accountId") || is_anonymous("principalId") {
+        return Some(Caller::anonymous());
+    }
+
     match event.identity("type").unwrap_or_default() {
-        _ if is_anonymous("accountId") || is_anonymous("principalId") => Some(Caller::anonymous()),
         "AWSService" => {
+            // A value such as `AWS Internal` is not a service principal.
             let name = event.identity("invokedBy").filter(|name| name.contains('.'))?;
             Some(Caller::without_account(CallerKind::Service, Principal::service(name)))
         }
@@ -105,8 +167,22 @@ fn outsider(event: Event<'_>) -> Option<Caller> {
     }
 }
 
+fn provider(name: &str) -> Caller {
+    Caller::without_account(CallerKind::Provider, Principal::federated(name))
+}
+
 /// Returns the name of the role session that made a call.
 pub(super) fn session_name(event: Event<'_>) -> Option<&str> {
-    let in_arn = || event.identity("arn")?.split_once(":assumed-role/")?.1.split_once('/');
-    Some(in_arn().or_else(|| event.identity("principalId")?.split_once(':'))?.1)
+    if let Some(name) = event.identity("arn").and_then(session_in_arn) {
+        return Some(name);
+    }
+    let (_role_id, name) = event.identity("principalId")?.split_once(':')?;
+    Some(name)
+}
+
+/// Returns `SESSION` in `arn:aws:sts::ACCOUNT:assumed-role/ROLE/SESSION`.
+pub(super) fn session_in_arn(arn: &str) -> Option<&str> {
+    let (_, role_and_session) = arn.split_once(":assumed-role/")?;
+    let (_role, session) = role_and_session.split_once('/')?;
+    Some(session)
 }

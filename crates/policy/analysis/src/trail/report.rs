@@ -1,4 +1,4 @@
-//! The result of a replay.
+//! The result of a replay: counts of all events, and a bounded list of the broken calls.
 
 use std::{
     cmp::Reverse,
@@ -7,7 +7,7 @@ use std::{
 
 use serde::Serialize;
 
-use super::event::Event;
+use super::event::{Event, Operation};
 
 /// Maximum number of listed pairs of a principal and an action.
 const PAIRS_MAX: usize = 10_000;
@@ -15,6 +15,15 @@ const PAIRS_MAX: usize = 10_000;
 const RESOURCES_MAX: usize = 20;
 /// Maximum number of cross-account calls that wait for the other account's event.
 const SHARED_MAX: usize = 100_000;
+
+/// The name under which the resources beyond [`RESOURCES_MAX`] are listed together.
+const OTHER_RESOURCES: &str = "(other resources)";
+
+/// The limits of every replay.
+const NOTES: [&str; 2] = [
+    "data events, such as reads of S3 objects, are often not logged",
+    "the replay assumes that policies outside the input neither change nor replace a grant",
+];
 
 /// The reason why an event is neither unaffected nor broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -103,9 +112,12 @@ impl Report {
 
     /// Applies `filter` to the names of all principals and resources.
     pub fn redact(&mut self, filter: impl Fn(&str) -> String) {
-        let names = self.broken.iter_mut().flat_map(|c| [&mut c.principal, &mut c.resource]);
-        for text in names.chain(self.examples.values_mut()) {
-            *text = filter(text);
+        for call in &mut self.broken {
+            call.principal = filter(&call.principal);
+            call.resource = filter(&call.resource);
+        }
+        for example in self.examples.values_mut() {
+            *example = filter(example);
         }
     }
 
@@ -116,85 +128,137 @@ impl Report {
         let mut lines = vec![format!(
             "events: {events} read, {broken} broken, {unaffected} unaffected, {rest} not replayed"
         )];
-        lines.extend(self.not_replayed.iter().map(|(reason, count)| {
-            let example = self.examples.get(reason).map(|call| format!(" (such as {call})"));
-            format!("{count} not replayed: {}{}", reason.description(), example.unwrap_or_default())
-        }));
-        lines.extend(self.is_truncated.then(|| "not all broken calls are listed".to_owned()));
+
+        for (reason, count) in &self.not_replayed {
+            let description = reason.description();
+            lines.push(match self.examples.get(reason) {
+                Some(call) => format!("{count} not replayed: {description} (such as {call})"),
+                None => format!("{count} not replayed: {description}"),
+            });
+        }
+        if self.is_truncated {
+            lines.push("not all broken calls are listed".to_owned());
+        }
         lines.extend(self.notes.map(|note| format!("note: {note}")));
         lines
     }
 }
 
-/// The number of calls and the time of the last one, by resource.
-type Calls = BTreeMap<String, (u64, String)>;
+/// An action on a resource that the new snapshot denies.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct DeniedPermission {
+    pub(super) action: String,
+    pub(super) resource: String,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct PrincipalAndAction {
+    principal: String,
+    action: String,
+}
+
+/// The broken calls of one principal and action on one resource.
+#[derive(Debug, Default)]
+struct Occurrences {
+    count: u64,
+    last_time: String,
+}
 
 /// A report under construction.
 #[derive(Debug, Default)]
-pub(super) struct Tally {
+pub(super) struct ReportBuilder {
     report: Report,
-    broken: BTreeMap<(String, String), Calls>,
-    shared: BTreeSet<String>,
+    /// The broken calls. The inner map is by resource.
+    broken: BTreeMap<PrincipalAndAction, BTreeMap<String, Occurrences>>,
+    /// The shared IDs of the broken cross-account calls for which one event has been seen.
+    unpaired: BTreeSet<String>,
 }
 
-impl Tally {
+impl ReportBuilder {
+    /// Adds an event to the totals.
     pub(super) fn count(&mut self, verdict: Verdict, event: Event<'_>) {
-        let report = &mut self.report;
-        report.events += 1;
+        self.report.events += 1;
         match verdict {
-            Verdict::Unaffected => report.unaffected_events += 1,
-            Verdict::Broken => report.broken_events += 1,
-            Verdict::Skipped(reason) => {
-                *report.not_replayed.entry(reason).or_default() += 1;
-                if let Some((service, name)) = event.operation().filter(|_| reason.is_unknown()) {
-                    let caller = event.identity("arn").unwrap_or("a caller without an ARN");
-                    let example = || format!("{service}:{name} by {caller}");
-                    report.examples.entry(reason).or_insert_with(example);
-                }
-            }
+            Verdict::Unaffected => self.report.unaffected_events += 1,
+            Verdict::Broken => self.report.broken_events += 1,
+            Verdict::Skipped(reason) => self.count_skipped(reason, event),
         }
     }
 
-    /// Lists the denied actions and resources of an event. A call that two accounts have logged is
-    /// listed once.
-    pub(super) fn list(&mut self, event: Event<'_>, by: &str, denied: BTreeSet<(String, String)>) {
-        if let Some(id) = event.text(&["sharedEventID"]).filter(|_| !denied.is_empty()) {
-            if self.shared.remove(id) {
+    fn count_skipped(&mut self, reason: Reason, event: Event<'_>) {
+        *self.report.not_replayed.entry(reason).or_default() += 1;
+
+        if reason.is_unknown()
+            && let Some(Operation { service, name }) = event.operation()
+        {
+            let caller = event.identity("arn").unwrap_or("a caller without an ARN");
+            let example = self.report.examples.entry(reason);
+            example.or_insert_with(|| format!("{service}:{name} by {caller}"));
+        }
+    }
+
+    /// Lists the denied permissions of an event. A call that two accounts have logged is listed
+    /// once.
+    pub(super) fn list(
+        &mut self,
+        event: Event<'_>,
+        principal: &str,
+        denied: BTreeSet<DeniedPermission>,
+    ) {
+        if denied.is_empty() {
+            return;
+        }
+        if let Some(shared_id) = event.text(&["sharedEventID"]) {
+            let is_second_event = self.unpaired.remove(shared_id);
+            if is_second_event {
                 return;
             }
-            self.shared.extend((self.shared.len() < SHARED_MAX).then(|| id.to_owned()));
+            if self.unpaired.len() < SHARED_MAX {
+                self.unpaired.insert(shared_id.to_owned());
+            }
         }
-        for (action, mut resource) in denied {
-            let pair = (by.to_owned(), action);
-            if self.broken.len() >= PAIRS_MAX && !self.broken.contains_key(&pair) {
-                self.report.is_truncated = true;
-                continue;
-            }
-            let calls = self.broken.entry(pair).or_default();
-            if calls.len() >= RESOURCES_MAX && !calls.contains_key(&resource) {
-                resource = "(other resources)".into();
-            }
-            let (count, last) = calls.entry(resource).or_default();
-            *count += 1;
-            if let Some(time) = event.text(&["eventTime"]).filter(|time| *time > last.as_str()) {
-                time.clone_into(last);
-            }
+
+        let time = event.text(&["eventTime"]).unwrap_or_default();
+        for permission in denied {
+            self.list_permission(principal, permission, time);
+        }
+    }
+
+    fn list_permission(&mut self, principal: &str, permission: DeniedPermission, time: &str) {
+        let DeniedPermission { action, mut resource } = permission;
+        let pair = PrincipalAndAction { principal: principal.to_owned(), action };
+        if self.broken.len() >= PAIRS_MAX && !self.broken.contains_key(&pair) {
+            self.report.is_truncated = true;
+            return;
+        }
+
+        let by_resource = self.broken.entry(pair).or_default();
+        if by_resource.len() >= RESOURCES_MAX && !by_resource.contains_key(&resource) {
+            OTHER_RESOURCES.clone_into(&mut resource);
+        }
+
+        let occurrences = by_resource.entry(resource).or_default();
+        occurrences.count += 1;
+        // Times in ISO 8601 format sort as text.
+        if time > occurrences.last_time.as_str() {
+            time.clone_into(&mut occurrences.last_time);
         }
     }
 
     pub(super) fn finish(self) -> Report {
         let mut broken = Vec::new();
-        for ((principal, action), calls) in self.broken {
-            broken.extend(calls.into_iter().map(|(resource, (count, last_time))| {
-                let (principal, action) = (principal.clone(), action.clone());
-                BrokenCall { principal, action, resource, count, last_time }
-            }));
+        for (PrincipalAndAction { principal, action }, by_resource) in self.broken {
+            for (resource, Occurrences { count, last_time }) in by_resource {
+                broken.push(BrokenCall {
+                    principal: principal.clone(),
+                    action: action.clone(),
+                    resource,
+                    count,
+                    last_time,
+                });
+            }
         }
         broken.sort_by_key(|call| Reverse(call.count));
-        let notes = [
-            "data events, such as reads of S3 objects, are often not logged",
-            "the replay assumes that policies outside the input neither change nor replace a grant",
-        ];
-        Report { broken, notes, ..self.report }
+        Report { broken, notes: NOTES, ..self.report }
     }
 }
