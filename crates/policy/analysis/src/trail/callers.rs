@@ -173,16 +173,15 @@ fn provider(name: &str) -> Caller {
 
 /// Returns the name of the role session that made a call.
 pub(super) fn session_name(event: Event<'_>) -> Option<&str> {
-    if let Some(name) = event.identity("arn").and_then(session_in_arn) {
-        return Some(name);
-    }
-    let (_role_id, name) = event.identity("principalId")?.split_once(':')?;
-    Some(name)
+    let in_field = |field| event.identity(field).and_then(session_in_principal);
+    in_field("arn").or_else(|| in_field("principalId"))
 }
 
-/// Returns `SESSION` in `arn:aws:sts::ACCOUNT:assumed-role/ROLE/SESSION`.
-pub(super) fn session_in_arn(arn: &str) -> Option<&str> {
-    let (_, role_and_session) = arn.split_once(":assumed-role/")?;
-    let (_role, session) = role_and_session.split_once('/')?;
+/// Returns `SESSION` in `arn:aws:sts::ACCOUNT:assumed-role/ROLE/SESSION` or in `ROLE-ID:SESSION`.
+pub(super) fn session_in_principal(principal: &str) -> Option<&str> {
+    let (_role, session) = match ArnRef::parse(principal) {
+        Some(arn) => arn.resource.strip_prefix("assumed-role/")?.split_once('/')?,
+        None => principal.split_once(':')?,
+    };
     Some(session)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::json;
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{
     CompiledPolicy, PolicySet, Principal, ResourceFacts, internals::Key, wildcard_matches,
 };
@@ -239,8 +239,9 @@ fn tests_owner(policy: &Arc<CompiledPolicy>) -> bool {
 
 /// Returns `true` if one of the policy's principals is a user, role or session of `account`.
 fn names_member_of(policy: &CompiledPolicy, account: &str) -> bool {
-    let separator = format!("::{account}:");
-    policy.text().split(&separator).skip(1).any(|rest| !rest.starts_with("root"))
+    let Some(document) = policy.document() else { return true };
+    let mut arns = document.aws_principals().filter_map(ArnRef::parse);
+    arns.any(|arn| arn.account == account && arn.resource != "root")
 }
 
 /// Returns `true` if the input has the caller's tags, and no session tag can override them.

@@ -34,11 +34,27 @@ struct ParameterAction {
 const PARAMETER_ACTIONS: &[ParameterAction] = &[
     ParameterAction { prefix: "iam:CreateRole", parameter: "tags", needs: "iam:TagRole" },
     ParameterAction { prefix: "iam:CreateUser", parameter: "tags", needs: "iam:TagUser" },
-    ParameterAction { prefix: "lambda:CreateFunction", parameter: "tags", needs: "lambda:TagResource" },
+    ParameterAction {
+        prefix: "lambda:CreateFunction",
+        parameter: "tags",
+        needs: "lambda:TagResource",
+    },
     ParameterAction { prefix: "s3:PutObject", parameter: "x-amz-acl", needs: "s3:PutObjectAcl" },
-    ParameterAction { prefix: "s3:PutObject", parameter: "x-amz-tagging", needs: "s3:PutObjectTagging" },
-    ParameterAction { prefix: "sts:AssumeRole", parameter: "principalTags", needs: "sts:TagSession" },
-    ParameterAction { prefix: "sts:AssumeRole", parameter: "sourceIdentity", needs: "sts:SetSourceIdentity" },
+    ParameterAction {
+        prefix: "s3:PutObject",
+        parameter: "x-amz-tagging",
+        needs: "s3:PutObjectTagging",
+    },
+    ParameterAction {
+        prefix: "sts:AssumeRole",
+        parameter: "principalTags",
+        needs: "sts:TagSession",
+    },
+    ParameterAction {
+        prefix: "sts:AssumeRole",
+        parameter: "sourceIdentity",
+        needs: "sts:SetSourceIdentity",
+    },
     ParameterAction { prefix: "sts:AssumeRole", parameter: "tags", needs: "sts:TagSession" },
 ];
 

@@ -3,14 +3,17 @@
 //! Many events differ only in their condition keys or in the name of a resource. They have the same
 //! [`Scope`], and so share one evaluation of each snapshot.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::wildcard_matches;
 
 use super::{
     OldAndNew,
-    callers::{LoggedCaller, session_name},
+    callers::{LoggedCaller, session_in_principal, session_name},
     evaluate::{Evaluator, SymbolicDecision},
     event::Event,
     permissions::Permission,
@@ -54,6 +57,8 @@ pub(super) struct PolicyCache<'a> {
     resources: BTreeMap<&'a str, ResourceWithPolicy<'a>>,
     /// The ARNs of the resources whose policy differs between the snapshots.
     changed: Vec<&'a str>,
+    /// The session names in each resource's policies, by ARN. A policy is parsed on first use.
+    session_names: BTreeMap<&'a str, BTreeSet<String>>,
     decisions: BTreeMap<Scope<'a>, Result<OldAndNew<SymbolicDecision>, Reason>>,
 }
 
@@ -89,6 +94,7 @@ impl<'a> PolicyCache<'a> {
             evaluator: Evaluator::new(snapshots),
             resources,
             changed,
+            session_names: BTreeMap::new(),
             decisions: BTreeMap::new(),
         }
     }
@@ -171,11 +177,23 @@ impl<'a> PolicyCache<'a> {
 
     /// Returns `true` if either version of a resource's policy names a session called `name`.
     fn names_session(&mut self, resource: ResourceWithPolicy<'a>, name: &str) -> bool {
-        [self.snapshots.old, self.snapshots.new]
-            .into_iter()
-            .filter_map(|snapshot| stored_policy(snapshot, resource.owner, resource.arn)?.text())
-            .any(|text| text.contains(name))
+        let names = self.session_names.entry(resource.arn).or_insert_with(|| {
+            let mut names = named_sessions(self.snapshots.old, resource);
+            names.extend(named_sessions(self.snapshots.new, resource));
+            names
+        });
+        names.contains(name)
     }
+}
+
+/// Returns the names of the role sessions among the principals of a resource's policy.
+fn named_sessions(snapshot: &Snapshot, resource: ResourceWithPolicy<'_>) -> BTreeSet<String> {
+    let policy = stored_policy(snapshot, resource.owner, resource.arn);
+    // A policy that is invalid is reported when it is evaluated.
+    let Some(document) = policy.and_then(|policy| policy.compiled().ok()?.document()) else {
+        return BTreeSet::new();
+    };
+    document.aws_principals().filter_map(session_in_principal).map(str::to_owned).collect()
 }
 
 /// Returns `true` if a policy of the resource `arn` applies to the actions of `service`.

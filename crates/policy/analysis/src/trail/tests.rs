@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tidegate_policy::{Arn, PolicyKind, PolicySource};
+use tidegate_policy::{PolicyKind, PolicySource};
 
 use super::*;
 use crate::snapshot::{Account, AccountDetails, StoredPolicy};
@@ -73,8 +73,7 @@ impl AccountVersion {
         let allow_all = json!([{"Effect": "Allow", "Action": "*", "Resource": "*"}]);
         let policy = policy_text(self.policy.as_ref().unwrap_or(&allow_all));
         let policies = json!([{"PolicyName": "inline", "PolicyDocument": policy}]);
-        let trust_account =
-            json!([{"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": "111111111111"}}]);
+        let trust_account = json!([{"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": "111111111111"}}]);
         let trust = policy_text(self.trust.as_ref().unwrap_or(&trust_account));
         let role = |name: &str, id: &str| {
             json!({
@@ -96,7 +95,7 @@ impl AccountVersion {
         let mut account = Account::new(&details, None).unwrap();
         if let Some(statements) = &self.bucket {
             let arn = "arn:aws:s3:::data";
-            let source = PolicySource::Resource(Arn::parse(arn).unwrap());
+            let source = PolicySource::Resource(arn.into());
             let policy = StoredPolicy::new(&policy_text(statements), PolicyKind::Resource, source);
             account.resource_policies.insert(arn.to_owned(), policy);
         }
@@ -163,7 +162,11 @@ impl Case {
             && *with_result == events
             && self.broken.as_ref().is_none_or(|expected| *expected == broken)
             && self.count.is_none_or(|count| report.broken[0].count == count);
-        if is_expected { Ok(()) } else { Err(format!("{} {broken:?}", report.summary().join("; "))) }
+        if is_expected {
+            Ok(())
+        } else {
+            Err(format!("{} {broken:?}", report.summary().join("; ")))
+        }
     }
 }
 

@@ -101,3 +101,31 @@
          Principal: {AWS: "arn:aws:iam::999999999999:role/reader"}}
   event: &outsider {userIdentity: {type: AWSAccount, accountId: "999999999999"}}
   expect: unknown_principal
+
+# The result must not depend on how the JSON is spelled.
+
+- name: a deny on the session, with an escape
+  new:
+    bucket: >
+      [{"Effect": "Deny", "Action": "s3:*", "Resource": "*",
+        "Principal": {"AWS": "arn:aws:sts::111111111111:assumed-role/app/w\u006frker"}}]
+  expect: broken
+
+- name: a deny on an outsider's role, with an escape
+  old: *shared
+  new:
+    bucket: >
+      [{"Effect": "Allow", "Action": "s3:*", "Resource": "*", "Principal": {"AWS": "999999999999"}},
+       {"Effect": "Deny", "Action": "s3:*", "Resource": "*",
+        "Principal": {"AWS": "arn:aws:iam::\u003999999999999:role/reader"}}]
+  event: *outsider
+  expect: unknown_principal
+
+- name: the outsider's whole account, with an escape
+  old: *shared
+  new:
+    bucket: >
+      [{"Effect": "Allow", "Action": "s3:*", "Resource": "*",
+        "Principal": {"AWS": "arn:aws:iam::999999999999:r\u006fot"}}]
+  event: *outsider
+  expect: unaffected
