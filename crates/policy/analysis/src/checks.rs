@@ -37,6 +37,13 @@ pub struct Reason {
     pub statement_id: Option<String>,
 }
 
+impl Reason {
+    fn new(statement: &StatementRef) -> Self {
+        let sid = statement.sid().filter(|sid| !sid.is_empty());
+        Self { statement_index: statement.index, statement_id: sid.map(str::to_owned) }
+    }
+}
+
 /// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckResult {
@@ -68,8 +75,10 @@ pub fn no_new_access(
     policy_type: PolicyType,
     should_continue: &dyn Fn() -> bool,
 ) -> Result<CheckResult, CheckError> {
-    let (existing, new) = (compile(existing, policy_type)?, compile(new, policy_type)?);
-    Ok(Check { existing: Some(&existing), ..Check::new(&new, policy_type) }.run(should_continue))
+    let existing = compile(existing, policy_type)?;
+    let new = compile(new, policy_type)?;
+    let check = Check { existing: Some(&existing), ..Check::new(&new, policy_type) };
+    Ok(check.run(should_continue))
 }
 
 /// Checks that `document` allows none of `actions` on any of `resources`. Both may contain
@@ -86,10 +95,14 @@ pub fn access_not_granted(
     if actions.is_empty() && resources.is_empty() {
         return Err(CheckError::InvalidParameter("an action or a resource is required".to_owned()));
     }
-    names.access(actions, resources).map_err(|e| CheckError::InvalidParameter(e.to_string()))?;
+    names
+        .access(actions, resources)
+        .map_err(|error| CheckError::InvalidParameter(error.to_string()))?;
+
     let actions = actions.iter().map(|action| Glob::new(&action.to_ascii_lowercase())).collect();
     let resources = resources.iter().map(|resource| Glob::new(resource)).collect();
-    Ok(Check { actions, resources, ..Check::new(&policy, policy_type) }.run(should_continue))
+    let check = Check { actions, resources, ..Check::new(&policy, policy_type) };
+    Ok(check.run(should_continue))
 }
 
 /// Checks that the resource-based policy `document` grants no public access. `resource_type` is a
@@ -104,8 +117,8 @@ pub fn no_public_access(
         return Err(CheckError::InvalidParameter(message));
     }
     let policy = compile(document, PolicyType::Resource)?;
-    Ok(Check { is_public_only: true, ..Check::new(&policy, PolicyType::Resource) }
-        .run(should_continue))
+    let check = Check { is_public_only: true, ..Check::new(&policy, PolicyType::Resource) };
+    Ok(check.run(should_continue))
 }
 
 fn kind(policy_type: PolicyType) -> PolicyKind {
@@ -118,7 +131,7 @@ fn kind(policy_type: PolicyType) -> PolicyKind {
 fn compile(text: &str, policy_type: PolicyType) -> Result<Arc<CompiledPolicy>, CheckError> {
     let document = PolicyDocument::parse(text, kind(policy_type))
         .map_err(|error| CheckError::InvalidPolicy(error.to_string()))?;
-    if document.statements().iter().all(|s| s.effect == StatementEffect::Deny) {
+    if document.statements().iter().all(|statement| statement.effect == StatementEffect::Deny) {
         return Err(CheckError::NoAllowStatement);
     }
     Ok(Arc::new(CompiledPolicy::compile(PolicySource::Resource("policy".into()), &document)))
@@ -130,8 +143,11 @@ struct Check<'a> {
     kind: PolicyKind,
     /// Requests that this policy allows are permitted.
     existing: Option<&'a Arc<CompiledPolicy>>,
+    /// The actions to consider. If there are none, all are considered.
     actions: Vec<Glob>,
+    /// The resources to consider. If there are none, all are considered.
     resources: Vec<Glob>,
+    /// Whether only public requests are considered.
     is_public_only: bool,
 }
 
@@ -155,11 +171,13 @@ impl<'a> Check<'a> {
         let Some(mut classes) = relevant_classes(&documents, sets, None, &[]) else {
             return CheckResult::Unknown(SearchLimit::Budget.description().to_owned());
         };
+
         let mut excluded = Vec::new();
         if self.is_public_only {
             classes.retain(CallerClass::is_public);
             excluded = restricting_conditions(&documents.all());
         }
+
         let query = Query {
             denied_by: existing.as_ref(),
             actions: &self.actions,
@@ -173,19 +191,16 @@ impl<'a> Check<'a> {
             Proof::Proved => CheckResult::Pass,
             Proof::Unknown(limit) => CheckResult::Unknown(limit.description().to_owned()),
             Proof::Refuted(witness) => {
-                let offends = |statement: &StatementRef| {
+                // The witness shows one violation. Other statements may allow others.
+                let allows_violation = |statement: &StatementRef| {
+                    if allows_witness(statement, &witness) {
+                        return true;
+                    }
                     let query = Query { statement: Some(statement), ..query };
-                    allows_witness(statement, &witness)
-                        || budget.spend(1).is_ok()
-                            && query.prove(&classes, &budget).witness().is_some()
+                    budget.spend(1).is_ok() && query.prove(&classes, &budget).witness().is_some()
                 };
-                let reason = |statement: StatementRef| Reason {
-                    statement_index: statement.index,
-                    statement_id: statement.sid().filter(|sid| !sid.is_empty()).map(str::to_owned),
-                };
-                CheckResult::Fail(
-                    allow_statements(self.policy).filter(offends).map(reason).collect(),
-                )
+                let violating = allow_statements(self.policy).filter(allows_violation);
+                CheckResult::Fail(violating.map(|statement| Reason::new(&statement)).collect())
             }
         }
     }

@@ -10,6 +10,7 @@ use tidegate_policy::{CompiledPolicy, Organization, PolicyKind};
 
 use crate::snapshot::{Account, AccountDetails, PolicyLevels, Snapshot};
 
+mod files;
 mod parse;
 
 /// The omissions of an export. Every result that is based on one includes this sentence.
@@ -111,43 +112,46 @@ impl OrganizationExport {
     ///
     /// Fails if an account's file does not contain complete authorization details.
     pub fn snapshot(&self, is_needed: impl Fn(AccountId) -> bool) -> Result<Snapshot, ExportError> {
-        let mut all = Snapshot::default();
-        for (&id, exported) in self.accounts.iter().filter(|(id, a)| a.is_active && is_needed(**id))
-        {
-            let file = format!("accounts/{id}.json");
+        let mut snapshot = Snapshot::default();
+        for (&id, exported) in &self.accounts {
+            if !exported.is_active || !is_needed(id) {
+                continue;
+            }
             let account = match &exported.details {
-                Ok(text) => {
-                    let details =
-                        AccountDetails::parse(text).map_err(|e| ExportError::new(&file, e))?;
-                    details
-                        .check_owner(id, &self.partition)
-                        .map_err(|error| ExportError::new(&file, error.to_string()))?;
-                    Account::resolve(&details, id, &self.partition)
-                }
+                Ok(text) => self.parse_account(id, text)?,
                 Err(reason) => {
-                    all.unread.insert(id, reason.clone());
+                    snapshot.unread.insert(id, reason.clone());
                     Account::empty(id, &self.partition)
                 }
             };
-            let account = Account { is_management: id == self.management_account, ..account };
-            let ancestors = self.ancestors(&exported.parent);
-            let account = account.in_organization(
-                Some(self.position(&ancestors)),
-                self.levels(id, &ancestors, PolicyKind::ServiceControl),
-                self.levels(id, &ancestors, PolicyKind::ResourceControl),
-            );
-            all.accounts.insert(id, account);
+            snapshot.accounts.insert(id, self.place(account, &exported.parent));
         }
-        Ok(all)
+        Ok(snapshot)
     }
 
-    fn position(&self, ancestors: &[&str]) -> Arc<Organization> {
-        Arc::new(Organization::new(&self.id, &format!("{}/{}/", self.id, ancestors.join("/"))))
+    fn parse_account(&self, id: AccountId, text: &str) -> Result<Account, ExportError> {
+        let error = |problem: String| ExportError::new(&format!("accounts/{id}.json"), problem);
+        let details = AccountDetails::parse(text).map_err(error)?;
+        details.check_owner(id, &self.partition).map_err(|problem| error(problem.to_string()))?;
+        Ok(Account::resolve(&details, id, &self.partition))
+    }
+
+    /// Gives an account its path in the organization, and the policies that apply under `parent`.
+    fn place(&self, mut account: Account, parent: &str) -> Account {
+        let ancestors = self.ancestors(parent);
+        let path = format!("{}/{}/", self.id, ancestors.join("/"));
+        let organization = Arc::new(Organization::new(&self.id, &path));
+        let scps = self.levels(account.id, &ancestors, PolicyKind::ServiceControl);
+        let rcps = self.levels(account.id, &ancestors, PolicyKind::ResourceControl);
+
+        account.is_management = account.id == self.management_account;
+        account.in_organization(Some(organization), scps, rcps)
     }
 
     /// Returns the IDs from the root down to `parent`.
     fn ancestors<'a>(&'a self, parent: &'a str) -> Vec<&'a str> {
         let mut ancestors = vec![parent];
+        // Each unit is listed after its parent, so one backward pass finds them all.
         for unit in self.units.iter().rev() {
             if ancestors.last() == Some(&unit.id.as_str()) {
                 ancestors.push(&unit.parent);
@@ -162,12 +166,19 @@ impl OrganizationExport {
         if account == self.management_account || !self.enabled.contains(&kind) {
             return Vec::new();
         }
-        let targets = ancestors.iter().copied().chain([account.as_str()]);
-        let levels = targets.map(|target| self.attached(target, kind).cloned().collect::<Vec<_>>());
-        // `RCPFullAWSAccess` cannot be detached, so a level that lists no RCP restricts nothing.
-        levels.filter(|level| kind == PolicyKind::ServiceControl || !level.is_empty()).collect()
+
+        let mut levels = PolicyLevels::new();
+        for target in ancestors.iter().copied().chain([account.as_str()]) {
+            let level: Vec<_> = self.attached(target, kind).cloned().collect();
+            // `RCPFullAWSAccess` cannot be detached, so a level that lists no RCP restricts nothing.
+            if kind == PolicyKind::ServiceControl || !level.is_empty() {
+                levels.push(level);
+            }
+        }
+        levels
     }
 
+    /// Iterates over the policies of one type that are attached directly to `target`.
     fn attached(
         &self,
         target: &str,

@@ -13,6 +13,16 @@ pub(crate) enum Step {
     Char(char),
 }
 
+impl Step {
+    fn parse(character: char) -> Self {
+        match character {
+            '*' => Self::Star,
+            '?' => Self::Any,
+            literal => Self::Char(literal),
+        }
+    }
+}
+
 /// A normalized pattern. A run of wildcards becomes its `?`s followed by at most one `*`, so `*?`
 /// equals `?*`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,31 +31,31 @@ pub(crate) struct Glob(Box<[Step]>);
 impl Glob {
     /// Parses a pattern in which `*` and `?` are wildcards.
     pub(crate) fn new(pattern: &str) -> Self {
-        Self::from_steps(pattern.chars().map(|c| match c {
-            '*' => Step::Star,
-            '?' => Step::Any,
-            c => Step::Char(c),
-        }))
+        Self::from_steps(pattern.chars().map(Step::parse))
     }
 
+    /// Normalizes a sequence of steps.
     pub(crate) fn from_steps(steps: impl IntoIterator<Item = Step>) -> Self {
-        let (mut all, mut star) = (Vec::new(), false);
+        let mut normalized = Vec::new();
+        // A `*` is held back until its run of wildcards ends.
+        let mut has_pending_star = false;
         for step in steps {
             match step {
-                Step::Star => star = true,
-                Step::Any => all.push(step),
+                Step::Star => has_pending_star = true,
+                Step::Any => normalized.push(step),
                 Step::Char(_) => {
-                    if core::mem::take(&mut star) {
-                        all.push(Step::Star);
+                    if has_pending_star {
+                        normalized.push(Step::Star);
+                        has_pending_star = false;
                     }
-                    all.push(step);
+                    normalized.push(step);
                 }
             }
         }
-        if star {
-            all.push(Step::Star);
+        if has_pending_star {
+            normalized.push(Step::Star);
         }
-        Self(all.into())
+        Self(normalized.into())
     }
 
     pub(crate) fn steps(&self) -> &[Step] {
@@ -72,85 +82,89 @@ impl Glob {
     /// Returns `true` if a prefix check, without parsing all of `pattern`, shows that the two are
     /// disjoint.
     pub(crate) fn is_trivially_disjoint(&self, pattern: &str) -> bool {
-        self.prefix_differs_from(pattern.chars().map(|c| match c {
-            '*' => Step::Star,
-            '?' => Step::Any,
-            c => Step::Char(c),
-        }))
+        self.prefix_differs_from(pattern.chars().map(Step::parse))
     }
 
     /// Returns `true` if this matches everything that `other` matches. May return false negatives,
     /// but never false positives.
     pub(crate) fn covers(&self, other: &Self) -> bool {
-        !self.prefix_differs(other)
-            && fill_table(&self.0, &other.0, |left_step, right_step, next| {
-                match (left_step, right_step) {
-                    (None, None) => true,
-                    (Some(Step::Star), None) => next.first,
-                    (Some(Step::Star), Some(_)) => next.first || next.second,
-                    (Some(Step::Any), Some(Step::Any | Step::Char(_))) => next.both,
-                    (Some(Step::Char(a)), Some(Step::Char(b))) => a == b && next.both,
-                    _ => false,
-                }
-            })
+        !self.prefix_differs(other) && compare_suffixes(&self.0, &other.0, suffix_covers)
     }
 
     /// Returns `true` if some string matches both patterns.
     pub(crate) fn intersects(&self, other: &Self) -> bool {
-        !self.prefix_differs(other)
-            && fill_table(&self.0, &other.0, |left_step, right_step, next| {
-                match (left_step, right_step) {
-                    (None, None) => true,
-                    (Some(Step::Star), None) => next.first,
-                    (None, Some(Step::Star)) => next.second,
-                    (Some(Step::Star), Some(_)) | (Some(_), Some(Step::Star)) => {
-                        next.first || next.second
-                    }
-                    (Some(Step::Char(a)), Some(Step::Char(b))) => a == b && next.both,
-                    (Some(_), Some(_)) => next.both,
-                    _ => false,
-                }
-            })
+        !self.prefix_differs(other) && compare_suffixes(&self.0, &other.0, suffixes_intersect)
     }
 }
 
-/// Table results for shorter suffixes of the two patterns.
+/// The results for two suffixes after their first steps are skipped.
 #[derive(Clone, Copy)]
-struct Neighbors {
-    /// With the first pattern advanced by one step.
-    first: bool,
-    /// With the second pattern advanced by one step.
-    second: bool,
-    /// With both advanced.
+struct Skipping {
+    /// Without the first step of the left suffix.
+    left: bool,
+    /// Without the first step of the right suffix.
+    right: bool,
+    /// Without the first step of each.
     both: bool,
+}
+
+/// Returns `true` if the suffix that starts with `left` covers the one that starts with `right`.
+/// An empty suffix starts with `None`.
+fn suffix_covers(left: Option<Step>, right: Option<Step>, skipping: Skipping) -> bool {
+    match (left, right) {
+        (None, None) => true,
+        (Some(Step::Star), None) => skipping.left,
+        // A `*` either matches nothing more, or absorbs the other pattern's step.
+        (Some(Step::Star), Some(_)) => skipping.left || skipping.right,
+        (Some(Step::Any), Some(Step::Any | Step::Char(_))) => skipping.both,
+        (Some(Step::Char(left)), Some(Step::Char(right))) => left == right && skipping.both,
+        _ => false,
+    }
+}
+
+/// Like [`suffix_covers`], but returns `true` if some string matches both suffixes.
+fn suffixes_intersect(left: Option<Step>, right: Option<Step>, skipping: Skipping) -> bool {
+    match (left, right) {
+        (None, None) => true,
+        (Some(Step::Star), None) => skipping.left,
+        (None, Some(Step::Star)) => skipping.right,
+        (Some(Step::Star), Some(_)) | (Some(_), Some(Step::Star)) => {
+            skipping.left || skipping.right
+        }
+        (Some(Step::Char(left)), Some(Step::Char(right))) => left == right && skipping.both,
+        (Some(_), Some(_)) => skipping.both,
+        _ => false,
+    }
 }
 
 /// Applies `rule` to every pair of suffixes by dynamic programming and returns the result for the
 /// full patterns. Takes O(n * m) time.
-fn fill_table(
-    first: &[Step],
-    second: &[Step],
-    rule: impl Fn(Option<Step>, Option<Step>, Neighbors) -> bool,
+fn compare_suffixes(
+    left: &[Step],
+    right: &[Step],
+    rule: impl Fn(Option<Step>, Option<Step>, Skipping) -> bool,
 ) -> bool {
-    // One row per suffix of the first pattern. `row[j]` is for the second pattern's suffix of
-    // length `j`.
-    let mut below = vec![false; second.len() + 1];
-    for left_step in core::iter::once(None).chain(first.iter().rev().copied().map(Some)) {
-        let mut row = Vec::with_capacity(second.len() + 1);
-        let (mut left, mut below_left) = (false, false);
-        let right_steps = core::iter::once(None).chain(second.iter().rev().copied().map(Some));
-        for (right_step, under) in right_steps.zip(&below) {
-            left = rule(
-                left_step,
-                right_step,
-                Neighbors { first: *under, second: left, both: below_left },
-            );
-            below_left = *under;
-            row.push(left);
+    // There is one row for each suffix of `left`, and one column for each suffix of `right`.
+    let mut previous_row = vec![false; right.len() + 1];
+    for left_step in suffix_starts(left) {
+        let mut row = Vec::with_capacity(right.len() + 1);
+        let mut previous_cell = false;
+        let mut diagonal = false;
+        for (right_step, &above) in suffix_starts(right).zip(&previous_row) {
+            let skipping = Skipping { left: above, right: previous_cell, both: diagonal };
+            let cell = rule(left_step, right_step, skipping);
+            row.push(cell);
+            previous_cell = cell;
+            diagonal = above;
         }
-        below = row;
+        previous_row = row;
     }
-    below.last().copied().unwrap_or_default()
+    previous_row.last().copied().unwrap_or_default()
+}
+
+/// Iterates over the first step of each suffix, from the empty suffix to the whole pattern.
+fn suffix_starts(steps: &[Step]) -> impl Iterator<Item = Option<Step>> {
+    core::iter::once(None).chain(steps.iter().rev().copied().map(Some))
 }
 
 impl fmt::Display for Glob {

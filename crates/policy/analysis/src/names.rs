@@ -44,12 +44,14 @@ impl<'a> NameValidator<'a> {
         if action == "*" {
             return Ok(());
         }
-        let is_well_formed = Action::parse(&action.replace(['*', '?'], "x")).is_ok();
-        let Some((prefix, name)) = action.split_once(':').filter(|_| is_well_formed) else {
-            return Err(NameError(format!("invalid action `{action}`: expected `service:Name`")));
-        };
+        let malformed = || NameError(format!("invalid action `{action}`: expected `service:Name`"));
+        // A wildcard is valid wherever a letter is.
+        Action::parse(&action.replace(['*', '?'], "x")).map_err(|_| malformed())?;
+        let (prefix, name) = action.split_once(':').ok_or_else(malformed)?;
+
         let prefix = prefix.to_ascii_lowercase();
-        let mut services = self.catalog.services().filter(|s| wildcard_matches(&prefix, s.prefix));
+        let mut services =
+            self.catalog.services().filter(|service| wildcard_matches(&prefix, service.prefix));
         if self.allow_unknown_actions
             || UNLISTED_ACTIONS.iter().any(|unlisted| unlisted.eq_ignore_ascii_case(action))
             || services.any(|service| self.has_action(service, name))
@@ -66,19 +68,33 @@ impl<'a> NameValidator<'a> {
     /// Fails if an action is invalid, if a resource can match no ARN of a known service, or if
     /// every pair confuses an S3 bucket with its objects.
     pub fn access<T: AsRef<str>>(self, actions: &[T], resources: &[T]) -> Result<(), NameError> {
-        actions.iter().try_for_each(|action| self.action(action.as_ref()))?;
-        resources.iter().try_for_each(|resource| self.resource(resource.as_ref()))?;
-        let pairs = actions.iter().flat_map(|a| resources.iter().map(move |r| (a, r)));
-        let mut mismatches = pairs.map(|(a, r)| self.s3_mismatch(a.as_ref(), r.as_ref()));
-        let first = mismatches.next().flatten();
-        first.filter(|_| mismatches.all(|other| other.is_some())).map_or(Ok(()), Err)
+        for action in actions {
+            self.action(action.as_ref())?;
+        }
+        for resource in resources {
+            self.resource(resource.as_ref())?;
+        }
+
+        let mut first_mismatch = None;
+        for action in actions {
+            for resource in resources {
+                // One pair that a request can have is enough.
+                let Some(mismatch) = self.s3_mismatch(action.as_ref(), resource.as_ref()) else {
+                    return Ok(());
+                };
+                first_mismatch.get_or_insert(mismatch);
+            }
+        }
+        first_mismatch.map_or(Ok(()), Err)
     }
 
+    /// Checks that `resource` can match an ARN of a known service.
     fn resource(self, resource: &str) -> Result<(), NameError> {
         if !Glob::new(resource).intersects(&Glob::new("arn:*:*:*:*:*")) {
             return Err(NameError(format!("`{resource}` is not an ARN or a pattern for ARNs")));
         }
         let Some(ArnRef { service, .. }) = ArnRef::parse(resource) else { return Ok(()) };
+
         let prefixes = || self.catalog.services().map(|known| known.prefix);
         let mut types = self.catalog.services().flat_map(Service::resource_types);
         if self.allow_unknown_actions
@@ -96,7 +112,9 @@ impl<'a> NameValidator<'a> {
     /// resource types are too incomplete to reject a query.
     fn s3_mismatch(self, action: &str, resource: &str) -> Option<NameError> {
         let action = self.catalog.action(action).filter(|action| action.service == "s3")?;
-        let arn = ArnRef::parse(resource).filter(|a| a.service == "s3" && a.account.is_empty())?;
+        let arn =
+            ArnRef::parse(resource).filter(|arn| arn.service == "s3" && arn.account.is_empty())?;
+
         let supports = |name| action.resource_types.iter().any(|known| known.name == name);
         let (kind, intended) = match (supports("bucket"), supports("object")) {
             (true, false) => ("buckets", resource.split_once('/')?.0.to_owned()),
@@ -114,9 +132,12 @@ impl<'a> NameValidator<'a> {
 
     /// Returns a similar action of the same service, or else the same name in another service.
     fn suggest(self, prefix: &str, name: &str) -> Option<String> {
-        if let Some(known) = self.catalog.service(prefix).and_then(|s| intended_action(s, name)) {
+        if let Some(service) = self.catalog.service(prefix)
+            && let Some(known) = intended_action(service, name)
+        {
             return Some(format!("{prefix}:{known}"));
         }
+
         let others = self.catalog.services().filter(|service| self.has_action(service, name));
         let others: Vec<&str> = others.map(|service| service.prefix).collect();
         let other = match others.as_slice() {
@@ -128,10 +149,12 @@ impl<'a> NameValidator<'a> {
 }
 
 fn unknown(subject: &str, suggestion: Option<String>) -> NameError {
-    let hint = suggestion.map_or_else(
-        || "it matches nothing in the built-in catalog or your service definitions.".to_owned(),
-        |known| format!("did you mean `{known}`?"),
-    );
+    let hint = match suggestion {
+        Some(known) => format!("did you mean `{known}`?"),
+        None => {
+            "it matches nothing in the built-in catalog or your service definitions.".to_owned()
+        }
+    };
     NameError(format!(
         "unknown {subject}: {hint} If it is newer than the catalog, pass --allow-unknown-actions \
          to an offline command or `tidegate dev`, or set `allow_unknown_actions` on the node"
@@ -139,60 +162,4 @@ fn unknown(subject: &str, suggestion: Option<String>) -> NameError {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn check(actions: &str, resources: &str, allow_unknown: bool) -> Result<(), NameError> {
-        let [actions, resources] =
-            [actions, resources].map(|text| text.split_whitespace().collect::<Vec<_>>());
-        NameValidator::new(Catalog::built_in(), allow_unknown).access(&actions, &resources)
-    }
-
-    #[test]
-    fn accepts_names_that_can_match() {
-        for (actions, resources) in [
-            ("* *:* s3:Get* S3:getobject s?:*Object *:PassRole tidegate:CreateBackup", "*"),
-            ("iam:GetAccountProperties", ""),
-            ("", "arn:aws:kms:*:key/* arn:* *photos* arn:aws:*:::x arn:aws:iam::111122223333:root"),
-            ("s3:GetObject", "arn:aws:s3:::b arn:aws:s3:::b/*"),
-            ("s3:GetObject s3:ListBucket", "arn:aws:s3:::b"),
-            ("s3:GetObject", "arn:aws:s3:::b*"),
-            ("s3:ListBucket", "arn:aws:s3:us-east-1:111122223333:accesspoint/a"),
-        ] {
-            assert_eq!(check(actions, resources, false), Ok(()));
-        }
-    }
-
-    #[test]
-    fn rejects_unknown_names_unless_they_are_allowed() {
-        for (actions, resources, hint) in [
-            ("secretmanager:GetSecretValue", "", "`secretsmanager:GetSecretValue`?"),
-            ("secretmanager:*", "", "`secretsmanager:*`?"),
-            ("s3:GetObject sts:PassRole", "", "`iam:PassRole`?"),
-            ("iam:PassRolee", "", "`iam:PassRole`?"),
-            ("s3:HeadObject", "", "`s3:GetObject`?"),
-            ("s3:Gte*", "", "matches nothing"),
-            ("*:NotInTheCatalogYet", "", "matches nothing"),
-            ("shop:Refund", "", "matches nothing"),
-            ("", "arn:aws:secretmanager:*:*:secret:*", "`secretsmanager`?"),
-        ] {
-            let error = check(actions, resources, false).unwrap_err().to_string();
-            assert!(error.contains(hint) && error.contains("allow_unknown_actions"), "{error}");
-            assert_eq!(check(actions, resources, true), Ok(()));
-        }
-    }
-
-    #[test]
-    fn always_rejects_impossible_requests() {
-        for (actions, resources, hint) in [
-            ("GetObject", "", "expected `service:Name`"),
-            ("", "photos/*", "not an ARN"),
-            ("", "arn:aws:s3::photos", "not an ARN"),
-            ("s3:GetObject s3:PutObject", "arn:aws:s3:::b", "`arn:aws:s3:::b/*`?"),
-            ("s3:DeleteBucket", "arn:aws:s3:::b/*", "`arn:aws:s3:::b`?"),
-        ] {
-            let error = check(actions, resources, true).unwrap_err().to_string();
-            assert!(error.contains(hint), "{error}");
-        }
-    }
-}
+mod tests;

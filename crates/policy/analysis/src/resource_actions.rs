@@ -4,7 +4,7 @@
 //! to apply a command or to restore a backup.
 
 use tidegate_policy::{
-    ActionBlock, PolicyDocument, ResourceBlock,
+    ActionBlock, PolicyDocument, ResourceBlock, Statement,
     catalog::{self, CatalogAction, Service},
 };
 
@@ -32,50 +32,79 @@ pub fn check(
     policy: &PolicyDocument,
     allow_unknown: bool,
 ) -> Result<(), ActionError> {
-    let types: &[&str] = match service {
+    let resource_types: &[&str] = match service {
         "dynamodb" => &["table"],
         "s3" => &["bucket", "object"],
         "sns" => &["topic"],
         "sqs" => &["queue"],
         _ => return Ok(()),
     };
-    let Some(known) = catalog::service(service) else { return Ok(()) };
+    let Some(service) = catalog::service(service) else { return Ok(()) };
+
+    let checker = Checker { service, resource_types, allow_unknown };
     for statement in policy.statements() {
         for action in statement.actions.listed() {
-            let own = action.split_once(':').filter(|(p, _)| p.eq_ignore_ascii_case(service));
-            let Some((_, name)) = own else { continue };
-            let invalid = |reason: &str| Err(invalid_action(service, action, reason));
-            if service == "sns" && name.contains(['*', '?']) {
-                return invalid("is a pattern, but a topic's policy must list its actions");
-            }
-            let matches = catalog::expand(action);
-            if matches.is_empty() {
-                // SNS still accepts this action, which older default policies have.
-                if allow_unknown || action.eq_ignore_ascii_case("sns:Receive") {
-                    continue;
-                }
-                return invalid(&describe_unknown(known, name));
-            }
-            if matches!(statement.actions, ActionBlock::NotAction(_)) {
-                continue;
-            }
-            let supports = |kind: &str| matches.iter().any(|found| applies_to(found, kind));
-            if !types.iter().copied().any(supports) {
-                return invalid("cannot be used in this resource's policy");
-            }
-            if let ("s3", ResourceBlock::Resource(arns)) = (service, &statement.resources) {
-                let (on_bucket, on_objects) = (supports("bucket"), supports("object"));
-                if !arns.iter().any(|arn| if arn.contains('/') { on_objects } else { on_bucket }) {
-                    let needed = if on_bucket { "the bucket's ARN" } else { "an ARN of objects" };
-                    return Err(ActionError {
-                        message: "Action does not apply to any resource(s) in statement".to_owned(),
-                        hint: format!("(`{action:.128}` needs {needed})"),
-                    });
-                }
-            }
+            checker.check_action(statement, action)?;
         }
     }
     Ok(())
+}
+
+/// The rules of one service.
+struct Checker<'a> {
+    service: &'a Service<'a>,
+    /// The types of the resources that the policy governs.
+    resource_types: &'a [&'a str],
+    allow_unknown: bool,
+}
+
+impl Checker<'_> {
+    /// Checks one action or pattern of `statement`. Those of other services pass.
+    fn check_action(&self, statement: &Statement, action: &str) -> Result<(), ActionError> {
+        let service = self.service.prefix;
+        let Some((prefix, name)) = action.split_once(':') else { return Ok(()) };
+        if !prefix.eq_ignore_ascii_case(service) {
+            return Ok(());
+        }
+
+        let invalid = |reason: &str| Err(invalid_action(service, action, reason));
+        if service == "sns" && name.contains(['*', '?']) {
+            return invalid("is a pattern, but a topic's policy must list its actions");
+        }
+
+        let matches = catalog::expand(action);
+        if matches.is_empty() {
+            // SNS still accepts this action, which older default policies have.
+            if self.allow_unknown || action.eq_ignore_ascii_case("sns:Receive") {
+                return Ok(());
+            }
+            return invalid(&describe_unknown(self.service, name));
+        }
+        if matches!(statement.actions, ActionBlock::NotAction(_)) {
+            return Ok(());
+        }
+
+        let supports = |kind: &str| matches.iter().any(|found| applies_to(found, kind));
+        if !self.resource_types.iter().copied().any(supports) {
+            return invalid("cannot be used in this resource's policy");
+        }
+
+        // S3 also requires one of the statement's resources to be of a type that fits the action.
+        if service == "s3"
+            && let ResourceBlock::Resource(arns) = &statement.resources
+        {
+            let on_bucket = supports("bucket");
+            let on_objects = supports("object");
+            if !arns.iter().any(|arn| if arn.contains('/') { on_objects } else { on_bucket }) {
+                let needed = if on_bucket { "the bucket's ARN" } else { "an ARN of objects" };
+                return Err(ActionError {
+                    message: "Action does not apply to any resource(s) in statement".to_owned(),
+                    hint: format!("(`{action:.128}` needs {needed})"),
+                });
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Returns whether the policy of a resource of this type can name `action`.

@@ -28,8 +28,11 @@ pub struct NoAllowError(usize);
 ///
 /// Fails for the first level that has none.
 pub fn check_levels(levels: &[Vec<Arc<CompiledPolicy>>]) -> Result<(), NoAllowError> {
-    let closed = levels.iter().position(|level| {
-        level.iter().flat_map(|p| p.statements()).all(|s| s.effect == StatementEffect::Deny)
-    });
-    closed.map_or(Ok(()), |index| Err(NoAllowError(index + 1)))
+    for (index, level) in levels.iter().enumerate() {
+        let mut statements = level.iter().flat_map(|policy| policy.statements());
+        if !statements.any(|statement| statement.effect == StatementEffect::Allow) {
+            return Err(NoAllowError(index + 1));
+        }
+    }
+    Ok(())
 }

@@ -1,29 +1,43 @@
 //! Identity providers from which anyone can obtain a token (AWS, "Identity-provider controls for
 //! shared OIDC providers").
+//!
+//! A *tenant* is one customer of such a provider. A trust policy that does not test a claim which
+//! identifies the tenant trusts all of them.
 
-/// Each provider's issuer, with the claims that identify a tenant.
-const PROVIDERS: [(&str, &[&str]); 17] = [
+struct Provider {
+    issuer: &'static str,
+    /// The claims that identify a tenant.
+    tenant_claims: &'static [&'static str],
+}
+
+const PROVIDERS: &[Provider] = &[
     // Any service account can request a token with any `oaud`.
-    ("accounts.google.com", &["aud", "sub"]),
-    ("agent.buildkite.com", &["sub"]),
-    ("api.pulumi.com/oidc", &["aud", "sub"]),
-    ("app.terraform.io", &["sub"]),
-    ("cognito-identity.amazonaws.com", &["aud", "sub"]),
-    ("gitlab.com", &["sub"]),
-    ("graph.facebook.com", &["app_id", "id"]),
-    ("oidc.codefresh.io", &["sub"]),
-    ("oidc.vercel.com", &["aud", "sub"]),
-    ("proidc.upbound.io", &["sub"]),
-    ("sandboxes.cloud", &["aud"]),
-    ("scalr.io", &["sub"]),
-    ("studio.datachain.ai/api", &["sub"]),
-    (
-        "token.actions.githubusercontent.com",
-        &["sub", "repository", "repository_id", "repository_owner", "repository_owner_id"],
-    ),
-    ("tokens.cloud.shisho.dev", &["sub"]),
-    ("vstoken.actions.githubusercontent.com", &["sub"]),
-    ("www.amazon.com", &["app_id", "user_id"]),
+    Provider { issuer: "accounts.google.com", tenant_claims: &["aud", "sub"] },
+    Provider { issuer: "agent.buildkite.com", tenant_claims: &["sub"] },
+    Provider { issuer: "api.pulumi.com/oidc", tenant_claims: &["aud", "sub"] },
+    Provider { issuer: "app.terraform.io", tenant_claims: &["sub"] },
+    Provider { issuer: "cognito-identity.amazonaws.com", tenant_claims: &["aud", "sub"] },
+    Provider { issuer: "gitlab.com", tenant_claims: &["sub"] },
+    Provider { issuer: "graph.facebook.com", tenant_claims: &["app_id", "id"] },
+    Provider { issuer: "oidc.codefresh.io", tenant_claims: &["sub"] },
+    Provider { issuer: "oidc.vercel.com", tenant_claims: &["aud", "sub"] },
+    Provider { issuer: "proidc.upbound.io", tenant_claims: &["sub"] },
+    Provider { issuer: "sandboxes.cloud", tenant_claims: &["aud"] },
+    Provider { issuer: "scalr.io", tenant_claims: &["sub"] },
+    Provider { issuer: "studio.datachain.ai/api", tenant_claims: &["sub"] },
+    Provider {
+        issuer: "token.actions.githubusercontent.com",
+        tenant_claims: &[
+            "sub",
+            "repository",
+            "repository_id",
+            "repository_owner",
+            "repository_owner_id",
+        ],
+    },
+    Provider { issuer: "tokens.cloud.shisho.dev", tenant_claims: &["sub"] },
+    Provider { issuer: "vstoken.actions.githubusercontent.com", tenant_claims: &["sub"] },
+    Provider { issuer: "www.amazon.com", tenant_claims: &["app_id", "user_id"] },
 ];
 
 /// The beginnings of subjects in which the tenant's name comes next.
@@ -41,20 +55,23 @@ const SUBJECT_PREFIXES: [&str; 8] = [
 /// Returns the issuer of a `Federated` principal, given by domain or ARN, if it is shared.
 pub(crate) fn issuer(provider: &str) -> Option<&'static str> {
     let name = provider.split_once(":oidc-provider/").map_or(provider, |(_, name)| name);
-    let mut issuers = PROVIDERS.iter().map(|(issuer, _)| *issuer);
-    issuers.find(|issuer| issuer.eq_ignore_ascii_case(name.trim_end_matches('/')))
+    let name = name.trim_end_matches('/');
+    let found = PROVIDERS.iter().find(|provider| provider.issuer.eq_ignore_ascii_case(name))?;
+    Some(found.issuer)
 }
 
 /// Returns the shared issuer whose tenants the lowercase condition `key` identifies.
 pub(crate) fn issuer_of_tenant_key(key: &str) -> Option<&'static str> {
     let (name, claim) = key.rsplit_once(':')?;
-    let found =
-        PROVIDERS.iter().find(|(issuer, claims)| *issuer == name && claims.contains(&claim));
-    found.map(|(issuer, _)| *issuer)
+    let found = PROVIDERS.iter().find(|provider| provider.issuer == name)?;
+    found.tenant_claims.contains(&claim).then_some(found.issuer)
 }
 
 /// Returns `true` if all subjects that start with `head` belong to one tenant.
 pub(crate) fn names_tenant(head: &str) -> bool {
-    let mut rests = SUBJECT_PREFIXES.iter().filter_map(|prefix| head.strip_prefix(*prefix));
-    rests.any(|rest| rest.contains([':', '/', '@']))
+    // The tenant's name is complete only if a separator follows it.
+    SUBJECT_PREFIXES
+        .iter()
+        .filter_map(|prefix| head.strip_prefix(*prefix))
+        .any(|rest| rest.contains([':', '/', '@']))
 }

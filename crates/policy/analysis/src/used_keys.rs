@@ -1,4 +1,7 @@
-//! Lists the condition keys that a policy reads.
+//! Lists the condition keys that a policy, a condition or a list of patterns reads.
+//!
+//! Variables are read as AWS reads them. [`CompiledPolicy::referenced_keys`] also lists those that
+//! the evaluator's strict rules would find.
 
 use std::sync::Arc;
 
@@ -15,17 +18,22 @@ pub(crate) fn keys(policy: &Arc<CompiledPolicy>) -> impl Iterator<Item = &Key> {
     })
 }
 
+/// Iterates over the keys of a condition's variables, and then its own key.
 pub(crate) fn condition_keys(condition: &Condition) -> impl Iterator<Item = &Key> {
     variables(condition.templates()).chain([&condition.key])
 }
 
+/// Iterates over the keys of the variables in `templates`.
 pub(crate) fn variables(templates: &[Template]) -> impl Iterator<Item = &Key> {
-    let parts = templates.iter().filter_map(|template| match template {
-        Template::Plain(_) => None,
-        Template::Parts(parts) => Some(parts.iter()),
-    });
-    parts.flatten().filter_map(|part| match part {
+    templates.iter().flat_map(parts).filter_map(|part| match part {
         TemplatePart::Variable { key, .. } => key.as_ref(),
-        _ => None,
+        TemplatePart::Pattern(_) | TemplatePart::Escape(_) => None,
     })
+}
+
+fn parts(template: &Template) -> &[TemplatePart] {
+    match template {
+        Template::Plain(_) => &[],
+        Template::Parts(parts) => parts,
+    }
 }

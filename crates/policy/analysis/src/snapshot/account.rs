@@ -102,12 +102,20 @@ impl Account {
     /// user, those members, the guardrails, and the policy of `resource`.
     #[must_use]
     pub fn select(&self, is_selected: impl Fn(&Member) -> bool, resource: Option<&str>) -> Self {
-        let members = self.members.iter().filter(|m| iam_arn::is_root(&m.arn) || is_selected(m));
-        let policy = resource
-            .and_then(|arn| Some((arn.to_owned(), self.resource_policies.get(arn)?.clone())));
+        let members = self
+            .members
+            .iter()
+            .filter(|member| iam_arn::is_root(&member.arn) || is_selected(member));
+        let mut resource_policies = BTreeMap::new();
+        if let Some(arn) = resource
+            && let Some(policy) = self.resource_policies.get(arn)
+        {
+            resource_policies.insert(arn.to_owned(), policy.clone());
+        }
+
         Self {
             members: members.cloned().collect(),
-            resource_policies: policy.into_iter().collect(),
+            resource_policies,
             is_management: self.is_management,
             is_organization_unknown: self.is_organization_unknown,
             organization: self.organization.clone(),
@@ -155,9 +163,10 @@ impl Account {
         member: &Member,
         resource: Option<&Arc<CompiledPolicy>>,
     ) -> Result<PolicySet, Unknown> {
-        let compiled = |attachment: &Attachment| {
+        let compiled = |attachment: &Attachment| -> Result<_, Unknown> {
             let policy = attachment.policy.compiled()?;
-            self.check_organization(policy).map(|()| Arc::clone(policy))
+            self.check_organization(policy)?;
+            Ok(Arc::clone(policy))
         };
         let inherited = member.groups.iter().flat_map(|group| &group.policies);
         let identity = member.policies.iter().chain(inherited).map(compiled);
@@ -177,13 +186,20 @@ impl Account {
     ///
     /// Fails if evaluating the policy for one of the account's principals would need a guess.
     pub fn check_organization(&self, policy: &Arc<CompiledPolicy>) -> Result<(), Unknown> {
-        let tested = self.is_organization_unknown.then_some(policy);
-        tested.and_then(Unknown::without_organization).map_or(Ok(()), Err)
+        if self.is_organization_unknown
+            && let Some(unknown) = Unknown::without_organization(policy)
+        {
+            return Err(unknown);
+        }
+        Ok(())
     }
 
     /// Iterates over the members whose policies are unknown.
     pub fn unknown_members(&self) -> impl Iterator<Item = (&Arc<str>, Unknown)> {
-        self.members.iter().filter_map(|m| Some((&m.arn, self.policy_set(m, None).err()?)))
+        self.members.iter().filter_map(|member| {
+            let unknown = self.policy_set(member, None).err()?;
+            Some((&member.arn, unknown))
+        })
     }
 
     /// Iterates over the ARNs of the roles.
@@ -209,27 +225,24 @@ impl Account {
 
     /// Hashes everything that an escalation search reads, without compiling any policy.
     pub fn fingerprint(&self, hasher: &mut impl Hasher) {
-        // The text of a managed policy is hashed only once, however often it is attached.
-        fn keys(list: &[Attachment]) -> Vec<(&str, Option<&str>)> {
-            let keys = list.iter().map(|Attachment { name, policy }| {
-                (&**name, policy.text().filter(|_| !name.starts_with("arn:")))
-            });
-            keys.collect()
-        }
-        let paths = self.organization.as_ref().map(|organization| organization.paths());
-        (&self.facts, self.is_management, paths, self.service_control.len()).hash(hasher);
+        self.facts.hash(hasher);
+        self.is_management.hash(hasher);
+        self.organization.as_ref().map(|organization| organization.paths()).hash(hasher);
+        // The number of levels separates the SCPs from the RCPs.
+        self.service_control.len().hash(hasher);
+
         for member in &self.members {
-            let Member { arn, principal, policies, groups, boundary, has_instance_profile } =
-                member;
-            let groups: Vec<_> = groups.iter().map(|group| &group.arn).collect();
-            (arn, &principal.entity_id, &principal.tags, has_instance_profile).hash(hasher);
-            (groups, keys(policies), keys(boundary.as_slice())).hash(hasher);
+            hash_member(member, hasher);
         }
         for group in &self.groups {
-            (&group.arn, keys(&group.policies)).hash(hasher);
+            group.arn.hash(hasher);
+            hash_attachments(&group.policies, hasher);
         }
         for (arn, versions) in &*self.managed_policies {
-            (arn, versions.iter().map(|(id, p)| (id, p.text())).collect::<Vec<_>>()).hash(hasher);
+            (arn, versions.len()).hash(hasher);
+            for (id, policy) in versions {
+                (id, policy.text()).hash(hasher);
+            }
         }
         for (arn, policy) in &self.resource_policies {
             (arn, policy.text()).hash(hasher);
@@ -238,5 +251,23 @@ impl Account {
         for level in self.service_control.iter().chain(&self.resource_control) {
             level.iter().map(|policy| policy.text()).collect::<Vec<_>>().hash(hasher);
         }
+    }
+}
+
+fn hash_member(member: &Member, hasher: &mut impl Hasher) {
+    // Every field is named, so that a new one cannot be forgotten.
+    let Member { arn, principal, policies, groups, boundary, has_instance_profile } = member;
+    (arn, &principal.entity_id, &principal.tags, has_instance_profile).hash(hasher);
+    groups.iter().map(|group| &group.arn).collect::<Vec<_>>().hash(hasher);
+    hash_attachments(policies, hasher);
+    hash_attachments(boundary.as_slice(), hasher);
+}
+
+fn hash_attachments(attachments: &[Attachment], hasher: &mut impl Hasher) {
+    attachments.len().hash(hasher);
+    for Attachment { name, policy } in attachments {
+        // The text of a managed policy is hashed only once, however often it is attached.
+        let inline_text = if name.starts_with("arn:") { None } else { policy.text() };
+        (name, inline_text).hash(hasher);
     }
 }

@@ -37,6 +37,7 @@ pub struct AccountDetails {
     pub omitted: Vec<&'static str>,
 }
 
+/// The lists of users, groups and roles in a response.
 const LISTS: [&str; 3] = ["UserDetailList", "GroupDetailList", "RoleDetailList"];
 
 impl AccountDetails {
@@ -63,6 +64,7 @@ impl AccountDetails {
         let response = parse_response(text)?;
         let is_omitted = |list: &&str| response.get(*list).is_none_or(Yaml::is_null);
         let omitted = LISTS.into_iter().filter(is_omitted).collect();
+
         let details = Self::deserialize(response).map_err(|error| error.to_string())?;
         if details.entities().any(|(_, entity)| entity.name().is_empty()) {
             return Err("missing field `Arn`".to_owned());
@@ -82,6 +84,7 @@ impl AccountDetails {
         lists.into_iter().flat_map(|(kind, list)| list.iter().map(move |entity| (kind, entity)))
     }
 
+    /// Checks that no entity, and no part of one, is listed twice.
     pub(super) fn check_unique(&self) -> Result<(), AccountError> {
         let mut seen = BTreeSet::new();
         for (kind, entity) in self.entities() {
@@ -100,13 +103,15 @@ impl AccountDetails {
 
     /// Checks that all users and roles belong to the given account.
     pub(crate) fn check_owner(&self, id: AccountId, partition: &str) -> Result<(), AccountError> {
-        let mut principals = self.entities().filter(|(kind, _)| matches!(*kind, "user" | "role"));
-        let foreign = principals.find(|(kind, entity)| {
-            !entity.arn.starts_with(&format!("arn:{partition}:iam::{id}:{kind}/"))
-        });
-        foreign.map_or(Ok(()), |(_, entity)| {
-            Err(AccountError::ForeignPrincipal(entity.arn.clone(), id))
-        })
+        for (kind, entity) in self.entities() {
+            let is_principal = matches!(kind, "user" | "role");
+            if is_principal
+                && !entity.arn.starts_with(&format!("arn:{partition}:iam::{id}:{kind}/"))
+            {
+                return Err(AccountError::ForeignPrincipal(entity.arn.clone(), id));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the account and the partition in the ARN of the first user or role.
@@ -160,20 +165,34 @@ impl EntityDetail {
 
     /// Describes a part of the entity that it lists twice.
     fn duplicate(&self) -> Option<String> {
-        let versions = self.policy_version_list.iter();
-        if versions.clone().filter(|version| version.is_default_version).count() > 1 {
+        let versions = &self.policy_version_list;
+        if versions.iter().filter(|version| version.is_default_version).count() > 1 {
             return Some("the default version".to_owned());
         }
-        let inline = self.inline_policies.iter().map(|p| ("inline policy", &p.policy_name));
-        let versions = versions.map(|v| ("version", &v.version_id)).filter(|v| !v.1.is_empty());
-        // Only the tag keys of users and roles are case-insensitive.
-        let tags = self.tags.iter().filter(|_| !iam_arn::has_type(&self.arn, "policy"));
-        let mut parts = inline.chain(versions).chain(tags.map(|tag| ("tag", &tag.key)));
-        let mut seen = BTreeSet::new();
-        let (kind, name) =
-            parts.find(|(kind, name)| !seen.insert((*kind, name.to_ascii_lowercase())))?;
-        Some(format!("the {kind} `{name}`"))
+
+        let inline_names = self.inline_policies.iter().map(|policy| &policy.policy_name);
+        if let Some(name) = first_duplicate(inline_names) {
+            return Some(format!("the inline policy `{name}`"));
+        }
+
+        let version_ids = versions.iter().map(|version| &version.version_id);
+        if let Some(id) = first_duplicate(version_ids.filter(|id| !id.is_empty())) {
+            return Some(format!("the version `{id}`"));
+        }
+
+        // The tags of a policy can have keys that differ only in case.
+        if iam_arn::has_type(&self.arn, "policy") {
+            return None;
+        }
+        let key = first_duplicate(self.tags.iter().map(|tag| &tag.key))?;
+        Some(format!("the tag `{key}`"))
     }
+}
+
+/// Returns the first name that equals an earlier one, ignoring case.
+fn first_duplicate<'a>(mut names: impl Iterator<Item = &'a String>) -> Option<&'a String> {
+    let mut seen = BTreeSet::new();
+    names.find(|name| !seen.insert(name.to_ascii_lowercase()))
 }
 
 /// An inline policy of a user, group or role.

@@ -72,24 +72,31 @@ impl Member {
         &self,
         documents: impl IntoIterator<Item = &'a PolicyDocument>,
     ) -> BTreeSet<&'a str> {
-        let session = |name: &'a str| {
-            let own = [&self.principal.arn, &self.principal.user_id];
-            own.into_iter().find_map(|own| name.strip_prefix(own.strip_suffix(ANY_SESSION)?))
-        };
-        documents.into_iter().flat_map(PolicyDocument::aws_principals).filter_map(session).collect()
+        documents
+            .into_iter()
+            .flat_map(PolicyDocument::aws_principals)
+            .filter_map(|principal| self.session_in(principal))
+            .collect()
+    }
+
+    /// Returns the session's name, if `principal` is the ARN or ID of one of this role's sessions.
+    fn session_in<'a>(&self, principal: &'a str) -> Option<&'a str> {
+        [&self.principal.arn, &self.principal.user_id]
+            .into_iter()
+            .filter_map(|own| own.strip_suffix(ANY_SESSION))
+            .find_map(|prefix| principal.strip_prefix(prefix))
     }
 
     /// Returns a copy of a role member with a specific session name.
     #[must_use]
     pub fn with_session_name(&self, session: &str) -> Self {
-        let renamed = |text: &str| text.strip_suffix(ANY_SESSION).map(|t| format!("{t}{session}"));
         let mut member = self.clone();
-        if let (Some(arn), Some(id)) =
-            (renamed(&self.principal.arn), renamed(&self.principal.user_id))
+        if let Some(arn_prefix) = self.principal.arn.strip_suffix(ANY_SESSION)
+            && let Some(id_prefix) = self.principal.user_id.strip_suffix(ANY_SESSION)
         {
-            member.arn = arn.as_str().into();
-            member.principal.arn = arn.into();
-            member.principal.user_id = id.into();
+            member.arn = format!("{arn_prefix}{session}").into();
+            member.principal.arn = Arc::clone(&member.arn);
+            member.principal.user_id = format!("{id_prefix}{session}").into();
         }
         member
     }

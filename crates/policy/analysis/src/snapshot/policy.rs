@@ -16,15 +16,20 @@ impl Unknown {
         Self(format!("{name} is not in the account details").into())
     }
 
-    /// Returns the reason why `policy` cannot be evaluated without its account's organization.
+    /// Returns the reason why `policy` is unknown, if it tests the account's organization.
     pub(crate) fn without_organization(policy: &Arc<CompiledPolicy>) -> Option<Self> {
-        use Key::{PrincipalOrgId, PrincipalOrgPaths, ResourceOrgId, ResourceOrgPaths};
-        keys(policy).find(|key| {
+        let is_organization_key = |key: &Key| {
             matches!(
                 key,
-                PrincipalOrgId | PrincipalOrgPaths | ResourceOrgId(_) | ResourceOrgPaths(_)
+                Key::PrincipalOrgId
+                    | Key::PrincipalOrgPaths
+                    | Key::ResourceOrgId(_)
+                    | Key::ResourceOrgPaths(_)
             )
-        })?;
+        };
+        if !keys(policy).any(is_organization_key) {
+            return None;
+        }
         Some(Self(format!("`{}` tests the organization; pass --org", policy.source()).into()))
     }
 }
@@ -37,7 +42,9 @@ type Compiled = Result<Arc<CompiledPolicy>, Unknown>;
 
 #[derive(Debug)]
 enum State {
+    /// The policy was compiled elsewhere, or it is missing.
     Ready(Compiled),
+    /// The policy is compiled on first use.
     Text { text: String, kind: PolicyKind, source: PolicySource, compiled: OnceLock<Compiled> },
 }
 
@@ -68,12 +75,9 @@ impl StoredPolicy {
     pub fn compiled(&self) -> Result<&Arc<CompiledPolicy>, Unknown> {
         let result = match &*self.0 {
             State::Ready(result) => result,
-            State::Text { text, kind, source, compiled } => compiled.get_or_init(|| {
-                let document = PolicyDocument::parse(text, *kind).map_err(|error| {
-                    Unknown(format!("invalid policy `{source}`: {error}").into())
-                })?;
-                Ok(Arc::new(CompiledPolicy::compile(source.clone(), &document)))
-            }),
+            State::Text { text, kind, source, compiled } => {
+                compiled.get_or_init(|| compile(text, *kind, source))
+            }
         };
         result.as_ref().map_err(Clone::clone)
     }
@@ -84,6 +88,13 @@ impl StoredPolicy {
             State::Ready(result) => result.as_ref().ok().map(|policy| policy.text()),
             State::Text { text, .. } => Some(text),
         }
+    }
+}
+
+fn compile(text: &str, kind: PolicyKind, source: &PolicySource) -> Compiled {
+    match PolicyDocument::parse(text, kind) {
+        Ok(document) => Ok(Arc::new(CompiledPolicy::compile(source.clone(), &document))),
+        Err(error) => Err(Unknown(format!("invalid policy `{source}`: {error}").into())),
     }
 }
 

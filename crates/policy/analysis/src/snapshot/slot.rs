@@ -1,4 +1,7 @@
 //! The places in which an account has policies.
+//!
+//! A *slot* is one such place, for example an inline policy of a role or the policy of a bucket. It
+//! has the same value in two snapshots, so it pairs the old version of a policy with the new one.
 
 use core::fmt;
 use std::sync::Arc;
@@ -29,9 +32,11 @@ impl Slot {
         Self { kind, owner: owner.to_owned(), name: name.to_owned() }
     }
 
+    /// Returns the slot of a resource's policy, which for a role is its trust policy.
     pub(crate) fn of_resource(arn: &str) -> Self {
         let is_role = iam_arn::has_type(arn, "role");
-        Self::new(if is_role { PolicyKind::Trust } else { PolicyKind::Resource }, arn, "")
+        let kind = if is_role { PolicyKind::Trust } else { PolicyKind::Resource };
+        Self::new(kind, arn, "")
     }
 }
 
@@ -52,13 +57,24 @@ impl fmt::Display for Slot {
 impl Member {
     /// Iterates over the member's own policies, those of its groups, and its boundary.
     pub(crate) fn slots(&self) -> impl Iterator<Item = (Slot, &StoredPolicy)> {
-        let groups = self.groups.iter().map(|g| (PolicyKind::Identity, &*g.arn, &*g.policies));
-        let own = (PolicyKind::Identity, &*self.arn, &*self.policies);
-        let boundary = (PolicyKind::Boundary, &*self.arn, self.boundary.as_slice());
-        [own].into_iter().chain(groups).chain([boundary]).flat_map(|(kind, owner, list)| {
-            list.iter().map(move |one| (Slot::new(kind, owner, &one.name), &one.policy))
-        })
+        let own = attachment_slots(PolicyKind::Identity, &self.arn, &self.policies);
+        let inherited = self
+            .groups
+            .iter()
+            .flat_map(|group| attachment_slots(PolicyKind::Identity, &group.arn, &group.policies));
+        let boundary = attachment_slots(PolicyKind::Boundary, &self.arn, self.boundary.as_slice());
+        own.chain(inherited).chain(boundary)
     }
+}
+
+fn attachment_slots<'a>(
+    kind: PolicyKind,
+    owner: &'a str,
+    attachments: &'a [Attachment],
+) -> impl Iterator<Item = (Slot, &'a StoredPolicy)> {
+    attachments
+        .iter()
+        .map(move |Attachment { name, policy }| (Slot::new(kind, owner, name), policy))
 }
 
 impl Account {
@@ -74,43 +90,58 @@ impl Account {
     /// Returns a copy with some policies replaced. An invalid SCP or RCP replaces nothing.
     pub(super) fn map_policies(&self, replace: &mut Replace<'_>) -> Self {
         let mut account = self.clone();
-        let mut visit = |slot: Slot, policy: &mut StoredPolicy| {
-            if let Some(new) = replace(&slot, policy) {
-                *policy = new;
-            }
-        };
+
         for (arn, versions) in Arc::make_mut(&mut account.managed_policies) {
             for (_, policy) in versions {
-                visit(Slot::new(PolicyKind::Identity, arn, arn), policy);
+                replace_policy(&Slot::new(PolicyKind::Identity, arn, arn), policy, replace);
             }
         }
         for (arn, policy) in &mut account.resource_policies {
-            visit(Slot::of_resource(arn), policy);
+            replace_policy(&Slot::of_resource(arn), policy, replace);
         }
-        for (kind, levels) in [
-            (PolicyKind::ServiceControl, &mut account.service_control),
-            (PolicyKind::ResourceControl, &mut account.resource_control),
-        ] {
-            for policy in levels.iter_mut().flatten() {
-                let mut stored = Arc::clone(policy).into();
-                visit(Slot::new(kind, self.id.as_str(), ""), &mut stored);
-                *policy = Arc::clone(stored.compiled().unwrap_or(policy));
-            }
+
+        let scps = Slot::new(PolicyKind::ServiceControl, self.id.as_str(), "");
+        replace_guardrails(&scps, &mut account.service_control, replace);
+        let rcps = Slot::new(PolicyKind::ResourceControl, self.id.as_str(), "");
+        replace_guardrails(&rcps, &mut account.resource_control, replace);
+
+        for Member { arn, policies, boundary, .. } in &mut account.members {
+            replace_attachments(PolicyKind::Identity, arn, policies, replace);
+            replace_attachments(PolicyKind::Boundary, arn, boundary.as_mut_slice(), replace);
         }
-        let mut visit_all = |kind, owner: &str, list: &mut [Attachment]| {
-            for Attachment { name, policy } in list {
-                visit(Slot::new(kind, owner, name), policy);
-            }
-        };
-        for member in &mut account.members {
-            visit_all(PolicyKind::Identity, &member.arn, &mut member.policies);
-            visit_all(PolicyKind::Boundary, &member.arn, member.boundary.as_mut_slice());
-        }
+        // Each member has its own reference to a group, besides the account's.
         let joined = account.members.iter_mut().flat_map(|member| &mut member.groups);
         for group in joined.chain(&mut account.groups) {
             let Group { arn, policies } = Arc::make_mut(group);
-            visit_all(PolicyKind::Identity, arn, policies);
+            replace_attachments(PolicyKind::Identity, arn, policies, replace);
         }
         account
+    }
+}
+
+fn replace_policy(slot: &Slot, policy: &mut StoredPolicy, replace: &mut Replace<'_>) {
+    if let Some(replacement) = replace(slot, policy) {
+        *policy = replacement;
+    }
+}
+
+fn replace_attachments(
+    kind: PolicyKind,
+    owner: &str,
+    attachments: &mut [Attachment],
+    replace: &mut Replace<'_>,
+) {
+    for Attachment { name, policy } in attachments {
+        replace_policy(&Slot::new(kind, owner, name), policy, replace);
+    }
+}
+
+fn replace_guardrails(slot: &Slot, levels: &mut PolicyLevels, replace: &mut Replace<'_>) {
+    for policy in levels.iter_mut().flatten() {
+        if let Some(replacement) = replace(slot, &Arc::clone(policy).into())
+            && let Ok(compiled) = replacement.compiled()
+        {
+            *policy = Arc::clone(compiled);
+        }
     }
 }
