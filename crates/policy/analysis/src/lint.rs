@@ -11,7 +11,7 @@
 use core::fmt;
 
 use tidegate_policy::{
-    PolicyDocument, PolicyKind, Span, Statement, Version,
+    PolicyDocument, PolicyKind, Span, Version,
     catalog::Catalog,
     internals::{json, line_and_column},
     wildcard_matches,
@@ -102,10 +102,12 @@ fn lint_with(document: &PolicyDocument, catalog: &Catalog<'_>) -> Vec<Finding> {
     let Ok(parsed) = json::parse(document.source()) else { return Vec::new() };
     let Some(root) = parsed.root() else { return Vec::new() };
     let located = view::statements(root);
+
     let mut findings = Vec::new();
     let mut policy_diagnostics = Diagnostics::default();
     check_document(document, root, &mut policy_diagnostics);
     findings.extend(policy_diagnostics.into_findings(document, None));
+
     for (index, statement) in document.statements().iter().enumerate() {
         let view = StatementView::new(document, statement, located.get(index).copied(), catalog);
         let mut diagnostics = Diagnostics::default();
@@ -139,9 +141,15 @@ pub fn lint_text_with(text: &str, kind: PolicyKind, catalog: &Catalog<'_>) -> Ve
         Ok(document) => return lint_with(&document, catalog),
         Err(error) => error,
     };
+
     // No other parse error has an unambiguous fix.
-    let bare_star = error.lint_code() == LintCode::RoleTrustPolicyUnsupportedWildcardInPrincipal;
-    let fix = bare_star.then(|| Fix { span: error.span(), replacement: r#"{"AWS": "*"}"#.into() });
+    let fix = match error.lint_code() {
+        LintCode::RoleTrustPolicyUnsupportedWildcardInPrincipal => {
+            Some(Fix { span: error.span(), replacement: r#"{"AWS": "*"}"#.into() })
+        }
+        _ => None,
+    };
+
     // `found` is either a value in backticks or a description.
     let name = error.found().strip_prefix('`').and_then(|found| found.split_once('`'));
     vec![Finding {
@@ -170,6 +178,7 @@ fn check_statement(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     variables::check(view, diagnostics);
 }
 
+/// Checks the policy as a whole: its version and its size.
 fn check_document(
     document: &PolicyDocument,
     root: json::Located<'_, '_>,
@@ -179,6 +188,7 @@ fn check_document(
         let (span, fix) = fix::version_fix(document.source(), root);
         diagnostics.add_with_fix(LintCode::MissingVersion, SpannedStr { text: "", span }, fix);
     }
+
     // AWS, "IAM and STS quotas" and "Quotas for AWS Organizations": IAM ignores whitespace, but
     // Organizations counts it.
     let total_chars = document.source().chars().count();
@@ -247,25 +257,30 @@ impl Diagnostics {
         self.0.sort_by_key(|diagnostic| {
             (diagnostic.code.level(), diagnostic.span.start, diagnostic.code)
         });
-        let finding = |diagnostic: Diagnostic| {
-            let (line, column) = line_and_column(document.source(), diagnostic.span.start);
-            let Diagnostic { code, span, related, subject, fix } = diagnostic;
+
+        let mut findings = Vec::with_capacity(self.0.len());
+        for Diagnostic { code, span, related, subject, fix } in self.0 {
+            let (line, column) = line_and_column(document.source(), span.start);
             let message = message::for_finding(code, &subject, fix.as_ref()).into();
-            Finding { code, statement, line, column, span, related, subject, message, fix }
-        };
-        self.0.into_iter().map(finding).collect()
+            findings.push(Finding {
+                code,
+                statement,
+                line,
+                column,
+                span,
+                related,
+                subject,
+                message,
+                fix,
+            });
+        }
+        findings
     }
 }
 
 /// Returns `true` if `pattern` matches `action`, ignoring case.
 fn matches_action(pattern: &str, action: &str) -> bool {
     wildcard_matches(&pattern.to_ascii_lowercase(), &action.to_ascii_lowercase())
-}
-
-/// Returns `true` if the statement has a condition on any of the lowercase `keys`.
-fn has_condition(statement: &Statement, keys: &[&str]) -> bool {
-    let is_listed = |key: &str| keys.contains(&key.to_ascii_lowercase().as_str());
-    statement.conditions.iter().any(|condition| is_listed(&condition.key))
 }
 
 #[cfg(test)]

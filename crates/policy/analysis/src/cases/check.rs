@@ -24,9 +24,10 @@ pub(crate) fn run_case(file: &FileSpec, case: &CaseSpec, loader: Loader<'_>) -> 
                 let check = |request| compare(case, &inputs, &request);
                 inputs.requests().filter_map(check).collect()
             }
-            Err(e) => vec![setup_failure(case, &e.to_string())],
+            Err(error) => vec![setup_failure(case, &error.to_string())],
         }
     };
+
     match (mismatches.is_empty(), &case.known) {
         (true, None) => Verdict::Passed,
         (false, None) => Verdict::Failed { mismatches },
@@ -42,6 +43,7 @@ pub(crate) fn run_case(file: &FileSpec, case: &CaseSpec, loader: Loader<'_>) -> 
     }
 }
 
+/// Describes a case whose policies or requests are invalid.
 fn setup_failure(case: &CaseSpec, reason: &str) -> Mismatch {
     Mismatch {
         about: "the case".to_owned(),
@@ -95,20 +97,23 @@ impl Outcome {
         }
     }
 
+    /// Returns the parts of `decision` that `case` has an expectation for.
     fn actual(decision: &Decision, case: &CaseSpec) -> Self {
         let effect = match decision.effect {
             Effect::Allow => Expected::Allowed,
             Effect::ImplicitDeny => Expected::ImplicitDeny,
             Effect::ExplicitDeny => Expected::ExplicitDeny,
         };
-        let by = || decision.policy_type.map_or("nothing".to_owned(), |by| by.to_string());
-        let sids =
-            || decision.statements.iter().filter_map(|s| s.sid().map(str::to_owned)).collect();
-        Self {
-            effect: effect.as_str(),
-            decided_by: case.decided_by.map(|_| by()),
-            sids: case.sids.as_ref().map(|_| sids()),
+        let mut outcome = Self { effect: effect.as_str(), decided_by: None, sids: None };
+        if case.decided_by.is_some() {
+            let name = decision.policy_type.map(|policy_type| policy_type.to_string());
+            outcome.decided_by = Some(name.unwrap_or_else(|| "nothing".to_owned()));
         }
+        if case.sids.is_some() {
+            let sids = decision.statements.iter().filter_map(|statement| statement.sid());
+            outcome.sids = Some(sids.map(str::to_owned).collect());
+        }
+        outcome
     }
 
     fn text(&self) -> String {
@@ -124,6 +129,7 @@ impl Outcome {
     }
 }
 
+/// Evaluates one request, and returns the mismatch if the case expects another decision.
 fn compare(case: &CaseSpec, inputs: &ResolvedCase, request: &Request<'_>) -> Option<Mismatch> {
     let expected = Outcome::expected(case);
     let actual = Outcome::actual(&authorize(&inputs.policies, request), case);
@@ -143,36 +149,34 @@ fn check_document(file: &FileSpec, case: &CaseSpec, loader: Loader<'_>) -> Optio
         Err(reason) => return Some(setup_failure(case, &reason)),
     };
     let kind = case.kind.unwrap_or(KindSpec::Identity).kind();
-    let result = PolicyDocument::parse(&policy.text, kind);
-    let mismatch = |expected: String, actual: String| {
-        let about = format!("document `{}`", policy.name);
-        Some(Mismatch { about, expected, actual, explanation: String::new() })
+    let expects_error = case.expect == Some(Expected::Malformed);
+
+    let (expected, actual) = match PolicyDocument::parse(&policy.text, kind) {
+        Ok(_) if expects_error => ("malformed".to_owned(), "wellFormed".to_owned()),
+        Ok(document) => {
+            let codes = lint(&document).iter().map(|finding| finding.code.as_str()).collect();
+            let expected = unmet_lint_expectation(case, &codes)?;
+            (expected, format!("[{}]", Vec::from_iter(codes).join(", ")))
+        }
+        Err(error) if expects_error => {
+            let unmet = case.error.as_ref().filter(|expected| !expected.matches(&error))?;
+            (unmet.text(), error.to_string())
+        }
+        Err(error) => ("wellFormed".to_owned(), format!("malformed: {error}")),
     };
-    let wants_error = case.expect == Some(Expected::Malformed);
-    match (&result, wants_error) {
-        (Ok(_), true) => mismatch("malformed".to_owned(), "wellFormed".to_owned()),
-        (Err(e), false) => mismatch("wellFormed".to_owned(), format!("malformed: {e}")),
-        (Err(e), true) => {
-            let expected_value =
-                case.error.as_ref().filter(|expected_value| !expected_value.matches(e))?;
-            mismatch(expected_value.text(), e.to_string())
-        }
-        (Ok(document), false) => {
-            let actual_codes: BTreeSet<&str> =
-                lint(document).iter().map(|f| f.code.as_str()).collect();
-            let codes = |list: &Option<OneOrMany<String>>| list.clone().unwrap_or_default().0;
-            let (expected_value, forbidden) = (codes(&case.finds), codes(&case.does_not_find));
-            let is_correct = expected_value.iter().all(|code| actual_codes.contains(code.as_str()))
-                && !forbidden.iter().any(|code| actual_codes.contains(code.as_str()));
-            if is_correct {
-                return None;
-            }
-            let actual_codes: Vec<&str> = actual_codes.into_iter().collect();
-            let expected =
-                format!("[{}] and none of [{}]", expected_value.join(", "), forbidden.join(", "));
-            mismatch(expected, format!("[{}]", actual_codes.join(", ")))
-        }
+    let about = format!("document `{}`", policy.name);
+    Some(Mismatch { about, expected, actual, explanation: String::new() })
+}
+
+/// Describes the lint codes that the case expects, unless `codes` meets that expectation.
+fn unmet_lint_expectation(case: &CaseSpec, codes: &BTreeSet<&str>) -> Option<String> {
+    let OneOrMany(required) = case.finds.clone().unwrap_or_default();
+    let OneOrMany(forbidden) = case.does_not_find.clone().unwrap_or_default();
+    let is_found = |code: &String| codes.contains(code.as_str());
+    if required.iter().all(is_found) && !forbidden.iter().any(is_found) {
+        return None;
     }
+    Some(format!("[{}] and none of [{}]", required.join(", "), forbidden.join(", ")))
 }
 
 impl ErrorSpec {
@@ -183,7 +187,9 @@ impl ErrorSpec {
     }
 
     fn text(&self) -> String {
-        let number = |n: Option<usize>| n.map_or_else(|| "any".to_owned(), |n| n.to_string());
+        let number = |value: Option<usize>| {
+            value.map_or_else(|| "any".to_owned(), |value| value.to_string())
+        };
         let text = self.text.as_deref().unwrap_or_default();
         format!("line {}, column {}: …{text}…", number(self.line), number(self.column))
     }
@@ -191,6 +197,10 @@ impl ErrorSpec {
 
 /// Returns the lines that are not blank, escaped so that a name cannot add one.
 fn compact_text(explanation: &Explanation) -> String {
-    let lines = explanation.lines().into_iter().filter(|line| !line.text.is_empty());
-    lines.fold(String::new(), |all, line| all + &escape(&line.text) + "\n")
+    let mut text = String::new();
+    for line in explanation.lines().iter().filter(|line| !line.text.is_empty()) {
+        text.push_str(&escape(&line.text));
+        text.push('\n');
+    }
+    text
 }

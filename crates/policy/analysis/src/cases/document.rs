@@ -54,6 +54,8 @@ pub(crate) fn resolve(
         let file = value.get("file").and_then(Yaml::as_str);
         return resolve_inline(value, file.unwrap_or(default_name), loader);
     };
+
+    // A string is a document, the ARN of an AWS managed policy, or a name.
     if text.trim_start().starts_with('{') {
         return Ok(PolicyText { name: default_name.to_owned(), text: text.clone() });
     }
@@ -74,7 +76,7 @@ pub(crate) fn resolve(
 /// Resolves a JSON string, a YAML mapping or `{file: ...}`.
 fn resolve_inline(value: &Yaml, name: &str, loader: Loader<'_>) -> Result<PolicyText, String> {
     let mut value = value.clone();
-    value.apply_merge().map_err(|e| e.to_string())?;
+    value.apply_merge().map_err(|error| error.to_string())?;
     let text = match &value {
         Yaml::String(text) => text.clone(),
         Yaml::Mapping(members) if members.len() == 1 && members.contains_key("file") => {
@@ -100,9 +102,9 @@ pub fn policy_text(file: &str) -> Result<String, String> {
     if file.trim_start().starts_with(['{', '[', '"']) {
         return Ok(file.to_owned());
     }
-    check_aliases(file).map_err(|e| e.to_string())?;
-    let mut value: Yaml = serde_yaml_ng::from_str(file).map_err(|e| e.to_string())?;
-    value.apply_merge().map_err(|e| e.to_string())?;
+    check_aliases(file).map_err(|error| error.to_string())?;
+    let mut value: Yaml = serde_yaml_ng::from_str(file).map_err(|error| error.to_string())?;
+    value.apply_merge().map_err(|error| error.to_string())?;
     match value {
         Yaml::Mapping(_) => to_json(&value),
         _ => Err("expected a policy in JSON or YAML".to_owned()),
@@ -116,7 +118,7 @@ pub(crate) fn compile(
     source: PolicySource,
 ) -> Result<Arc<CompiledPolicy>, String> {
     let document = PolicyDocument::parse(&policy.text, kind)
-        .map_err(|e| format!("invalid policy `{}`: {e}", policy.name))?;
+        .map_err(|error| format!("invalid policy `{}`: {error}", policy.name))?;
     Ok(Arc::new(CompiledPolicy::compile(source, &document)))
 }
 
@@ -137,13 +139,13 @@ pub(crate) fn identity_source(name: &str, principal: &Principal) -> PolicySource
 
 /// Returns the source of a permissions boundary, synthesizing an ARN if `name` is not one.
 pub(crate) fn boundary_source(name: &str, principal: &Principal) -> Result<PolicySource, String> {
-    let account = principal.account.map_or_default(|a| a.to_string());
+    let account = principal.account.map_or_default(|account| account.to_string());
     let text = if name.starts_with("arn:") {
         name.to_owned()
     } else {
         format!("arn:aws:iam::{account}:policy/{name}")
     };
-    Arn::parse(&text).map(PolicySource::Boundary).map_err(|e| e.to_string())
+    Arn::parse(&text).map(PolicySource::Boundary).map_err(|error| error.to_string())
 }
 
 /// Converts YAML to single-line JSON, preserving key order.
@@ -164,16 +166,20 @@ fn write_json(out: &mut String, value: &Yaml, depth: usize) -> Result<(), String
         Yaml::String(text) => out.push_str(&json_string(text)),
         Yaml::Sequence(items) => {
             out.push('[');
-            for (n, item) in items.iter().enumerate() {
-                out.push_str(if n == 0 { "" } else { ", " });
+            for (index, item) in items.iter().enumerate() {
+                if index > 0 {
+                    out.push_str(", ");
+                }
                 write_json(out, item, depth + 1)?;
             }
             out.push(']');
         }
         Yaml::Mapping(members) => {
             out.push('{');
-            for (n, (key, item)) in members.iter().enumerate() {
-                out.push_str(if n == 0 { "" } else { ", " });
+            for (index, (key, item)) in members.iter().enumerate() {
+                if index > 0 {
+                    out.push_str(", ");
+                }
                 let Yaml::String(key) = key else {
                     return Err("policy keys must be strings".to_owned());
                 };

@@ -11,6 +11,7 @@ const VALUE_BYTES: usize = 32;
 
 /// Fails if `text` has anchors, and is either invalid or too large with its aliases expanded.
 pub(super) fn check_aliases(text: &str) -> Result<(), serde_yaml_ng::Error> {
+    // Every anchor starts with this character.
     if !text.contains('&') {
         return Ok(());
     }
@@ -23,9 +24,11 @@ struct Budget<'a>(&'a Cell<usize>);
 
 impl Budget<'_> {
     fn spend<E: de::Error>(self, bytes: usize) -> Result<(), E> {
-        let too_large =
-            || E::custom(format!("the aliases expand to over {} MiB", EXPANDED_BYTES_MAX >> 20));
-        self.0.set(self.0.get().checked_sub(bytes).ok_or_else(too_large)?);
+        let Some(bytes_left) = self.0.get().checked_sub(bytes) else {
+            let message = format!("the aliases expand to over {} MiB", EXPANDED_BYTES_MAX >> 20);
+            return Err(E::custom(message));
+        };
+        self.0.set(bytes_left);
         Ok(())
     }
 }

@@ -2,20 +2,25 @@
 
 use tidegate_base::xml::escape_attribute as escape;
 
-use super::report::{CaseResult, Report, Verdict};
+use super::report::{CaseResult, Mismatch, Report, Verdict};
 
 /// Renders reports as one `JUnit` document with a suite per file. Known failures are reported as
 /// skipped.
 ///
 /// Durations are omitted because running cases does not read the clock.
 pub fn junit(reports: &[Report]) -> String {
-    let mut lines = vec![r#"<?xml version="1.0" encoding="UTF-8"?>"#.to_owned()];
-    let count = |metric: fn(&Report) -> usize| reports.iter().map(metric).sum::<usize>();
-    let (tests, failures) = (count(|r| r.results.len()), count(|r| r.failed().count()));
-    lines.push(format!("<testsuites tests=\"{tests}\" failures=\"{failures}\">"));
+    let tests: usize = reports.iter().map(|report| report.results.len()).sum();
+    let failures: usize = reports.iter().map(|report| report.failed().count()).sum();
+    let mut lines = vec![
+        r#"<?xml version="1.0" encoding="UTF-8"?>"#.to_owned(),
+        format!("<testsuites tests=\"{tests}\" failures=\"{failures}\">"),
+    ];
+
     for report in reports {
-        let (tests, failures) = (report.results.len(), report.failed().count());
-        let (skipped, name) = (report.known().count(), escape(&report.file));
+        let name = escape(&report.file);
+        let tests = report.results.len();
+        let failures = report.failed().count();
+        let skipped = report.known().count();
         lines.push(format!(
             "  <testsuite name=\"{name}\" tests=\"{tests}\" failures=\"{failures}\" \
              skipped=\"{skipped}\">"
@@ -29,15 +34,17 @@ pub fn junit(reports: &[Report]) -> String {
 fn test_case(file: &str, result: &CaseResult) -> String {
     // `JUnit` treats dots as package separators, so drop the file extension.
     let class = file.trim_end_matches(".yaml").trim_end_matches(".yml").replace('/', ".");
-    let (class, name) = (escape(&class), escape(&result.name));
+    let class = escape(&class);
+    let name = escape(&result.name);
     let start = format!("    <testcase classname=\"{class}\" name=\"{name}\"");
+
     let child = match &result.verdict {
         Verdict::Passed => return format!("{start}/>"),
         Verdict::Known { reason, .. } => format!("<skipped message=\"{}\"/>", escape(reason)),
         Verdict::Failed { mismatches } => {
-            let message = mismatches
-                .first()
-                .map(|m| format!("{}: expected {}, actual {}", m.about, m.expected, m.actual));
+            let message = mismatches.first().map(|Mismatch { about, expected, actual, .. }| {
+                format!("{about}: expected {expected}, actual {actual}")
+            });
             let message = escape(&message.unwrap_or_default());
             format!("<failure message=\"{message}\">{}</failure>", escape(&result.to_string()))
         }

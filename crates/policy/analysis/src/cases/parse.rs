@@ -11,7 +11,7 @@ use super::{
     expansion::{EXPANDED_BYTES_MAX, check_aliases},
     report::{CaseResult, Report},
     resolve::{ResolveError, ResolvedCase},
-    schema::{CaseSpec, FileSpec},
+    schema::{CaseSpec, Expected, FileSpec},
 };
 use crate::names::NameValidator;
 
@@ -25,6 +25,13 @@ pub struct CaseFileError {
     line: Option<usize>,
     case: Option<String>,
     message: String,
+}
+
+impl CaseFileError {
+    /// Creates an error about the file as a whole.
+    fn new(file: &str, message: impl Into<String>) -> Self {
+        Self { file: file.to_owned(), line: None, case: None, message: message.into() }
+    }
 }
 
 impl fmt::Display for CaseFileError {
@@ -45,8 +52,8 @@ impl fmt::Display for CaseFileError {
 pub struct CaseFile {
     file: String,
     spec: FileSpec,
-    /// The 1-based line of each case, or 0 if it could not be located.
-    lines: Vec<usize>,
+    /// The 1-based line of each case, if it could be located.
+    lines: Vec<Option<usize>>,
 }
 
 impl CaseFile {
@@ -57,53 +64,29 @@ impl CaseFile {
     /// Fails if the file is too large, is not valid YAML or JSON, has unknown or conflicting
     /// fields, or has a missing or duplicate case name.
     pub fn parse(file: &str, text: &str) -> Result<Self, CaseFileError> {
-        let error = |line, case, message: &str| CaseFileError {
-            file: file.to_owned(),
-            line,
-            case,
-            message: message.to_owned(),
-        };
-        if text.len() > FILE_MAX {
-            return Err(error(None, None, &format!("the file is larger than {FILE_MAX} bytes")));
-        }
-        // Try JSON first, since YAML does not support surrogate pair escapes such as
-        // `"\ud83d\ude00"`.
-        let json =
-            || serde_json::from_str(text).ok().filter(|_| text.trim_start().starts_with('{'));
-        let mut spec: FileSpec = if let Some(spec) = json() {
-            spec
-        } else {
-            check_aliases(text).map_err(|e| error(None, None, &e.to_string()))?;
-            serde_yaml_ng::from_str(text).map_err(|e| from_yaml_error(file, text, &e))?
-        };
-        // Each case gets a copy of the defaults, which is about as large as their debug output.
-        if format!("{:?}", spec.defaults).len().saturating_mul(spec.cases.len())
-            > EXPANDED_BYTES_MAX
-        {
-            return Err(error(
-                None,
-                None,
-                "`defaults` is too large for this many cases; split the file",
-            ));
-        }
-        if spec.defaults.name.is_some() {
-            return Err(error(None, None, "`defaults` must not have a `name`"));
-        }
+        let mut spec = parse_spec(file, text)?;
+        check_defaults(&spec).map_err(|message| CaseFileError::new(file, message))?;
+
         let mut seen = BTreeSet::new();
         let mut lines = Vec::with_capacity(spec.cases.len());
-        for (n, case) in spec.cases.iter_mut().enumerate() {
+        for (index, case) in spec.cases.iter_mut().enumerate() {
             *case = core::mem::take(case).with_defaults(&spec.defaults);
             let Some(name) = case.name.as_ref().filter(|name| !name.is_empty()) else {
-                return Err(error(None, None, &format!("case {} has no name", n + 1)));
+                return Err(CaseFileError::new(file, format!("case {} has no name", index + 1)));
             };
+
             let line = line_of(text, name);
-            if !seen.insert(name.clone()) {
-                return Err(error(line, Some(name.clone()), "duplicate case name"));
+            let is_duplicate = !seen.insert(name.clone());
+            let problem =
+                if is_duplicate { Some("duplicate case name") } else { find_conflict(case) };
+            if let Some(message) = problem {
+                return Err(CaseFileError {
+                    line,
+                    case: Some(name.clone()),
+                    ..CaseFileError::new(file, message)
+                });
             }
-            if let Some(message) = find_conflict(case) {
-                return Err(error(line, Some(name.clone()), message));
-            }
-            lines.push(line.unwrap_or_default());
+            lines.push(line);
         }
         Ok(Self { file: file.to_owned(), spec, lines })
     }
@@ -115,13 +98,12 @@ impl CaseFile {
     /// Fails on the first action that `names` rejects.
     pub fn validate_actions(&self, names: NameValidator<'_>) -> Result<(), CaseFileError> {
         for (case, line) in self.spec.cases.iter().zip(&self.lines) {
-            let mut actions = case.action.iter().flat_map(|actions| &actions.0);
-            actions.try_for_each(|action| names.action(action)).map_err(|error| CaseFileError {
-                file: self.file.clone(),
-                line: Some(*line).filter(|line| *line > 0),
-                case: case.name.clone(),
-                message: error.to_string(),
-            })?;
+            for action in case.action.iter().flat_map(|actions| &actions.0) {
+                if let Err(error) = names.action(action) {
+                    let error = CaseFileError::new(&self.file, error.to_string());
+                    return Err(CaseFileError { line: *line, case: case.name.clone(), ..error });
+                }
+            }
         }
         Ok(())
     }
@@ -130,7 +112,7 @@ impl CaseFile {
     pub fn run(&self, loader: Loader<'_>) -> Report {
         let results = self.spec.cases.iter().zip(&self.lines).map(|(case, line)| CaseResult {
             name: case.name.clone().unwrap_or_default(),
-            line: *line,
+            line: line.unwrap_or_default(),
             source: case.source.clone().or_else(|| self.spec.source.clone()),
             covers: case.covers.clone().unwrap_or_default().0,
             verdict: run_case(&self.spec, case, loader),
@@ -151,36 +133,81 @@ impl CaseFile {
     }
 }
 
+/// Deserializes a test file from JSON or YAML.
+fn parse_spec(file: &str, text: &str) -> Result<FileSpec, CaseFileError> {
+    if text.len() > FILE_MAX {
+        return Err(CaseFileError::new(file, format!("the file is larger than {FILE_MAX} bytes")));
+    }
+    // Try JSON first, since YAML does not support surrogate pair escapes such as `"\ud83d\ude00"`.
+    if text.trim_start().starts_with('{')
+        && let Ok(spec) = serde_json::from_str(text)
+    {
+        return Ok(spec);
+    }
+    check_aliases(text).map_err(|error| CaseFileError::new(file, error.to_string()))?;
+    serde_yaml_ng::from_str(text).map_err(|error| from_yaml_error(file, text, &error))
+}
+
+fn check_defaults(spec: &FileSpec) -> Result<(), &'static str> {
+    // Each case gets a copy of the defaults, which is about as large as their debug output.
+    let copy_bytes = format!("{:?}", spec.defaults).len();
+    if copy_bytes.saturating_mul(spec.cases.len()) > EXPANDED_BYTES_MAX {
+        return Err("`defaults` is too large for this many cases; split the file");
+    }
+    if spec.defaults.name.is_some() {
+        return Err("`defaults` must not have a `name`");
+    }
+    Ok(())
+}
+
 /// Returns an error message if a case's fields are missing or conflict.
 fn find_conflict(case: &CaseSpec) -> Option<&'static str> {
-    use super::schema::Expected::{Malformed, WellFormed};
-    let has_document_fields =
-        case.error.is_some() || case.finds.is_some() || case.does_not_find.is_some();
-    match (&case.document, case.expect) {
-        (_, None) => Some("missing `expect`"),
-        (Some(_), Some(Malformed | WellFormed)) => {
-            let is_malformed = case.expect == Some(Malformed);
-            match (is_malformed, &case.error, &case.finds, &case.does_not_find) {
-                (false, Some(_), ..) => Some("`error` requires `expect: malformed`"),
-                (true, _, Some(_), _) | (true, _, _, Some(_)) => {
-                    Some("`finds` and `does_not_find` require `expect: wellFormed`")
-                }
-                _ => None,
-            }
+    let Some(expected) = case.expect else { return Some("missing `expect`") };
+    let has_lint_fields = case.finds.is_some() || case.does_not_find.is_some();
+
+    if case.document.is_none() {
+        if matches!(expected, Expected::Malformed | Expected::WellFormed) {
+            return Some("`malformed` and `wellFormed` require a `document`");
         }
-        (Some(_), Some(_)) => Some("a `document` case must expect `malformed` or `wellFormed`"),
-        (None, Some(Malformed | WellFormed)) => {
-            Some("`malformed` and `wellFormed` require a `document`")
+        if case.error.is_some() || has_lint_fields {
+            return Some("`error`, `finds` and `does_not_find` require a `document`");
         }
-        (None, Some(_)) if has_document_fields => {
-            Some("`error`, `finds` and `does_not_find` require a `document`")
+        return None;
+    }
+
+    match expected {
+        Expected::WellFormed if case.error.is_some() => {
+            Some("`error` requires `expect: malformed`")
         }
-        (None, Some(_)) => None,
+        Expected::Malformed if has_lint_fields => {
+            Some("`finds` and `does_not_find` require `expect: wellFormed`")
+        }
+        Expected::WellFormed | Expected::Malformed => None,
+        Expected::Allowed | Expected::ImplicitDeny | Expected::ExplicitDeny => {
+            Some("a `document` case must expect `malformed` or `wellFormed`")
+        }
     }
 }
 
 /// Converts a YAML error, adding the name of the case that it occurred in.
 fn from_yaml_error(file: &str, text: &str, error: &serde_yaml_ng::Error) -> CaseFileError {
+    // The parser's text has the form `cases[3].principal: unknown field … at line 7 column 5`.
+    let full_text = error.to_string();
+    let located = full_text.split(" at line ").next().unwrap_or(&full_text);
+    let (path, problem) = match located.split_once(": ") {
+        Some((path, problem)) if !path.contains(' ') => (path, problem),
+        _ => ("", located),
+    };
+
+    // The case's name replaces the path.
+    let case = case_name(text, path);
+    let message = if case.is_some() || path.is_empty() { problem } else { located };
+    let line = error.location().map(|location| location.line());
+    CaseFileError { line, case, ..CaseFileError::new(file, message) }
+}
+
+/// Returns the name, or else the number, of the case that a path such as `cases[3].principal` is in.
+fn case_name(text: &str, path: &str) -> Option<String> {
     /// A lenient schema that reads only the case names.
     #[derive(Deserialize)]
     struct Names {
@@ -190,26 +217,11 @@ fn from_yaml_error(file: &str, text: &str, error: &serde_yaml_ng::Error) -> Case
     struct Name {
         name: Option<String>,
     }
-    let text_of_error = error.to_string();
-    let message = text_of_error.split(" at line ").next().unwrap_or(&text_of_error);
-    // `cases[3].principal: unknown field …`
-    let (path, message) = match message.split_once(": ") {
-        Some((path, message)) if !path.contains(' ') => (path, message),
-        _ => ("", message),
-    };
-    let number = path.strip_prefix("cases[").and_then(|rest| rest.split(']').next()?.parse().ok());
-    let case = number.and_then(|number: usize| {
-        let names: Names = serde_yaml_ng::from_str(text).ok()?;
-        Some(names.cases.get(number)?.name.clone().unwrap_or_else(|| (number + 1).to_string()))
-    });
-    let prefix =
-        if case.is_none() && !path.is_empty() { format!("{path}: ") } else { String::new() };
-    CaseFileError {
-        file: file.to_owned(),
-        line: error.location().map(|l| l.line()),
-        case,
-        message: format!("{prefix}{message}"),
-    }
+
+    let index: usize = path.strip_prefix("cases[")?.split(']').next()?.parse().ok()?;
+    let names: Names = serde_yaml_ng::from_str(text).ok()?;
+    let name = names.cases.get(index)?.name.clone();
+    Some(name.unwrap_or_else(|| (index + 1).to_string()))
 }
 
 /// Finds the line that declares the case `name`.
@@ -218,20 +230,21 @@ fn line_of(text: &str, name: &str) -> Option<usize> {
         let start = line.trim_start().trim_start_matches(['-', ' ', '{']);
         start.strip_prefix("name:").is_some_and(|rest| rest.contains(name))
     };
-    text.lines().position(declares_name).map(|n| n + 1)
+    text.lines().position(declares_name).map(|index| index + 1)
 }
 
 impl CaseSpec {
     /// Fills in missing fields from `defaults`. Fields are replaced whole, never merged.
     fn with_defaults(self, defaults: &Self) -> Self {
-        let d = defaults.clone();
+        let defaults = defaults.clone();
         // A document case ignores the request defaults, which would conflict with it.
-        let request_defaults = if self.document.is_some() { Self::default() } else { d.clone() };
+        let request_defaults =
+            if self.document.is_some() { Self::default() } else { defaults.clone() };
         Self {
             name: self.name,
-            source: self.source.or(d.source),
-            covers: self.covers.or(d.covers),
-            known: self.known.or(d.known),
+            source: self.source.or(defaults.source),
+            covers: self.covers.or(defaults.covers),
+            known: self.known.or(defaults.known),
             principal: self.principal.or(request_defaults.principal),
             identity: self.identity.or(request_defaults.identity),
             groups: self.groups.or(request_defaults.groups),
@@ -254,11 +267,11 @@ impl CaseSpec {
             expect: self.expect.or(request_defaults.expect),
             decided_by: self.decided_by.or(request_defaults.decided_by),
             sids: self.sids.or(request_defaults.sids),
-            document: self.document.or(d.document),
-            kind: self.kind.or(d.kind),
-            error: self.error.or(d.error),
-            finds: self.finds.or(d.finds),
-            does_not_find: self.does_not_find.or(d.does_not_find),
+            document: self.document.or(defaults.document),
+            kind: self.kind.or(defaults.kind),
+            error: self.error.or(defaults.error),
+            finds: self.finds.or(defaults.finds),
+            does_not_find: self.does_not_find.or(defaults.does_not_find),
         }
     }
 }

@@ -49,6 +49,7 @@ pub struct PrincipalSpecError {
 
 const EXPECTED: &str = "expected the ARN of a root user, a user, a role session or a federated \
      user, a service such as `ec2.amazonaws.com`, or `anonymous`";
+/// The unique IDs of principals whose specification has none.
 const USER_ID: &str = "AIDA1234567890EXAMPLE";
 const ROLE_ID: &str = "AROA1234567890EXAMPLE";
 
@@ -90,7 +91,11 @@ impl PrincipalSpec {
     #[must_use]
     pub fn with_issuer_arn(mut self, arn: Option<String>) -> Self {
         let is_role = arn.as_deref().is_some_and(|arn| iam_arn::has_type(arn, "role"));
-        *(if is_role { &mut self.role } else { &mut self.user }) = arn;
+        if is_role {
+            self.role = arn;
+        } else {
+            self.user = arn;
+        }
         self
     }
 
@@ -116,6 +121,7 @@ impl PrincipalSpec {
         Ok(principal)
     }
 
+    /// Builds a principal from an ARN, a service name or `anonymous`.
     fn parse_name(&self, text: &str) -> Result<Principal, PrincipalSpecError> {
         if matches!(text, "anonymous" | "*") {
             return Ok(Principal::anonymous());
@@ -124,12 +130,14 @@ impl PrincipalSpec {
             let is_service = text.contains('.') && !text.contains(['/', ':', ' ']);
             return if is_service { Ok(Principal::service(text)) } else { invalid(text, EXPECTED) };
         }
+
         let (account, resource) = split_arn(text)?;
         let (kind, rest) = resource.split_at(resource.find('/').unwrap_or(resource.len()));
         let id = |default: &str| self.id.clone().unwrap_or_else(|| default.to_owned());
         match (kind, path_and_name(rest)) {
             ("root", None) if rest.is_empty() => Ok(Principal::root(account)),
             ("user", Some((path, name))) => Ok(Principal::user(account, path, name, &id(USER_ID))),
+            // In a session's ARN, the role's name takes the place of the path.
             ("assumed-role", Some((role, session))) if is_role_name(role) => {
                 let role = role.trim_matches('/');
                 let path = match &self.role {
@@ -180,8 +188,12 @@ fn invalid<T>(text: &str, expected: &'static str) -> Result<T, PrincipalSpecErro
     Err(PrincipalSpecError { text: text.to_owned(), expected })
 }
 
+/// Returns the account and the resource field of a principal's ARN.
 fn split_arn(text: &str) -> Result<(AccountId, String), PrincipalSpecError> {
-    let arn =
-        Arn::parse(text).ok().and_then(|arn| Some((arn.account_id()?, arn.resource().to_owned())));
-    arn.map_or_else(|| invalid(text, EXPECTED), Ok)
+    if let Ok(arn) = Arn::parse(text)
+        && let Some(account) = arn.account_id()
+    {
+        return Ok((account, arn.resource().to_owned()));
+    }
+    invalid(text, EXPECTED)
 }

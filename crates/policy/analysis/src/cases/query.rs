@@ -52,32 +52,35 @@ impl Query {
     /// Fails if a policy is missing or invalid, or if the principal, an action or an account is
     /// malformed.
     pub fn resolve(&self, loader: Loader<'_>) -> Result<ResolvedCase, ResolveError> {
-        let many = |names: &[String]| OneOrMany(names.iter().map(|name| reference(name)).collect());
-        let one = |name: &Option<String>| name.as_ref().map(|name| reference(name));
-        let levels =
-            |levels: &[Vec<String>]| Some(levels.iter().map(|level| many(level)).collect());
-        let non_empty = |texts: &[String]| (!texts.is_empty()).then(|| OneOrMany(texts.to_vec()));
+        // A query is evaluated as a test case whose policies are all in files.
         let case = CaseSpec {
             principal: Some(PrincipalRef::Inline(Box::new(self.principal.clone()))),
-            identity: Some(many(&self.identity)),
-            boundary: one(&self.boundary),
-            session_policies: (!self.session.is_empty()).then(|| many(&self.session)),
-            resource_policy: one(&self.resource_policy),
-            trust_policy: one(&self.trust_policy),
-            scp: levels(&self.scp),
-            rcp: levels(&self.rcp),
-            endpoint_policy: one(&self.endpoint_policy),
-            action: non_empty(&self.actions),
-            resource: non_empty(&self.resources),
+            identity: Some(references(&self.identity)),
+            boundary: self.boundary.as_deref().map(reference),
+            session_policies: non_empty(&self.session).map(references),
+            resource_policy: self.resource_policy.as_deref().map(reference),
+            trust_policy: self.trust_policy.as_deref().map(reference),
+            scp: Some(self.scp.iter().map(|level| references(level)).collect()),
+            rcp: Some(self.rcp.iter().map(|level| references(level)).collect()),
+            endpoint_policy: self.endpoint_policy.as_deref().map(reference),
+            action: non_empty(&self.actions).map(|actions| OneOrMany(actions.to_vec())),
+            resource: non_empty(&self.resources).map(|resources| OneOrMany(resources.to_vec())),
             resource_account: self.resource_account.clone(),
             resource_policy_must_allow: Some(self.resource_policy_must_allow),
-            resource_tags: (!self.resource_tags.is_empty())
-                .then(|| OrderedMap(self.resource_tags.clone())),
+            resource_tags: non_empty(&self.resource_tags).map(|tags| OrderedMap(tags.to_vec())),
             context: Some(OneOrMany(vec![Yaml::Mapping(context(&self.context))])),
             ..CaseSpec::default()
         };
         ResolvedCase::new(&FileSpec::default(), &case, loader)
     }
+}
+
+fn non_empty<T>(items: &[T]) -> Option<&[T]> {
+    if items.is_empty() { None } else { Some(items) }
+}
+
+fn references(names: &[String]) -> OneOrMany<Yaml> {
+    OneOrMany(names.iter().map(|name| reference(name)).collect())
 }
 
 /// Treats AWS managed policies as references and everything else as file names.
@@ -89,12 +92,15 @@ fn reference(name: &str) -> Yaml {
     Yaml::Mapping([file].into_iter().collect())
 }
 
+/// Converts condition keys to a mapping, in which a repeated key has a list of values.
 fn context(pairs: &[(String, String)]) -> Mapping {
     let mut keys = Mapping::new();
     for (key, value) in pairs {
         let value = Yaml::String(value.clone());
         match keys.get_mut(key) {
-            None => drop(keys.insert(Yaml::String(key.clone()), value)),
+            None => {
+                keys.insert(Yaml::String(key.clone()), value);
+            }
             Some(Yaml::Sequence(values)) => values.push(value),
             Some(one) => *one = Yaml::Sequence(vec![one.clone(), value]),
         }

@@ -63,15 +63,19 @@ impl ResolvedCase {
         loader: Loader<'_>,
     ) -> Result<Self, ResolveError> {
         let spec = principal_spec(file, case)?;
-        let mut principal = spec.principal().map_err(|e| e.to_string())?;
+        let mut principal = spec.principal().map_err(|error| error.to_string())?;
         principal.session = session(&spec)?.map(Arc::new);
-        let account: Option<&String> = case.resource_account.as_ref();
-        let resource_account =
-            account.map(|text| text.parse::<AccountId>().map_err(|e| e.to_string())).transpose()?;
+        let resource_account = match &case.resource_account {
+            Some(text) => Some(text.parse::<AccountId>().map_err(|error| error.to_string())?),
+            None => None,
+        };
+
         let policies = PolicyResolver { file, loader, principal: &principal }.policy_set(case)?;
         // A case can assert that a level does not allow. Others would pass for the wrong reason.
-        if (case.expect, case.decided_by) != (Some(Expected::ImplicitDeny), Some(DecidedBy::Scp)) {
-            check_levels(&policies.service_control).map_err(|e| e.to_string())?;
+        let expects_closed_level =
+            case.expect == Some(Expected::ImplicitDeny) && case.decided_by == Some(DecidedBy::Scp);
+        if !expects_closed_level {
+            check_levels(&policies.service_control).map_err(|error| error.to_string())?;
         }
         Ok(Self {
             policies,
@@ -94,10 +98,12 @@ fn principal_spec(file: &FileSpec, case: &CaseSpec) -> Result<PrincipalSpec, Res
     }
 }
 
+/// Returns every combination of the case's actions and resources.
 fn expand_targets(case: &CaseSpec) -> Result<Vec<(Action, String)>, ResolveError> {
     let star = OneOrMany(vec!["*".to_owned()]);
-    let (actions, resources) = (case.action.as_ref(), case.resource.as_ref().unwrap_or(&star));
-    let actions = actions.ok_or_else(|| "the case has no `action`".to_owned())?;
+    let actions = case.action.as_ref().ok_or_else(|| "the case has no `action`".to_owned())?;
+    let resources = case.resource.as_ref().unwrap_or(&star);
+
     let count = actions.0.len().saturating_mul(resources.0.len());
     if count == 0 || count > REQUESTS_MAX {
         return Err(format!(
@@ -105,9 +111,10 @@ fn expand_targets(case: &CaseSpec) -> Result<Vec<(Action, String)>, ResolveError
         )
         .into());
     }
+
     let mut targets = Vec::with_capacity(count);
     for text in &actions.0 {
-        let action = Action::parse(text).map_err(|e| e.to_string())?;
+        let action = Action::parse(text).map_err(|error| error.to_string())?;
         targets.extend(resources.0.iter().map(|resource| (action.clone(), resource.clone())));
     }
     Ok(targets)
@@ -126,6 +133,7 @@ fn session(spec: &PrincipalSpec) -> Result<Option<SessionContext>, ResolveError>
     }
 }
 
+/// Returns the attributes of the resource, or `None` if the case specifies none.
 fn resource_facts(
     case: &CaseSpec,
     principal: &Principal,
@@ -149,6 +157,7 @@ fn resource_facts(
     })
 }
 
+/// Merges the case's contexts, of which later ones take precedence.
 fn context(file: &FileSpec, case: &CaseSpec) -> Result<Context, ResolveError> {
     let mut context = Context::default();
     for part in case.context.iter().flat_map(|many| &many.0) {
@@ -157,7 +166,7 @@ fn context(file: &FileSpec, case: &CaseSpec) -> Result<Context, ResolveError> {
                 file.contexts.get(name).ok_or_else(|| format!("unknown context `{name}`"))?.clone()
             }
             Yaml::Mapping(_) => serde_yaml_ng::from_value::<OrderedMap<Yaml>>(part.clone())
-                .map_err(|e| format!("invalid context: {e}"))?,
+                .map_err(|error| format!("invalid context: {error}"))?,
             _ => return Err("a context must be a name or a mapping".to_owned().into()),
         };
         insert(&mut context, &keys)?;
@@ -165,6 +174,7 @@ fn context(file: &FileSpec, case: &CaseSpec) -> Result<Context, ResolveError> {
     Ok(context)
 }
 
+/// Adds condition keys from YAML to `context`.
 fn insert(context: &mut Context, keys: &OrderedMap<Yaml>) -> Result<(), ResolveError> {
     for (key, value) in &keys.0 {
         let value = match value {
@@ -199,9 +209,11 @@ impl PolicyResolver<'_> {
                 PolicySource::GroupInline { group: group.as_str().into(), name: name.into() }
             })?);
         }
+
         let values = case.session_policies.as_ref();
-        let session =
-            self.list(values, PolicyKind::Session, "session", |n, _| PolicySource::Session(n))?;
+        let session = self.list(values, PolicyKind::Session, "session", |index, _| {
+            PolicySource::Session(index)
+        })?;
         let boundary = case.boundary.as_ref().map(|value| {
             let source = |name: &str| boundary_source(name, self.principal);
             self.policy(value, PolicyKind::Boundary, "boundary", source)
@@ -210,9 +222,11 @@ impl PolicyResolver<'_> {
             let source = |name: &str| Ok(PolicySource::VpcEndpoint(name.into()));
             self.policy(value, PolicyKind::Resource, "endpoint", source)
         });
+
         Ok(PolicySet {
             identity,
             boundary: boundary.transpose()?,
+            // An empty list of session policies differs from no list.
             session: case.session_policies.is_some().then_some(session),
             resource: self.resource(case)?,
             service_control: self.levels(
@@ -237,10 +251,12 @@ impl PolicyResolver<'_> {
         label: &str,
         source: impl Fn(usize, &str) -> PolicySource,
     ) -> Result<Vec<Arc<CompiledPolicy>>, ResolveError> {
-        let read = |(n, value): (usize, &Yaml)| {
-            self.policy(value, kind, &numbered(label, n), |name| Ok(source(n, name)))
-        };
-        values.into_iter().flat_map(|values| &values.0).enumerate().map(read).collect()
+        let mut policies = Vec::new();
+        for (index, value) in values.into_iter().flat_map(|values| &values.0).enumerate() {
+            let default_name = numbered(label, index);
+            policies.push(self.policy(value, kind, &default_name, |name| Ok(source(index, name)))?);
+        }
+        Ok(policies)
     }
 
     /// Compiles organization policies, level by level.
@@ -250,17 +266,26 @@ impl PolicyResolver<'_> {
         kind: PolicyKind,
         source: fn(Arc<str>) -> PolicySource,
     ) -> Result<Vec<Vec<Arc<CompiledPolicy>>>, ResolveError> {
-        let read = |(n, level): (usize, &OneOrMany<Yaml>)| {
-            let default_name = numbered("level", n);
-            let policy =
-                |value| self.policy(value, kind, &default_name, |name| Ok(source(name.into())));
-            level.0.iter().map(policy).collect()
-        };
-        levels.into_iter().flatten().enumerate().map(read).collect()
+        let mut compiled = Vec::new();
+        for (index, values) in levels.into_iter().flatten().enumerate() {
+            let default_name = numbered("level", index);
+            let mut level = Vec::new();
+            for value in &values.0 {
+                level
+                    .push(self.policy(value, kind, &default_name, |name| Ok(source(name.into())))?);
+            }
+            compiled.push(level);
+        }
+        Ok(compiled)
     }
 
+    /// Compiles the resource policy or the trust policy.
     fn resource(&self, case: &CaseSpec) -> Result<Option<Arc<CompiledPolicy>>, ResolveError> {
-        let resource = case.resource.as_ref().and_then(|r| r.0.first()).map_or("*", String::as_str);
+        let resource = case
+            .resource
+            .as_ref()
+            .and_then(|resources| resources.0.first())
+            .map_or("*", String::as_str);
         match (&case.resource_policy, &case.trust_policy) {
             (Some(_), Some(_)) => {
                 Err("`resource_policy` and `trust_policy` are mutually exclusive".to_owned().into())
@@ -278,6 +303,7 @@ impl PolicyResolver<'_> {
         }
     }
 
+    /// Compiles one policy. `source` receives its name.
     fn policy(
         &self,
         value: &Yaml,
@@ -290,6 +316,7 @@ impl PolicyResolver<'_> {
     }
 }
 
-fn numbered(name: &str, n: usize) -> String {
-    format!("{name}-{}", n + 1)
+/// Returns the default name of the policy or level at `index`.
+fn numbered(name: &str, index: usize) -> String {
+    format!("{name}-{}", index + 1)
 }

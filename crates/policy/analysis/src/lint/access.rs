@@ -1,62 +1,60 @@
 //! Lints for overly permissive statements.
 
 use super::{
-    Diagnostics, Fix, LintCode, has_condition, matches_action,
-    view::{StatementView, is_star},
+    Diagnostics, Fix, LintCode, matches_action,
+    view::{SpannedStr, StatementView, is_star},
 };
 use tidegate_policy::{
-    ActionBlock, PolicyKind, PrincipalBlock, ResourceBlock,
+    ActionBlock, PolicyKind, PrincipalBlock, ResourceBlock, Span,
+    global_keys::{self, Source},
     internals::{Comparison, Qualifier},
 };
 
-/// Keys that identify on whose behalf a service acts (AWS, "The confused deputy problem").
-const SOURCE_KEYS: [&str; 4] =
-    ["aws:sourcearn", "aws:sourceaccount", "aws:sourceorgid", "aws:sourceorgpaths"];
-
-/// Private address keys, each with the keys that identify the address's VPC.
-const PAIRED_KEYS: [(&str, &[&str]); 2] = [
-    ("aws:vpcsourceip", &["aws:sourcevpc", "aws:sourcevpce", "aws:sourcevpcarn"]),
-    ("aws:ec2instancesourceprivateipv4", &["aws:ec2instancesourcevpc"]),
-];
-
-/// An action that is dangerous on all roles. AWS has one code for each way of allowing it: by
-/// name, by a wildcard, and by `NotAction`.
+/// An action that is dangerous on all roles.
 struct RoleAction {
     name: &'static str,
     /// The condition key that restricts it.
     key: &'static str,
-    on_star: [LintCode; 3],
-    on_not_resource: [LintCode; 3],
+    /// The codes for `"Resource": "*"`.
+    on_star: RoleActionCodes,
+    on_not_resource: RoleActionCodes,
+}
+
+/// AWS's codes for a statement that allows such an action, by how it matches the action.
+struct RoleActionCodes {
+    named: LintCode,
+    wildcard: LintCode,
+    not_action: LintCode,
 }
 
 const ROLE_ACTIONS: [RoleAction; 2] = [
     RoleAction {
         name: "iam:PassRole",
         key: "iam:passedtoservice",
-        on_star: [
-            LintCode::PassRoleWithStarInResource,
-            LintCode::PassRoleWithStarInActionAndResource,
-            LintCode::PassRoleWithStarInResourceAndNotAction,
-        ],
-        on_not_resource: [
-            LintCode::PassRoleWithNotResource,
-            LintCode::PassRoleWithStarInActionAndNotResource,
-            LintCode::PassRoleWithNotActionAndNotResource,
-        ],
+        on_star: RoleActionCodes {
+            named: LintCode::PassRoleWithStarInResource,
+            wildcard: LintCode::PassRoleWithStarInActionAndResource,
+            not_action: LintCode::PassRoleWithStarInResourceAndNotAction,
+        },
+        on_not_resource: RoleActionCodes {
+            named: LintCode::PassRoleWithNotResource,
+            wildcard: LintCode::PassRoleWithStarInActionAndNotResource,
+            not_action: LintCode::PassRoleWithNotActionAndNotResource,
+        },
     },
     RoleAction {
         name: "iam:CreateServiceLinkedRole",
         key: "iam:awsservicename",
-        on_star: [
-            LintCode::CreateSlrWithStarInResource,
-            LintCode::CreateSlrWithStarInActionAndResource,
-            LintCode::CreateSlrWithStarInResourceAndNotAction,
-        ],
-        on_not_resource: [
-            LintCode::CreateSlrWithNotResource,
-            LintCode::CreateSlrWithStarInActionAndNotResource,
-            LintCode::CreateSlrWithNotActionAndNotResource,
-        ],
+        on_star: RoleActionCodes {
+            named: LintCode::CreateSlrWithStarInResource,
+            wildcard: LintCode::CreateSlrWithStarInActionAndResource,
+            not_action: LintCode::CreateSlrWithStarInResourceAndNotAction,
+        },
+        on_not_resource: RoleActionCodes {
+            named: LintCode::CreateSlrWithNotResource,
+            wildcard: LintCode::CreateSlrWithStarInActionAndNotResource,
+            not_action: LintCode::CreateSlrWithNotActionAndNotResource,
+        },
     },
 ];
 
@@ -78,10 +76,14 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
 fn check_mfa_deny(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     for condition in &view.conditions {
         let operator = condition.entry.operator;
-        let is_mfa = condition.key.text.eq_ignore_ascii_case("aws:MultiFactorAuthPresent");
-        let is_false = condition.values.iter().all(|v| v.text.eq_ignore_ascii_case("false"));
-        let plain = operator.comparison == Comparison::Bool && !operator.if_exists;
-        if is_mfa && is_false && plain && operator.qualifier == Qualifier::None {
+        let is_mfa =
+            condition.key.text.eq_ignore_ascii_case(global_keys::MULTI_FACTOR_AUTH_PRESENT);
+        let is_false =
+            condition.values.iter().all(|value| value.text.eq_ignore_ascii_case("false"));
+        let is_plain_bool = operator.comparison == Comparison::Bool
+            && !operator.if_exists
+            && operator.qualifier == Qualifier::None;
+        if is_mfa && is_false && is_plain_bool {
             let fix =
                 condition.sole_operator_span.map(|span| Fix::replace_string(span, "BoolIfExists"));
             diagnostics.add_with_fix(LintCode::MfaConditionWithoutIfExists, condition.key, fix);
@@ -103,40 +105,58 @@ fn check_negated_elements(view: &StatementView<'_>, diagnostics: &mut Diagnostic
 
 /// Flags passing any role to any service, and creating any service-linked role.
 fn check_role_actions(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
-    let (resource, has_not_resource) = match &view.statement.resources {
-        ResourceBlock::NotResource(_) => (view.element_span("NotResource"), true),
-        _ => match view.resources.iter().find(|resource| is_star(resource.text)) {
-            Some(resource) => (resource.span, false),
-            None => return,
-        },
+    let has_not_resource = matches!(view.statement.resources, ResourceBlock::NotResource(_));
+    let star = view.resources.iter().find(|resource| is_star(resource.text));
+    let resource_span = match (has_not_resource, star) {
+        (false, Some(star)) => star.span,
+        (true, None) => view.element_span("NotResource"),
+        // The statement lists its resources, or excludes all of them.
+        (false, None) | (true, Some(_)) => return,
     };
-    if has_not_resource && view.resources.iter().any(|resource| is_star(resource.text)) {
-        return;
-    }
-    for RoleAction { name, key, on_star, on_not_resource } in ROLE_ACTIONS {
-        let [named, wildcard, not_action] =
-            if has_not_resource { on_not_resource } else { on_star };
-        let exact = view.actions.iter().find(|action| action.text.eq_ignore_ascii_case(name));
-        let matching = exact.or_else(|| view.actions.iter().find(|a| matches_action(a.text, name)));
-        let (code, span, subject) = match (view.positive_actions(), matching) {
-            _ if requires(view, key) => continue,
-            (Some(_), Some(action)) if exact.is_some() => (named, action.span, action.text),
-            (Some(_), Some(action)) => (wildcard, action.span, action.text),
-            (None, None) => (not_action, view.element_span("NotAction"), ""),
-            _ => continue,
-        };
-        diagnostics.add_at(code, span, subject);
-        diagnostics.relate(resource);
+
+    for action in &ROLE_ACTIONS {
+        if !requires(view, action.key) {
+            let codes = if has_not_resource { &action.on_not_resource } else { &action.on_star };
+            report_role_action(view, action.name, codes, resource_span, diagnostics);
+        }
     }
 }
 
-/// True if the statement has a condition on `key` that `IfExists` does not make optional.
+/// Reports the part of the statement that allows the action `name`, if any.
+fn report_role_action(
+    view: &StatementView<'_>,
+    name: &str,
+    codes: &RoleActionCodes,
+    resource_span: Span,
+    diagnostics: &mut Diagnostics,
+) {
+    let mut matching = view.actions.iter().filter(|action| matches_action(action.text, name));
+    let exact = view.actions.iter().find(|action| action.text.eq_ignore_ascii_case(name));
+
+    if view.positive_actions().is_none() {
+        if matching.next().is_some() {
+            return;
+        }
+        let element = SpannedStr { text: "", span: view.element_span("NotAction") };
+        diagnostics.add(codes.not_action, element);
+    } else if let Some(action) = exact {
+        diagnostics.add(codes.named, *action);
+    } else if let Some(pattern) = matching.next() {
+        diagnostics.add(codes.wildcard, *pattern);
+    } else {
+        return;
+    }
+    diagnostics.relate(resource_span);
+}
+
+/// Returns `true` if the statement has a condition on `key` that `IfExists` does not make optional.
 fn requires(view: &StatementView<'_>, key: &str) -> bool {
     view.conditions.iter().any(|condition| {
         condition.key.text.eq_ignore_ascii_case(key) && !condition.entry.operator.if_exists
     })
 }
 
+/// Flags unconditional access for everyone, and for a service on behalf of anyone.
 fn check_principals(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     if !matches!(view.statement.principals, PrincipalBlock::Principal(_)) {
         return;
@@ -150,7 +170,7 @@ fn check_principals(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
             // restrict.
             ("Service", _)
                 if !matches!(view.statement.resources, ResourceBlock::None)
-                    && !has_condition(view.statement, &SOURCE_KEYS) =>
+                    && !view.statement.condition_keys().any(names_source) =>
             {
                 diagnostics.add(LintCode::RestrictAccessToServicePrincipal, principal.value);
             }
@@ -159,12 +179,26 @@ fn check_principals(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     }
 }
 
+/// Returns `true` if AWS recommends `key` to restrict whom a service acts for.
+fn names_source(key: &str) -> bool {
+    global_keys::lookup(key)
+        .is_some_and(|global| global.source == Source::ServiceSource && !global.is_deprecated)
+}
+
+/// Flags a condition on a private address without one on its VPC. Any VPC can have that address.
 fn check_paired_keys(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     for condition in &view.conditions {
-        let pair = PAIRED_KEYS.iter().find(|(key, _)| condition.key.text.eq_ignore_ascii_case(key));
-        if let Some((_, others)) = pair
-            && !has_condition(view.statement, others)
-        {
+        let vpc_keys: &[&str] = match global_keys::canonical_name(condition.key.text) {
+            Some(global_keys::VPC_SOURCE_IP) => {
+                &[global_keys::SOURCE_VPC, global_keys::SOURCE_VPCE, global_keys::SOURCE_VPC_ARN]
+            }
+            Some(global_keys::EC2_INSTANCE_SOURCE_PRIVATE_IPV4) => {
+                &[global_keys::EC2_INSTANCE_SOURCE_VPC]
+            }
+            _ => continue,
+        };
+        let mut tested = view.statement.condition_keys().filter_map(global_keys::canonical_name);
+        if !tested.any(|key| vpc_keys.contains(&key)) {
             diagnostics.add(LintCode::MissingPairedConditionKeys, condition.key);
         }
     }

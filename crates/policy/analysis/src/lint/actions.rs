@@ -81,24 +81,26 @@ fn matching_types<'a>(
 /// Prefixes shared by two services. AWS's reference lists the resource types of only one of them.
 const SHARED_PREFIXES: [&str; 4] = ["apigateway", "elasticloadbalancing", "greengrass", "lex"];
 
+/// Returns `true` if `action` can be authorized on a resource of one of `types`.
 fn applies_to(action: &CatalogAction, types: &ResourceTypeMap) -> bool {
-    let is_shared_prefix = SHARED_PREFIXES.contains(&action.service);
+    let has_type = |name: &str| types.contains_key(&(action.service, name));
+    if action.resource_types.iter().any(|listed| has_type(listed.name)) {
+        return true;
+    }
+
     // The reference lists no resource type for many write actions that do check one, often the
     // resource being created.
     let is_unlisted = action.resource_types.is_empty() && action.access_level > AccessLevel::Read;
+    if is_unlisted || SHARED_PREFIXES.contains(&action.service) {
+        return types.keys().any(|(service, _)| *service == action.service);
+    }
+
     // The reference lists no resource type for these actions, but AWS checks one.
-    let checked = match (action.service, action.name) {
-        ("lambda", "ListLayerVersions") => Some("layer"),
-        ("logs", "DescribeLogGroups") => Some("log-group"),
-        _ => None,
-    };
-    action
-        .resource_types
-        .iter()
-        .any(|resource_type| types.contains_key(&(action.service, resource_type.name)))
-        || (is_shared_prefix || is_unlisted)
-            && types.keys().any(|(service, _)| *service == action.service)
-        || checked.is_some_and(|name| types.contains_key(&(action.service, name)))
+    match (action.service, action.name) {
+        ("lambda", "ListLayerVersions") => has_type("layer"),
+        ("logs", "DescribeLogGroups") => has_type("log-group"),
+        _ => false,
+    }
 }
 
 /// Returns whether `resource` matches the fixed ARN on which AWS authorizes a listing.
@@ -126,59 +128,89 @@ fn needs_star(action: &CatalogAction) -> bool {
         && action.access_level <= AccessLevel::Read
 }
 
+/// A resource pattern of a statement, with the types that it can match.
+struct TypedResource<'a> {
+    pattern: SpannedStr<'a>,
+    types: ResourceTypeMap<'a>,
+    /// The service field of the ARN, if the resource is of an unknown type or covers the service.
+    whole_service: Option<&'a str>,
+}
+
+impl<'a> TypedResource<'a> {
+    fn new(catalog: &'a Catalog<'a>, pattern: SpannedStr<'a>, services: &[&str]) -> Self {
+        let types = matching_types(catalog, pattern.text, services);
+        let is_service_wide = ArnRef::parse(pattern.text).is_some_and(|arn| arn.resource == "*");
+        let mut whole_service = None;
+        if types.is_empty() || is_service_wide {
+            // `ArnRef` would reject a truncated pattern such as `arn:aws:s3:*`.
+            whole_service = pattern.text.split(':').nth(2);
+        }
+        Self { pattern, types, whole_service }
+    }
+
+    /// Returns `true` if the catalog shows that `action` can apply to this resource.
+    fn fits(&self, action: &CatalogAction) -> bool {
+        applies_to(action, &self.types) || matches_listing(action, self.pattern.text)
+    }
+
+    /// Returns `true` if this is an unknown or service-wide resource of the action's service. Such
+    /// a resource is assumed to suit the action.
+    fn may_fit(&self, action: &CatalogAction) -> bool {
+        self.whole_service.is_some_and(|service| wildcard_matches(service, action.service))
+            && !needs_star(action)
+    }
+}
+
+/// An action pattern of a statement that names one service, with the actions that it matches.
+struct KnownAction<'a> {
+    pattern: SpannedStr<'a>,
+    matches: &'a [&'a CatalogAction<'a>],
+}
+
 /// Checks that each action applies to some resource and each resource to some action.
 fn check_resource_match(
     view: &StatementView<'_>,
     actions: &[SpannedStr<'_>],
     diagnostics: &mut Diagnostics,
 ) {
-    let resources = &view.resources;
-    if resources.iter().any(|resource| is_star(resource.text)) {
+    if view.resources.iter().any(|resource| is_star(resource.text)) {
         return;
     }
+
     // Assume that unknown actions and service wildcards apply to every resource.
-    let known: Vec<(&SpannedStr<'_>, &Vec<&CatalogAction>)> = actions
-        .iter()
-        .zip(&view.expanded_actions)
-        .filter(|(action, covered)| {
-            let prefix = action.text.split_once(':').map_or("*", |(prefix, _)| prefix);
-            !covered.is_empty() && !prefix.contains('*')
-        })
-        .collect();
-    let mut services: Vec<&str> =
-        known.iter().flat_map(|(_, actions)| actions.iter().map(|action| action.service)).collect();
-    services.sort_unstable();
-    services.dedup();
-    let types: Vec<ResourceTypeMap> =
-        resources.iter().map(|r| matching_types(view.catalog, r.text, &services)).collect();
-    // Assume that an unknown or service-wide resource suits every action of its service.
-    let unconstrained_services: Vec<&str> = resources
-        .iter()
-        .zip(&types)
-        .filter(|(resource, types)| {
-            types.is_empty() || ArnRef::parse(resource.text).is_some_and(|arn| arn.resource == "*")
-        })
-        // `ArnRef` would reject a truncated pattern such as `arn:aws:s3:*`.
-        .filter_map(|(resource, _)| resource.text.split(':').nth(2))
-        .collect();
-    for (action, expanded) in &known {
-        let is_match = |action: &&CatalogAction| {
-            let is_own = |service: &&str| wildcard_matches(service, action.service);
-            (unconstrained_services.iter().any(is_own) && !needs_star(action))
-                || resources.iter().any(|resource| matches_listing(action, resource.text))
-                || types.iter().any(|types| applies_to(action, types))
-        };
-        if !expanded.iter().any(is_match) {
-            diagnostics.add(LintCode::ResourceMismatch, **action);
+    let mut known = Vec::new();
+    for (&pattern, matches) in actions.iter().zip(&view.expanded_actions) {
+        let prefix = pattern.text.split_once(':').map_or("*", |(prefix, _)| prefix);
+        if !matches.is_empty() && !prefix.contains('*') {
+            known.push(KnownAction { pattern, matches });
         }
     }
+    let all_matches = || known.iter().flat_map(|action| action.matches);
+
+    let mut services: Vec<&str> = all_matches().map(|action| action.service).collect();
+    services.sort_unstable();
+    services.dedup();
+    let resources: Vec<_> = view
+        .resources
+        .iter()
+        .map(|&pattern| TypedResource::new(view.catalog, pattern, &services))
+        .collect();
+
+    let has_resource = |action: &&CatalogAction| {
+        resources.iter().any(|resource| resource.may_fit(action) || resource.fits(action))
+    };
+    for action in &known {
+        if !action.matches.iter().any(has_resource) {
+            diagnostics.add(LintCode::ResourceMismatch, action.pattern);
+        }
+    }
+
     if known.len() < actions.len() {
         return;
     }
-    for (resource, types) in resources.iter().zip(&types).filter(|(_, types)| !types.is_empty()) {
-        let mut covered = known.iter().flat_map(|(_, covered)| *covered);
-        if !covered.any(|a| applies_to(a, types) || matches_listing(a, resource.text)) {
-            diagnostics.add(LintCode::ResourceWithoutAction, *resource);
+    for resource in resources.iter().filter(|resource| !resource.types.is_empty()) {
+        if !all_matches().any(|action| resource.fits(action)) {
+            diagnostics.add(LintCode::ResourceWithoutAction, resource.pattern);
         }
     }
 }

@@ -68,9 +68,14 @@ pub fn apply_fixes_with(text: &str, kind: PolicyKind, catalog: &Catalog<'_>) -> 
 
 /// Selects non-overlapping fixes, in text order.
 fn non_overlapping(findings: Vec<Finding>) -> Vec<(Finding, Fix)> {
-    let mut fixes: Vec<(Finding, Fix)> =
-        findings.into_iter().filter_map(|f| f.fix.clone().map(|fix| (f, fix))).collect();
+    let mut fixes = Vec::new();
+    for finding in findings {
+        if let Some(fix) = finding.fix.clone() {
+            fixes.push((finding, fix));
+        }
+    }
     fixes.sort_by_key(|(_, fix)| (fix.span.start, fix.span.end));
+
     let mut end = 0;
     fixes.retain(|(_, fix)| {
         let is_disjoint = fix.span.start >= end;

@@ -38,6 +38,7 @@ pub(super) struct Claim<'a> {
 impl<'a> Claim<'a> {
     /// Parses `saml:NAME` or `HOST[:PORT][/PATH]:NAME`. The name can contain colons.
     pub(super) fn parse(key: &'a str) -> Option<Self> {
+        // An IPv6 address in brackets has colons of its own.
         let after_ipv6 = key.strip_prefix('[').and_then(|rest| rest.split_once(']'));
         let (prefix, rest) = after_ipv6.map_or(key, |(_, rest)| rest).split_once(':')?;
         if let Some((port_and_path, name)) = rest.split_once(':')
@@ -45,6 +46,7 @@ impl<'a> Claim<'a> {
         {
             return Some(Self { name, is_saml: false });
         }
+
         let is_saml = prefix.eq_ignore_ascii_case("saml");
         let is_url = after_ipv6.is_some() || prefix.contains(['.', '/']);
         // A host without a dot looks like a service, but this name is specific to OIDC.
@@ -70,35 +72,49 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
             diagnostics.add(code, key);
         }
     };
-    let conditions = view
-        .conditions
-        .iter()
-        .map(|condition| (condition.key, condition.entry.operator.comparison != Comparison::Null));
-    let variables = variables::keys(view).map(|key| (key, true));
-    for (key, uses_value) in variables.chain(conditions) {
+
+    for KeyUse { key, reads_value } in key_uses(view) {
         let Some(claim) = Claim::parse(key.text) else { continue };
         // The reference has keys of AWS's built-in providers, such as `graph.facebook.com:id`, and
         // an account's services can define keys with any name.
         if !claim.is_saml && view.catalog.condition_key(key.text).is_some() {
             continue;
         }
+
         // A misspelled SAML key has a finding of its own.
         let exists = !claim.is_saml || catalog::condition_key(key.text).is_some();
         if exists && !sees_all_claims && !claim.is_among(claim.session_claims()) {
             report_once(LintCode::ClaimNotInSession, key);
         }
-        if uses_value && is_editable(view, claim, key.text) {
+        if reads_value && is_editable(view, claim, key.text) {
             report_once(LintCode::UserEditableClaim, key);
         }
     }
+}
+
+/// One occurrence of a condition key in a statement.
+struct KeyUse<'a> {
+    key: SpannedStr<'a>,
+    /// False if only the key's presence is tested.
+    reads_value: bool,
+}
+
+fn key_uses<'a>(view: &'a StatementView<'a>) -> impl Iterator<Item = KeyUse<'a>> {
+    let in_variables = variables::keys(view).map(|key| KeyUse { key, reads_value: true });
+    let in_conditions = view.conditions.iter().map(|condition| KeyUse {
+        key: condition.key,
+        reads_value: condition.entry.operator.comparison != Comparison::Null,
+    });
+    in_variables.chain(in_conditions)
 }
 
 /// Returns `true` if the statement is meant for the exchange of a token or an assertion, which sees
 /// every claim. The caller of `sts:AssumeRole` already has a session.
 fn is_about_federation(view: &StatementView<'_>) -> bool {
     let Some(actions) = view.positive_actions() else { return view.kind == PolicyKind::Trust };
-    let is_chaining = actions.iter().all(|a| a.text.eq_ignore_ascii_case("sts:AssumeRole"));
-    let is_sts = actions.iter().all(|a| a.text.to_ascii_lowercase().starts_with("sts:"));
+    let is_chaining =
+        actions.iter().all(|action| action.text.eq_ignore_ascii_case("sts:AssumeRole"));
+    let is_sts = actions.iter().all(|action| action.text.to_ascii_lowercase().starts_with("sts:"));
     match view.kind {
         PolicyKind::Trust => !is_chaining,
         PolicyKind::Resource | PolicyKind::ResourceControl => is_sts && !is_chaining,

@@ -5,7 +5,7 @@ use super::{
     claims::Claim,
     resources::is_region,
     suggest::nearest,
-    view::{SpannedCondition, StatementView},
+    view::{SpannedCondition, SpannedStr, StatementView},
 };
 use tidegate_policy::{
     Operator,
@@ -14,16 +14,8 @@ use tidegate_policy::{
     internals::{Comparison, Qualifier, is_valid_principal},
 };
 
-/// Keys whose values are service principals.
-const SERVICE_PRINCIPAL_KEYS: [&str; 7] = [
-    "aws:CalledVia",
-    "aws:CalledViaFirst",
-    "aws:CalledViaLast",
-    "aws:PrincipalServiceName",
-    "aws:PrincipalServiceNamesList",
-    "iam:AWSServiceName",
-    "iam:PassedToService",
-];
+/// IAM's own keys whose values are service principals.
+const IAM_SERVICE_KEYS: [&str; 2] = ["iam:AWSServiceName", "iam:PassedToService"];
 
 /// Values of `aws:RequestedRegion` for requests that no single region serves.
 const PSEUDO_REGIONS: [&str; 3] = ["aws-global", "global", "unspecified"];
@@ -38,8 +30,7 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
         check_presence_test(condition, diagnostics);
         check_service_principals(condition, diagnostics);
         check_regions(condition, diagnostics);
-        let found = view.catalog.condition_key(condition.key.text);
-        match found {
+        match view.catalog.condition_key(condition.key.text) {
             Some(key) => {
                 check_type(condition, key, diagnostics);
                 check_arn_operator(condition, key, diagnostics);
@@ -50,6 +41,7 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     }
 }
 
+/// Reports a key that is not in the catalog, with a fix if it looks like a typo.
 fn report_unknown_key(
     catalog: &Catalog<'_>,
     condition: &SpannedCondition<'_>,
@@ -65,24 +57,31 @@ fn report_unknown_key(
         return;
     }
     if !catalog.is_key_prefix(prefix) {
-        let known = catalog.services().map(|service| service.prefix);
-        let suggestion =
-            nearest(prefix, known).filter(|suggestion| !suggestion.eq_ignore_ascii_case(prefix));
-        let code = suggestion.map_or(LintCode::UnknownConditionKey, |_| LintCode::InvalidService);
-        let fix = suggestion
-            .map(|suggestion| Fix::replace_string(key.span, &format!("{suggestion}:{name}")));
-        return diagnostics.add_with_fix(code, key, fix);
+        let prefixes = catalog.services().map(|service| service.prefix);
+        return match nearest(prefix, prefixes) {
+            Some(suggestion) if !suggestion.eq_ignore_ascii_case(prefix) => {
+                let fix = Fix::replace_string(key.span, &format!("{suggestion}:{name}"));
+                diagnostics.add_with_fix(LintCode::InvalidService, key, Some(fix));
+            }
+            _ => diagnostics.add(LintCode::UnknownConditionKey, key),
+        };
     }
+
+    // If the key exists once a tag's name is appended, that name is what it lacks.
     let bare = key.text.strip_suffix('/').unwrap_or(key.text);
     if catalog.condition_key(&format!("{bare}/x")).is_some() {
         return diagnostics.add(LintCode::MissingTagKeyInCondition, key);
     }
+
     let suggestion = suggest_key(catalog, prefix, name);
     let fix = suggestion.map(|suggestion| Fix::replace_string(key.span, suggestion));
-    let code = match &fix {
-        _ if prefix.eq_ignore_ascii_case("aws") => LintCode::InvalidGlobalConditionKey,
-        Some(_) => LintCode::InvalidServiceConditionKey,
-        None => LintCode::UnknownConditionKey,
+    // Services add keys all the time, so only a likely typo is an error.
+    let code = if global_keys::has_aws_prefix(key.text) {
+        LintCode::InvalidGlobalConditionKey
+    } else if fix.is_some() {
+        LintCode::InvalidServiceConditionKey
+    } else {
+        LintCode::UnknownConditionKey
     };
     diagnostics.add_with_fix(code, key, fix);
 }
@@ -106,7 +105,7 @@ fn suggest_key<'a>(catalog: &'a Catalog<'a>, prefix: &str, name: &str) -> Option
 
 /// Checks that the operator matches the key's type.
 fn check_type(condition: &SpannedCondition<'_>, key: ConditionKey, diagnostics: &mut Diagnostics) {
-    let is_epoch_time = key.name == "aws:EpochTime";
+    let is_epoch_time = key.name == global_keys::EPOCH_TIME;
     let is_compatible = match (key.value_type, condition.entry.operator.comparison) {
         (_, Comparison::Null)
         | (ValueType::Bool, Comparison::Bool)
@@ -152,8 +151,10 @@ fn check_presence_test(condition: &SpannedCondition<'_>, diagnostics: &mut Diagn
     let operator = condition.entry.operator;
     let is_like = operator.comparison == Comparison::StringLike && !operator.negated;
     let needs_key = !operator.if_exists && operator.qualifier != Qualifier::ForAllValues;
-    let star = condition.values.iter().find(|value| value.text == "*");
-    if let Some(star) = star.filter(|_| is_like && needs_key) {
+    if is_like
+        && needs_key
+        && let Some(star) = condition.values.iter().find(|value| value.text == "*")
+    {
         diagnostics.add_at(LintCode::EquivalentToNullFalse, star.span, "");
     }
 }
@@ -162,10 +163,12 @@ fn check_presence_test(condition: &SpannedCondition<'_>, diagnostics: &mut Diagn
 fn check_regions(condition: &SpannedCondition<'_>, diagnostics: &mut Diagnostics) {
     let comparison = condition.entry.operator.comparison;
     let ignores_case = comparison == Comparison::StringEqualsIgnoreCase;
-    if !comparison.is_string() || !condition.key.text.eq_ignore_ascii_case("aws:RequestedRegion") {
+    if !comparison.is_string()
+        || !condition.key.text.eq_ignore_ascii_case(global_keys::REQUESTED_REGION)
+    {
         return;
     }
-    for value in condition.values.iter().filter(|value| !value.text.contains(['*', '?', '$'])) {
+    for value in literal_values(condition) {
         let name = if ignores_case { value.text.to_lowercase() } else { value.text.to_owned() };
         if !is_region(&name) && !PSEUDO_REGIONS.contains(&name.as_str()) {
             diagnostics.add(LintCode::InvalidRegion, *value);
@@ -173,17 +176,28 @@ fn check_regions(condition: &SpannedCondition<'_>, diagnostics: &mut Diagnostics
     }
 }
 
+/// Iterates over the values that have neither a wildcard nor a variable.
+fn literal_values<'c>(
+    condition: &'c SpannedCondition<'_>,
+) -> impl Iterator<Item = &'c SpannedStr<'c>> {
+    condition.values.iter().filter(|value| !value.text.contains(['*', '?', '$']))
+}
+
+/// Returns `true` if the values of `key` are service principals.
+fn names_service(key: &str) -> bool {
+    global_keys::lookup(key).is_some_and(|global| global.names_service)
+        || IAM_SERVICE_KEYS.iter().any(|listed| listed.eq_ignore_ascii_case(key))
+}
+
 /// Flags values that are not valid service principals.
 fn check_service_principals(condition: &SpannedCondition<'_>, diagnostics: &mut Diagnostics) {
     let comparison = condition.entry.operator.comparison;
     let ignores_case = comparison == Comparison::StringEqualsIgnoreCase;
-    if !comparison.is_string()
-        || !SERVICE_PRINCIPAL_KEYS.iter().any(|key| key.eq_ignore_ascii_case(condition.key.text))
-    {
+    if !comparison.is_string() || !names_service(condition.key.text) {
         return;
     }
-    for value in condition.values.iter().filter(|value| !value.text.contains(['*', '?', '$'])) {
-        let wrong_case = !ignores_case && value.text.bytes().any(|b| b.is_ascii_uppercase());
+    for value in literal_values(condition) {
+        let wrong_case = !ignores_case && value.text.bytes().any(|byte| byte.is_ascii_uppercase());
         if wrong_case || !is_valid_principal("Service", value.text) {
             diagnostics.add(LintCode::InvalidServicePrincipalFormat, *value);
         }
@@ -206,9 +220,11 @@ fn check_qualifier(
     diagnostics: &mut Diagnostics,
 ) {
     let operator = condition.entry.operator;
+    // `Null` tests presence, not values.
+    if operator.comparison == Comparison::Null {
+        return;
+    }
     let code = match (key.multivalued, operator.qualifier) {
-        // `Null` tests presence, not values.
-        _ if operator.comparison == Comparison::Null => return,
         (true, Qualifier::None) if key.name == USUALLY_SINGLE_VALUED_KEY => {
             return diagnostics.add(LintCode::UnusualComparison, condition.key);
         }

@@ -12,36 +12,34 @@ use tidegate_policy::{
     internals::{Comparison, Qualifier},
 };
 
-/// The only global keys that the reference lists per action.
-const PER_ACTION_GLOBAL_KEYS: [&str; 3] =
-    ["aws:RequestTag/${TagKey}", "aws:ResourceTag/${TagKey}", "aws:TagKeys"];
-
 /// An action pattern and the catalog actions that it matches.
-type ExpandedAction<'a> = (SpannedStr<'a>, &'a [&'a CatalogAction<'a>]);
+struct ExpandedAction<'a> {
+    pattern: SpannedStr<'a>,
+    actions: &'a [&'a CatalogAction<'a>],
+}
 
 pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
-    let Some(actions) = view.positive_actions() else { return };
-    if view.conditions.is_empty() {
-        return;
-    }
-    let expanded: Vec<ExpandedAction<'_>> =
-        actions.iter().copied().zip(view.expanded_actions.iter().map(Vec::as_slice)).collect();
+    let Some(patterns) = view.positive_actions() else { return };
     // An unknown action might support any key.
-    if expanded.iter().any(|(_, covered)| covered.is_empty()) {
+    if view.conditions.is_empty() || view.expanded_actions.iter().any(Vec::is_empty) {
         return;
     }
+
+    let expanded: Vec<ExpandedAction<'_>> = patterns
+        .iter()
+        .zip(&view.expanded_actions)
+        .map(|(&pattern, actions)| ExpandedAction { pattern, actions })
+        .collect();
     for condition in &view.conditions {
-        let key = condition.key.text;
-        let known = view
-            .catalog
-            .condition_key(key)
-            .filter(|known| is_listed_by_action(view.catalog, known, key));
-        if let Some(known) = known {
-            check_key(view, condition, known, &expanded, diagnostics);
+        if let Some(key) = view.catalog.condition_key(condition.key.text)
+            && is_listed_by_action(view.catalog, &key)
+        {
+            check_key(view, condition, key, &expanded, diagnostics);
         }
     }
 }
 
+/// Reports the patterns that match no action which supports `key`.
 fn check_key(
     view: &StatementView<'_>,
     condition: &SpannedCondition<'_>,
@@ -49,29 +47,31 @@ fn check_key(
     expanded: &[ExpandedAction<'_>],
     diagnostics: &mut Diagnostics,
 ) {
-    let unsupported: Vec<&ExpandedAction<'_>> = expanded
-        .iter()
-        .filter(|(_, covered)| !covered.iter().any(|action| action.supports_key(&key)))
-        .collect();
-    let is_irrelevant = unsupported.len() == expanded.len();
     let is_required = requires_key(condition);
-    let (untagged, others): (Vec<&ExpandedAction<'_>>, Vec<_>) = unsupported
-        .into_iter()
-        .partition(|(_, covered)| is_required && lacks_tag_key(view.catalog, covered, key));
-    let code = if view.allows() {
+    let tag_code = if view.allows() {
         LintCode::AllowWithUnsupportedTagConditionKeyForService
     } else {
         LintCode::DenyWithUnsupportedTagConditionKeyForService
     };
-    for &(action, _) in untagged {
-        diagnostics.add(code, action);
-        diagnostics.relate(condition.key.span);
+
+    let mut is_relevant = false;
+    let mut unsupported = Vec::new();
+    for &ExpandedAction { pattern, actions } in expanded {
+        if actions.iter().any(|action| action.supports_key(&key)) {
+            is_relevant = true;
+        } else if is_required && lacks_tag_key(view.catalog, actions, key) {
+            diagnostics.add(tag_code, pattern);
+            diagnostics.relate(condition.key.span);
+        } else {
+            unsupported.push(pattern);
+        }
     }
-    if is_irrelevant && !others.is_empty() {
+
+    if !is_relevant && !unsupported.is_empty() {
         diagnostics.add(LintCode::IrrelevantConditionKey, condition.key);
     } else if is_required && view.allows() {
-        for &(action, _) in others {
-            diagnostics.add(LintCode::UnsupportedActionForConditionKey, action);
+        for pattern in unsupported {
+            diagnostics.add(LintCode::UnsupportedActionForConditionKey, pattern);
         }
     }
 }
@@ -84,27 +84,27 @@ fn lacks_tag_key(catalog: &Catalog<'_>, actions: &[&CatalogAction], key: Conditi
         return false;
     }
     let services = prefixes.into_iter().filter_map(|prefix| catalog.service(prefix));
-    PER_ACTION_GLOBAL_KEYS.contains(&key.name)
+    global_keys::lookup(key.name).is_some_and(|global| global.is_per_action)
         && !services.flat_map(catalog::Service::actions).any(|action| action.supports_key(&key))
 }
 
 /// Returns `true` if the condition is false when its key is absent.
 fn requires_key(condition: &SpannedCondition<'_>) -> bool {
     let operator = condition.entry.operator;
-    let present = match operator.comparison {
+    let needs_presence = match operator.comparison {
         Comparison::Null => {
             condition.values.iter().all(|value| value.text.eq_ignore_ascii_case("false"))
         }
         _ => !operator.negated || operator.qualifier == Qualifier::ForAnyValue,
     };
-    present && !operator.if_exists && operator.qualifier != Qualifier::ForAllValues
+    needs_presence && !operator.if_exists && operator.qualifier != Qualifier::ForAllValues
 }
 
 /// Returns `true` if the reference lists which actions support the key. Some service keys are not
 /// listed for any action.
-fn is_listed_by_action(catalog: &Catalog<'_>, known: &ConditionKey, key: &str) -> bool {
-    if global_keys::lookup(key).is_some() {
-        return PER_ACTION_GLOBAL_KEYS.contains(&known.name);
+fn is_listed_by_action(catalog: &Catalog<'_>, known: &ConditionKey) -> bool {
+    if let Some(global) = global_keys::lookup(known.name) {
+        return global.is_per_action;
     }
     let service = known.name.split(':').next().and_then(|prefix| catalog.service(prefix));
     service.is_some_and(|service| service.actions().iter().any(|action| action.supports_key(known)))

@@ -19,6 +19,7 @@ pub(super) fn for_finding(code: LintCode, subject: &str, fix: Option<&Fix>) -> S
         None if subject.is_empty() => return code.description().to_owned(),
         None => return format!("`{subject}`: {}", code.description()),
     };
+    // Only a fix that writes one JSON string makes a readable suggestion.
     match fix.and_then(|fix| fix.replacement.strip_prefix('"')?.strip_suffix('"')) {
         Some(suggestion) => format!("{message}; did you mean `{suggestion}`?"),
         None => message,
@@ -31,6 +32,7 @@ pub(super) fn for_parse_error(text: &str, error: &PolicyError) -> String {
     if error.lint_code() != LintCode::JsonSyntaxError {
         return mismatch;
     }
+
     let (before, after) = text.split_at_checked(error.span().start).unwrap_or_default();
     match before.trim_end().strip_suffix(',') {
         Some(before_comma) if after.starts_with(['}', ']']) => {

@@ -17,6 +17,7 @@ const TRUST_ACTIONS: [&str; 6] = [
     "sts:SetSourceIdentity",
     "sts:SetContext",
 ];
+const ASSUME_ACTIONS: [&str; 3] = [ASSUME, WITH_SAML, WITH_WEB_IDENTITY];
 const ASSUME: &str = "sts:AssumeRole";
 const WITH_SAML: &str = "sts:AssumeRoleWithSAML";
 const WITH_WEB_IDENTITY: &str = "sts:AssumeRoleWithWebIdentity";
@@ -63,20 +64,27 @@ fn check_not_principal(view: &StatementView<'_>, diagnostics: &mut Diagnostics) 
     for principal in &view.principals {
         let Ok(arn) = Arn::parse(principal.value.text) else { continue };
         let Some(account) = arn.account_id() else { continue };
-        let mut session = arn.resource().split('/');
-        let role = session.next().filter(|kind| *kind == "assumed-role").and(session.next());
-        // A session ARN omits the role's path.
-        let role_is_listed = role.is_none_or(|role| {
-            let is_role = |a: &&Arn| a.account_id() == Some(account) && a.service() == "iam";
-            let name = |a: &Arn| a.resource().rsplit('/').next() == Some(role);
-            arns.iter().filter(is_role).any(name)
-        });
+        let role_is_listed = session_role(&arn)
+            .is_none_or(|role| arns.iter().any(|listed| names_role(listed, account, role)));
         if !account_is_listed(account) || !role_is_listed {
             diagnostics.add(LintCode::NotPrincipalWithoutAccount, principal.value);
         }
     }
 }
 
+/// Returns the name of the role, if `arn` is that of a role session.
+fn session_role(arn: &Arn) -> Option<&str> {
+    arn.resource().strip_prefix("assumed-role/")?.split('/').next()
+}
+
+/// Returns `true` if `arn` can be that of the role `name`. A session's ARN omits the role's path.
+fn names_role(arn: &Arn, account: AccountId, name: &str) -> bool {
+    arn.account_id() == Some(account)
+        && arn.service() == "iam"
+        && arn.resource().rsplit('/').next() == Some(name)
+}
+
+/// Flags actions that a trust policy does not govern.
 fn check_trust_actions(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     for action in view.positive_actions().unwrap_or_default() {
         if !TRUST_ACTIONS.iter().any(|known| matches_action(action.text, known)) {
@@ -85,6 +93,7 @@ fn check_trust_actions(view: &StatementView<'_>, diagnostics: &mut Diagnostics) 
     }
 }
 
+/// Checks that each principal of a trust policy can assume the role, and is not open to everyone.
 fn check_federated(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     let PrincipalBlock::Principal(_) = view.statement.principals else { return };
     for principal in &view.principals {
@@ -108,7 +117,7 @@ fn assume_actions(principal: &SpannedPrincipal<'_>) -> Option<&'static [&'static
         "Federated" if iam_arn::has_type(provider, "oidc-provider") => Some(&[WITH_WEB_IDENTITY]),
         "Federated" if iam_arn::has_type(provider, "saml-provider") => Some(&[WITH_SAML]),
         "Federated" => None,
-        "*" => Some(&[ASSUME, WITH_SAML, WITH_WEB_IDENTITY]),
+        "*" => Some(&ASSUME_ACTIONS),
         _ => Some(&[ASSUME]),
     }
 }
@@ -121,18 +130,15 @@ fn check_assume_action(
     diagnostics: &mut Diagnostics,
 ) {
     // A wildcard can call any of them, and a mix of principal types needs actions for each.
-    if principal.value.text == "*" || view.principals.iter().any(|p| p.kind != principal.kind) {
+    if principal.value.text == "*"
+        || view.principals.iter().any(|other| other.kind != principal.kind)
+    {
         return;
     }
-    let all = [ASSUME, WITH_SAML, WITH_WEB_IDENTITY];
     for action in view.positive_actions().unwrap_or_default() {
-        let mut assumes = all
-            .into_iter()
-            .filter(|assume_action| matches_action(action.text, assume_action))
-            .peekable();
-        if assumes.peek().is_some()
-            && !assumes.any(|assume_action| allowed.contains(&assume_action))
-        {
+        let matches_any =
+            |names: &[&str]| names.iter().any(|name| matches_action(action.text, name));
+        if matches_any(&ASSUME_ACTIONS) && !matches_any(allowed) {
             diagnostics.add(LintCode::MismatchedActionForPrincipal, *action);
             diagnostics.relate(principal.value.span);
         }

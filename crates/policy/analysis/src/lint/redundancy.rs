@@ -39,7 +39,7 @@ pub(super) fn check_lists(view: &StatementView<'_>, diagnostics: &mut Diagnostic
     check_list(&view.resources, str::to_owned, code, wildcard_covers, diagnostics);
     for condition in &view.conditions {
         let code = LintCode::RedundantConditionValue;
-        check_list(&condition.values, str::to_owned, code, |a, b| a == b, diagnostics);
+        check_list(&condition.values, str::to_owned, code, str::eq, diagnostics);
     }
     check_principals(view, diagnostics);
 }
@@ -49,7 +49,7 @@ fn check_principals(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     for kind in ["AWS", "Service", "Federated", "CanonicalUser"] {
         let of_kind = view.principals.iter().filter(|principal| principal.kind == kind);
         let values: Vec<SpannedStr<'_>> = of_kind.map(|principal| principal.value).collect();
-        let covers = |a: &str, b: &str| a == "*" || a == b;
+        let covers = |wider: &str, narrower: &str| wider == "*" || wider == narrower;
         check_list(&values, canonical_principal, LintCode::RedundantPrincipal, covers, diagnostics);
     }
 }
@@ -60,7 +60,8 @@ fn canonical_principal(text: &str) -> String {
     root.map_or_else(|| text.to_owned(), |account| account.to_string())
 }
 
-/// Flags subsumed `values`, comparing their normalized forms.
+/// Flags subsumed `values`, comparing their normalized forms. `covers` returns `true` if its first
+/// argument matches everything that its second does.
 fn check_list(
     values: &[SpannedStr<'_>],
     normalize: fn(&str) -> String,
@@ -68,19 +69,25 @@ fn check_list(
     covers: impl Fn(&str, &str) -> bool,
     diagnostics: &mut Diagnostics,
 ) {
-    let limited: Vec<_> = values.iter().take(COMPARED_MAX).map(|v| normalize(v.text)).collect();
-    for ((index, candidate), original) in limited.iter().enumerate().zip(values) {
-        // Of two equivalent values, report the second.
-        let subsumes = |(other_index, other): (usize, &String)| {
-            other_index != index
-                && (candidate == other || !candidate.contains("${"))
-                && covers(other, candidate)
-                && (other_index < index || !covers(candidate, other))
+    let normalized: Vec<String> =
+        values.iter().take(COMPARED_MAX).map(|value| normalize(value.text)).collect();
+
+    for (index, (candidate, original)) in normalized.iter().zip(values).enumerate() {
+        let is_covered_by = |other_index: usize, other: &str| {
+            // What a variable stands for is unknown, so only the same text covers it.
+            if other_index == index || (candidate.contains("${") && candidate != other) {
+                return false;
+            }
+            // Of two equivalent values, report the second.
+            covers(other, candidate) && (other_index < index || !covers(candidate, other))
         };
-        if let Some(covering) = limited.iter().enumerate().position(subsumes) {
+        let mut others = normalized.iter().enumerate();
+        let position = others.position(|(other_index, other)| is_covered_by(other_index, other));
+
+        if let Some(covering) = position.and_then(|position| values.get(position)) {
             let spans: Vec<Span> = values.iter().map(|value| value.span).collect();
             diagnostics.add_with_fix(code, *original, Fix::remove_item(&spans, index));
-            diagnostics.relate(spans.get(covering).copied().unwrap_or(original.span));
+            diagnostics.relate(covering.span);
         }
     }
 }

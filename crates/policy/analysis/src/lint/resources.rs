@@ -50,10 +50,11 @@ fn first_problem(
     let plain = without_variables(resource.text);
     // A shorter ARN ends in a wildcard that covers the remaining fields.
     let arn = ArnRef::parse(&plain)?;
-    let ArnRef { partition, service, region, account, resource: path } = arn;
+    let ArnRef { partition, service, region, account, .. } = arn;
     if !PARTITIONS.iter().any(|known| wildcard_matches(partition, known)) {
         return Some((LintCode::InvalidPartition, None));
     }
+
     let lower = service.to_ascii_lowercase();
     let Some(types) = types_for_service(catalog, &lower) else {
         return Some(unknown_service(catalog, resource, service));
@@ -65,24 +66,38 @@ fn first_problem(
             Some(Fix::replace_string(resource.span, &fixed)),
         ));
     }
+
     if types.is_empty() || matches_any_type(&types, arn) {
         return check_region_and_account(region, account).map(|code| (code, None));
     }
-    let (likely, named) = likely_types(&types, path);
-    let code = if matches_any_type(&likely, ArnRef { region: "*", ..arn }) {
-        if region.is_empty() { LintCode::MissingArnRegion } else { LintCode::ArnRegionNotAllowed }
+    Some((explain_mismatch(&types, arn), None))
+}
+
+/// Returns the reason why `arn` matches none of its service's `types`.
+fn explain_mismatch<'a>(types: &[&'a ResourceType<'a>], arn: ArnRef<'_>) -> LintCode {
+    let named: Vec<&ResourceType> =
+        types.iter().copied().filter(|kind| names_type(kind, arn.resource)).collect();
+    let is_named = !named.is_empty();
+    let likely = if is_named { named } else { unnamed_types(types, arn.resource) };
+
+    // If the ARN matches once a field is a wildcard, that field is the problem.
+    if matches_any_type(&likely, ArnRef { region: "*", ..arn }) {
+        if arn.region.is_empty() {
+            LintCode::MissingArnRegion
+        } else {
+            LintCode::ArnRegionNotAllowed
+        }
     } else if matches_any_type(&likely, ArnRef { account: "*", ..arn }) {
-        if account.is_empty() {
+        if arn.account.is_empty() {
             LintCode::MissingArnAccount
         } else {
             LintCode::ArnAccountNotAllowed
         }
-    } else if named {
+    } else if is_named {
         LintCode::InvalidArnResource
     } else {
         LintCode::UnknownResourceType
-    };
-    Some((code, None))
+    }
 }
 
 /// Returns `true` if `arn` can match one of `types`.
@@ -91,37 +106,24 @@ fn matches_any_type(types: &[&ResourceType], arn: ArnRef<'_>) -> bool {
     types.iter().any(|resource_type| resource_type.pattern().overlaps(&pattern))
 }
 
-/// Returns the types that the resource field `path` most likely refers to, and `true` if it names
-/// them explicitly.
-fn likely_types<'a>(
-    types: &[&'a ResourceType<'a>],
-    path: &str,
-) -> (Vec<&'a ResourceType<'a>>, bool) {
-    let named: Vec<&ResourceType> =
-        types.iter().filter(|resource_type| names_type(resource_type, path)).copied().collect();
-    if !named.is_empty() {
-        return (named, true);
-    }
+/// Returns the types that the resource field `path` likely refers to, although it names none.
+fn unnamed_types<'a>(types: &[&'a ResourceType<'a>], path: &str) -> Vec<&'a ResourceType<'a>> {
     if path.starts_with(['*', '?']) {
-        return (types.to_vec(), false);
+        return types.to_vec();
     }
+
     // A type whose resource field starts with a placeholder matches any path. Use such types only
     // if they agree on having a region and an account.
-    let empty_fields = |resource_type: &ResourceType| {
-        ArnRef::parse(resource_type.arn).map(|arn| (arn.region.is_empty(), arn.account.is_empty()))
-    };
-    let open = types
-        .iter()
-        .filter(|resource_type| resource_part(resource_type).starts_with("${"))
-        .copied();
-    let open: Vec<&ResourceType> = open.collect();
-    let agree = open.windows(2).all(|pair| match pair {
-        [one, two] => empty_fields(one) == empty_fields(two),
-        _ => true,
+    let candidates: Vec<&ResourceType> =
+        types.iter().copied().filter(|kind| resource_part(kind).starts_with("${")).collect();
+    let mut shapes = candidates.iter().map(|kind| {
+        ArnRef::parse(kind.arn).map(|arn| (arn.region.is_empty(), arn.account.is_empty()))
     });
-    (if agree { open } else { Vec::new() }, false)
+    let Some(first) = shapes.next() else { return Vec::new() };
+    if shapes.all(|shape| shape == first) { candidates } else { Vec::new() }
 }
 
+/// Returns the last field of the type's ARN format.
 fn resource_part<'a>(resource_type: &ResourceType<'a>) -> &'a str {
     ArnRef::parse(resource_type.arn).map_or(resource_type.arn, |arn| arn.resource)
 }
@@ -139,12 +141,15 @@ fn types_for_service<'a>(
     } else {
         found = TYPES.get(pattern).cloned();
     }
-    for service in catalog.defined().iter().filter(|s| wildcard_matches(pattern, s.prefix)) {
+    for service in
+        catalog.defined().iter().filter(|service| wildcard_matches(pattern, service.prefix))
+    {
         found.get_or_insert_default().extend(service.resource_types());
     }
     found
 }
 
+/// Returns the problem with an unknown `service` field, which is an error only for a likely typo.
 fn unknown_service(
     catalog: &Catalog<'_>,
     resource: SpannedStr<'_>,
@@ -162,12 +167,18 @@ fn unknown_service(
 
 /// Returns `true` if `path` starts with the type's prefix, such as `table/`.
 fn names_type(resource_type: &ResourceType, path: &str) -> bool {
-    let word = |part: &str| -> Option<String> {
-        let end = part.find(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_')?;
-        Some(part.get(..end)?.to_ascii_lowercase())
-    };
-    word(resource_part(resource_type))
-        .is_some_and(|word_of_type| !word_of_type.is_empty() && word(path) == Some(word_of_type))
+    match (first_word(resource_part(resource_type)), first_word(path)) {
+        (Some(expected), Some(actual)) => {
+            !expected.is_empty() && expected.eq_ignore_ascii_case(actual)
+        }
+        _ => false,
+    }
+}
+
+/// Returns the text before the first separator or wildcard, if there is one.
+fn first_word(text: &str) -> Option<&str> {
+    let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_')?;
+    text.get(..end)
 }
 
 /// Validates the format of the region and account fields.
@@ -177,8 +188,8 @@ fn check_region_and_account(region: &str, account: &str) -> Option<LintCode> {
     }
     let is_unconstrained = account.is_empty() || account.contains(['*', '?']);
     // Resources owned by AWS use `aws` or another word as the account.
-    let word = account.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
-    let is_account = is_unconstrained || word || account.parse::<AccountId>().is_ok();
+    let is_word = account.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
+    let is_account = is_unconstrained || is_word || account.parse::<AccountId>().is_ok();
     (!is_account).then_some(LintCode::InvalidArnAccount)
 }
 
@@ -186,9 +197,10 @@ fn check_region_and_account(region: &str, account: &str) -> Option<LintCode> {
 pub(super) fn is_region(text: &str) -> bool {
     let Some((name, number)) = text.rsplit_once('-') else { return false };
     let segments: Vec<&str> = name.split('-').collect();
-    let is_word = |word: &&str| word.len() > 1 && word.bytes().all(|b| b.is_ascii_lowercase());
+    let is_word =
+        |word: &&str| word.len() > 1 && word.bytes().all(|byte| byte.is_ascii_lowercase());
     !number.is_empty()
-        && number.bytes().all(|b| b.is_ascii_digit())
+        && number.bytes().all(|byte| byte.is_ascii_digit())
         && segments.len() >= 2
         && segments.iter().all(is_word)
 }

@@ -54,8 +54,10 @@ pub struct Issue {
 impl Issue {
     /// Returns the URL of the check in AWS's reference.
     pub fn learn_more_link(&self) -> String {
-        let section = match self.level {
-            _ if self.code.starts_with("INVALID_") && !self.code.ends_with("_REFERENCE") => "error",
+        // AWS lists these checks as errors, even where they are only warnings here.
+        let is_error = self.code.starts_with("INVALID_") && !self.code.ends_with("_REFERENCE");
+        let level = if is_error { LintLevel::Error } else { self.level };
+        let section = match level {
             LintLevel::Error => "error",
             LintLevel::SecurityWarning => "security-warning",
             LintLevel::Warning => "general-warning",
@@ -88,19 +90,26 @@ pub fn validate(
         Target::AnyResource if is_trust_policy(&located) => PolicyKind::Trust,
         Target::AnyResource | Target::ResourceOf(_) => PolicyKind::Resource,
     };
+
     let document = PolicyDocument::parse(text, kind).ok();
     let parsed_statements = document.as_ref().map_or_default(PolicyDocument::statements);
     let work = parsed_statements.iter().map(|statement| comparisons(catalog, statement));
     if work.fold(0, usize::saturating_add) > COMPARISONS_MAX {
         return Err(TooComplex);
     }
-    let fits = document.as_ref().is_some_and(|d| d.counted_size() <= IDENTITY_POLICY_QUOTA);
-    let mut issues: Vec<Issue> = lint_text_with(text, kind, catalog)
-        .iter()
-        .filter(|finding| !(fits && finding.code == LintCode::PolicySizeExceedsIdentityPolicyQuota))
-        .filter_map(codes::to_issue)
-        .collect();
-    if let (Target::ResourceOf(service), Some(_)) = (target, &document) {
+
+    // The linter applies the smaller quota of a managed policy, but the target may be inline.
+    let fits_inline =
+        document.as_ref().is_some_and(|document| document.counted_size() <= IDENTITY_POLICY_QUOTA);
+    let mut findings = lint_text_with(text, kind, catalog);
+    if fits_inline {
+        findings.retain(|finding| finding.code != LintCode::PolicySizeExceedsIdentityPolicyQuota);
+    }
+
+    let mut issues: Vec<Issue> = findings.iter().filter_map(codes::to_issue).collect();
+    if let Target::ResourceOf(service) = target
+        && document.is_some()
+    {
         for statement in located {
             check_service(statement, service, &mut issues);
         }
@@ -111,21 +120,27 @@ pub fn validate(
 
 /// Estimates the work of linting a statement, without expanding its actions.
 fn comparisons(catalog: &Catalog<'_>, statement: &Statement) -> usize {
-    let count = |service: &Service<'_>| service.actions().len();
-    let expanded = |pattern: &str| match pattern.split_once(':') {
-        _ if !pattern.contains(['*', '?']) => 1,
-        Some((prefix, _)) if !prefix.contains(['*', '?']) => {
-            catalog.service(prefix).map_or(1, count)
-        }
-        _ => catalog.services().map(count).sum(),
-    };
-    let actions = statement.actions.listed();
+    let patterns = statement.actions.listed().iter();
+    let actions: usize = patterns.map(|pattern| matches_max(catalog, pattern)).sum();
     let resources = match &statement.resources {
         ResourceBlock::Resource(resources) => resources.len(),
         ResourceBlock::NotResource(_) | ResourceBlock::None => 0,
     };
-    let actions: usize = actions.iter().map(|pattern| expanded(pattern)).sum();
     actions.saturating_mul(1 + resources + statement.conditions.len())
+}
+
+/// Returns an upper bound on the number of actions that `pattern` matches.
+fn matches_max(catalog: &Catalog<'_>, pattern: &str) -> usize {
+    if !pattern.contains(['*', '?']) {
+        return 1;
+    }
+    let count = |service: &Service<'_>| service.actions().len();
+    match pattern.split_once(':') {
+        Some((prefix, _)) if !prefix.contains(['*', '?']) => {
+            catalog.service(prefix).map_or(1, count)
+        }
+        _ => catalog.services().map(count).sum(),
+    }
 }
 
 /// Returns the strings of a statement's element, with their spans.

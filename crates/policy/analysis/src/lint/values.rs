@@ -28,12 +28,14 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
         check_unusual(condition, view, diagnostics);
     }
     for resource in &view.resources {
+        // `strict` returns a template only if AWS reads the variables in a surprising way.
         if Template::strict(resource.text, view.version == Version::V2012).is_some() {
             diagnostics.add(LintCode::UnusualComparison, *resource);
         }
     }
 }
 
+/// Flags a value that the operator cannot parse.
 fn check_parses(
     condition: &SpannedCondition<'_>,
     value: SpannedStr<'_>,
@@ -58,28 +60,32 @@ fn check_parses(
     }
 }
 
+/// Flags a wildcard that the operator compares literally.
 fn check_literal_wildcard(
     condition: &SpannedCondition<'_>,
     value: SpannedStr<'_>,
     diagnostics: &mut Diagnostics,
 ) {
     let operator = condition.entry.operator;
-    let literal = matches!(
+    let is_literal_comparison = matches!(
         operator.comparison,
         Comparison::StringEquals | Comparison::StringEqualsIgnoreCase
     );
-    // `${*}` is an intentional literal asterisk.
-    let mut outside = value.text.split("${").enumerate().map(|(number, part)| match number {
-        0 => part,
-        _ => part.split_once('}').map_or(part, |(_, after)| after),
-    });
-    if literal && outside.any(|part| part.contains(['*', '?'])) {
+    if is_literal_comparison && has_wildcard(value.text) {
         let fix = condition
             .sole_operator_span
             .zip(operator.with_wildcards())
             .map(|(span, like)| Fix::replace_string(span, &like.to_string()));
         diagnostics.add_with_fix(LintCode::WildcardWithoutLikeOperator, value, fix);
     }
+}
+
+/// Returns `true` if `text` has a wildcard outside of `${...}`. `${*}` is an intentional asterisk.
+fn has_wildcard(text: &str) -> bool {
+    let mut parts = text.split("${");
+    let before_variables = parts.next();
+    let after_variables = parts.map(|part| part.split_once('}').map_or(part, |(_, after)| after));
+    before_variables.into_iter().chain(after_variables).any(|part| part.contains(['*', '?']))
 }
 
 /// Flags values that AWS interprets in a surprising way and that no other code covers.
@@ -91,26 +97,27 @@ fn check_unusual(
     let operator = condition.entry.operator;
     let variables = operator.supports_variables() && view.version == Version::V2012;
     for value in &condition.values {
-        let short = operator.comparison == Comparison::ArnLike
+        let is_short_arn = operator.comparison == Comparison::ArnLike
             && Template::new(value.text, variables).is_short_arn();
-        if short || Template::strict(value.text, variables).is_some() {
+        if is_short_arn || Template::strict(value.text, variables).is_some() {
             diagnostics.add(LintCode::UnusualComparison, *value);
         }
     }
 }
 
+/// Flags a `Bool` condition that lists both values.
 fn check_booleans(condition: &SpannedCondition<'_>, diagnostics: &mut Diagnostics) {
     if condition.entry.operator.comparison != Comparison::Bool {
         return;
     }
     let values: BTreeSet<bool> =
-        condition.values.iter().filter_map(|v| parse_bool(v.text)).collect();
+        condition.values.iter().filter_map(|value| parse_bool(value.text)).collect();
     if values.len() > 1 {
-        let key = condition.key;
-        diagnostics.add(LintCode::InvalidConditionMultipleBoolean, key);
+        diagnostics.add(LintCode::InvalidConditionMultipleBoolean, condition.key);
     }
 }
 
+/// Flags a CIDR block with bits set after its prefix.
 fn check_addresses(condition: &SpannedCondition<'_>, diagnostics: &mut Diagnostics) {
     if condition.entry.operator.comparison != Comparison::IpAddress {
         return;

@@ -4,7 +4,10 @@ use super::{
     Diagnostics, LintCode,
     view::{SpannedStr, StatementView, is_star},
 };
-use tidegate_policy::{Version, catalog::Catalog};
+use tidegate_policy::{Version, catalog::Catalog, global_keys};
+
+/// The index of the account among the fields of an ARN. Only the resource follows it.
+const ACCOUNT_FIELD: usize = 4;
 
 /// Where a string appears, which determines whether variables are substituted.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,19 +34,21 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
         check(resource, VariableContext::Resource);
     }
     for condition in &view.conditions {
-        let takes_variables = condition.entry.operator.supports_variables();
+        let context = if condition.entry.operator.supports_variables() {
+            VariableContext::Value
+        } else {
+            VariableContext::PlainValue
+        };
         for value in &condition.values {
-            check(
-                value,
-                if takes_variables { VariableContext::Value } else { VariableContext::PlainValue },
-            );
+            check(value, context);
         }
     }
 }
 
 /// Returns the key of each variable in resources and condition values, with its string's span.
 pub(super) fn keys<'a>(view: &'a StatementView<'a>) -> impl Iterator<Item = SpannedStr<'a>> {
-    let conditions = view.conditions.iter().filter(|c| c.entry.operator.supports_variables());
+    let conditions =
+        view.conditions.iter().filter(|condition| condition.entry.operator.supports_variables());
     let texts = view.resources.iter().chain(conditions.flat_map(|condition| &condition.values));
     texts.flat_map(|string| {
         string.text.split("${").skip(1).filter_map(|tail| {
@@ -61,36 +66,44 @@ fn check_text(
     view: &StatementView<'_>,
     diagnostics: &mut Diagnostics,
 ) {
-    let mut colons = 0;
+    let mut arn_field = 0;
     let mut rest = text.text;
     while let Some((before, tail)) = rest.split_once("${") {
-        colons += before.matches(':').count();
-        let (inner, after) = match tail.split_once('}') {
-            Some((inner, after)) => (inner, Some(after)),
-            None => (tail, None),
+        arn_field += before.matches(':').count();
+        let closed = tail.split_once('}');
+        let (inner, after) = closed.unwrap_or((tail, ""));
+
+        let is_supported = match context {
+            VariableContext::Element => false,
+            VariableContext::Resource => is_substituted_in_arn(inner, arn_field),
+            VariableContext::Value | VariableContext::PlainValue => true,
         };
-        let code = match context {
-            VariableContext::Element => Some(LintCode::VariableUnsupportedInElement),
-            VariableContext::Resource if colons < 5 && !(colons == 4 && is_account_key(inner)) => {
-                Some(LintCode::VariableUnsupportedInElement)
-            }
-            _ if view.version == Version::V2008 => Some(LintCode::VariableUnsupportedInVersion),
-            _ if after.is_none() => Some(LintCode::MissingBraceInVariable),
-            VariableContext::PlainValue => Some(LintCode::InvalidVariableForOperator),
-            VariableContext::Resource | VariableContext::Value => {
-                check_variable(view.catalog, inner)
-            }
+        let code = if !is_supported {
+            Some(LintCode::VariableUnsupportedInElement)
+        } else if view.version == Version::V2008 {
+            Some(LintCode::VariableUnsupportedInVersion)
+        } else if closed.is_none() {
+            Some(LintCode::MissingBraceInVariable)
+        } else if context == VariableContext::PlainValue {
+            Some(LintCode::InvalidVariableForOperator)
+        } else {
+            check_variable(view.catalog, inner)
         };
+
         if let Some(code) = code {
             return diagnostics.add(code, text);
         }
-        rest = after.unwrap_or_default();
+        rest = after;
     }
 }
 
-/// Returns `true` for the variables that AWS substitutes in the account field of an ARN.
-fn is_account_key(name: &str) -> bool {
-    ["aws:PrincipalAccount", "aws:ResourceAccount"].iter().any(|key| key.eq_ignore_ascii_case(name))
+/// Returns `true` if AWS substitutes the variable `name` in the field of an ARN with this index.
+fn is_substituted_in_arn(name: &str, field: usize) -> bool {
+    let is_account = matches!(
+        global_keys::canonical_name(name),
+        Some(global_keys::PRINCIPAL_ACCOUNT | global_keys::RESOURCE_ACCOUNT)
+    );
+    field > ACCOUNT_FIELD || (field == ACCOUNT_FIELD && is_account)
 }
 
 /// Validates the text between `${` and `}`.
@@ -111,11 +124,17 @@ fn check_variable(catalog: &Catalog<'_>, inner: &str) -> Option<LintCode> {
     }
     match catalog.condition_key(name) {
         Some(key) if key.multivalued => return Some(LintCode::MultivaluedKeyInVariable),
-        None if name.to_ascii_lowercase().starts_with("aws:") => {
+        None if global_keys::has_aws_prefix(name) => {
             return Some(LintCode::InvalidGlobalConditionKey);
         }
         _ => {}
     }
-    let quoted = |text: &str| text.len() > 1 && text.starts_with('\'') && text.ends_with('\'');
-    (!default.is_none_or(quoted)).then_some(LintCode::MissingQuoteInVariable)
+
+    if let Some(default) = default {
+        let is_quoted = default.len() > 1 && default.starts_with('\'') && default.ends_with('\'');
+        if !is_quoted {
+            return Some(LintCode::MissingQuoteInVariable);
+        }
+    }
+    None
 }

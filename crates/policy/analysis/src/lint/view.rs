@@ -56,10 +56,6 @@ impl<'a> StatementView<'a> {
         located: Option<Located<'a, 'a>>,
         catalog: &'a Catalog<'a>,
     ) -> Self {
-        let texts = |values: &'a [Box<str>], names: [&str; 2]| {
-            let json = located.and_then(|l| names.iter().find_map(|name| member(l, name)));
-            with_spans(values, json, statement.span)
-        };
         let actions = statement.actions.listed();
         let resources = statement.resources.listed();
         Self {
@@ -67,9 +63,13 @@ impl<'a> StatementView<'a> {
             kind: document.kind(),
             version: document.version(),
             statement,
-            actions: texts(actions, ["Action", "NotAction"]),
+            actions: with_spans(actions, element(located, "Action", "NotAction"), statement.span),
             expanded_actions: actions.iter().map(|action| catalog.expand(action)).collect(),
-            resources: texts(resources, ["Resource", "NotResource"]),
+            resources: with_spans(
+                resources,
+                element(located, "Resource", "NotResource"),
+                statement.span,
+            ),
             principals: principals(statement, located),
             conditions: conditions(statement, located),
             located,
@@ -94,7 +94,9 @@ impl<'a> StatementView<'a> {
     /// Returns `true` if the statement uses `Resource: *` or `NotResource`.
     pub(super) fn has_wildcard_resource(&self) -> bool {
         match &self.statement.resources {
-            ResourceBlock::Resource(resources) => resources.iter().any(|r| is_star(r)),
+            ResourceBlock::Resource(resources) => {
+                resources.iter().any(|resource| is_star(resource))
+            }
             ResourceBlock::NotResource(_) => true,
             ResourceBlock::None => false,
         }
@@ -124,6 +126,16 @@ pub(super) fn members<'d, 't>(object: Located<'d, 't>) -> Children<'d, 't> {
     }
 }
 
+/// Returns the JSON of an element of a statement, or of its `Not` form.
+fn element<'d, 't>(
+    statement: Option<Located<'d, 't>>,
+    name: &str,
+    negated_name: &str,
+) -> Option<Located<'d, 't>> {
+    let statement = statement?;
+    member(statement, name).or_else(|| member(statement, negated_name))
+}
+
 /// Pairs values with the spans of an array's items or of a single value.
 fn with_spans<'a>(
     values: &'a [Box<str>],
@@ -137,45 +149,63 @@ fn with_spans<'a>(
     values.iter().zip(spans).map(|(text, span)| SpannedStr { text, span }).collect()
 }
 
+/// Pairs the principals with their spans. The parser keeps the order of the JSON.
 fn principals<'a>(
     statement: &'a Statement,
     located: Option<Located<'_, '_>>,
 ) -> Vec<SpannedPrincipal<'a>> {
-    let json = located.and_then(|l| member(l, "Principal").or_else(|| member(l, "NotPrincipal")));
-    let spans: Vec<Span> = match json {
-        Some(json) if matches!(json.value(), Json::Object) => {
-            json.children().flat_map(Located::one_or_many).map(Located::span).collect()
+    let spans: Vec<Span> = match element(located, "Principal", "NotPrincipal") {
+        Some(by_type) if matches!(by_type.value(), Json::Object) => {
+            by_type.children().flat_map(Located::one_or_many).map(Located::span).collect()
         }
-        json => json.map(Located::span).into_iter().collect(),
+        Some(star) => vec![star.span()],
+        None => Vec::new(),
     };
-    let spans = spans.into_iter().chain(core::iter::repeat(statement.span));
-    let principal = |((kind, text), span): (&'a (Box<str>, Box<str>), Span)| SpannedPrincipal {
-        kind,
-        value: SpannedStr { text, span },
-    };
-    statement.principals.listed().iter().zip(spans).map(principal).collect()
+
+    let mut principals = Vec::new();
+    for (index, (kind, text)) in statement.principals.listed().iter().enumerate() {
+        let span = spans.get(index).copied().unwrap_or(statement.span);
+        principals.push(SpannedPrincipal { kind, value: SpannedStr { text, span } });
+    }
+    principals
 }
 
+/// The place of one condition in the JSON.
+struct ConditionLocation<'d, 't> {
+    /// The member that has the condition's key and values.
+    key: Located<'d, 't>,
+    sole_operator_span: Option<Span>,
+}
+
+fn condition_locations<'d, 't>(statement: Located<'d, 't>) -> Vec<ConditionLocation<'d, 't>> {
+    let mut locations = Vec::new();
+    for operator in member(statement, "Condition").map_or_default(members) {
+        let has_one_key = members(operator).count() == 1;
+        let sole_operator_span = has_one_key.then_some(operator.key_span());
+        locations
+            .extend(members(operator).map(|key| ConditionLocation { key, sole_operator_span }));
+    }
+    locations
+}
+
+/// Pairs the conditions with their spans. The parser keeps the order of the JSON.
 fn conditions<'a>(
     statement: &'a Statement,
     located: Option<Located<'_, '_>>,
 ) -> Vec<SpannedCondition<'a>> {
-    let blocks = located.and_then(|l| member(l, "Condition")).map_or_default(members);
-    let locations = blocks.flat_map(|block| {
-        let keys = members(block);
-        let operator_span = (keys.clone().count() == 1).then_some(block.key_span());
-        keys.map(move |key| (operator_span, Some(key)))
-    });
-    let locations = locations.chain(core::iter::repeat((None, None)));
-    let condition =
-        |(entry, (sole_operator_span, key)): (&'a ConditionEntry, (_, Option<Located>))| {
-            let span = key.map_or(statement.span, Located::key_span);
-            SpannedCondition {
-                entry,
-                key: SpannedStr { text: &entry.key, span },
-                values: with_spans(&entry.values, key, span),
-                sole_operator_span,
-            }
-        };
-    statement.conditions.iter().zip(locations).map(condition).collect()
+    let locations = located.map_or_default(condition_locations);
+
+    let mut conditions = Vec::new();
+    for (index, entry) in statement.conditions.iter().enumerate() {
+        let location = locations.get(index);
+        let json = location.map(|location| location.key);
+        let span = json.map_or(statement.span, Located::key_span);
+        conditions.push(SpannedCondition {
+            entry,
+            key: SpannedStr { text: &entry.key, span },
+            values: with_spans(&entry.values, json, span),
+            sole_operator_span: location.and_then(|location| location.sole_operator_span),
+        });
+    }
+    conditions
 }

@@ -10,6 +10,9 @@ use crate::lint::{Finding, LintCode, LintLevel};
 pub(super) const UNSUPPORTED_ACTION: &str = "UNSUPPORTED_ACTION_IN_POLICY";
 
 /// The actions that AWS managed policies name. Many are newer than the catalog.
+///
+/// The documents are embedded and have no escapes in their names, so their strings are collected
+/// without parsing every policy. The condition keys among them do no harm.
 static MANAGED_POLICY_ACTIONS: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
     let strings = aws_managed::all().iter().flat_map(|policy| policy.document.split('"'));
     let actions = strings.filter(|text| text.len() > 2 && text.matches(':').count() == 1);

@@ -79,12 +79,15 @@ fn path(mut node: Located<'_, '_>, span: Span) -> Vec<PathElement> {
     let mut path = Vec::new();
     loop {
         let is_object = matches!(node.value(), Json::Object);
-        if is_object && let Some(member) = node.children().find(|m| contains(m.key_span())) {
+        if is_object
+            && let Some(member) = node.children().find(|member| contains(member.key_span()))
+        {
             path.push(PathElement::Key(member.key().to_owned()));
             return path;
         }
-        let Some((index, child)) = node.children().enumerate().find(|(_, c)| contains(c.span()))
-        else {
+
+        let mut children = node.children().enumerate();
+        let Some((index, child)) = children.find(|(_, child)| contains(child.span())) else {
             return path;
         };
         path.push(if is_object {
