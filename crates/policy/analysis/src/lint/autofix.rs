@@ -1,7 +1,7 @@
 //! Applies all suggested fixes to a policy.
 
 use super::{Finding, Fix, LintCode, lint_text_with};
-use tidegate_policy::{PolicyKind, catalog::Catalog};
+use tidegate_policy::{PolicyDocument, PolicyKind, catalog::Catalog};
 
 /// Maximum lint-and-fix rounds. Each fix resolves its finding, so few are needed. Any fixes left
 /// after that are not applied.
@@ -52,7 +52,7 @@ pub fn apply_fixes_with(text: &str, kind: PolicyKind, catalog: &Catalog<'_>) -> 
         if round.is_empty() {
             break;
         }
-        let has_variables = fixed.text.contains("${");
+        let has_variables = has_variables(&fixed.text, kind);
         // Apply back to front so that earlier spans stay valid.
         for (_, fix) in round.iter().rev() {
             fixed.text = fix.apply(&fixed.text);
@@ -64,6 +64,15 @@ pub fn apply_fixes_with(text: &str, kind: PolicyKind, catalog: &Catalog<'_>) -> 
         }));
     }
     fixed
+}
+
+/// Returns `true` if a resource or a condition's value has a `${`, which a new version expands.
+fn has_variables(text: &str, kind: PolicyKind) -> bool {
+    let Ok(document) = PolicyDocument::parse(text, kind) else { return false };
+    document.statements().iter().any(|statement| {
+        let values = statement.conditions.iter().flat_map(|condition| &condition.values);
+        statement.resources.listed().iter().chain(values).any(|value| value.contains("${"))
+    })
 }
 
 /// Selects non-overlapping fixes, in text order.

@@ -84,3 +84,17 @@ fn fixed_policies_stay_valid() {
     }
     assert!(changed > 15, "{changed}");
 }
+
+#[test]
+fn a_new_version_changes_the_meaning_of_variables_only() {
+    let preserves_meaning = |members: &str| {
+        let text =
+            format!(r#"{{"Statement": {{"Effect": "Allow", "Action": "s3:*", {members}}}}}"#);
+        let applied = apply_fixes(&text, PolicyKind::Identity).applied;
+        assert_eq!(applied[0].finding.code, LintCode::MissingVersion);
+        applied[0].preserves_meaning
+    };
+    assert!(preserves_meaning(r#""Resource": "arn:aws:s3:::home/ada""#));
+    assert!(!preserves_meaning(r#""Resource": "arn:aws:s3:::home/${aws:username}""#));
+    assert!(!preserves_meaning(r#""Resource": "arn:aws:s3:::home/\u0024{aws:username}""#));
+}
