@@ -170,7 +170,7 @@ impl OrganizationExport {
         let mut levels = PolicyLevels::new();
         for target in ancestors.iter().copied().chain([account.as_str()]) {
             let level: Vec<_> = self.attached(target, kind).cloned().collect();
-            // `RCPFullAWSAccess` cannot be detached, so a level that lists no RCP restricts nothing.
+            // `RCPFullAWSAccess` cannot be detached, so a level without an RCP restricts nothing.
             if kind == PolicyKind::ServiceControl || !level.is_empty() {
                 levels.push(level);
             }

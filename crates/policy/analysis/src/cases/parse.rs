@@ -206,7 +206,7 @@ fn from_yaml_error(file: &str, text: &str, error: &serde_yaml_ng::Error) -> Case
     CaseFileError { line, case, ..CaseFileError::new(file, message) }
 }
 
-/// Returns the name, or else the number, of the case that a path such as `cases[3].principal` is in.
+/// Returns the name, or else the number, of the case at a path such as `cases[3].principal`.
 fn case_name(text: &str, path: &str) -> Option<String> {
     /// A lenient schema that reads only the case names.
     #[derive(Deserialize)]

@@ -1,7 +1,8 @@
 //! Streams the events in a log, without holding more than one in memory.
 //!
-//! A log is a sequence of JSON values. Each is an event, a list, or an *envelope*: an object such as
-//! `{"Records": [...]}` that contains events. A record of a gateway's access log counts as an event.
+//! A log is a sequence of JSON values. Each is an event, a list, or an *envelope*: an object such
+//! as `{"Records": [...]}` that contains events. A record of a gateway's access log also counts as
+//! an event.
 
 use std::{
     cell::Cell,

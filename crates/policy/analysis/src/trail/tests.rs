@@ -1,8 +1,8 @@
 //! Runs the cases in `testdata/trail`.
 //!
 //! A case replays a log against two versions of one account. The account has the role `app`, the
-//! role `team/worker` and the user `ada`. Unless the case says otherwise, a session of `app` that is
-//! named `worker` makes one call, and every principal may do everything.
+//! role `team/worker` and the user `ada`. Unless the case says otherwise, a session of `app` named
+//! `worker` makes one call, and every principal may do everything.
 
 use std::collections::BTreeMap;
 
@@ -73,7 +73,11 @@ impl AccountVersion {
         let allow_all = json!([{"Effect": "Allow", "Action": "*", "Resource": "*"}]);
         let policy = policy_text(self.policy.as_ref().unwrap_or(&allow_all));
         let policies = json!([{"PolicyName": "inline", "PolicyDocument": policy}]);
-        let trust_account = json!([{"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": "111111111111"}}]);
+        let trust_account = json!([{
+            "Effect": "Allow",
+            "Action": "sts:AssumeRole",
+            "Principal": {"AWS": "111111111111"},
+        }]);
         let trust = policy_text(self.trust.as_ref().unwrap_or(&trust_account));
         let role = |name: &str, id: &str| {
             json!({
