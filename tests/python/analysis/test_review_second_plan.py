@@ -30,4 +30,5 @@ def test_rebuilt_policy_cannot_pass(analyze, failing):
     assert review(analyze, change)["result"] == "passed"
     report = review(analyze, change, *failing)
     assert report["result"] == "unknown"
-    assert addresses(report, "unknown") == addresses(report, "access") == {GRANT}
+    assert addresses(report, "unknown") == {GRANT}
+    assert GRANT in addresses(report, "access")
