@@ -70,7 +70,6 @@ use tidegate_gateway_protocol::{
     syntax::{invalid, quote},
 };
 
-pub(crate) use accounts::words;
 pub use catalog::Services;
 pub use cloudformation::StackRequest;
 pub(crate) use cloudformation::object_of;

@@ -1,5 +1,9 @@
 //! Checks the CloudFormation templates that moto gets, and reads what moto has created for a
 //! stack, so that `tidegate dev` can copy it.
+//!
+//! Before a deployment, a [`Template`] is checked, and rewritten where moto would mishandle it.
+//! Afterward, [`Stack::deployed`] compares the client's template with the resources that moto
+//! lists. This file has the types that read and edit moto's XML responses.
 
 #![allow(clippy::doc_markdown, reason = "CloudFormation is not an identifier")]
 
@@ -13,6 +17,7 @@ mod repair;
 mod resource;
 mod template;
 mod transform;
+mod tree;
 mod values;
 mod yaml;
 
@@ -29,7 +34,7 @@ pub use nested::{
     Pinned, Reference, TEMPLATE_BYTES_MAX, Template, template_error, template_source,
 };
 pub use policies::is_policy;
-pub use resource::{Doubt, Holder, Resource, Slot};
+pub use resource::{Identity, PolicyLocation, Resource, Uncertainty};
 pub use template::{Deployment, Stack};
 pub use transform::SAM;
 pub use values::{is_placeholder, resource_arn};
@@ -69,8 +74,11 @@ impl Reply {
 
     /// Reads a response. Returns `None` if the entity does not exist.
     pub fn read(action: &str, response: &http::Response<Bytes>) -> Result<Option<Self>, Error> {
-        let text = str::from_utf8(response.body()).ok().filter(|t| Document::parse(t).is_ok());
-        match (response.status().as_u16(), text.map(|text| Self(text.to_owned()))) {
+        let reply = match str::from_utf8(response.body()) {
+            Ok(text) if Document::parse(text).is_ok() => Some(Self(text.to_owned())),
+            _ => None,
+        };
+        match (response.status().as_u16(), reply) {
             (200, Some(reply)) => Ok(Some(reply)),
             (404, Some(_)) => Ok(None),
             (status, reply) => {
@@ -105,35 +113,37 @@ impl Reply {
 
     /// Returns the response to `GetTemplate` with the client's template at this `TemplateStage`.
     pub fn with_template_source(self, stage: Option<&str>) -> String {
-        let read = if stage == Some("Original") { template_source } else { nested::processed };
-        let source = read(&self.text("TemplateBody"));
-        let (range, mut xml) = (self.find("TemplateBody", |node| node.range()), self.0);
-        if let Some(source) = source {
-            let text = escape(source);
-            xml.replace_range(range, &format!("<TemplateBody>{text}</TemplateBody>"));
-        }
+        let stored = self.text("TemplateBody");
+        let source = match stage {
+            Some("Original") => template_source(&stored),
+            _ => nested::processed(&stored),
+        };
+        let Some(source) = source else { return self.0 };
+
+        let range = self.find("TemplateBody", |node| node.range());
+        let mut xml = self.0;
+        xml.replace_range(range, &format!("<TemplateBody>{}</TemplateBody>", escape(source)));
         xml
     }
 
     /// Returns the response to `DescribeStacks` with the outputs of `stacks`, which are keyed by
     /// ARN. moto has no outputs for a stack that a change set has created.
     pub fn with_outputs(&self, stacks: &BTreeMap<String, Stack>) -> String {
-        let element = |(key, value): (&String, &String)| {
-            let (key, value) = (escape(key.as_str()), escape(value.as_str()));
-            let text = format!("<OutputKey>{key}</OutputKey><OutputValue>{value}</OutputValue>");
-            // XML cannot represent every character.
-            Some(format!("<member>{text}</member>")).filter(|xml| Document::parse(xml).is_ok())
-        };
-        let mut text = self.0.clone();
-        for found in self.list("Stacks").iter().filter(|found| found.get("OutputKey").is_empty()) {
-            let Some(stack) = stacks.get(found.get("StackId")) else { continue };
-            let members: String = stack.outputs.iter().filter_map(element).collect();
-            let position = text.find(&format!("<StackId>{}<", found.get("StackId")));
-            if let Some(position) = position.filter(|_| !members.is_empty()) {
-                text.insert_str(position, &format!("<Outputs>{members}</Outputs>"));
+        let mut xml = self.0.clone();
+        for described in self.list("Stacks") {
+            if !described.get("OutputKey").is_empty() {
+                continue;
+            }
+            let id = described.get("StackId");
+            let Some(stack) = stacks.get(id) else { continue };
+            let members = output_members(&stack.outputs);
+            if !members.is_empty()
+                && let Some(position) = xml.find(&format!("<StackId>{id}<"))
+            {
+                xml.insert_str(position, &format!("<Outputs>{members}</Outputs>"));
             }
         }
-        text
+        xml
     }
 
     /// Returns the response without the elements of a list that `keep` rejects.
@@ -149,7 +159,30 @@ impl Reply {
     }
 }
 
+/// Returns the texts in a node, at any depth. Of two elements with the same name, the last counts.
 fn member(node: Node<'_, '_>) -> Member {
-    let entry = |node: Node<'_, '_>| Some((node.tag_name().name().into(), node.text()?.into()));
-    Member(node.descendants().filter(Node::is_element).filter_map(entry).collect())
+    let mut texts = BTreeMap::new();
+    for element in node.descendants().filter(Node::is_element) {
+        if let Some(text) = element.text() {
+            texts.insert(element.tag_name().name().to_owned(), text.to_owned());
+        }
+    }
+    Member(texts)
+}
+
+/// Returns the content of an `Outputs` element.
+fn output_members(outputs: &BTreeMap<String, String>) -> String {
+    let mut members = String::new();
+    for (key, value) in outputs {
+        let member = format!(
+            "<member><OutputKey>{}</OutputKey><OutputValue>{}</OutputValue></member>",
+            escape(key.as_str()),
+            escape(value.as_str()),
+        );
+        // XML cannot represent every character.
+        if Document::parse(&member).is_ok() {
+            members.push_str(&member);
+        }
+    }
+    members
 }

@@ -28,7 +28,7 @@ use tidegate_mock_protocol::{
         StackRequest,
         inventory::{Declared, Finding, Verdict},
     },
-    stacks::{Doubt, Reply, Stack},
+    stacks::{Reply, Stack, Uncertainty},
 };
 use tidegate_model::{AccountState, Command};
 
@@ -63,13 +63,14 @@ struct Omission {
     /// The missing part, and the reason why it was not copied.
     message: String,
     verdict: Verdict,
-    doubt: Option<Doubt>,
+    #[serde(rename = "doubt")]
+    uncertainty: Option<Uncertainty>,
 }
 
 impl Omission {
     fn of_stack(stack: &str, message: String) -> Self {
-        let (verdict, doubt) = (Verdict::NotChecked, Some(Doubt::All));
-        Self { stack: stack.into(), resource: String::new(), message, verdict, doubt }
+        let (verdict, uncertainty) = (Verdict::NotChecked, Some(Uncertainty::All));
+        Self { stack: stack.into(), resource: String::new(), message, verdict, uncertainty }
     }
 }
 
@@ -78,7 +79,7 @@ impl Omission {
 pub(super) struct Report {
     pub(super) findings: BTreeSet<Finding>,
     /// The permissions that they can affect, with the account's ID.
-    doubts: BTreeSet<(String, Doubt)>,
+    uncertainties: BTreeSet<(String, Uncertainty)>,
     /// The references in the templates, by the stack's ARN.
     pub(super) references: BTreeMap<String, BTreeSet<Declared>>,
     /// The source of each event source mapping, by its UUID.
@@ -89,8 +90,9 @@ impl Report {
     /// Returns whether `action` may fail for a reference only because of an omission.
     pub(super) fn explains(&self, reference: &Reference, action: &str) -> bool {
         let accounts = [Some(reference.account.as_str()), reference.target.split(':').nth(4)];
-        let mut doubts = self.doubts.iter().filter(|d| accounts.contains(&Some(d.0.as_str())));
-        doubts.any(|(_, doubt)| doubt.explains(reference, action))
+        let mut uncertainties =
+            self.uncertainties.iter().filter(|d| accounts.contains(&Some(d.0.as_str())));
+        uncertainties.any(|(_, uncertainty)| uncertainty.explains(reference, action))
     }
 }
 
@@ -136,11 +138,14 @@ impl State {
                     all.references.insert(arn.clone(), stack.references.clone());
                 }
                 all.event_sources.extend(stack.event_sources.clone());
-                all.doubts.extend(stack.doubts.iter().map(|doubt| (id.clone(), doubt.clone())));
+                all.uncertainties.extend(
+                    stack.uncertainties.iter().map(|uncertainty| (id.clone(), uncertainty.clone())),
+                );
             }
-            for Omission { stack, resource, message, verdict, doubt } in &account.failures {
+            for Omission { stack, resource, message, verdict, uncertainty } in &account.failures {
                 all.findings.insert(Finding::new(*verdict, "stack", stack, resource, message));
-                all.doubts.extend(doubt.clone().map(|doubt| (id.clone(), doubt)));
+                all.uncertainties
+                    .extend(uncertainty.clone().map(|uncertainty| (id.clone(), uncertainty)));
             }
         }
         all

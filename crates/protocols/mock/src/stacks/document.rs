@@ -1,4 +1,4 @@
-//! Edits the policy of a function.
+//! Applies an `AWS::Lambda::Permission` resource, which is one statement of a function's policy.
 
 use serde_json::{Value, json};
 
@@ -7,11 +7,18 @@ fn statements(policy: &str) -> Vec<Value> {
     policy.get("Statement").and_then(Value::as_array).cloned().unwrap_or_default()
 }
 
-/// Adds, replaces or removes a statement of a function's policy. Returns `None` if none is left.
+/// Returns a function's policy in which `statement` replaces the statement with this ID. Without a
+/// `statement`, the old one is only removed. Returns `None` if no statement is left.
 pub fn with_statement(policy: &str, id: &str, statement: Option<&str>) -> Option<String> {
-    let mut all = statements(policy);
-    all.retain(|statement| statement.get("Sid").and_then(Value::as_str) != Some(id));
-    all.extend(statement.and_then(|text| serde_json::from_str::<Value>(text).ok()));
-    let policy = || json!({"Version": "2012-10-17", "Id": "default", "Statement": all}).to_string();
-    (!all.is_empty()).then(policy)
+    let mut statements = statements(policy);
+    statements.retain(|old| old.get("Sid").and_then(Value::as_str) != Some(id));
+    if let Some(text) = statement
+        && let Ok(new) = serde_json::from_str(text)
+    {
+        statements.push(new);
+    }
+    if statements.is_empty() {
+        return None;
+    }
+    Some(json!({"Version": "2012-10-17", "Id": "default", "Statement": statements}).to_string())
 }

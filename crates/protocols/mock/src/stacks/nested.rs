@@ -17,6 +17,7 @@ use super::{
     functions::{Functions, Parameters},
     repair::repair,
     transform::{self, INCLUDE, SAM},
+    tree::{get_path, is_function_name, keys, resource_type, resources, section},
     yaml,
 };
 use crate::services::{finish, object_of};
@@ -24,6 +25,8 @@ use crate::services::{finish, object_of};
 /// The largest template, as in AWS.
 pub const TEMPLATE_BYTES_MAX: usize = 1 << 20;
 
+/// The most characters of an error's cause that a client gets.
+const CAUSE_CHARS_MAX: usize = 600;
 /// The longest logical ID, as in AWS.
 const ID_BYTES_MAX: usize = 255;
 /// The bucket of the copies. The gateway rejects every client's request for a name with `_`.
@@ -39,7 +42,8 @@ const LINT_FILES: [&str; 4] = ["append_rules", "custom_rules", "override_spec", 
 
 /// Returns CloudFormation's error for a template that it does not accept.
 pub fn template_error(cause: impl fmt::Display) -> Error {
-    let cause: String = cause.to_string().chars().filter(|c| !c.is_control()).take(600).collect();
+    let cause = cause.to_string();
+    let cause: String = cause.chars().filter(|c| !c.is_control()).take(CAUSE_CHARS_MAX).collect();
     Error::service(400, "ValidationError", format!("Template format error: {cause}"))
 }
 
@@ -60,31 +64,58 @@ pub(super) fn processed(stored: &str) -> Option<String> {
 /// This does not rely on our parser agreeing with moto's. A name without spaces is either spelled
 /// out, or has a numeric escape or an escaped line break in it.
 fn may_have_references(text: &str) -> bool {
-    let may_hide_name = |(before, after): (&str, &str)| {
-        after.starts_with(['x', 'u', 'U'])
-            || after.starts_with(['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'])
-                && before.ends_with(|c: char| c.is_ascii_alphabetic() || ":_".contains(c))
-    };
-    // The parsers disagree on merge keys that are quoted, repeated or tagged.
+    // The parsers disagree on merge keys (`<<`) that are quoted, repeated or tagged (`!!`).
     let names = [STACK, INCLUDE, TOPIC, SUBSCRIPTION, SOURCE_COMMENT, "<<", "!!"];
-    names.iter().chain(&LINT_FILES).any(|name| text.contains(name))
-        || text.split('\\').zip(text.split('\\').skip(1)).any(may_hide_name)
+    if names.iter().chain(&LINT_FILES).any(|name| text.contains(name)) {
+        return true;
+    }
+    text.match_indices('\\').any(|(position, _)| {
+        let (before, escape) = text.split_at(position);
+        may_hide_name(before, escape)
+    })
+}
+
+/// Returns whether the backslash at the start of `escape` could disguise a part of a name.
+fn may_hide_name(before: &str, escape: &str) -> bool {
+    match escape.chars().nth(1) {
+        Some('x' | 'u' | 'U') => true,
+        Some('\n' | '\r' | '\u{85}' | '\u{2028}' | '\u{2029}') => {
+            before.ends_with(|c: char| c.is_ascii_alphabetic() || c == ':' || c == '_')
+        }
+        _ => false,
+    }
 }
 
 /// Returns `BUCKET/KEY` for a URL of Amazon S3, of the loopback interface or of one of `hosts`.
 fn nested_object(url: &str, hosts: &[String]) -> Option<String> {
-    let is_http = |uri: &http::Uri| matches!(uri.scheme_str(), Some("http" | "https"));
-    let uri = url.parse().ok().filter(is_http)?;
-    let host = uri.authority().filter(|authority| !authority.as_str().contains('@'))?.host();
-    let is_s3 = |name: &str| name.split('.').any(|label| label == "s3" || label.starts_with("s3-"));
+    let uri: http::Uri = url.parse().ok()?;
+    let authority = uri.authority()?;
+    if !matches!(uri.scheme_str(), Some("http" | "https")) || authority.as_str().contains('@') {
+        return None;
+    }
+    let host = authority.host();
+
+    // A path-style URL of the gateway.
     if hosts.iter().any(|own| own == host) || ["localhost", "127.0.0.1", "[::1]"].contains(&host) {
         return object_of(&format!("http://localhost{}", uri.path_and_query()?)).ok();
     }
-    if host.ends_with(".localhost") || host.strip_suffix(".amazonaws.com").is_some_and(is_s3) {
+    if host.ends_with(".localhost") || is_amazon_s3(host) {
         return object_of(url).ok();
     }
+    // A virtual-hosted URL of the gateway.
     let bucket = hosts.iter().find_map(|own| host.strip_suffix(own)?.strip_suffix('.'))?;
     object_of(&format!("http://localhost/{bucket}{}", uri.path_and_query()?)).ok()
+}
+
+fn is_amazon_s3(host: &str) -> bool {
+    let Some(subdomain) = host.strip_suffix(".amazonaws.com") else { return false };
+    subdomain.split('.').any(|label| label == "s3" || label.starts_with("s3-"))
+}
+
+/// Returns `BUCKET/KEY` for the `s3://` URL of an `AWS::Include` transform.
+fn included_object(url: &str) -> Option<String> {
+    let path = url.strip_prefix(INCLUDES.prefix)?;
+    object_of(&format!("{}{path}", STACKS.prefix)).ok()
 }
 
 /// Something that moto would read for a template. An object is given as `BUCKET/KEY`.
@@ -143,21 +174,21 @@ pub struct Template {
     original: Option<String>,
     source: String,
     tree: Value,
+    /// True if moto must get `tree`, and not the text of `source`.
     is_adapted: bool,
 }
 
 fn is_stack(resource: &Value) -> bool {
-    resource.get("Type").is_some_and(|kind| kind == STACK)
+    resource_type(resource) == STACK
 }
 
 fn is_include(mapping: &Value) -> bool {
-    at(mapping, &["Fn::Transform", "Name"]).is_some_and(|name| name == INCLUDE)
+    get_path(mapping, &["Fn::Transform", "Name"]).is_some_and(|name| name == INCLUDE)
 }
 
 /// Returns whether moto could replace the whole value with the result of a function.
 fn has_function(value: &Value) -> bool {
-    let keys = value.as_mapping().into_iter().flat_map(|members| members.keys());
-    keys.filter_map(Value::as_str).any(|key| key == "Ref" || key.starts_with("Fn::"))
+    keys(value).any(is_function_name)
 }
 
 /// Fails if a function could replace a resource's type or a nested stack's URL. With another type,
@@ -167,43 +198,41 @@ fn check_resource(id: &str, resource: &Value) -> Result<(), Error> {
     if id.len() > ID_BYTES_MAX {
         return Err(template_error(format!("the logical ID {name} is too long")));
     }
-    let keys = resource.as_mapping().into_iter().flat_map(|members| members.keys());
-    let is_evaluated =
-        |key: &str| key == "Ref" || key.starts_with("Fn::") && key != "Fn::Transform";
-    if keys.filter_map(Value::as_str).any(is_evaluated)
-        || is_stack(resource) && resource.get("Properties").is_some_and(has_function)
-    {
+    let is_computed = keys(resource).any(|key| is_function_name(key) && key != "Fn::Transform");
+    let has_computed_url =
+        is_stack(resource) && resource.get("Properties").is_some_and(has_function);
+    if is_computed || has_computed_url {
         return Err(template_error(format!("a function cannot define all of {name}")));
     }
     Ok(())
 }
 
-fn at<'a>(value: &'a Value, path: &[&str]) -> Option<&'a Value> {
-    path.iter().try_fold(value, |value, key| value.get(key))
-}
-
 /// Returns whether a protocol at `path` could be HTTP or HTTPS. Functions are not evaluated,
 /// because moto could compute another result. It even lets a template redefine `AWS::NoValue`.
 fn may_be_http(value: &Value, path: &[&str]) -> bool {
-    let any = |items: &[Value]| items.iter().any(|item| may_be_http(item, path));
     if has_function(value) {
-        if value.as_mapping().is_some_and(|members| members.len() > 1) {
-            return true;
-        }
+        // Only the branches of a lone `Fn::If` are visible. Any other function can return anything.
+        let is_alone = value.as_mapping().is_some_and(|members| members.len() == 1);
         let arguments = value.get("Fn::If").and_then(Value::as_sequence);
-        return arguments.and_then(|all| all.get(1..)).is_none_or(any);
+        return match arguments.map(Vec::as_slice) {
+            Some([_condition, branches @ ..]) if is_alone => {
+                branches.iter().any(|branch| may_be_http(branch, path))
+            }
+            _ => true,
+        };
     }
-    match (value.as_sequence(), path.split_first()) {
-        (Some(items), _) => any(items.as_slice()),
-        (None, Some((key, rest))) => value.get(key).is_some_and(|member| may_be_http(member, rest)),
-        (None, None) => {
-            value.as_str().is_none_or(|name| name.to_ascii_lowercase().starts_with("http"))
-        }
+    if let Some(items) = value.as_sequence() {
+        return items.iter().any(|item| may_be_http(item, path));
+    }
+    match path {
+        [key, rest @ ..] => value.get(key).is_some_and(|member| may_be_http(member, rest)),
+        [] => value.as_str().is_none_or(|name| name.to_ascii_lowercase().starts_with("http")),
     }
 }
 
 /// A place in a template from which moto takes the URL of an object.
-struct Site {
+struct UrlLocation {
+    /// The top-level section, such as `Resources`.
     section: &'static str,
     /// Selects the entries of the section that have a URL.
     applies: fn(&Value) -> bool,
@@ -213,37 +242,42 @@ struct Site {
     prefix: &'static str,
 }
 
-const STACKS: Site = Site {
+const STACKS: UrlLocation = UrlLocation {
     section: "Resources",
     applies: is_stack,
     path: &["Properties", "TemplateURL"],
     prefix: "https://s3.amazonaws.com/",
 };
-const INCLUDES: Site = Site {
+const INCLUDES: UrlLocation = UrlLocation {
     section: "Mappings",
     applies: is_include,
     path: &["Fn::Transform", "Parameters", "Location"],
     prefix: "s3://",
 };
 
-impl Site {
+impl UrlLocation {
     /// Returns the entries that have a URL, with their quoted names.
     fn entries<'a>(&self, tree: &'a Value) -> Vec<(String, &'a Value)> {
-        let all = tree.get(self.section).and_then(Value::as_mapping).into_iter().flatten();
-        let selected = all.filter(|entry| (self.applies)(entry.1));
-        selected.map(|(name, entry)| (quote(name.as_str().unwrap_or_default()), entry)).collect()
+        let mut entries = Vec::new();
+        for (name, entry) in section(tree, self.section) {
+            if (self.applies)(entry) {
+                entries.push((quote(name.as_str().unwrap_or_default()), entry));
+            }
+        }
+        entries
     }
 
     /// Evaluates the URL of an entry, and converts it with `to_object`.
     fn object<'a>(
         &self,
-        (name, entry): (&str, &'a Value),
+        name: &str,
+        entry: &'a Value,
         functions: &mut Functions<'a>,
         to_object: impl Fn(&str) -> Option<String>,
     ) -> Result<String, Error> {
         let member = self.path.last().copied().unwrap_or_default();
         let invalid = |cause: &str| template_error(format!("the {member} of {name} {cause}"));
-        let url = at(entry, self.path).ok_or_else(|| invalid("is missing"))?;
+        let url = get_path(entry, self.path).ok_or_else(|| invalid("is missing"))?;
         let url = functions.text(url).ok_or_else(|| {
             invalid("is not known before the deployment; build it from parameters and mappings")
         })?;
@@ -263,12 +297,11 @@ impl Template {
             return Err(template_error("unsupported structure"));
         }
         for setting in LINT_FILES {
-            if at(&tree, &["Metadata", "cfn-lint", "config", setting]).is_some() {
+            if get_path(&tree, &["Metadata", "cfn-lint", "config", setting]).is_some() {
                 return Err(template_error(format!("cfn-lint's {setting} is not allowed")));
             }
         }
-        let resources = tree.get("Resources").and_then(Value::as_mapping);
-        for (id, resource) in resources.into_iter().flatten() {
+        for (id, resource) in resources(&tree) {
             check_resource(id.as_str().unwrap_or_default(), resource)?;
         }
         Ok(Self { original: None, source, tree, is_adapted: false })
@@ -283,8 +316,11 @@ impl Template {
     /// Returns the input for the SAM translator, or `None` if this is not a SAM template.
     pub fn sam_input(&self, region: &str, given: &Parameters) -> Result<Option<String>, Error> {
         let is_sam = transform::names(self.tree.get("Transform")).any(|name| name == SAM);
-        let input = is_sam.then(|| serde_json::to_string(&(&self.tree, given, region)));
-        input.transpose().map_err(template_error)
+        if !is_sam {
+            return Ok(None);
+        }
+        let input = serde_json::to_string(&(&self.tree, given, region)).map_err(template_error)?;
+        Ok(Some(input))
     }
 
     /// Marks the template as the expansion of `original`, which later updates start from.
@@ -296,7 +332,7 @@ impl Template {
     /// Fails if moto would ignore a transform, unless that will be reported and moto can deploy the
     /// resources without it.
     pub fn check_transforms(&self, is_reported: bool) -> Result<(), Error> {
-        if let Some(name) = transform::ignored(&self.tree).first().filter(|_| !is_reported) {
+        if !is_reported && let Some(name) = transform::ignored(&self.tree).first() {
             return Err(template_error(format!(
                 "moto ignores the transform {}. Deploy the expanded template, or use `tidegate \
                  dev`, which expands SAM templates",
@@ -311,7 +347,9 @@ impl Template {
     pub fn adapted(mut self, scope: Scope<'_>, parameters: &Parameters) -> Self {
         self.is_adapted = adapt(&mut self.tree, scope, parameters);
         self.is_adapted |= repair(&mut self.tree);
-        if let Some(sections) = self.tree.as_mapping_mut().filter(|_| self.is_adapted) {
+        if self.is_adapted
+            && let Some(sections) = self.tree.as_mapping_mut()
+        {
             // moto would reject a change set that differs only in the parts that were removed.
             let hash = hex::encode(digest(&SHA256, self.source.as_bytes()));
             sections.insert("TidegateSourceHash".into(), hash.into());
@@ -321,11 +359,10 @@ impl Template {
 
     /// Fails unless every SNS subscription is known to use neither HTTP nor HTTPS.
     pub fn deny_http_subscriptions(&self) -> Result<(), Error> {
-        let resources = self.tree.get("Resources").and_then(Value::as_mapping);
-        for (name, resource) in resources.into_iter().flatten() {
-            let path: &[&str] = match resource.get("Type").and_then(Value::as_str) {
-                Some(TOPIC) => &["Properties", "Subscription", "Protocol"],
-                Some(SUBSCRIPTION) => &["Properties", "Protocol"],
+        for (name, resource) in resources(&self.tree) {
+            let path: &[&str] = match resource_type(resource) {
+                TOPIC => &["Properties", "Subscription", "Protocol"],
+                SUBSCRIPTION => &["Properties", "Protocol"],
                 _ => continue,
             };
             if may_be_http(resource, path) {
@@ -346,42 +383,46 @@ impl Template {
         hosts: &[String],
         parameters: &Parameters,
     ) -> Result<Vec<Reference>, Error> {
-        let (functions, mut all) = (&mut Functions::new(&self.tree, scope, parameters), Vec::new());
+        let functions = &mut Functions::new(&self.tree, scope, parameters);
+        let mut references = Vec::new();
         for (name, stack) in STACKS.entries(&self.tree) {
-            if stack.get("Condition").and_then(|name| functions.condition(name)) == Some(false) {
-                all.push(Reference::Disabled);
+            if functions.is_enabled(stack) == Some(false) {
+                references.push(Reference::Disabled);
                 continue;
             }
-            let object =
-                STACKS.object((&name, stack), functions, |url| nested_object(url, hosts))?;
-            let unknown = || template_error(format!("the Parameters of {name} cannot be read"));
-            let given = functions.arguments(at(stack, &["Properties", "Parameters"]));
-            let mut given = given.ok_or_else(unknown)?;
-            let id: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
-            given.insert(NESTED_NAME.into(), Some(format!("{:.256}-{id}", stack_name(parameters))));
-            all.push(Reference::Stack(object, given));
+            let object = STACKS.object(&name, stack, functions, |url| nested_object(url, hosts))?;
+
+            let given = get_path(stack, &["Properties", "Parameters"]);
+            let Some(mut arguments) = functions.arguments(given) else {
+                return Err(template_error(format!("the Parameters of {name} cannot be read")));
+            };
+            let logical_id: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
+            let nested_name = format!("{:.256}-{logical_id}", stack_name(parameters));
+            arguments.insert(NESTED_NAME.into(), Some(nested_name));
+            references.push(Reference::Stack(object, arguments));
         }
         for (name, mapping) in INCLUDES.entries(&self.tree) {
-            let to_object = |url: &str| {
-                object_of(&[STACKS.prefix, url.strip_prefix(INCLUDES.prefix)?].concat()).ok()
-            };
-            let object = INCLUDES.object((&name, mapping), functions, to_object)?;
-            all.push(Reference::Mappings(object));
+            let object = INCLUDES.object(&name, mapping, functions, included_object)?;
+            references.push(Reference::Mappings(object));
         }
-        Ok(all)
+        Ok(references)
     }
 
     /// Returns the template to deploy. `copies` has one document for each of its
     /// [references](Self::references), in the same order.
     pub fn pin(mut self, copies: &[Pinned]) -> Result<Pinned, Error> {
         let mut copies = copies.iter();
-        for site in [STACKS, INCLUDES] {
-            let section = self.tree.get_mut(site.section).and_then(Value::as_mapping_mut);
-            for (_, entry) in section.into_iter().flatten().filter(|e| (site.applies)(e.1)) {
-                let url = site.path.iter().try_fold(entry, |value, key| value.get_mut(key));
-                let missing = || template_error("the URL of a nested template is missing");
-                let (url, copy) = url.zip(copies.next()).ok_or_else(missing)?;
-                *url = format!("{}{}", site.prefix, copy.object()).into();
+        let missing = || template_error("the URL of a nested template is missing");
+        for location in [STACKS, INCLUDES] {
+            let section = self.tree.get_mut(location.section).and_then(Value::as_mapping_mut);
+            for (_, entry) in section.into_iter().flatten() {
+                if !(location.applies)(entry) {
+                    continue;
+                }
+                let url = location.path.iter().try_fold(entry, |value, key| value.get_mut(key));
+                let url = url.ok_or_else(missing)?;
+                let copy = copies.next().ok_or_else(missing)?;
+                *url = format!("{}{}", location.prefix, copy.object()).into();
             }
         }
         self.report_table_keys();
@@ -392,8 +433,8 @@ impl Template {
     fn report_table_keys(&mut self) {
         let resources = self.tree.get_mut("Resources").and_then(Value::as_mapping_mut);
         for (_, resource) in resources.into_iter().flatten() {
-            let found = resource.get_mut("Properties").and_then(|p| p.get_mut("SSESpecification"));
-            if let Some(Value::Mapping(encryption)) = found
+            if let Some(properties) = resource.get_mut("Properties")
+                && let Some(Value::Mapping(encryption)) = properties.get_mut("SSESpecification")
                 && encryption.contains_key("KMSMasterKeyId")
                 && encryption.get("SSEEnabled").and_then(Value::as_bool) != Some(false)
             {

@@ -6,6 +6,8 @@ use percent_encoding::percent_decode_str;
 use serde::de::{self, DeserializeSeed, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor};
 use serde_yaml_ng::{Mapping, Value};
 
+use super::tree::as_list;
+
 /// The largest size of a template after its aliases are expanded.
 const EXPANDED_BYTES_MAX: usize = 4 << 20;
 /// The size that each value counts as, in addition to its text.
@@ -15,9 +17,7 @@ const BRACKETS_MAX: usize = 10_000;
 
 /// Parses JSON or YAML. The result has no tags or merge keys: functions have their long form.
 pub(super) fn parse(text: &str) -> Result<Value, String> {
-    // With these tags, moto would call any Python function.
-    let decoded = percent_decode_str(text).decode_utf8_lossy();
-    if text.contains("%TAG") || ["!!python/", "2002:python/"].iter().any(|t| decoded.contains(t)) {
+    if may_have_python_tags(text) {
         return Err("YAML tags for Python are not allowed".into());
     }
     let text = text.trim_start_matches('\u{feff}');
@@ -31,6 +31,13 @@ pub(super) fn parse(text: &str) -> Result<Value, String> {
     }
     let yaml = serde_yaml_ng::Deserializer::from_str(text);
     builder.deserialize(yaml).map_err(|error| error.to_string())
+}
+
+/// Returns whether a text could have a YAML tag with which moto would call a Python function. A tag
+/// can be percent-encoded, and a `%TAG` directive can define another prefix for it.
+fn may_have_python_tags(text: &str) -> bool {
+    let decoded = percent_decode_str(text).decode_utf8_lossy();
+    text.contains("%TAG") || decoded.contains("!!python/") || decoded.contains("2002:python/")
 }
 
 /// Writes a value on one line of printable ASCII, with every string in quotes.
@@ -69,21 +76,26 @@ pub(super) fn write(value: &Value, out: &mut impl fmt::Write) -> fmt::Result {
     }
 }
 
+/// A serde visitor that builds the tree of a template, and fails if it grows too large.
 #[derive(Clone, Copy)]
 struct Builder<'a> {
+    /// The whole template.
     text: &'a str,
+    /// The bytes by which the tree can still grow.
     budget: &'a Cell<usize>,
 }
 
 impl Builder<'_> {
     fn spend<E: de::Error>(self, bytes: usize) -> Result<(), E> {
-        let too_large =
-            || E::custom(format!("it expands to over {} MiB", EXPANDED_BYTES_MAX >> 20));
-        self.budget.set(self.budget.get().checked_sub(bytes).ok_or_else(too_large)?);
+        let Some(left) = self.budget.get().checked_sub(bytes) else {
+            return Err(E::custom(format!("it expands to over {} MiB", EXPANDED_BYTES_MAX >> 20)));
+        };
+        self.budget.set(left);
         Ok(())
     }
 
-    /// Returns whether a slice of the template follows a quotation mark.
+    /// Returns whether a slice of the template follows a quotation mark. serde does not report
+    /// the style of a scalar, so its position is computed from the slice's address.
     fn is_quoted(self, slice: &str) -> bool {
         let offset = slice.as_ptr().addr().wrapping_sub(self.text.as_ptr().addr());
         self.text.get(..offset).is_none_or(|before| before.ends_with(['"', '\'']))
@@ -131,7 +143,8 @@ impl<'de> Visitor<'de> for Builder<'_> {
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Value, E> {
-        self.spend(text.len()).map(|()| text.into())
+        self.spend::<E>(text.len())?;
+        Ok(text.into())
     }
 
     /// CloudFormation and moto read YAML 1.1, which has more names for booleans.
@@ -154,8 +167,8 @@ impl<'de> Visitor<'de> for Builder<'_> {
                 members.insert(key, value);
                 continue;
             }
-            let merged = value.as_sequence().map_or(std::slice::from_ref(&value), Vec::as_slice);
-            for (key, value) in merged.iter().filter_map(Value::as_mapping).flatten() {
+            // A merge key adds the members of other mappings, but does not replace any.
+            for (key, value) in as_list(&value).iter().filter_map(Value::as_mapping).flatten() {
                 members.entry(key.clone()).or_insert_with(|| value.clone());
             }
         }

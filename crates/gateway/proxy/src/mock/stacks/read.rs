@@ -8,8 +8,8 @@ use tidegate_gateway_protocol::{Error, ErrorKind, Scope};
 use tidegate_mock_protocol::{
     services::Probe,
     stacks::{
-        Deployment, Doubt, Holder, Member, Parameters, Reply, Resource, Slot, Stack,
-        is_placeholder, is_policy, resource_arn,
+        Deployment, Identity, Member, Parameters, PolicyLocation, Reply, Resource, Stack,
+        Uncertainty, is_placeholder, is_policy, resource_arn,
     },
 };
 
@@ -33,17 +33,17 @@ fn too_many(what: &str) -> Error {
     failed(format!("the account has more than {LISTED_MAX} {what}s"))
 }
 
-fn to_item((slot, document): &(Slot, String)) -> (Item, Content) {
-    let entity = |holder| match holder {
-        Holder::Role(name) => Entity::Role(name),
-        Holder::User(name) => Entity::User(name),
+fn to_item((location, document): &(PolicyLocation, String)) -> (Item, Content) {
+    let entity = |identity| match identity {
+        Identity::Role(name) => Entity::Role(name),
+        Identity::User(name) => Entity::User(name),
     };
-    let item = match slot.clone() {
-        Slot::Attachment(holder, arn) => Item::Attachment(entity(holder), arn),
-        Slot::Inline(holder, name) => Item::Inline(entity(holder), name),
-        Slot::ProfileRole { profile, role } => Item::ProfileRole { profile, role },
-        Slot::Resource(arn) => Item::ResourcePolicy(arn),
-        Slot::Statement(arn, id) => Item::Statement(arn, id),
+    let item = match location.clone() {
+        PolicyLocation::Attachment(identity, arn) => Item::Attachment(entity(identity), arn),
+        PolicyLocation::Inline(identity, name) => Item::Inline(entity(identity), name),
+        PolicyLocation::ProfileRole { profile, role } => Item::ProfileRole { profile, role },
+        PolicyLocation::Resource(arn) => Item::ResourcePolicy(arn),
+        PolicyLocation::Statement(arn, id) => Item::Statement(arn, id),
     };
     (item, Content { document: document.clone(), ..Content::default() })
 }
@@ -285,7 +285,7 @@ impl Account {
             place.stack(arn, &old, all).await.unwrap_or_else(|error| {
                 let message = format!("the stack could not be read from moto: {error}");
                 let omissions = vec![(String::new(), message)];
-                Stack { omissions, doubts: [Doubt::All].into(), ..old.clone() }
+                Stack { omissions, uncertainties: [Uncertainty::All].into(), ..old.clone() }
             })
         } else {
             Stack::default()
@@ -315,7 +315,7 @@ impl Account {
         }
         // A deleted stack is read again until nothing is left of it.
         if exists {
-            new.doubts.extend(unread.first().map(|_| Doubt::All));
+            new.uncertainties.extend(unread.first().map(|_| Uncertainty::All));
             new.omissions.extend(unread);
             self.stacks.insert(arn.to_owned(), new);
         } else if unread.is_empty() {

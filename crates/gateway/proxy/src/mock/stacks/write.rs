@@ -12,7 +12,7 @@ use tidegate_gateway_protocol::{
 use tidegate_import_plan::{Change, DryRun, Plan, Step};
 use tidegate_mock_protocol::{
     services::{inventory::Verdict, placeholder_role},
-    stacks::{Doubt, with_statement},
+    stacks::{Uncertainty, with_statement},
 };
 use tidegate_model::{
     Command, ResourceKind,
@@ -293,16 +293,18 @@ impl Entry {
             (verdict, reason.as_str())
         };
         let message = format!("{item} could not be {verb}: {reason}");
-        let doubt = match item {
-            Item::Policy(_) => Some(Doubt::Role(None)),
+        let uncertainty = match item {
+            Item::Policy(_) => Some(Uncertainty::Role(None)),
             Item::Entity(entity) | Item::Attachment(entity, _) | Item::Inline(entity, _) => {
-                Some(Doubt::Role(Some(entity.parts().1.to_owned())))
+                Some(Uncertainty::Role(Some(entity.parts().1.to_owned())))
             }
-            Item::ResourcePolicy(arn) if arn.contains(":kms:") => Some(Doubt::Keys),
-            Item::ResourcePolicy(arn) | Item::Statement(arn, _) => Some(Doubt::Policy(arn, None)),
+            Item::ResourcePolicy(arn) if arn.contains(":kms:") => Some(Uncertainty::Keys),
+            Item::ResourcePolicy(arn) | Item::Statement(arn, _) => {
+                Some(Uncertainty::Policy(arn, None))
+            }
             _ => None,
         };
-        Omission { stack, resource, message, verdict, doubt }
+        Omission { stack, resource, message, verdict, uncertainty }
     }
 }
 
