@@ -24,7 +24,8 @@ pub fn is_possible(status: StatusCode) -> bool {
 
 /// Returns the error for a client's request, if the response is a failure of moto itself.
 pub fn for_operation(service: &str, operation: &str, response: &Response<Bytes>) -> Option<Error> {
-    let (name, body) = (format!("{service}:{operation}"), response.body());
+    let name = format!("{service}:{operation}");
+    let body = response.body();
     let missing = format!("The mock, moto, does not implement {name}");
     // The moto of `tidegate dev --mock` reports its exception as text.
     let content_type = response.headers().get(CONTENT_TYPE);
@@ -51,43 +52,13 @@ pub fn for_operation(service: &str, operation: &str, response: &Response<Bytes>)
 /// Returns the error for a look-up of the gateway, if moto raised an exception. It has no details,
 /// because the client may not be authorized.
 pub fn for_lookup(service: &str, status: StatusCode) -> Option<Error> {
-    (status == StatusCode::INTERNAL_SERVER_ERROR).then(|| {
-        error(format!(
-            "The mock, moto, failed on a look-up in {service} that this request needs. See \
-             moto's log"
-        ))
-    })
+    if status != StatusCode::INTERNAL_SERVER_ERROR {
+        return None;
+    }
+    Some(error(format!(
+        "The mock, moto, failed on a look-up in {service} that this request needs. See moto's log"
+    )))
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const MISSING: &str = "The mock, moto, does not implement";
-
-    #[track_caller]
-    fn check(service: &str, status: u16, kind: &str, body: &'static str, start: Option<&str>) {
-        let response = Response::builder().status(status).header(CONTENT_TYPE, kind);
-        let response = response.body(Bytes::from(body)).unwrap();
-        let found = for_operation(service, "Get", &response).map(|error| error.message);
-        assert_eq!(found.is_some(), start.is_some(), "{found:?}");
-        if let Some((message, start)) = found.zip(start) {
-            assert!(is_possible(response.status()));
-            assert!(message.starts_with(start), "{message}");
-            assert!(message.contains(&format!("{service}:Get")), "{message}");
-        }
-    }
-
-    #[test]
-    fn converts_only_the_failures_of_moto() {
-        check("sns", 500, "text/html", "<!doctype html>", Some(MISSING));
-        check("s3", 500, "text/plain", "NotImplementedError: Get", Some(MISSING));
-        check("s3", 501, "text/xml", "<Error/>", Some(MISSING));
-        check("sqs", 500, "text/plain", "KeyError: 'a'", Some("The mock, moto, failed on"));
-        check("lambda", 404, "text/html", "<!doctype html>", Some(MISSING));
-        check("lambda", 404, "text/html", "", Some(MISSING));
-        check("lambda", 404, "text/html", "{}", None);
-        check("s3", 404, "text/html", "", None);
-        check("sns", 503, "text/html", "<!doctype html>", None);
-    }
-}
+mod tests;

@@ -1,5 +1,9 @@
 //! Requests to a mock for the values of unknown condition keys.
+//!
+//! Some keys describe the resource and not the request, such as its tags or a KMS key's aliases.
+//! Only the mock has them, so the gateway looks them up when a decision depends on one.
 
+mod response;
 #[cfg(test)]
 mod tests;
 
@@ -14,33 +18,12 @@ use tidegate_gateway_protocol::{
 };
 
 use crate::services::{Property, add_token, json_text};
+use response::{ALIASES, is_metadata_key};
 
 /// The most requests for one look-up. A resource has up to 50 tags, and a page at least 10.
 const PAGES_MAX: usize = 8;
 
-/// The keys that describe a KMS key, and their members in `KeyMetadata`.
-const KEY_METADATA: [(&str, &str); 7] = [
-    ("kms:customermasterkeyspec", "/KeySpec"),
-    ("kms:customermasterkeyusage", "/KeyUsage"),
-    ("kms:keyorigin", "/Origin"),
-    ("kms:keyspec", "/KeySpec"),
-    ("kms:keyusage", "/KeyUsage"),
-    ("kms:multiregion", "/MultiRegion"),
-    ("kms:multiregionkeytype", "/MultiRegionConfiguration/MultiRegionKeyType"),
-];
-const ALIASES: &str = "kms:resourcealiases";
-
-/// The error codes for a resource that does not exist or has no tags.
-const NOT_FOUND: [&str; 7] = [
-    "AWS.SimpleQueueService.NonExistentQueue",
-    "InvalidResourceId",
-    "NotFound",
-    "NotFoundException",
-    "QueueDoesNotExist",
-    "ResourceNotFound",
-    "ResourceNotFoundException",
-];
-
+/// The information that a look-up asks for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
     /// The resource cannot have the key.
@@ -49,8 +32,11 @@ enum Subject {
     Tags(String),
     /// The path of an API Gateway resource, and optionally that of a stage that overrides its tags.
     ApiTags(Vec<String>),
+    /// The tags or another property of an EC2 resource.
     Ec2(Property),
+    /// The aliases of a KMS key.
     KeyAliases,
+    /// The type, usage and origin of a KMS key.
     KeyMetadata,
 }
 
@@ -63,6 +49,17 @@ pub struct LookupTarget {
     pub region: String,
     /// The resource's account.
     pub account: String,
+}
+
+impl LookupTarget {
+    fn of(arn: ArnRef<'_>) -> Self {
+        let service = if arn.service == "cloudwatch" { "monitoring" } else { arn.service };
+        Self {
+            service: service.to_owned(),
+            region: arn.region.to_owned(),
+            account: arn.account.to_owned(),
+        }
+    }
 }
 
 /// The state of a look-up after a response.
@@ -82,10 +79,12 @@ pub enum Progress {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyLookup {
     subject: Subject,
+    /// The resource to ask about. It is empty if the subject identifies the resource.
     arn: String,
     target: LookupTarget,
     /// The number of responses so far.
     pages: usize,
+    /// The token of the next page.
     token: Option<String>,
     /// `None` until a response shows that the resource exists.
     values: Option<Values>,
@@ -96,59 +95,74 @@ impl KeyLookup {
     /// asked for it.
     pub fn new(permission: &Permission, pattern: &str) -> Option<Self> {
         let is_tag = tags::is_resource_tag(pattern);
-        let is_metadata = KEY_METADATA.iter().any(|(key, _)| *key == pattern);
-        let with = |subject, arn: &str, target| {
-            Some(Self { subject, arn: arn.to_owned(), target, pages: 0, token: None, values: None })
-        };
-        let arn = permission.resource.as_str();
-        if !permission.has_resource() && (is_tag || is_metadata || pattern == ALIASES) {
-            return with(Subject::Nothing, "", LookupTarget::default());
+        let is_metadata = is_metadata_key(pattern);
+        let describes_resource = is_tag || is_metadata || pattern == ALIASES;
+        if describes_resource && !permission.has_resource() {
+            return Some(Self::start(Subject::Nothing, "", LookupTarget::default()));
         }
-        let is_ec2 = ArnRef::parse(arn)?.service == "ec2";
-        let property = if is_ec2 { Some(Property::new(permission, pattern)?) } else { None };
-        let arn = property.as_ref().map_or(arn, |property| property.arn.as_str());
-        let ArnRef { service, region, account, resource, .. } = ArnRef::parse(arn)?;
-        let target = LookupTarget {
-            service: if service == "cloudwatch" { "monitoring" } else { service }.to_owned(),
-            region: region.to_owned(),
-            account: account.to_owned(),
-        };
-        if let Some(property) = &property {
-            return with(Subject::Ec2(property.clone()), "", target);
+
+        let resource = permission.resource.as_str();
+        let arn = ArnRef::parse(resource)?;
+        match arn.service {
+            "ec2" => {
+                let property = Property::new(permission, pattern)?;
+                let target = LookupTarget::of(ArnRef::parse(&property.arn)?);
+                Some(Self::start(Subject::Ec2(property), "", target))
+            }
+            "kms" if describes_resource => {
+                let subject = match arn.resource.strip_prefix("key/") {
+                    None => Subject::Nothing,
+                    Some(id) if is_tag => Subject::Tags(id.to_owned()),
+                    Some(_) if is_metadata => Subject::KeyMetadata,
+                    Some(_) => Subject::KeyAliases,
+                };
+                Some(Self::start(subject, resource, LookupTarget::of(arn)))
+            }
+            _ => {
+                if is_tag {
+                    Self::for_tags(resource)
+                } else {
+                    None
+                }
+            }
         }
-        if service == "kms" && (is_tag || is_metadata || pattern == ALIASES) {
-            let subject = match resource.strip_prefix("key/") {
-                None => Subject::Nothing,
-                Some(id) if is_tag => Subject::Tags(id.to_owned()),
-                Some(_) if is_metadata => Subject::KeyMetadata,
-                Some(_) => Subject::KeyAliases,
-            };
-            return with(subject, arn, target);
-        }
+    }
+
+    /// Returns the look-up for the tags of a resource in a service other than EC2 and KMS.
+    fn for_tags(arn: &str) -> Option<Self> {
+        let parsed = ArnRef::parse(arn)?;
+        let ArnRef { service, account, resource, .. } = parsed;
+        let target = LookupTarget::of(parsed);
         // AWS's own parameters and documents have no tags.
-        if is_tag && service == "ssm" && account.is_empty() {
-            return with(Subject::Nothing, "", target);
+        if service == "ssm" && account.is_empty() {
+            return Some(Self::start(Subject::Nothing, "", target));
         }
-        if is_tag && service == "apigateway" {
-            return with(api_subject(resource)?, "", target);
+        if service == "apigateway" {
+            return Some(Self::start(api_subject(resource)?, "", target));
         }
         // An execution has the tags of its state machine.
-        if is_tag && let ("states", Some((start, rest))) = (service, arn.split_once(":execution:"))
+        if service == "states"
+            && let Some((prefix, execution)) = arn.split_once(":execution:")
         {
-            let machine = format!("{start}:stateMachine:{}", rest.split([':', '/']).next()?);
-            return with(Subject::Tags(String::new()), &machine, target);
+            let machine = format!("{prefix}:stateMachine:{}", execution.split([':', '/']).next()?);
+            return Some(Self::start(Subject::Tags(String::new()), &machine, target));
         }
-        // An index has the tags of its table, and a version or alias those of its function.
+
+        // An index has the tags of its table, a version or alias those of its function, and a log
+        // stream those of its group. `suffix` is the part of the ARN that names such a child.
         let (name, suffix) = match service {
-            _ if !is_tag => return None,
-            "dynamodb" => split_before(resource.strip_prefix("table/")?, '/'),
-            "lambda" => split_before(resource.strip_prefix("function:")?, ':'),
-            "logs" => resource.split_at(resource.find(":log-stream:").unwrap_or(resource.len())),
+            "dynamodb" => split_before(resource.strip_prefix("table/")?, "/"),
+            "lambda" => split_before(resource.strip_prefix("function:")?, ":"),
+            "logs" => split_before(resource, ":log-stream:"),
             "cloudwatch" | "events" | "secretsmanager" | "sns" | "sqs" | "states" => (resource, ""),
             "ssm" => (resource.strip_prefix("parameter/")?, ""),
             _ => return None,
         };
-        with(Subject::Tags(name.to_owned()), arn.strip_suffix(suffix)?, target)
+        Some(Self::start(Subject::Tags(name.to_owned()), arn.strip_suffix(suffix)?, target))
+    }
+
+    fn start(subject: Subject, arn: &str, target: LookupTarget) -> Self {
+        Self { subject, arn: arn.to_owned(), target, pages: 0, token: None, values: None }
     }
 
     /// Sets the account of a resource whose ARN has none, which is then the caller's.
@@ -167,65 +181,89 @@ impl KeyLookup {
 
     /// Returns the next request, or `None` if the result is known without one.
     pub fn request(&self) -> Option<Result<http::Request<Bytes>, http::Error>> {
-        let arn = self.arn.as_str();
-        let call = |version: &str, target: &str, mut body: Value, token_member: &str| {
-            add_token(&mut body, token_member, self.token.as_deref());
-            http::Request::post("/")
-                .header("content-type", format!("application/x-amz-json-{version}"))
-                .header("x-amz-target", target)
-                .body(Bytes::from(json_text(&body)))
-        };
-        let kms = |name: &str| {
-            call("1.1", &format!("TrentService.{name}"), json!({ "KeyId": arn }), "Marker")
-        };
-        let list_tags = |version, prefix: &str, member: &str| {
-            call(version, &format!("{prefix}.ListTagsForResource"), json!({ member: arn }), "")
-        };
-        let escaped = utf8_percent_encode(arn, URI_RESERVED);
-        Some(match (&self.subject, self.target.service.as_str()) {
-            (Subject::Nothing, _) => return None,
-            (Subject::Ec2(property), _) => http::Request::post("/")
-                .header("content-type", "application/x-www-form-urlencoded")
-                .body(Bytes::from(property.form())),
-            (Subject::ApiTags(paths), _) => {
+        Some(match &self.subject {
+            Subject::Nothing => return None,
+            Subject::Tags(name) => self.tags_request(name),
+            Subject::ApiTags(paths) => {
                 http::Request::get(paths.get(self.pages)?).body(Bytes::new())
             }
-            (Subject::Tags(_), "events") => list_tags("1.1", "AWSEvents", "ResourceARN"),
-            (Subject::Tags(_), "logs") => list_tags("1.1", "Logs_20140328", "resourceArn"),
-            (Subject::Tags(_), "monitoring") => {
-                list_tags("1.0", "GraniteServiceVersion20100801", "ResourceARN")
-            }
-            (Subject::Tags(_), "states") => list_tags("1.0", "AWSStepFunctions", "resourceArn"),
-            (Subject::KeyAliases, _) => kms("ListAliases"),
-            (Subject::KeyMetadata, _) => kms("DescribeKey"),
-            (Subject::Tags(_), "kms") => kms("ListResourceTags"),
-            (Subject::Tags(_), "dynamodb") => {
+            Subject::Ec2(property) => form_request(property.form()),
+            Subject::KeyAliases => self.kms_request("ListAliases"),
+            Subject::KeyMetadata => self.kms_request("DescribeKey"),
+        })
+    }
+
+    fn tags_request(&self, name: &str) -> Result<http::Request<Bytes>, http::Error> {
+        let arn = self.arn.as_str();
+        let escaped = utf8_percent_encode(arn, URI_RESERVED);
+        match self.target.service.as_str() {
+            "dynamodb" => {
                 let body = json!({ "ResourceArn": arn });
-                call("1.0", "DynamoDB_20120810.ListTagsOfResource", body, "NextToken")
+                self.json_request("1.0", "DynamoDB_20120810.ListTagsOfResource", body)
             }
-            (Subject::Tags(_), "lambda") => {
+            "events" => {
+                let body = json!({ "ResourceARN": arn });
+                self.json_request("1.1", "AWSEvents.ListTagsForResource", body)
+            }
+            "kms" => self.kms_request("ListResourceTags"),
+            "lambda" => {
                 http::Request::get(format!("/2017-03-31/tags/{escaped}")).body(Bytes::new())
             }
-            (Subject::Tags(_), "secretsmanager") => {
-                call("1.1", "secretsmanager.DescribeSecret", json!({ "SecretId": arn }), "")
+            "logs" => {
+                let body = json!({ "resourceArn": arn });
+                self.json_request("1.1", "Logs_20140328.ListTagsForResource", body)
             }
-            (Subject::Tags(_), "sns") => http::Request::post("/")
-                .header("content-type", "application/x-www-form-urlencoded")
-                .body(Bytes::from(format!(
-                    "Action=ListTagsForResource&Version=2010-03-31&ResourceArn={escaped}"
-                ))),
-            (Subject::Tags(name), "sqs") => {
+            "monitoring" => {
+                let body = json!({ "ResourceARN": arn });
+                self.json_request("1.0", "GraniteServiceVersion20100801.ListTagsForResource", body)
+            }
+            "secretsmanager" => {
+                let body = json!({ "SecretId": arn });
+                self.json_request("1.1", "secretsmanager.DescribeSecret", body)
+            }
+            "sns" => form_request(format!(
+                "Action=ListTagsForResource&Version=2010-03-31&ResourceArn={escaped}"
+            )),
+            "sqs" => {
                 let url = format!("http://localhost/{}/{name}", self.target.account);
-                call("1.0", "AmazonSQS.ListQueueTags", json!({ "QueueUrl": url }), "")
+                self.json_request("1.0", "AmazonSQS.ListQueueTags", json!({ "QueueUrl": url }))
             }
-            // The parameters `a` and `/a` have the same ARN, so both are looked up.
-            (Subject::Tags(name), _) => {
-                let slash = if self.pages == 0 { "/" } else { "" };
-                let id = format!("{slash}{name}");
+            "states" => {
+                let body = json!({ "resourceArn": arn });
+                self.json_request("1.0", "AWSStepFunctions.ListTagsForResource", body)
+            }
+            // Only SSM is left. The parameters `/a` and `a` have the same ARN, so both are looked
+            // up.
+            _ => {
+                let id = if self.pages == 0 { format!("/{name}") } else { name.to_owned() };
                 let body = json!({ "ResourceType": "Parameter", "ResourceId": id });
-                call("1.1", "AmazonSSM.ListTagsForResource", body, "")
+                self.json_request("1.1", "AmazonSSM.ListTagsForResource", body)
             }
-        })
+        }
+    }
+
+    fn kms_request(&self, operation: &str) -> Result<http::Request<Bytes>, http::Error> {
+        self.json_request("1.1", &format!("TrentService.{operation}"), json!({ "KeyId": self.arn }))
+    }
+
+    /// Builds the request for the next page, in this version of AWS's JSON protocol.
+    fn json_request(
+        &self,
+        version: &str,
+        target: &str,
+        mut body: Value,
+    ) -> Result<http::Request<Bytes>, http::Error> {
+        let token_member = match self.target.service.as_str() {
+            "dynamodb" => "NextToken",
+            "kms" => "Marker",
+            // The other services return all tags at once, and so no token.
+            _ => "",
+        };
+        add_token(&mut body, token_member, self.token.as_deref());
+        http::Request::post("/")
+            .header("content-type", format!("application/x-amz-json-{version}"))
+            .header("x-amz-target", target)
+            .body(Bytes::from(json_text(&body)))
     }
 
     /// Continues with the upstream's response. A resource that does not exist has no values.
@@ -239,6 +277,7 @@ impl KeyLookup {
         self.values.unwrap_or_default()
     }
 
+    /// Adds the values in a response. Returns `None` if the response does not determine them.
     fn read(&mut self, status: StatusCode, body: &[u8]) -> Option<Progress> {
         if let Subject::Ec2(property) = &self.subject {
             self.values = Some(property.read(&self.target.account, status, body)?);
@@ -247,47 +286,63 @@ impl KeyLookup {
         let service = self.target.service.as_str();
         let text = str::from_utf8(body).ok()?;
         let json: Value = serde_json::from_str(text).unwrap_or_default();
-        let is_ssm = service == "ssm";
-        let has_more = match &self.subject {
-            Subject::ApiTags(paths) => self.pages < paths.len(),
-            _ => is_ssm && self.pages == 1,
-        };
-        let next = if has_more { Progress::More } else { Progress::Done };
         if status != StatusCode::OK {
-            let is_missing = (matches!(service, "apigateway" | "lambda")
-                && status == StatusCode::NOT_FOUND)
-                || error_code(text, &json).is_some_and(|code| NOT_FOUND.contains(&code.as_str()));
-            return (is_missing && status.is_client_error() && self.token.is_none())
-                .then_some(next);
+            // A resource that disappears between two pages would be left with some of its tags.
+            if self.token.is_none() && response::is_not_found(service, status, text, &json) {
+                return Some(self.after_last_page());
+            }
+            return None;
         }
         // moto replaces the text between this and its end tag even in JSON, so the values of two
         // tags could remove the tags between them.
         if json.is_object() && text.contains("<RequestId>") {
             return None;
         }
-        let page = match &self.subject {
-            Subject::KeyAliases => aliases(&json, &self.arn)?,
-            Subject::KeyMetadata => metadata(json.get("KeyMetadata")?),
-            _ if service == "sns" => tags::from_xml(text)?,
-            _ => json_tags(&json)?,
+
+        let page = match (&self.subject, service) {
+            (Subject::KeyAliases, _) => response::aliases(&json, &self.arn)?,
+            (Subject::KeyMetadata, _) => response::metadata(json.get("KeyMetadata")?),
+            (_, "sns") => tags::from_xml(text)?,
+            _ => response::tags(&json)?,
         };
-        if is_ssm && let Some(other) = &self.values {
-            return (*other == page).then_some(Progress::Done);
+        // If both spellings of a parameter exist, its tags are known only if they agree.
+        if service == "ssm"
+            && let Some(first) = &self.values
+        {
+            return if *first == page { Some(Progress::Done) } else { None };
         }
         let values = self.values.get_or_insert_default();
         for (name, more) in page {
+            // A stage's tag replaces that of its API.
             if service == "apigateway" {
                 values.remove(&name);
             }
             values.entry(name).or_default().extend(more);
         }
-        let token = json.get("NextToken").or_else(|| json.get("NextMarker"));
-        self.token = token.and_then(Value::as_str).filter(|t| !t.is_empty()).map(str::to_owned);
+
+        self.token = response::next_token(&json);
         match self.token {
-            Some(_) => (self.pages < PAGES_MAX).then_some(Progress::More),
-            None => Some(next),
+            None => Some(self.after_last_page()),
+            Some(_) if self.pages < PAGES_MAX => Some(Progress::More),
+            Some(_) => None,
         }
     }
+
+    /// Returns whether there is another resource to ask about: a stage after its API, or the second
+    /// spelling of an SSM parameter.
+    fn after_last_page(&self) -> Progress {
+        let has_more = match &self.subject {
+            Subject::ApiTags(paths) => self.pages < paths.len(),
+            _ => self.target.service == "ssm" && self.pages == 1,
+        };
+        if has_more { Progress::More } else { Progress::Done }
+    }
+}
+
+fn form_request(form: String) -> Result<http::Request<Bytes>, http::Error> {
+    http::Request::post("/")
+        .header("content-type", "application/x-www-form-urlencoded")
+        .body(Bytes::from(form))
 }
 
 /// Returns the requests for the tags of an API Gateway resource, which inherits those of its API.
@@ -308,65 +363,7 @@ fn api_subject(resource: &str) -> Option<Subject> {
     }))
 }
 
-fn split_before(text: &str, separator: char) -> (&str, &str) {
+/// Splits `text` at the start of the first `separator`. Without one, the second part is empty.
+fn split_before<'a>(text: &'a str, separator: &str) -> (&'a str, &'a str) {
     text.split_at(text.find(separator).unwrap_or(text.len()))
-}
-
-fn error_code(text: &str, json: &Value) -> Option<String> {
-    if let Some(name) = json.get("__type") {
-        return name.as_str()?.rsplit('#').next().map(str::to_owned);
-    }
-    tags::error_code(text)
-}
-
-/// Reads a map of tags, or a list of structures with a key and a value.
-fn json_tags(json: &Value) -> Option<Values> {
-    let members = json.as_object()?;
-    let tag = |key: &str, value: Option<&Value>| {
-        let value = value.filter(|value| !value.is_null()).map_or(Some(""), Value::as_str)?;
-        Some((key.to_owned(), vec![value.to_owned()]))
-    };
-    match ["Tags", "TagList", "tags"].iter().find_map(|name| members.get(*name)) {
-        None | Some(Value::Null) => Some(Values::new()),
-        Some(Value::Object(map)) => map.iter().map(|(key, value)| tag(key, Some(value))).collect(),
-        Some(other) => (other.as_array()?.iter())
-            .map(|entry| {
-                let find = |names: [&str; 3]| names.iter().find_map(|name| entry.get(name));
-                tag(find(["Key", "TagKey", "key"])?.as_str()?, find(["Value", "TagValue", "value"]))
-            })
-            .collect(),
-    }
-}
-
-fn aliases(json: &Value, arn: &str) -> Option<Values> {
-    let mut values = Values::new();
-    for alias in json.get("Aliases")?.as_array()? {
-        // An upstream could ignore the filter.
-        let Some(target) = alias.get("TargetKeyId").and_then(Value::as_str) else { continue };
-        if target.rsplit('/').next() == arn.rsplit('/').next() {
-            let name = alias.get("AliasName")?.as_str()?;
-            values.entry(ALIASES.to_owned()).or_default().push(name.to_owned());
-        }
-    }
-    Some(values)
-}
-
-fn metadata(json: &Value) -> Values {
-    let read = |(key, pointer): (&str, &str)| {
-        let value = match json.pointer(pointer) {
-            Some(Value::String(text)) => text.clone(),
-            Some(Value::Bool(flag)) => flag.to_string(),
-            // moto omits the members that `CreateKey` did not specify.
-            _ => match pointer {
-                "/KeySpec" => "SYMMETRIC_DEFAULT",
-                "/KeyUsage" => "ENCRYPT_DECRYPT",
-                "/MultiRegion" => "false",
-                "/Origin" => "AWS_KMS",
-                _ => return None,
-            }
-            .to_owned(),
-        };
-        Some((key.to_owned(), vec![value]))
-    };
-    KEY_METADATA.into_iter().filter_map(read).collect()
 }

@@ -1,4 +1,7 @@
 //! References between resources, and the permissions that a service needs to follow them.
+//!
+//! For example, a topic (the *source*) that delivers to a queue (the *target*) works only if SNS
+//! (the *service*) is allowed `sqs:SendMessage` on that queue.
 
 use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::Permission;
@@ -40,19 +43,25 @@ pub(crate) fn function_name(arn: ArnRef<'_>) -> Option<&str> {
     arn.resource.strip_prefix("function:")?.split(':').next()
 }
 
+/// Returns the ARN of the resource for which a service assumes a role. Lambda assumes it for the
+/// function, not for one of its versions.
+fn role_source(source: &str) -> String {
+    if let Some(arn) = ArnRef::parse(source)
+        && arn.service == "lambda"
+        && let Some(name) = function_name(arn)
+    {
+        return ArnRef { resource: &format!("function:{name}"), ..arn }.to_string();
+    }
+    source.to_owned()
+}
+
 impl Reference {
     /// Returns the reference to a role that `service` assumes for `source`.
     pub fn role(service: &str, source: &str, role: &str) -> Self {
-        let arn = ArnRef::parse(source);
-        // Lambda assumes a role for the function, not for one of its versions.
-        let function = arn.filter(|arn| arn.service == "lambda").and_then(|arn| {
-            let resource = format!("function:{}", function_name(arn)?);
-            Some(ArnRef { resource: &resource, ..arn }.to_string())
-        });
         Self {
             service: service.to_owned(),
-            source: function.unwrap_or_else(|| source.to_owned()),
-            account: arn.map_or_default(|arn| arn.account.to_owned()),
+            source: role_source(source),
+            account: ArnRef::parse(source).map_or_default(|arn| arn.account.to_owned()),
             role: Some(role.to_owned()),
             target: role.to_owned(),
             actions: Vec::new(),
@@ -103,17 +112,18 @@ impl Reference {
     /// Makes the service act as `role`.
     #[must_use]
     pub fn with_role(self, role: &str) -> Self {
-        let Self { source, role, .. } = Self::role(&self.service, &self.source, role);
-        Self { source, role, ..self }
+        Self { source: role_source(&self.source), role: Some(role.to_owned()), ..self }
     }
 
     /// Returns the reference as the target's KMS key sees it. SNS does not tell KMS the source of
     /// an event from `EventBridge`.
     #[must_use]
     pub fn for_key(&self) -> Self {
-        let is_hidden =
-            self.principal() == "events.amazonaws.com" && service_of(&self.target) == Some("sns");
-        Self { source: if is_hidden { String::new() } else { self.source.clone() }, ..self.clone() }
+        let mut reference = self.clone();
+        if self.principal() == "events.amazonaws.com" && service_of(&self.target) == Some("sns") {
+            reference.source.clear();
+        }
+        reference
     }
 
     /// Returns the role's ARN, or else the service principal.
@@ -136,8 +146,13 @@ impl Reference {
 
     /// Returns the permissions that are needed, starting with [`ASSUME_ROLE`] if there is a role.
     pub fn permissions(&self) -> Vec<Permission> {
-        let trust = self.role.iter().map(|role| (ASSUME_ROLE, role));
-        let all = trust.chain(self.actions.iter().map(|action| (*action, &self.target)));
-        all.map(|(action, resource)| Permission::new(action, resource)).collect()
+        let mut permissions = Vec::new();
+        if let Some(role) = &self.role {
+            permissions.push(Permission::new(ASSUME_ROLE, role));
+        }
+        for action in &self.actions {
+            permissions.push(Permission::new(action, &self.target));
+        }
+        permissions
     }
 }

@@ -1,4 +1,7 @@
 //! Checks that a client's request asks for a change to a resource's registered policy (ADR 30).
+//!
+//! The *registry* is the cluster's store of resource policies. When a gateway writes to it, a node
+//! parses the client's signed request again, and accepts only a change that the request asks for.
 
 use bytes::Bytes;
 use http::request::Parts;
@@ -34,6 +37,8 @@ impl ServiceRequest for Request {
     }
 }
 
+/// Returns the permissions that the client needs for `write`, or `None` if its request does not ask
+/// for that change.
 fn justify_plan(
     plan: Plan,
     write: &Write<'_>,
@@ -49,12 +54,12 @@ fn justify_plan(
         return Ok(None);
     }
     // A request's other resources may have lost their policies already.
-    let is_written = |found: &Permission| {
-        Probe::new(&found.resource).is_some_and(|probe| probe.registered_arn() == write.arn)
+    let is_for_written_resource = |permission: &Permission| {
+        Probe::new(&permission.resource).is_some_and(|probe| probe.registered_arn() == write.arn)
     };
     let mut permissions = plan.permissions;
-    if permissions.iter().any(is_written) {
-        permissions.retain(is_written);
+    if permissions.iter().any(is_for_written_resource) {
+        permissions.retain(is_for_written_resource);
     }
     Ok(Some(permissions))
 }
@@ -67,20 +72,25 @@ fn possible_policies(
 ) -> Result<Vec<Option<String>>, Error> {
     let mut policies = Vec::new();
     for operation in &plan.policy_operations {
-        let resource = operation.resource.as_deref().and_then(Probe::new);
-        match (&operation.action, resource) {
-            (PolicyAction::CreateResource(policy), None) if is_new_key(plan, write, region)? => {
+        let action = &operation.action;
+        let Some(resource) = operation.resource.as_deref().and_then(Probe::new) else {
+            // The upstream chooses the ARN of a new key, so the request does not have it.
+            if let PolicyAction::CreateResource(policy) = action
+                && is_new_key(plan, write, region)?
+            {
                 policies.push(Some(key_policy(write.arn, policy.as_deref())));
             }
-            (action, Some(found)) if action.writes() && found.registered_arn() == write.arn => {
-                let next = |action| plan.parsed.next_policy(found, action, write.policy);
-                policies.push(next(action)?);
-                // A creation that fails takes its policy back.
-                if matches!(action, PolicyAction::CreateResource(_)) {
-                    policies.push(next(&PolicyAction::DeleteResource)?);
-                }
-            }
-            _ => {}
+            continue;
+        };
+        if !action.writes() || resource.registered_arn() != write.arn {
+            continue;
+        }
+
+        policies.push(plan.parsed.next_policy(resource, action, write.policy)?);
+        // A creation that fails takes its policy back.
+        if matches!(action, PolicyAction::CreateResource(_)) {
+            let undo = &PolicyAction::DeleteResource;
+            policies.push(plan.parsed.next_policy(resource, undo, write.policy)?);
         }
     }
     Ok(policies)
@@ -91,10 +101,11 @@ fn is_new_key(plan: &Plan, write: &Write<'_>, region: &str) -> Result<bool, Erro
     if plan.parsed.service() != "kms" || write.policy.is_some() {
         return Ok(false);
     }
-    Ok(match plan.parsed.replica_region()?.zip(plan.permissions.first()) {
-        Some((destination, key)) => write.arn == key.resource.replacen(region, destination, 1),
-        None => {
-            write.arn.starts_with(&format!("arn:{PARTITION}:kms:{region}:{}:key/", write.owner))
-        }
-    })
+    // A replica has the ARN of its primary key, except for the region.
+    if let Some(destination) = plan.parsed.replica_region()?
+        && let Some(primary) = plan.permissions.first()
+    {
+        return Ok(write.arn == primary.resource.replacen(region, destination, 1));
+    }
+    Ok(write.arn.starts_with(&format!("arn:{PARTITION}:kms:{region}:{}:key/", write.owner)))
 }

@@ -32,10 +32,13 @@ pub struct Instance {
 
 /// Returns the ID if `text` is the ID or ARN of an instance.
 pub fn instance_id(text: &str) -> Option<&str> {
-    let id =
-        ArnRef::parse(text).map_or(Some(text), |arn| arn.resource.strip_prefix("instance/"))?;
+    let id = match ArnRef::parse(text) {
+        Some(arn) => arn.resource.strip_prefix("instance/")?,
+        None => text,
+    };
     let digits = id.strip_prefix("i-")?;
-    (matches!(digits.len(), 8 | 17) && digits.bytes().all(|b| b.is_ascii_hexdigit())).then_some(id)
+    let is_valid = matches!(digits.len(), 8 | 17) && digits.bytes().all(|b| b.is_ascii_hexdigit());
+    is_valid.then_some(id)
 }
 
 /// A function, or a role or instance of a stack.
@@ -56,19 +59,20 @@ impl RoleAlias {
         Some((function_name(arn)?, arn.region))
     }
 
-    /// Returns the aliases that are named `wanted`, or else those that are without the CDK's hash.
+    /// Returns the aliases that are named `wanted`. If there are none, returns those that would be
+    /// without the hash that the CDK appends.
     pub fn select<'a>(all: &'a [Self], wanted: &str) -> Vec<&'a Self> {
-        let is_path = |path: &str| path == wanted || path.rsplit('/').next() == Some(wanted);
-        let mut found = Vec::new();
-        found.extend(all.iter().filter(|alias| {
-            alias.arn == wanted
-                || alias.function().is_some_and(|(name, _)| name == wanted)
-                || alias.path.as_deref().is_some_and(is_path)
-        }));
-        if found.is_empty() {
-            found.extend(all.iter().filter(|alias| alias.path_without_hash().is_some_and(is_path)));
+        let exact: Vec<_> = all.iter().filter(|alias| alias.is_named(wanted)).collect();
+        if !exact.is_empty() {
+            return exact;
         }
-        found
+        all.iter().filter(|alias| path_matches(alias.path_without_hash(), wanted)).collect()
+    }
+
+    fn is_named(&self, wanted: &str) -> bool {
+        self.arn == wanted
+            || self.function().is_some_and(|(name, _)| name == wanted)
+            || path_matches(self.path.as_deref(), wanted)
     }
 
     fn path_without_hash(&self) -> Option<&str> {
@@ -76,6 +80,11 @@ impl RoleAlias {
         let (start, hash) = path.split_at_checked(path.len().checked_sub(CDK_HASH_DIGITS)?)?;
         hash.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'A'..=b'F')).then_some(start)
     }
+}
+
+/// Returns whether `wanted` is the whole `STACK/LOGICAL_ID`, or the logical ID alone.
+fn path_matches(path: Option<&str>, wanted: &str) -> bool {
+    path.is_some_and(|path| path == wanted || path.rsplit('/').next() == Some(wanted))
 }
 
 impl fmt::Display for RoleAlias {

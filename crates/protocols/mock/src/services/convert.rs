@@ -169,8 +169,8 @@ impl<'a> Evaluator<'a> {
             Conversion::Path => parameter_path(scope, text)?,
             Conversion::SsmType => ssm_resource_type(text)?.to_owned(),
             Conversion::Bus => event_bus_prefix(scope, text)?,
-            Conversion::Arn => stack_services::text(text, true)?.to_owned(),
-            Conversion::Text => stack_services::text(text, false)?.to_owned(),
+            Conversion::Arn => stack_services::free_arn(text)?.to_owned(),
+            Conversion::Text => stack_services::free_name(text)?.to_owned(),
             Conversion::LogGroup => stack_services::log_group(scope, text)?.to_owned(),
             Conversion::Machine => stack_services::state_machine(scope, text)?.0.to_owned(),
             Conversion::Qualifier => {

@@ -19,7 +19,7 @@ impl ParameterTags {
     /// Returns `None` unless the resource is a parameter outside of any hierarchy.
     pub fn new(resource: Probe<'_>) -> Option<Self> {
         let name = ArnRef::parse(resource.arn())?.resource.strip_prefix("parameter/")?;
-        (!name.contains('/')).then(|| Self { name: format!("/{name}") })
+        if name.contains('/') { None } else { Some(Self { name: format!("/{name}") }) }
     }
 
     /// Returns the request for [`Self::removal`], to send before the parameter is deleted.

@@ -16,11 +16,42 @@ use super::{
     value::Value,
 };
 
-struct Statement<'a> {
-    /// The end of the action's name.
-    verb: &'static str,
+/// The table, or the index of a table, that a statement reads or writes.
+#[derive(Clone, Copy)]
+struct Source<'a> {
     table: &'a str,
     index: Option<&'a str>,
+}
+
+impl<'a> Source<'a> {
+    /// Parses `table`, `table.index` or the same with double quotes.
+    fn parse(text: &'a str) -> Option<Self> {
+        let (table, rest) = match text.strip_prefix('"') {
+            Some(quoted) => quoted.split_once('"')?,
+            None => text.split_at(text.find('.').unwrap_or(text.len())),
+        };
+        names::check(table, "-_.").ok()?;
+        if rest.is_empty() {
+            return Some(Self { table, index: None });
+        }
+        let index = rest.strip_prefix('.')?.trim_matches('"');
+        names::check(index, "-_.").ok()?;
+        Some(Self { table, index: Some(index) })
+    }
+
+    /// Returns the name by which moto knows the source.
+    fn name(self) -> String {
+        match self.index {
+            Some(index) => format!("{}.{index}", self.table),
+            None => self.table.to_owned(),
+        }
+    }
+}
+
+struct Statement<'a> {
+    /// The action, such as `dynamodb:PartiQLSelect`.
+    action: &'static str,
+    source: Source<'a>,
     /// The value of `dynamodb:Select`.
     select: Option<&'static str>,
     /// The text to forward.
@@ -36,66 +67,77 @@ fn take_word<'a>(text: &mut &'a str) -> &'a str {
     word
 }
 
-/// Splits `table`, `table.index` or the same with double quotes.
-fn parse_source(source: &str) -> Option<(&str, Option<&str>)> {
-    let (table, rest) = match source.strip_prefix('"') {
-        Some(quoted) => quoted.split_once('"')?,
-        None => source.split_at(source.find('.').unwrap_or(source.len())),
-    };
-    let index =
-        if rest.is_empty() { None } else { Some(rest.strip_prefix('.')?.trim_matches('"')) };
-    let is_valid = index.into_iter().chain([table]).all(|name| names::check(name, "-_.").is_ok());
-    is_valid.then_some((table, index))
+/// Removes the words up to and including `keyword` from `text`, and returns those before it.
+fn take_until<'a>(text: &mut &'a str, keyword: &str) -> Option<Vec<&'a str>> {
+    let mut words = Vec::new();
+    loop {
+        let word = take_word(text);
+        if word.eq_ignore_ascii_case(keyword) {
+            return Some(words);
+        }
+        if word.is_empty() || !word.is_ascii() {
+            return None;
+        }
+        words.push(word);
+    }
 }
 
+/// Parses `KEYWORD [PROJECTION] [FROM | INTO] SOURCE [REST]`.
 fn parse(mut rest: &str) -> Option<Statement<'_>> {
-    let mut projection = Vec::new();
     let keyword = take_word(&mut rest).to_ascii_uppercase();
-    let (verb, preposition) = match keyword.as_str() {
-        "DELETE" => ("Delete", Some("FROM")),
-        "INSERT" => ("Insert", Some("INTO")),
-        "SELECT" => ("Select", Some("FROM")),
-        "UPDATE" => ("Update", None),
+    let (action, preposition) = match keyword.as_str() {
+        "DELETE" => ("dynamodb:PartiQLDelete", Some("FROM")),
+        "INSERT" => ("dynamodb:PartiQLInsert", Some("INTO")),
+        "SELECT" => ("dynamodb:PartiQLSelect", Some("FROM")),
+        "UPDATE" => ("dynamodb:PartiQLUpdate", None),
         _ => return None,
     };
-    while let Some(preposition) = preposition {
-        match take_word(&mut rest) {
-            word if word.eq_ignore_ascii_case(preposition) => break,
-            word if word.is_empty() || !word.is_ascii() => return None,
-            word => projection.push(word),
-        }
-    }
-    let source = take_word(&mut rest);
-    let (table, index) = parse_source(source)?;
-    let name = index.map_or_else(|| table.to_owned(), |index| format!("{table}.{index}"));
-    let name = if source.contains('"') { format!("\"{name}\"") } else { name };
-    let start = projection.iter().copied().chain(preposition).chain([name.as_str()]);
-    let start = start.collect::<Vec<_>>().join(" ");
-    let is_query = verb == "Select";
-    if is_query == projection.is_empty() || (index.is_some() && !is_query) {
+    let projection = match preposition {
+        Some(preposition) => take_until(&mut rest, preposition)?,
+        None => Vec::new(),
+    };
+    let written_source = take_word(&mut rest);
+    let source = Source::parse(written_source)?;
+
+    // A query has a projection. Any other statement has neither that nor an index.
+    let is_query = keyword == "SELECT";
+    let has_projection = !projection.is_empty();
+    if has_projection != is_query || (source.index.is_some() && !is_query) {
         return None;
     }
-    let mut rebuilt = format!("{keyword} {start}");
+
+    let name = source.name();
+    let name = if written_source.contains('"') { format!("\"{name}\"") } else { name };
+    let mut words = projection;
+    words.extend(preposition);
+    words.push(&name);
+    let head = words.join(" ");
+    let mut rebuilt = format!("{keyword} {head}");
+
+    let mut select = None;
     if is_query {
         // moto splits a query wherever it finds these, and takes the third piece as the table.
-        let padded = format!(" {start} ").to_ascii_lowercase();
+        let padded = format!(" {head} ").to_ascii_lowercase();
         if padded.contains("select ") || padded.contains(" where ") {
             return None;
         }
         if !rest.is_empty() {
-            take_word(&mut rest).eq_ignore_ascii_case("WHERE").then_some(())?;
+            if !take_word(&mut rest).eq_ignore_ascii_case("WHERE") {
+                return None;
+            }
             rebuilt.push_str(" WHERE");
         }
+        select = Some(match (head.contains('*'), source.index) {
+            (false, _) => "SPECIFIC_ATTRIBUTES",
+            (true, Some(_)) => "ALL_PROJECTED_ATTRIBUTES",
+            (true, None) => "ALL_ATTRIBUTES",
+        });
     }
     if !rest.is_empty() {
-        rebuilt.extend([" ", rest]);
+        rebuilt.push(' ');
+        rebuilt.push_str(rest);
     }
-    let select = match (start.contains('*'), index) {
-        (false, _) => "SPECIFIC_ATTRIBUTES",
-        (true, Some(_)) => "ALL_PROJECTED_ATTRIBUTES",
-        (true, None) => "ALL_ATTRIBUTES",
-    };
-    Some(Statement { verb, table, index, select: is_query.then_some(select), rebuilt })
+    Some(Statement { action, source, select, rebuilt })
 }
 
 impl Request {
@@ -117,7 +159,8 @@ impl Evaluator<'_> {
         if !self.request.is_for_moto {
             return Err(unmapped("PartiQL is supported only in front of moto").into());
         }
-        let (value, mut permissions) = (self.request.body.required(member)?, Vec::new());
+        let value = self.request.body.required(member)?;
+        let mut permissions = Vec::new();
         let rebuilt = if member == "Statement" {
             self.add_statement(value, &mut permissions)?
         } else {
@@ -142,35 +185,46 @@ impl Evaluator<'_> {
     ) -> Result<Value, Stop> {
         let text = text.text()?;
         let malformed = || invalid(format!("The gateway cannot find the table in {}", quote(text)));
-        let Statement { verb, table, index, select, rebuilt } =
-            parse(text).ok_or_else(malformed)?;
-        let operation = Some(self.request.operation()).filter(|name| name.ends_with("Transaction"));
-        let keys = [("dynamodb:Select", select), ("dynamodb:EnclosingOperation", operation)];
-        let context: Context = keys
-            .into_iter()
-            .filter_map(|(key, value)| Some((key.to_owned(), vec![value?.to_owned()])))
-            .collect();
-        let arn = names::arn(self.scope, "dynamodb", &format!("table/{table}"));
-        // moto returns whole items from an index, so that needs the permission on the table too.
-        for resource in index.map(|index| format!("{arn}/index/{index}")).into_iter().chain([arn]) {
-            let action = format!("dynamodb:PartiQL{verb}");
-            add_distinct(permissions, Permission { action, resource, context: context.clone() });
+        let Statement { action, source, select, rebuilt } = parse(text).ok_or_else(malformed)?;
+
+        let mut context = Context::new();
+        if let Some(select) = select {
+            context.insert("dynamodb:Select".to_owned(), vec![select.to_owned()]);
         }
+        let operation = self.request.operation();
+        if operation == "ExecuteTransaction" {
+            context.insert("dynamodb:EnclosingOperation".to_owned(), vec![operation.to_owned()]);
+        }
+        let on =
+            |resource| Permission { action: action.into(), resource, context: context.clone() };
+
+        let table_arn = names::arn(self.scope, "dynamodb", &format!("table/{}", source.table));
+        if let Some(index) = source.index {
+            add_distinct(permissions, on(format!("{table_arn}/index/{index}")));
+        }
+        // moto returns whole items from an index, so that needs the permission on the table too.
+        add_distinct(permissions, on(table_arn));
         if permissions.len() > PERMISSIONS_MAX {
             return Err(too_many().into());
         }
-        self.require_unique_source(table, index)?;
+
+        self.require_unique_source(source)?;
         Ok(Value::String(rebuilt))
     }
 
-    /// moto has the same name for the table `a.b` and for the index `b` of the table `a`.
-    fn require_unique_source(&self, table: &str, index: Option<&str>) -> Result<(), Stop> {
-        let name = index.map_or_else(|| table.to_owned(), |index| format!("{table}.{index}"));
-        let ends = name.match_indices('.').map(|(end, _)| end).chain([name.len()]);
-        for end in ends.filter(|end| *end != table.len()) {
-            let (other, rest) = name.split_at(end);
-            let (other, index) = (Subject::Table(other.to_owned()), rest.get(1..).unwrap_or(""));
-            match self.look_up(other, index)? {
+    /// Fails the request if another table or index has the name of `source`. moto has the same name
+    /// for the table `a.b` and for the index `b` of the table `a`.
+    fn require_unique_source(&self, source: Source<'_>) -> Result<(), Stop> {
+        let name = source.name();
+        let dots = name.match_indices('.').map(|(position, _)| position);
+        for table_end in dots.chain([name.len()]) {
+            let (table, rest) = name.split_at(table_end);
+            if table == source.table {
+                continue;
+            }
+            // Without an index, the look-up finds the table itself.
+            let index = rest.strip_prefix('.').unwrap_or_default();
+            match self.look_up(Subject::Table(table.to_owned()), index)? {
                 Ok(_) => self.fail(names::ambiguous(&name), ()),
                 Err(error) if error.kind == ErrorKind::Unavailable => self.fail(error, ()),
                 Err(_) => {}

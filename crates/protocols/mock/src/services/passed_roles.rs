@@ -1,4 +1,7 @@
 //! Finds the roles and instance profiles anywhere in a request whose mapping was not reviewed.
+//!
+//! A caller that gives a role to a service needs `iam:PassRole` on it. Without a reviewed list of
+//! the members that do so, roles are recognized by their ARNs and by the names of members.
 
 use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::{Error, Permission};
@@ -18,8 +21,18 @@ const ROLE_ENDINGS: [&str; 6] =
 /// The members with such a name whose roles are not IAM's.
 const OTHER_ROLES: [&str; 3] = ["masterbackendrole", "snowflakerole", "targetrole"];
 /// The members that can mention a role without passing it.
-const MENTIONS: &str = "addallowedprincipals environment masteruserarn principalarn \
-    rbacrolemappings removeallowedprincipals removeiamroles tag tags tagspecification";
+const MENTIONS: &[&str] = &[
+    "addallowedprincipals",
+    "environment",
+    "masteruserarn",
+    "principalarn",
+    "rbacrolemappings",
+    "removeallowedprincipals",
+    "removeiamroles",
+    "tag",
+    "tags",
+    "tagspecification",
+];
 /// The services with several service principals.
 const SEVERAL_PRINCIPALS: [&str; 6] = ["ec2", "ecr", "eks", "opensearch", "rds", "redshift"];
 
@@ -30,9 +43,10 @@ impl Evaluator<'_> {
         if ["Describe", "List"].iter().any(|verb| operation.starts_with(verb)) {
             return Ok(());
         }
-        self.request.members()?.try_for_each(|(name, value)| {
-            self.find_roles(&name.to_ascii_lowercase(), value, permissions)
-        })
+        for (name, value) in self.request.members()? {
+            self.find_roles(&name.to_ascii_lowercase(), value, permissions)?;
+        }
+        Ok(())
     }
 
     /// Searches a member, whose name is in lowercase.
@@ -42,50 +56,50 @@ impl Evaluator<'_> {
         value: &Value,
         found: &mut Vec<Permission>,
     ) -> Result<(), Error> {
-        if value.is_empty()
-            || OTHER_ROLES.contains(&name)
-            || MENTIONS.split(' ').any(|mention| mention == name)
-        {
+        if value.is_empty() || OTHER_ROLES.contains(&name) || MENTIONS.contains(&name) {
             return Ok(());
         }
-        let is_profile = name.strip_suffix("arn").unwrap_or(name).ends_with("instanceprofile");
-        let is_role = ROLE_ENDINGS.iter().any(|ending| name.ends_with(ending));
-        let permission = match value {
+        match value {
+            Value::Null | Value::Bool(_) | Value::Number(_) => Ok(()),
             Value::List(items) => {
-                return items.iter().try_for_each(|item| self.find_roles(name, item, found));
+                items.iter().try_for_each(|item| self.find_roles(name, item, found))
             }
-            Value::Map(_) | Value::String(_) if is_profile => {
-                passed_to(Permission::new(PASS_ROLE, self.instance_profile(value)?), Some("ec2"))
+            Value::Map(_) | Value::String(_) if is_profile_member(name) => {
+                let role = self.instance_profile(value)?;
+                add(found, Permission::new(PASS_ROLE, role), Some("ec2"))
             }
             Value::Map(_) | Value::String(_) if self.supplies_profile(name) => {
-                passed_to(self.pass_any_role(), Some("ec2"))
+                add(found, self.pass_any_role(), Some("ec2"))
+            }
+            // Each text inside a role's member can be the role, whatever its own name is.
+            Value::Map(members) if is_role_member(name) => {
+                members.values().try_for_each(|inner| self.find_roles(name, inner, found))
             }
             Value::Map(members) => {
-                return members.iter().try_for_each(|(inner, value)| {
-                    let inner = inner.to_ascii_lowercase();
-                    self.find_roles(if is_role { name } else { inner.as_str() }, value, found)
-                });
+                for (inner_name, inner) in members {
+                    self.find_roles(&inner_name.to_ascii_lowercase(), inner, found)?;
+                }
+                Ok(())
             }
             Value::String(text) => {
-                let arn = ArnRef::parse(text).filter(|arn| arn.service == "iam");
-                let permission = match arn.and_then(|arn| arn.resource.split_once('/')) {
-                    Some(("instance-profile", _)) => {
-                        return self.find_roles("instanceprofile", value, found);
-                    }
-                    _ if found.iter().any(|p| p.action == PASS_ROLE && p.resource == *text) => {
-                        return Ok(());
-                    }
-                    Some(("role", _)) => Permission::new(PASS_ROLE, self.pass_role(text)?.resource),
+                let resource_type = iam_resource_type(text);
+                if resource_type == Some("instance-profile") {
+                    return self.find_roles("instanceprofile", value, found);
+                }
+                if found.iter().any(|known| known.action == PASS_ROLE && known.resource == *text) {
+                    return Ok(());
+                }
+                let permission = if resource_type == Some("role") {
+                    Permission::new(PASS_ROLE, self.pass_role(text)?.resource)
+                } else if is_role_member(name) {
                     // A name does not show the path in the role's ARN.
-                    _ if is_role => self.pass_any_role(),
-                    _ => return Ok(()),
+                    self.pass_any_role()
+                } else {
+                    return Ok(());
                 };
-                passed_to(permission, self.recipient(name))
+                add(found, permission, self.recipient(name))
             }
-            Value::Null | Value::Bool(_) | Value::Number(_) => return Ok(()),
-        };
-        add_distinct(found, permission);
-        if found.len() > PERMISSIONS_MAX { Err(too_many()) } else { Ok(()) }
+        }
     }
 
     /// Returns whether a member names a template or an instance whose profile new instances get.
@@ -111,11 +125,32 @@ impl Evaluator<'_> {
     }
 }
 
-fn passed_to(mut permission: Permission, service: Option<&str>) -> Permission {
-    if let Some(service) = service {
+fn is_role_member(name: &str) -> bool {
+    ROLE_ENDINGS.iter().any(|ending| name.ends_with(ending))
+}
+
+fn is_profile_member(name: &str) -> bool {
+    name.ends_with("instanceprofile") || name.ends_with("instanceprofilearn")
+}
+
+/// Returns the type in an IAM ARN, such as `role`.
+fn iam_resource_type(text: &str) -> Option<&str> {
+    let arn = ArnRef::parse(text).filter(|arn| arn.service == "iam")?;
+    let (resource_type, _) = arn.resource.split_once('/')?;
+    Some(resource_type)
+}
+
+/// Adds a permission to pass a role to `recipient`, which is `None` if the service is not known.
+fn add(
+    permissions: &mut Vec<Permission>,
+    mut permission: Permission,
+    recipient: Option<&str>,
+) -> Result<(), Error> {
+    if let Some(service) = recipient {
         permission.context.insert(PASSED_TO.to_owned(), vec![format!("{service}.amazonaws.com")]);
     } else {
         permission.set_unknown(PASSED_TO);
     }
-    permission
+    add_distinct(permissions, permission);
+    if permissions.len() > PERMISSIONS_MAX { Err(too_many()) } else { Ok(()) }
 }

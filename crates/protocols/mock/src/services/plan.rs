@@ -1,4 +1,8 @@
 //! Resolves a request into a plan, one look-up at a time.
+//!
+//! The permissions of some requests depend on the upstream's state, such as the key behind a KMS
+//! alias. The evaluation then stops and asks for a look-up. It starts again from the beginning with
+//! each result, so the results are the only state that is kept in between.
 
 use std::cell::RefCell;
 
@@ -16,11 +20,16 @@ use super::{
     redaction,
     request::{Encoding, Request},
     restrictions, unmapped,
-    value::Value,
+    value::{Map, Value},
 };
 
 /// The most look-ups for one request. `BatchGetSecretValue` takes up to 20 secrets.
 const LOOKUPS_MAX: usize = 25;
+/// The length of the random text after the last hyphen of a secret's ARN.
+const SECRET_SUFFIX_CHARS: usize = 6;
+
+/// The result of each look-up so far.
+type LookupResults = Vec<(Subject, Result<Found, Error>)>;
 
 /// The result of resolving a request as far as possible.
 #[derive(Debug)]
@@ -58,7 +67,7 @@ pub struct Plan {
     /// The client's request.
     pub parsed: Request,
     /// The results of the look-ups.
-    pub(super) found: Vec<(Subject, Result<Found, Error>)>,
+    pub(super) found: LookupResults,
 }
 
 /// A request that is waiting for information from the upstream.
@@ -68,7 +77,7 @@ pub struct Plan {
 pub struct Lookup<'a> {
     request: Request,
     scope: Scope<'a>,
-    found: Vec<(Subject, Result<Found, Error>)>,
+    found: LookupResults,
     subject: Subject,
 }
 
@@ -117,13 +126,7 @@ impl<'a> Lookup<'a> {
     /// # Errors
     /// The look-up is not for a secret, or the request's name or partial ARN does not fit `arn`.
     pub(crate) fn assume_secret(mut self, arn: &str) -> Result<Step<'a>, Error> {
-        let stem = arn.rsplit_once('-').filter(|(_, suffix)| suffix.len() == 6);
-        let stem = stem.map_or(arn, |(stem, _)| stem);
-        let is_spelling = |id: &str| {
-            let name_of = |arn: &str| arn.split_once(":secret:").is_some_and(|(_, n)| n == id);
-            [arn, stem].into_iter().any(|known| known == id || name_of(known))
-        };
-        if !matches!(&self.subject, Subject::Secret(id) if is_spelling(id)) {
+        if !matches!(&self.subject, Subject::Secret(id) if names_secret(id, arn)) {
             return Err(unmapped("the request names another resource"));
         }
         self.found.push((self.subject, Ok([(String::new(), arn.to_owned())].into())));
@@ -131,11 +134,19 @@ impl<'a> Lookup<'a> {
     }
 }
 
-fn step(
-    mut request: Request,
-    scope: Scope<'_>,
-    found: Vec<(Subject, Result<Found, Error>)>,
-) -> Result<Step<'_>, Error> {
+/// Returns whether `id` is the ARN of a secret or the name in it, with or without the suffix.
+fn names_secret(id: &str, arn: &str) -> bool {
+    let partial_arn = match arn.rsplit_once('-') {
+        Some((start, suffix)) if suffix.len() == SECRET_SUFFIX_CHARS => start,
+        _ => arn,
+    };
+    [arn, partial_arn].into_iter().any(|spelling| {
+        spelling == id || spelling.split_once(":secret:").is_some_and(|(_, name)| name == id)
+    })
+}
+
+/// Evaluates a request with the look-ups that have been made so far.
+fn step(mut request: Request, scope: Scope<'_>, found: LookupResults) -> Result<Step<'_>, Error> {
     let account = request.account(scope.account)?;
     let evaluator = Evaluator {
         request: &request,
@@ -145,52 +156,77 @@ fn step(
         failure: RefCell::default(),
         pinned: RefCell::default(),
     };
-    let is_launch = (request.service(), request.operation()) == ("ec2", "RunInstances");
-    let result = if is_launch { launch::permissions(&evaluator) } else { evaluator.permissions() };
-    let result = result
-        .and_then(|permissions| evaluator.complete_ec2(permissions))
-        .and_then(|permissions| Ok((policy::classify(&evaluator, &permissions)?, permissions)));
-    let (mut pinned, failure) = (evaluator.pinned.into_inner(), evaluator.failure.into_inner());
-    match result {
-        Ok((policy_operations, permissions)) => {
-            let missing_secrets = MissingSecrets::extract(&request, &found, &mut pinned);
-            if let Some(error) = failure.filter(|_| missing_secrets.is_none()) {
-                return Ok(Step::Failed(Box::new(Failure { permissions, error })));
-            }
-            let parameters = redaction::parameters(&request, &permissions)?;
-            let policy = request.operation.policy.as_ref().and_then(|rule| rule.member.as_deref());
-            let binds_contexts = request.binds_encryption_contexts();
-            if is_launch {
-                request.body = Value::Map(pinned);
-                request.encoding = Encoding::Form(launch::flatten("", &request.body));
-            } else if let Value::Map(members) = &mut request.body {
-                members.extend(pinned);
-                if binds_contexts {
-                    bind_encryption_contexts(members);
-                }
-                // An upstream would apply a key's or table's policy to the gateway's own requests.
-                if let Some(member @ ("Policy" | "ResourcePolicy")) = policy {
-                    members.remove(member);
-                }
-            }
-            let (request, parsed) = (request.rebuild_with(&request.body)?, request);
-            let plan = Plan {
-                permissions,
-                policy_operations,
-                request,
-                missing_secrets,
-                parameters,
-                parsed,
-                found,
-            };
-            Ok(Step::Ready(Box::new(plan)))
-        }
+    let result = evaluate(&evaluator);
+    let mut pinned = evaluator.pinned.into_inner();
+    let failure = evaluator.failure.into_inner();
+    let (permissions, policy_operations) = match result {
+        Ok(evaluated) => evaluated,
         Err(Stop::Lookup(_)) if found.len() == LOOKUPS_MAX => {
-            Err(unmapped(format!("the request needs more than {LOOKUPS_MAX} look-ups")))
+            return Err(unmapped(format!("the request needs more than {LOOKUPS_MAX} look-ups")));
         }
         Err(Stop::Lookup(subject)) => {
-            Ok(Step::Lookup(Box::new(Lookup { request, scope, found, subject })))
+            return Ok(Step::Lookup(Box::new(Lookup { request, scope, found, subject })));
         }
-        Err(Stop::Error(error)) => Err(error),
+        Err(Stop::Error(error)) => return Err(error),
+    };
+
+    // A batch reports its missing secrets one by one, instead of failing as a whole.
+    let missing_secrets = MissingSecrets::extract(&request, &found, &mut pinned);
+    if let Some(error) = failure
+        && missing_secrets.is_none()
+    {
+        return Ok(Step::Failed(Box::new(Failure { permissions, error })));
+    }
+
+    // The audit log gets the client's parameters, so they are copied before any is replaced.
+    let parameters = redaction::parameters(&request, &permissions)?;
+    prepare_for_upstream(&mut request, pinned);
+    Ok(Step::Ready(Box::new(Plan {
+        permissions,
+        policy_operations,
+        request: request.rebuild_with(&request.body)?,
+        missing_secrets,
+        parameters,
+        parsed: request,
+        found,
+    })))
+}
+
+fn is_launch(request: &Request) -> bool {
+    request.service() == "ec2" && request.operation() == "RunInstances"
+}
+
+/// Returns the permissions that a request needs, and its effects on resource policies.
+fn evaluate(evaluator: &Evaluator<'_>) -> Result<(Vec<Permission>, Vec<PolicyOperation>), Stop> {
+    let permissions = if is_launch(evaluator.request) {
+        launch::permissions(evaluator)?
+    } else {
+        evaluator.permissions()?
+    };
+    let permissions = evaluator.complete_ec2(permissions)?;
+    let policy_operations = policy::classify(evaluator, &permissions)?;
+    Ok((permissions, policy_operations))
+}
+
+/// Turns the client's parameters into those for the upstream. `pinned` has the members that the
+/// evaluation has replaced with the values that it authorized.
+fn prepare_for_upstream(request: &mut Request, pinned: Map) {
+    // All parameters of a launch are pinned.
+    if is_launch(request) {
+        request.body = Value::Map(pinned);
+        request.encoding = Encoding::Form(launch::flatten("", &request.body));
+        return;
+    }
+
+    let binds_contexts = request.binds_encryption_contexts();
+    let policy_member = request.operation.policy.as_ref().and_then(|rule| rule.member.as_deref());
+    let Value::Map(members) = &mut request.body else { return };
+    members.extend(pinned);
+    if binds_contexts {
+        bind_encryption_contexts(members);
+    }
+    // An upstream would apply a key's or table's policy to the gateway's own requests.
+    if let Some(member @ ("Policy" | "ResourcePolicy")) = policy_member {
+        members.remove(member);
     }
 }

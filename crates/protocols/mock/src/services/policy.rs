@@ -1,17 +1,24 @@
 //! Classifies the operations that affect resource policies, which Tidegate stores.
 
 mod document;
+mod errors;
 mod lockout;
 mod reply;
+mod statement;
 
-pub(crate) use document::function_statement;
 pub use document::key_policy;
 pub(super) use document::visible;
+pub(crate) use statement::function_statement;
 
 use tidegate_gateway_protocol::{Error, Permission};
 
 use super::{
-    catalog::PolicyKind, convert::Evaluator, invalid, lookup::Stop, probe::Probe, request::Request,
+    catalog::{PolicyKind, PolicyRule},
+    convert::Evaluator,
+    invalid,
+    lookup::Stop,
+    probe::Probe,
+    request::Request,
     value::Value,
 };
 
@@ -65,71 +72,95 @@ impl PolicyOperation {
     }
 }
 
-/// Returns the document or statement ID in a member.
-fn argument<'a>(request: &'a Request, member: &str) -> Result<Option<&'a str>, Error> {
-    match member {
-        "Attributes" => {
-            let mut policy = None;
-            for (name, value) in request.entries(member)? {
-                if name == "Policy" && policy.replace(value.map_or(Ok(""), Value::text)?).is_some()
-                {
-                    return Err(invalid("The attribute Policy occurs more than once"));
-                }
-            }
-            Ok(policy)
-        }
-        "AttributeValue" => {
-            let is_policy = request.text("AttributeName")? == Some("Policy");
-            Ok(is_policy.then_some(request.text(member)?.unwrap_or_default()))
-        }
-        _ => request.text(member),
-    }
-}
-
+/// Returns the effects of a request on resource policies, given its `permissions`.
 pub(super) fn classify(
     evaluator: &Evaluator<'_>,
     permissions: &[Permission],
 ) -> Result<Vec<PolicyOperation>, Stop> {
     let request = evaluator.request;
     let Some(rule) = &request.operation.policy else { return Ok(Vec::new()) };
+    let Some(action) = action(request, rule)? else { return Ok(Vec::new()) };
+    if rule.kind == PolicyKind::Generate {
+        return Ok(vec![PolicyOperation { resource: None, action }]);
+    }
+
+    let arns: Vec<String> = if let Some(template) = &rule.resource {
+        let resources = evaluator.resources(template, request.service(), 0)?;
+        resources.into_iter().map(|resource| resource.arn).collect()
+    } else {
+        // One request can delete several resources. Any other has its own resource first.
+        let count = if rule.kind == PolicyKind::Destroy { permissions.len() } else { 1 };
+        permissions.iter().take(count).map(|permission| permission.resource.clone()).collect()
+    };
+    let operation = |arn| PolicyOperation { resource: Some(arn), action: action.clone() };
+    Ok(arns.into_iter().map(operation).collect())
+}
+
+/// Returns what a request does to a policy, or `None` if it sets only other attributes.
+fn action(request: &Request, rule: &PolicyRule) -> Result<Option<PolicyAction>, Error> {
     let member = rule.member.as_deref();
-    let optional = || member.map_or(Ok(None), |member| argument(request, member));
-    let missing = || invalid(format!("The member {} is required", member.unwrap_or_default()));
-    let required = || optional()?.filter(|text| !text.is_empty()).ok_or_else(missing);
     let action = match rule.kind {
         PolicyKind::Get => PolicyAction::Get,
         PolicyKind::Attributes => PolicyAction::GetAttributes,
-        PolicyKind::Put if member.is_some_and(|m| m.starts_with("Attribute")) => {
-            match optional()? {
-                None => return Ok(Vec::new()),
+        // SNS and SQS treat the policy as an attribute, and an empty value deletes it.
+        PolicyKind::Put if matches!(member, Some("Attributes" | "AttributeValue")) => {
+            match argument(request, member)? {
+                None => return Ok(None),
                 Some("") => PolicyAction::Delete,
                 Some(document) => PolicyAction::Put(document.to_owned()),
             }
         }
-        PolicyKind::Put => PolicyAction::Put(required()?.to_owned()),
+        PolicyKind::Put => PolicyAction::Put(required_argument(request, member)?),
         PolicyKind::Delete => PolicyAction::Delete,
-        PolicyKind::Add => PolicyAction::AddStatement(required()?.to_owned()),
-        PolicyKind::Remove => PolicyAction::RemoveStatement(required()?.to_owned()),
+        PolicyKind::Add => PolicyAction::AddStatement(required_argument(request, member)?),
+        PolicyKind::Remove => PolicyAction::RemoveStatement(required_argument(request, member)?),
         PolicyKind::Create | PolicyKind::Generate => {
-            PolicyAction::CreateResource(optional()?.filter(|d| !d.is_empty()).map(str::to_owned))
+            let document = argument(request, member)?.filter(|document| !document.is_empty());
+            PolicyAction::CreateResource(document.map(str::to_owned))
         }
-        PolicyKind::Schedule => match member.map_or(Ok(None), |member| request.member(member))? {
-            Some(Value::Bool(true)) => PolicyAction::DeleteResource,
+        // Here the member is a flag that skips the recovery period.
+        PolicyKind::Schedule => match member {
+            Some(flag) if request.is_true(flag)? => PolicyAction::DeleteResource,
             _ => PolicyAction::ScheduleDeletion,
         },
         PolicyKind::Destroy => PolicyAction::DeleteResource,
     };
-    let resources: Vec<Option<String>> = match (&rule.resource, rule.kind) {
-        (_, PolicyKind::Generate) => vec![None],
-        (Some(template), _) => {
-            let resources = evaluator.resources(template, request.service(), 0)?;
-            resources.into_iter().map(|resource| Some(resource.arn)).collect()
+    Ok(Some(action))
+}
+
+/// Returns the document or statement ID in a member.
+fn argument<'a>(request: &'a Request, member: Option<&str>) -> Result<Option<&'a str>, Error> {
+    match member {
+        None => Ok(None),
+        Some("Attributes") => policy_attribute(request),
+        Some(member @ "AttributeValue") => {
+            let is_policy = request.text("AttributeName")? == Some("Policy");
+            let value = request.text(member)?.unwrap_or_default();
+            Ok(is_policy.then_some(value))
         }
-        (None, kind) => {
-            let count = if kind == PolicyKind::Destroy { permissions.len() } else { 1 };
-            permissions.iter().take(count).map(|p| Some(p.resource.clone())).collect()
+        Some(member) => request.text(member),
+    }
+}
+
+fn required_argument(request: &Request, member: Option<&str>) -> Result<String, Error> {
+    match argument(request, member)? {
+        Some(text) if !text.is_empty() => Ok(text.to_owned()),
+        _ => Err(invalid(format!("The member {} is required", member.unwrap_or_default()))),
+    }
+}
+
+/// Returns the entry `Policy` of the member `Attributes`.
+fn policy_attribute(request: &Request) -> Result<Option<&str>, Error> {
+    let mut policy = None;
+    for (name, value) in request.entries("Attributes")? {
+        if name != "Policy" {
+            continue;
         }
-    };
-    let operation = |resource| PolicyOperation { resource, action: action.clone() };
-    Ok(resources.into_iter().map(operation).collect())
+        let document = value.map_or(Ok(""), Value::text)?;
+        if policy.is_some() {
+            return Err(invalid("The attribute Policy occurs more than once"));
+        }
+        policy = Some(document);
+    }
+    Ok(policy)
 }

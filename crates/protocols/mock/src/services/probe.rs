@@ -1,4 +1,7 @@
 //! The gateway's own requests, which keep the registry and the upstream in step.
+//!
+//! Tidegate stores resource policies in its registry, and the upstream stores the resources. A
+//! [`Probe`] shows whether the resource of a policy exists.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -19,6 +22,7 @@ use super::{
 pub struct Probe<'a> {
     arn: &'a str,
     service: &'a str,
+    /// The resource's name or ID. That of a function can end with a version or alias.
     name: &'a str,
 }
 
@@ -43,13 +47,15 @@ impl<'a> Probe<'a> {
         self.arn
     }
 
-    /// Returns the ARN in the registry. A function's versions and aliases share its record.
+    /// Returns the ARN in the registry. A function's versions and aliases share its record, and so
+    /// do a table's indexes.
     pub fn registered_arn(&self) -> &'a str {
-        match self.arn.rsplit_once(':') {
-            Some((function, _)) if self.service == "lambda" && self.name.contains(':') => function,
-            _ if self.service == "dynamodb" => self.arn.split("/index/").next().unwrap_or(self.arn),
-            _ => self.arn,
-        }
+        let parent = match self.service {
+            "lambda" if self.name.contains(':') => self.arn.rsplit_once(':'),
+            "dynamodb" => self.arn.split_once("/index/"),
+            _ => None,
+        };
+        parent.map_or(self.arn, |(parent, _)| parent)
     }
 
     /// Returns the request to send in the resource's account and region.
@@ -64,6 +70,7 @@ impl<'a> Probe<'a> {
             // Both names have the same ARN.
             "ssm" => call("GetParameters", json!({ "Names": [name, format!("/{name}")] })),
             "sns" => sns_request("GetTopicAttributes", &[("TopicArn", arn)]),
+            // Only Lambda is left.
             _ => {
                 let target = match name.split_once(':') {
                     Some((name, qualifier)) => {
@@ -123,6 +130,7 @@ pub fn placeholder_role(arn: &str) -> Result<http::Request<Bytes>, Error> {
     query_request("CreateRole", "2010-05-08", &parameters)
 }
 
+/// Builds one of the gateway's own requests for SNS.
 pub(super) fn sns_request(
     action: &str,
     parameters: &[(&str, &str)],
@@ -130,6 +138,7 @@ pub(super) fn sns_request(
     query_request(action, "2010-03-31", parameters)
 }
 
+/// Builds one of the gateway's own requests in the Query protocol, for this API version.
 pub(crate) fn query_request(
     action: &str,
     version: &str,

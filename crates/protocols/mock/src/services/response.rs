@@ -10,13 +10,16 @@ use super::{
     cbor,
 };
 
+/// The protocols, as far as their errors differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Protocol {
+    /// JSON, with the protocol's version.
     Json(&'static str),
     /// JSON for a service that has moved from Query, and keeps that protocol's codes in a header.
     QueryCompatible,
     /// CBOR, which has the same header.
     Cbor,
+    /// Query or REST-XML, with the API version.
     Query(&'static str),
     Ec2,
     Rest,
@@ -25,6 +28,7 @@ enum Protocol {
 /// The way in which errors are reported to one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ErrorFormat {
+    /// The service's name in a signature. It is empty if the service is not known.
     service: &'static str,
     protocol: Protocol,
 }
@@ -33,26 +37,13 @@ impl ErrorFormat {
     /// Selects the format for any request, even a malformed one. `signing_name` is the service in
     /// the credential scope, or empty if that is not known.
     pub fn new(signing_name: &str, head: &Parts) -> Self {
-        let has_target = head.headers.contains_key("x-amz-target");
-        let fits = |wire: Wire| match wire {
-            Wire::Json(..) => has_target,
-            Wire::Query(_) | Wire::Ec2(_) => !has_target && !head.uri.path().starts_with("/v2/"),
-            Wire::Rest | Wire::Xml(_) => !has_target,
+        let Some((service, wire)) = closest_wire(signing_name, head) else {
+            return Self { service: "", protocol: guess_protocol(head) };
         };
-        let services = Service::all().filter(|service| service.signing_name == signing_name);
-        let wires = services.flat_map(|s| s.wires.iter().map(move |wire| (s, *wire)));
-        let Some((service, wire)) = wires.min_by_key(|(_, wire)| !fits(*wire)) else {
-            let content_type = head.headers.get("content-type").map(HeaderValue::as_bytes);
-            let is_form = content_type.is_some_and(|t| t.starts_with(b"application/x-www-form"));
-            let protocol = match (has_target, is_form) {
-                (true, _) => Protocol::Json("1.1"),
-                (false, true) => Protocol::Query(""),
-                (false, false) => Protocol::Rest,
-            };
-            return Self { service: "", protocol };
-        };
+        if head.headers.contains_key(cbor::PROTOCOL_HEADER) {
+            return Self { service: service.signing_name, protocol: Protocol::Cbor };
+        }
         let protocol = match wire {
-            _ if head.headers.contains_key(cbor::PROTOCOL_HEADER) => Protocol::Cbor,
             Wire::Json(..) if service.wires.len() > 1 => Protocol::QueryCompatible,
             Wire::Json(version, _) => Protocol::Json(version),
             Wire::Query(version) | Wire::Xml(version) => Protocol::Query(version),
@@ -66,6 +57,7 @@ impl ErrorFormat {
     /// identity-based policy allows the sqs:SendMessage action", and may be empty.
     pub fn denial(self, principal_arn: &str, permission: &Permission, reason: &str) -> Error {
         let Permission { action, resource, .. } = permission;
+        // AWS's messages for these two services differ in the case of the action.
         let spelled = match action.split_once(':') {
             Some(("sns", name)) => format!("SNS:{name}"),
             Some(("sqs", _)) => action.to_ascii_lowercase(),
@@ -105,7 +97,8 @@ impl ErrorFormat {
                 headers.push(("x-amzn-query-error", format!("{code};{fault}")));
                 headers.push((cbor::PROTOCOL_HEADER, cbor::PROTOCOL.to_owned()));
                 headers.push(("content-type", cbor::MEDIA_TYPE.to_owned()));
-                let name = format!("com.amazon.coral.service#{}", json_code(error.kind, status).1);
+                let (_, code) = json_code(error.kind, status);
+                let name = format!("com.amazon.coral.service#{code}");
                 let body = json!({ "__type": name, "message": json_message(error) });
                 return response(status, headers, cbor::encode(&body).into());
             }
@@ -114,7 +107,8 @@ impl ErrorFormat {
             }
             Protocol::QueryCompatible => {
                 headers.push(("x-amzn-query-error", format!("{code};{fault}")));
-                let code = match json_code(error.kind, status).1 {
+                let (_, code) = json_code(error.kind, status);
+                let code = match code {
                     "AWS.SimpleQueueService.NonExistentQueue" => "QueueDoesNotExist",
                     code => super::kms::sqs_error_type(code).unwrap_or(code),
                 };
@@ -151,6 +145,7 @@ impl ErrorFormat {
         response(status, headers, body.into())
     }
 
+    /// Returns the `xmlns` attribute of a Query error, with a space before it.
     fn namespace(self, version: &str) -> String {
         let host = match self.service {
             "" => return String::new(),
@@ -161,16 +156,9 @@ impl ErrorFormat {
     }
 
     fn json_body(self, code: &str, error: &Error) -> String {
-        let namespace = match (self.protocol, code) {
-            (Protocol::Json("1.1"), _) => "",
-            (_, "ValidationException") => "com.amazon.coral.validate#",
-            (_, "QueueDoesNotExist" | "InvalidAttributeValue") => "com.amazonaws.sqs#",
-            _ if code.starts_with("Kms") => "com.amazonaws.sqs#",
-            (_, "ResourceNotFoundException" | "PolicyNotFoundException") => {
-                "com.amazonaws.dynamodb.v20120810#"
-            }
-            _ => "com.amazon.coral.service#",
-        };
+        // Only version 1.0 of the protocol qualifies the type of an error.
+        let namespace =
+            if self.protocol == Protocol::Json("1.1") { "" } else { type_namespace(code) };
         let message = json_message(error);
         json!({ "__type": format!("{namespace}{code}"), message_member(error): message })
             .to_string()
@@ -184,6 +172,54 @@ impl ErrorFormat {
             (ErrorKind::InvalidRequest, "route53") => (400, "InvalidInput"),
             _ => query_code(kind),
         }
+    }
+}
+
+/// Returns the protocol of the signed service that fits the request, or else its first one.
+fn closest_wire(signing_name: &str, head: &Parts) -> Option<(Service, Wire)> {
+    let has_target = head.headers.contains_key("x-amz-target");
+    let mut first = None;
+    for service in Service::all().filter(|service| service.signing_name == signing_name) {
+        for &wire in service.wires {
+            let fits = match wire {
+                Wire::Json(..) => has_target,
+                // SES has a Query API, and a REST API under this path.
+                Wire::Query(_) | Wire::Ec2(_) => {
+                    !has_target && !head.uri.path().starts_with("/v2/")
+                }
+                Wire::Rest | Wire::Xml(_) => !has_target,
+            };
+            if fits {
+                return Some((service, wire));
+            }
+            first.get_or_insert((service, wire));
+        }
+    }
+    first
+}
+
+/// Returns the likely protocol of a request for an unknown service.
+fn guess_protocol(head: &Parts) -> Protocol {
+    let content_type = head.headers.get("content-type").map_or_default(HeaderValue::as_bytes);
+    if head.headers.contains_key("x-amz-target") {
+        Protocol::Json("1.1")
+    } else if content_type.starts_with(b"application/x-www-form") {
+        Protocol::Query("")
+    } else {
+        Protocol::Rest
+    }
+}
+
+/// Returns the text that precedes an error's code in the `__type` of a JSON 1.0 response.
+fn type_namespace(code: &str) -> &'static str {
+    match code {
+        "ValidationException" => "com.amazon.coral.validate#",
+        "QueueDoesNotExist" | "InvalidAttributeValue" => "com.amazonaws.sqs#",
+        code if code.starts_with("Kms") => "com.amazonaws.sqs#",
+        "ResourceNotFoundException" | "PolicyNotFoundException" => {
+            "com.amazonaws.dynamodb.v20120810#"
+        }
+        _ => "com.amazon.coral.service#",
     }
 }
 
@@ -202,6 +238,7 @@ fn response(
     response
 }
 
+/// Returns the name of the JSON member with the message, which AWS capitalizes in a denial.
 fn message_member(error: &Error) -> &'static str {
     if error.kind == ErrorKind::AccessDenied { "Message" } else { "message" }
 }

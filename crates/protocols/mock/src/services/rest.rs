@@ -1,4 +1,7 @@
 //! Routes REST requests by their method, path and query.
+//!
+//! The upstream gets a path and a query that are encoded again from the parsed values, so it cannot
+//! read them differently.
 
 use bytes::Bytes;
 use http::{Method, request::Parts};
@@ -31,14 +34,17 @@ impl Route {
     /// local file, and quote the content in its error.
     pub(super) fn disable_validation(&mut self) {
         let (path, query) = self.target.split_once('?').unwrap_or((&self.target, ""));
-        let others = query.split_terminator('&').filter(|p| !p.starts_with("failonwarnings="));
+        let others =
+            query.split_terminator('&').filter(|pair| !pair.starts_with("failonwarnings="));
         let pairs: Vec<&str> = others.chain(["failonwarnings=false"]).collect();
         self.target = format!("{path}?{}", pairs.join("&"));
     }
 }
 
+/// The body to forward.
 pub(super) enum Payload {
     Empty,
+    /// The request's parsed members.
     Json,
     /// A rebuilt document.
     Xml(Bytes),
@@ -46,10 +52,36 @@ pub(super) enum Payload {
     Opaque(Bytes),
 }
 
-/// The `http` field of an operation.
+/// The place of a member in a request, with its name there.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Location<'a> {
+    Body(&'a str),
+    /// A label in the path, such as `{FunctionName}`.
+    Path(&'a str),
+    Query(&'a str),
+    /// A query parameter that can be repeated.
+    QueryList(&'a str),
+    Header(&'a str),
+}
+
+impl<'a> Location<'a> {
+    /// Parses a value in the `in` or `need` field of an operation.
+    pub(super) fn parse(text: &'a str) -> Self {
+        match text.split_once(':') {
+            None => Self::Body(text),
+            Some(("path", name)) => Self::Path(name),
+            Some(("list", name)) => Self::QueryList(name),
+            Some(("header", name)) => Self::Header(name),
+            Some((_, name)) => Self::Query(name),
+        }
+    }
+}
+
+/// The `http` field of an operation, such as `POST /apis/{id}/stages?mode=import`.
 struct Pattern<'a> {
     method: &'a str,
     path: &'a str,
+    /// The query parameters that always have the same value.
     fixed_query: Vec<(&'a str, &'a str)>,
 }
 
@@ -57,78 +89,145 @@ impl<'a> Pattern<'a> {
     fn new(operation: &'a Operation) -> Self {
         let (method, target) = operation.http.split_once(' ').unwrap_or_default();
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let pairs = query.split_terminator('&').map(|p| p.split_once('=').unwrap_or((p, "")));
-        Self { method, path, fixed_query: pairs.collect() }
+        let pairs = query.split_terminator('&');
+        let fixed_query = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, ""))).collect();
+        Self { method, path, fixed_query }
     }
 
     fn segments(&self) -> impl Iterator<Item = &'a str> {
         self.path.split_terminator('/').skip(1)
     }
+
+    fn matches(&self, method: &Method, path: &[String], query: &Pairs) -> bool {
+        let fits = |(expected, actual): (&str, &String)| is_label(expected) || expected == actual;
+        let is_present = |&(name, value): &(&str, &str)| values_of(query, name).any(|v| v == value);
+        self.method == method.as_str()
+            && self.segments().count() == path.len()
+            && self.segments().zip(path).all(fits)
+            && self.fixed_query.iter().all(is_present)
+    }
+
+    /// Returns the index of the segment `{NAME}` or `{NAME+}`.
+    fn position(&self, name: &str) -> Option<usize> {
+        self.segments()
+            .position(|segment| is_label(segment) && segment.trim_matches(['{', '+', '}']) == name)
+    }
 }
 
-/// Returns how specifically an operation matches a request, or `None` if it does not.
-fn rank(operation: &Operation, head: &Parts, path: &[String], query: &Pairs) -> Option<[usize; 3]> {
+fn is_label(segment: &str) -> bool {
+    segment.starts_with('{')
+}
+
+/// Returns each value of a query parameter.
+fn values_of<'q>(query: &'q Pairs, name: &'q str) -> impl Iterator<Item = &'q String> {
+    query.iter().filter(move |(key, _)| key == name).map(|(_, value)| value)
+}
+
+/// How closely an operation matches a request. The fields are compared in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Specificity {
+    literal_segments: usize,
+    fixed_parameters: usize,
+    required_members: usize,
+}
+
+/// Returns `None` if the operation does not match the request.
+fn specificity(
+    operation: &Operation,
+    head: &Parts,
+    path: &[String],
+    query: &Pairs,
+) -> Option<Specificity> {
     let pattern = Pattern::new(operation);
-    let has = |required: &String| match required.split_once(':') {
-        Some(("query", name)) => query.iter().any(|pair| pair.0 == name),
-        Some((_, name)) => head.headers.contains_key(name),
-        None => false,
-    };
-    let matches = pattern.method == head.method.as_str()
-        && pattern.segments().count() == path.len()
-        && pattern.segments().zip(path).all(|(p, segment)| p.starts_with('{') || p == segment)
-        && pattern.fixed_query.iter().all(|f| query.iter().any(|q| q.0 == f.0 && q.1 == f.1))
-        && operation.required.iter().all(has);
-    let literals = pattern.segments().filter(|segment| !segment.starts_with('{')).count();
-    matches.then_some([literals, pattern.fixed_query.len(), operation.required.len()])
+    if !pattern.matches(&head.method, path, query) {
+        return None;
+    }
+    for required in &operation.required {
+        let is_present = match Location::parse(required) {
+            Location::Query(name) => values_of(query, name).next().is_some(),
+            Location::Header(name) => head.headers.contains_key(name),
+            Location::Body(_) | Location::Path(_) | Location::QueryList(_) => false,
+        };
+        if !is_present {
+            return None;
+        }
+    }
+    Some(Specificity {
+        literal_segments: pattern.segments().filter(|segment| !is_label(segment)).count(),
+        fixed_parameters: pattern.fixed_query.len(),
+        required_members: operation.required.len(),
+    })
 }
 
-fn decode_segment(segment: &str, allows_slash: bool) -> Result<String, Error> {
-    let decoded = form::unescape(segment)?;
+/// Returns the operation that matches a request more closely than any other.
+fn find_operation(
+    services: &[Service],
+    head: &Parts,
+    path: &[String],
+    query: &Pairs,
+) -> Option<(Service, &'static Operation)> {
+    let mut candidates = Vec::new();
+    for &service in services {
+        for operation in service.operations() {
+            if let Some(specificity) = specificity(operation, head, path, query) {
+                candidates.push((specificity, service, operation));
+            }
+        }
+    }
+    candidates.sort_by_key(|&(specificity, ..)| specificity);
+    let (best, service, operation) = candidates.pop()?;
+    let is_tied = candidates.last().is_some_and(|&(next, ..)| next == best);
+    if is_tied { None } else { Some((service, operation)) }
+}
+
+/// Returns the decoded segments of the path. Rejects any that the upstream could read differently.
+fn decode_path(services: &[Service], path: &str) -> Result<Vec<String>, Error> {
+    // These services' tag operations end with an ARN that contains a path.
+    let allows_slash = (path.starts_with("/tags/") || path.starts_with("/v2/tags/"))
+        && services
+            .iter()
+            .all(|service| matches!(service.signing_name, "apigateway" | "athena" | "eks"));
     // A percent sign could be decoded a second time.
     let is_unsafe = |c: char| c.is_control() || "\\%?#;".contains(c) || (c == '/' && !allows_slash);
-    if ["", ".", ".."].contains(&decoded.as_str()) || decoded.contains(is_unsafe) {
-        return Err(invalid(format!("The path segment {} is ambiguous", quote(segment))));
+
+    let mut segments = Vec::new();
+    // Older SDKs end some paths with a slash.
+    for segment in path.split_terminator('/').skip(1) {
+        let decoded = form::unescape(segment)?;
+        if ["", ".", ".."].contains(&decoded.as_str()) || decoded.contains(is_unsafe) {
+            return Err(invalid(format!("The path segment {} is ambiguous", quote(segment))));
+        }
+        segments.push(decoded);
     }
-    Ok(decoded)
+    Ok(segments)
 }
 
+/// Identifies the operation of a request, and reads the members that are outside its body.
 pub(super) fn parse(
     services: &[Service],
     head: &Parts,
     query: &Pairs,
     body: &Bytes,
 ) -> Result<(Service, &'static Operation, Route), Error> {
-    // Older SDKs end some paths with a slash.
-    let segments = head.uri.path().split_terminator('/').skip(1);
-    // These services' tag operations end with an ARN that contains a path.
-    let has_arn = ["/tags/", "/v2/tags/"].iter().any(|start| head.uri.path().starts_with(start))
-        && services
-            .iter()
-            .all(|service| matches!(service.signing_name, "apigateway" | "athena" | "eks"));
-    let decode = |segment| decode_segment(segment, has_arn);
-    let mut path: Vec<String> = segments.map(decode).collect::<Result<_, _>>()?;
-    let mut candidates = Vec::new();
-    for &service in services {
-        for operation in service.operations() {
-            candidates.extend(rank(operation, head, &path, query).map(|r| (r, service, operation)));
-        }
-    }
-    candidates.sort_by_key(|candidate| candidate.0);
-    let best = candidates.pop().filter(|best| candidates.last().is_none_or(|c| c.0 < best.0));
-    let Some((_, service, operation)) = best else {
-        let (method, path) = (&head.method, quote(head.uri.path()));
-        return Err(unmapped(format!("no known operation matches {method} {path}")));
+    let mut path = decode_path(services, head.uri.path())?;
+    let Some((service, operation)) = find_operation(services, head, &path, query) else {
+        let path = quote(head.uri.path());
+        return Err(unmapped(format!("no known operation matches {} {path}", head.method)));
     };
     require_mapping(service, operation)?;
-    if let ("lambda", "Invoke", [_, _, name, _]) = (service.name, &*operation.name, &mut *path) {
+    if service.name == "lambda"
+        && operation.name == "Invoke"
+        && let [_version, _functions, name, _invocations] = path.as_mut_slice()
+    {
         pin_qualifier(name, query, body)?;
     }
 
-    let payload = match (body.is_empty(), operation.opaque) {
-        (true, _) => Payload::Empty,
-        (false, true) => Payload::Opaque(body.clone()),
-        (false, false) => Payload::Json,
+    let payload = if body.is_empty() {
+        Payload::Empty
+    } else if operation.opaque {
+        Payload::Opaque(body.clone())
+    } else {
+        Payload::Json
     };
     let mut route = Route {
         method: head.method.clone(),
@@ -138,23 +237,25 @@ pub(super) fn parse(
         payload,
     };
     for (member, location) in &operation.locations {
-        let Some((kind, name)) = location.split_once(':') else { continue };
-        let mut values = query.iter().filter(|q| q.0 == name).map(|q| Value::String(q.1.clone()));
-        let value = match kind {
-            "path" => {
-                let is_label =
-                    |p: &str| p.starts_with('{') && p.trim_matches(['{', '+', '}']) == name;
-                let index = Pattern::new(operation).segments().position(is_label);
+        let value = match Location::parse(location) {
+            Location::Body(_) => continue,
+            Location::Path(name) => {
+                let index = Pattern::new(operation).position(name);
                 index.and_then(|index| path.get(index)).cloned().map(Value::String)
             }
-            "header" => single(&head.headers, name)?.map(|value| {
+            Location::Query(name) => values_of(query, name).next().cloned().map(Value::String),
+            Location::QueryList(name) => {
+                Some(Value::List(values_of(query, name).cloned().map(Value::String).collect()))
+            }
+            Location::Header(name) => {
+                let Some(value) = single(&head.headers, name)? else { continue };
                 route.headers.push((name, value.to_owned()));
-                Value::String(value.to_owned())
-            }),
-            "list" => Some(Value::List(values.collect())),
-            _ => values.next(),
+                Some(Value::String(value.to_owned()))
+            }
         };
-        route.members.extend(value.map(|value| (member.clone(), value)));
+        if let Some(value) = value {
+            route.members.insert(member.clone(), value);
+        }
     }
     Ok((service, operation, route))
 }
@@ -162,41 +263,55 @@ pub(super) fn parse(
 /// Makes an invocation reach the authorized version. Unless the function's name has a qualifier,
 /// moto reads one from the payload, as JSON or a form, and never from the query.
 fn pin_qualifier(name: &mut String, query: &Pairs, payload: &[u8]) -> Result<(), Error> {
-    #[derive(Deserialize)]
-    struct Input {
-        qualifier: Option<IgnoredAny>,
-    }
     // A name, a partial ARN and an ARN all have an even number of colons without a qualifier.
     if !name.matches(':').count().is_multiple_of(2) {
         return Ok(());
     }
-    if let Some((_, qualifier)) = query.iter().find(|pair| pair.0 == "Qualifier") {
+    if let Some(qualifier) = values_of(query, "Qualifier").next() {
         name.extend([":", qualifier]);
         return Ok(());
     }
-    let text = String::from_utf8_lossy(payload);
-    let is_in_json = text.trim_start().starts_with('{')
-        && (text.contains("qualifier") || text.contains("\\u"))
-        && !matches!(serde_json::from_str(&text), Ok(Input { qualifier: None }));
-    let mut names = text.split('&').filter_map(|pair| pair.split('=').next());
-    let is_in_form = names.any(|name| percent_decode_str(name).eq(*b"qualifier"));
-    if is_in_json || is_in_form {
+    let payload = String::from_utf8_lossy(payload);
+    if json_may_have_qualifier(&payload) || form_has_qualifier(&payload) {
         return Err(invalid("The payload could select a version; specify a Qualifier"));
     }
     Ok(())
 }
 
+fn json_may_have_qualifier(payload: &str) -> bool {
+    #[derive(Deserialize)]
+    struct Input {
+        qualifier: Option<IgnoredAny>,
+    }
+    // moto's parser accepts some payloads that ours does not. Such a payload is safe only if the
+    // name can be in it neither literally nor with an escape.
+    let may_have_name = payload.trim_start().starts_with('{')
+        && (payload.contains("qualifier") || payload.contains("\\u"));
+    may_have_name && !matches!(serde_json::from_str(payload), Ok(Input { qualifier: None }))
+}
+
+fn form_has_qualifier(payload: &str) -> bool {
+    let mut names = payload.split('&').filter_map(|pair| pair.split('=').next());
+    names.any(|name| percent_decode_str(name).eq(*b"qualifier"))
+}
+
 /// Encodes the path and query. Rejects parameters that are repeated or not in the operation.
 fn target(operation: &Operation, path: &[String], query: &Pairs) -> Result<String, Error> {
     let pattern = Pattern::new(operation);
+    let has = |location: Location<'_>| {
+        operation.locations.values().any(|known| Location::parse(known) == location)
+    };
     for (name, _) in query {
-        let is_in =
-            |kind| operation.locations.values().any(|l| l.split_once(':') == Some((kind, name)));
-        let is_single = is_in("query") || pattern.fixed_query.iter().any(|fixed| fixed.0 == name);
-        if !(is_in("list") || is_single && query.iter().filter(|q| q.0 == *name).count() == 1) {
+        if has(Location::QueryList(name)) {
+            continue;
+        }
+        let is_known =
+            has(Location::Query(name)) || pattern.fixed_query.iter().any(|(key, _)| key == name);
+        if !is_known || values_of(query, name).count() > 1 {
             return Err(invalid(format!("The parameter {} is unknown or repeated", quote(name))));
         }
     }
+
     let path: Vec<String> = path.iter().map(|segment| form::escape(segment)).collect();
     let slash = if pattern.path.ends_with('/') && !path.is_empty() { "/" } else { "" };
     let separator = if query.is_empty() { "" } else { "?" };
@@ -219,7 +334,13 @@ pub(super) fn check_body(
         return Err(invalid("The parameter Qualifier cannot be in the body"));
     }
     for (member, location) in &operation.locations {
-        let Some((_, name)) = location.split_once(':') else { continue };
+        let name = match Location::parse(location) {
+            Location::Body(_) => continue,
+            Location::Path(name)
+            | Location::Query(name)
+            | Location::QueryList(name)
+            | Location::Header(name) => name,
+        };
         if body.member(member)?.is_some() || body.member(name)?.is_some() {
             return Err(invalid(format!("The parameter {member} cannot be in the body")));
         }

@@ -1,4 +1,5 @@
-//! Reads and changes the upstream's responses.
+//! Reads and changes the upstream's responses. A client must see the gateway's address in a queue
+//! URL, and the registry's policy among the attributes of a queue or topic.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
@@ -13,6 +14,17 @@ use super::{
     value::Value,
 };
 
+/// The names of the XML elements of one attribute.
+struct AttributeTags {
+    entry: &'static str,
+    key: &'static str,
+    value: &'static str,
+}
+
+const SNS_TAGS: AttributeTags = AttributeTags { entry: "entry", key: "key", value: "value" };
+const SQS_TAGS: AttributeTags = AttributeTags { entry: "Attribute", key: "Name", value: "Value" };
+
+/// Returns the error for a malformed response.
 pub(super) fn unreadable() -> Error {
     Error::new(ErrorKind::Unavailable, "The gateway cannot read the upstream's response")
 }
@@ -21,6 +33,7 @@ pub(super) fn parse_xml(body: &[u8]) -> Result<Document<'_>, Error> {
     str::from_utf8(body).ok().and_then(|text| Document::parse(text).ok()).ok_or_else(unreadable)
 }
 
+/// Returns the text of the first child with this name, or an empty one.
 pub(super) fn child_text<'a>(node: Node<'a, '_>, name: &str) -> &'a str {
     let child = node.children().find(|child| child.tag_name().name() == name);
     child.and_then(|child| child.text()).unwrap_or_default()
@@ -45,7 +58,8 @@ impl Request {
         if let Encoding::Form(_) = self.encoding {
             let mut result = String::new();
             for node in parse_xml(body)?.descendants() {
-                let (name, text) = (node.tag_name().name(), node.text().unwrap_or_default());
+                let name = node.tag_name().name();
+                let text = node.text().unwrap_or_default();
                 let text = match name {
                     "QueueUrl" => rewrite(text),
                     "NextToken" => text.to_owned(),
@@ -56,7 +70,8 @@ impl Request {
             return Ok(self.xml_response(Some(&result), request_id).into());
         }
         let Ok(Value::Map(mut members)) = Value::parse(body) else { return Err(unreadable()) };
-        for (_, value) in members.iter_mut().filter(|(name, _)| name.contains("ueueUrl")) {
+        for name in ["QueueUrl", "QueueUrls", "queueUrls"] {
+            let Some(value) = members.get_mut(name) else { continue };
             let urls = match value {
                 Value::List(urls) => urls.as_mut_slice(),
                 url => std::slice::from_mut(url),
@@ -78,43 +93,60 @@ impl Request {
         stored: Option<&str>,
         request_id: &str,
     ) -> Result<Bytes, Error> {
-        let names = self.member("AttributeNames")?.or(self.member("AttributeName")?);
-        let is_policy = |name: &Value| matches!(name.text(), Ok("All" | "Policy"));
-        let is_topic = self.service() == "sns";
-        let is_requested =
-            is_topic || names.map_or(Ok(&[][..]), Value::list)?.iter().any(is_policy);
-        let policy = visible(arn, stored)?.filter(|_| is_requested);
-
+        let is_requested = self.requests_policy_attribute()?;
+        let policy = visible(arn, stored)?;
+        let policy = if is_requested { policy } else { None };
         if let Encoding::Form(_) = self.encoding {
-            let (entry, key, value) =
-                if is_topic { ("entry", "key", "value") } else { ("Attribute", "Name", "Value") };
-            let document = parse_xml(body)?;
-            let entries = document.descendants().filter(|node| node.tag_name().name() == entry);
-            let mut attributes: BTreeMap<&str, &str> =
-                entries.map(|node| (child_text(node, key), child_text(node, value))).collect();
-            attributes.remove("Policy");
-            attributes.extend(policy.as_deref().map(|policy| ("Policy", policy)));
-            let mut result = String::new();
-            for (name, text) in attributes {
-                let (name, text) = (escape(name), escape(text));
-                let _ = write!(result, "<{entry}><{key}>{name}</{key}>");
-                let _ = write!(result, "<{value}>{text}</{value}></{entry}>");
-            }
-            let result =
-                if is_topic { format!("<Attributes>{result}</Attributes>") } else { result };
+            let result = self.xml_attributes(body, policy.as_deref())?;
             return Ok(self.xml_response(Some(&result), request_id).into());
         }
+
         let Ok(Value::Map(mut members)) = Value::parse(body) else { return Err(unreadable()) };
         let mut attributes = match members.remove("Attributes") {
             Some(Value::Map(attributes)) => attributes,
             _ => BTreeMap::new(),
         };
-        attributes.remove("Policy");
-        attributes.extend(policy.map(|policy| ("Policy".to_owned(), Value::String(policy))));
+        match policy {
+            Some(policy) => attributes.insert("Policy".to_owned(), Value::String(policy)),
+            None => attributes.remove("Policy"),
+        };
         if !attributes.is_empty() {
             members.insert("Attributes".to_owned(), Value::Map(attributes));
         }
         Ok(Value::Map(members).to_json().into())
+    }
+
+    /// Returns whether the client asks for the attribute `Policy`. SNS always returns it.
+    fn requests_policy_attribute(&self) -> Result<bool, Error> {
+        let names = self.member("AttributeNames")?.or(self.member("AttributeName")?);
+        if self.service() == "sns" {
+            return Ok(true);
+        }
+        let Some(names) = names else { return Ok(false) };
+        Ok(names.list()?.iter().any(|name| matches!(name.text(), Ok("All" | "Policy"))))
+    }
+
+    /// Returns the attributes in a Query response as XML, with `policy` in place of the upstream's.
+    fn xml_attributes(&self, body: &[u8], policy: Option<&str>) -> Result<String, Error> {
+        let is_topic = self.service() == "sns";
+        let AttributeTags { entry, key, value } = if is_topic { SNS_TAGS } else { SQS_TAGS };
+
+        let document = parse_xml(body)?;
+        let mut attributes = BTreeMap::new();
+        for node in document.descendants().filter(|node| node.tag_name().name() == entry) {
+            attributes.insert(child_text(node, key), child_text(node, value));
+        }
+        match policy {
+            Some(policy) => attributes.insert("Policy", policy),
+            None => attributes.remove("Policy"),
+        };
+
+        let mut xml = String::new();
+        for (name, text) in attributes {
+            let _ = write!(xml, "<{entry}><{key}>{}</{key}>", escape(name));
+            let _ = write!(xml, "<{value}>{}</{value}></{entry}>", escape(text));
+        }
+        Ok(if is_topic { format!("<Attributes>{xml}</Attributes>") } else { xml })
     }
 
     /// Returns the ARN in a successful response to `CreateKey` or `ReplicateKey`.

@@ -1,4 +1,8 @@
 //! Operations that can affect a resource other than the one that they name.
+//!
+//! Most of these effects are moto's, and AWS does not have them. Each check either requires a
+//! permission on the other resource too, or fails the request as AWS would. The first permission of
+//! a request is always the one on the resource that it names.
 
 use tidegate_gateway_protocol::{Error, ErrorKind, Permission, Scope};
 
@@ -18,56 +22,56 @@ impl Evaluator<'_> {
     /// Adds permissions to those of the operation's rules, or keeps the request from being
     /// forwarded.
     pub(super) fn check_side_effects(&self, permissions: &mut Vec<Permission>) -> Result<(), Stop> {
-        let is_moto = self.request.is_for_moto;
-        match (self.request.service(), self.request.operation()) {
-            ("cloudformation", _) => self.check_stack_request(permissions)?,
-            ("kms", "ReplicateKey") => {
-                let region = self.request.replica_region()?.unwrap_or_default();
-                Scope { region, ..self.scope }.check_region()?;
-                // moto would fail, but leave a copy of the key in the other region.
-                if !permissions.first().is_some_and(|key| key.resource.contains(":key/mrk-")) {
-                    let message = "Only a multi-Region key can be replicated.";
-                    self.reject("UnsupportedOperationException", message);
-                }
-                if is_moto {
-                    self.check_key_replication(permissions, region)?;
-                }
+        match self.request.service() {
+            "cloudformation" => self.check_stack_request(permissions)?,
+            "kms" if self.request.operation() == "ReplicateKey" => {
+                self.check_key_replication(permissions)?;
             }
-            ("lambda", operation) if operation.ends_with("FunctionEventInvokeConfig") => {
+            "lambda" if self.request.operation().ends_with("FunctionEventInvokeConfig") => {
                 add_function_permission(permissions);
             }
+            "secretsmanager" => self.add_replica_permissions(permissions)?,
+            _ => {}
+        }
+        if self.request.is_for_moto {
+            self.check_moto_side_effects(permissions)?;
+        }
+        Ok(())
+    }
+
+    fn check_moto_side_effects(&self, permissions: &mut Vec<Permission>) -> Result<(), Stop> {
+        match (self.request.service(), self.request.operation()) {
+            ("dynamodb", "Query" | "Scan") => self.check_index_filters(permissions)?,
             (
                 "kms",
                 "CreateAlias" | "DeleteAlias" | "UpdateAlias" | "CreateGrant" | "ListGrants"
                 | "RetireGrant" | "RevokeGrant",
-            ) if is_moto => self.add_key_replica_permissions(permissions)?,
-            ("kms", "CancelKeyDeletion" | "DisableKey" | "EnableKey") if is_moto => {
+            ) => self.add_key_replica_permissions(permissions)?,
+            ("kms", "CancelKeyDeletion" | "DisableKey" | "EnableKey") => {
                 self.check_key_state(permissions)?;
             }
-            ("dynamodb", "Query" | "Scan") if is_moto => self.check_index_filters(permissions)?,
+            ("kms", "ReplicateKey") => self.add_replica_alias_permissions(permissions)?,
+            ("secretsmanager", "CreateSecret") => self.check_pending_version()?,
+            ("secretsmanager", "UpdateSecretVersionStage") => self.check_primary()?,
             // moto replaces the attributes of an existing application, including its credentials.
-            ("sns", "CreatePlatformApplication") if is_moto => {
-                let action = "sns:SetPlatformApplicationAttributes".to_owned();
-                let first = permissions.first().cloned();
-                permissions.extend(first.map(|first| Permission { action, ..first }));
-            }
-            ("sns", "Subscribe") if is_moto => self.check_repeated_subscription()?,
-            ("secretsmanager", "UpdateSecretVersionStage") if is_moto => self.check_primary()?,
-            ("secretsmanager", operation) => {
-                self.add_replica_permissions(permissions)?;
-                if is_moto && operation == "CreateSecret" {
-                    self.check_pending_version()?;
+            ("sns", "CreatePlatformApplication") => {
+                if let Some(create) = permissions.first().cloned() {
+                    let action = "sns:SetPlatformApplicationAttributes".to_owned();
+                    permissions.push(Permission { action, ..create });
                 }
             }
+            ("sns", "Subscribe") => self.check_repeated_subscription()?,
             // moto keeps an empty record for a missing parameter, and then fails to list any.
-            ("ssm", "LabelParameterVersion" | "UnlabelParameterVersion") if is_moto => {
+            ("ssm", "LabelParameterVersion" | "UnlabelParameterVersion") => {
                 if let Err(error) = self.pin_parameter()? {
                     self.fail(error, ());
                 }
             }
             // moto would rename `/a` to `a`, or the reverse, and the parameter would lose its tags.
-            ("ssm", "PutParameter") if is_moto && self.overwrites_top_level_parameter()? => {
-                self.fail_if_unavailable(self.pin_parameter()?.err());
+            ("ssm", "PutParameter") if self.overwrites_top_level_parameter()? => {
+                if let Err(error) = self.pin_parameter()? {
+                    self.fail_if_unavailable(error);
+                }
             }
             _ => {}
         }
@@ -79,8 +83,9 @@ impl Evaluator<'_> {
         self.fail(Error::service(400, code, message), ());
     }
 
-    fn fail_if_unavailable(&self, error: Option<Error>) {
-        if let Some(error) = error.filter(|error| matches!(error.kind, ErrorKind::Unavailable)) {
+    /// Fails the request if a look-up had no result, but not if it found that nothing exists.
+    fn fail_if_unavailable(&self, error: Error) {
+        if error.kind == ErrorKind::Unavailable {
             self.fail(error, ());
         }
     }
@@ -95,8 +100,9 @@ impl Evaluator<'_> {
         }
         for member in ["KeyConditions", "QueryFilter", "ScanFilter"] {
             let Some(conditions) = self.request.member(member)? else { continue };
-            let Some(found) = self.look_up_all(Subject::Table(table.to_owned()))? else { break };
-            if let Some(name) = conditions.map()?.keys().find(|a| !is_projected(found, index, a)) {
+            let Some(schema) = self.look_up_all(Subject::Table(table.to_owned()))? else { break };
+            let mut attributes = conditions.map()?.keys();
+            if let Some(name) = attributes.find(|name| !is_projected(schema, index, name)) {
                 let message = format!("The index does not project the attribute {}", quote(name));
                 self.fail(invalid(message), ());
             }
@@ -104,21 +110,31 @@ impl Evaluator<'_> {
         Ok(())
     }
 
+    fn check_key_replication(&self, permissions: &[Permission]) -> Result<(), Error> {
+        let region = self.request.replica_region()?.unwrap_or_default();
+        Scope { region, ..self.scope }.check_region()?;
+        // moto would fail, but leave a copy of the key in the other region.
+        if !permissions.first().is_some_and(|key| key.resource.contains(":key/mrk-")) {
+            let message = "Only a multi-Region key can be replicated.";
+            self.reject("UnsupportedOperationException", message);
+        }
+        Ok(())
+    }
+
     /// moto gives a replica the aliases of its key. It also replicates a single-Region key, and
     /// keeps no record of where to.
-    fn check_key_replication(
-        &self,
-        permissions: &mut Vec<Permission>,
-        region: &str,
-    ) -> Result<(), Stop> {
-        let Some(key) = permissions.first().map(|p| p.resource.clone()) else { return Ok(()) };
+    fn add_replica_alias_permissions(&self, permissions: &mut Vec<Permission>) -> Result<(), Stop> {
+        let Some(key) = permissions.first().map(|key| key.resource.clone()) else { return Ok(()) };
         if self.look_up_all(Subject::KeyRegions(key.clone()))?.is_some_and(Found::is_empty) {
             self.reject(
                 "UnsupportedOperationException",
                 format!("{key} is not a multi-Region key"),
             );
         }
-        for alias in self.look_up_all(Subject::KeyAliases(key))?.into_iter().flat_map(Found::keys) {
+
+        let Some(aliases) = self.look_up_all(Subject::KeyAliases(key))? else { return Ok(()) };
+        let region = self.request.replica_region()?.unwrap_or_default();
+        for alias in aliases.keys() {
             let resource = names::arn(Scope { region, ..self.scope }, "kms", alias);
             permissions.push(Permission::new("kms:CreateAlias", resource));
         }
@@ -128,10 +144,10 @@ impl Evaluator<'_> {
     /// moto ignores a key's state, so `CancelKeyDeletion` would disable a key that is in use, and
     /// `EnableKey` or `DisableKey` would cancel a deletion.
     fn check_key_state(&self, permissions: &[Permission]) -> Result<(), Stop> {
-        let Some(key) = permissions.first().map(|p| &p.resource) else { return Ok(()) };
-        let needs_pending = self.request.operation() == "CancelKeyDeletion";
+        let Some(key) = permissions.first().map(|key| &key.resource) else { return Ok(()) };
+        let must_be_pending = self.request.operation() == "CancelKeyDeletion";
         match self.look_up(Subject::KeyState(key.clone()), "")? {
-            Ok(state) if (state == "PendingDeletion") == needs_pending => {}
+            Ok(state) if (state == "PendingDeletion") == must_be_pending => {}
             Ok(state) => {
                 self.reject("KMSInvalidStateException", format!("{key} is in the state {state}"));
             }
@@ -143,8 +159,10 @@ impl Evaluator<'_> {
     /// Repeats the permissions for an alias or a grant in each region that its keys are in, because
     /// a key and its replicas share their aliases and grants in moto.
     fn add_key_replica_permissions(&self, permissions: &mut Vec<Permission>) -> Result<(), Stop> {
-        let (keys, aliases): (Vec<_>, Vec<_>) =
-            permissions.iter().cloned().partition(|p| p.resource.contains(":key/"));
+        let (keys, aliases): (Vec<_>, Vec<_>) = permissions
+            .iter()
+            .cloned()
+            .partition(|permission| permission.resource.contains(":key/"));
         for key in &keys {
             let regions = self.look_up_all(Subject::KeyRegions(key.resource.clone()))?;
             for region in regions.into_iter().flat_map(Found::keys) {
@@ -176,9 +194,11 @@ impl Evaluator<'_> {
 
     /// Returns the attributes of the subscription with the request's topic, protocol and endpoint.
     fn existing_subscription(&self) -> Result<Option<&Found>, Stop> {
-        let text = |member| self.request.text(member).map(Option::unwrap_or_default);
-        let (topic, key) =
-            (text("TopicArn")?, format!("{} {}", text("Protocol")?, text("Endpoint")?));
+        let topic = self.request.text("TopicArn")?.unwrap_or_default();
+        let protocol = self.request.text("Protocol")?.unwrap_or_default();
+        let endpoint = self.request.text("Endpoint")?.unwrap_or_default();
+        let key = format!("{protocol} {endpoint}");
+
         let mut token = None;
         // Each page is a look-up, so this ends with a result unless the upstream repeats a token.
         for _ in 0..=self.found.len() {
@@ -187,6 +207,7 @@ impl Evaluator<'_> {
             if let Some(arn) = page.get(&key) {
                 return self.look_up_all(Subject::Subscription(arn.clone()));
             }
+            // The empty key has the token of the next page.
             token = page.get("").cloned();
             if token.is_none() {
                 return Ok(None);
@@ -209,7 +230,7 @@ impl Evaluator<'_> {
         let Some(primary) = permissions.first().cloned() else { return Ok(()) };
         // moto replaces the region in the name too, so the replica would not have the ARN below.
         let is_renamed = self.request.is_for_moto
-            && action.ends_with(":ReplicateSecretToRegions")
+            && action == "secretsmanager:ReplicateSecretToRegions"
             && primary.resource.matches(self.scope.region).count() > 1;
         for value in self.request.values(path)? {
             let region = value.text()?;
@@ -246,11 +267,15 @@ impl Evaluator<'_> {
     fn check_pending_version(&self) -> Result<(), Stop> {
         let Some(token) = self.request.text("ClientRequestToken")? else { return Ok(()) };
         let name = self.request.body.required("Name")?.text()?;
-        let pending = self.look_up(Subject::Secret(name.to_owned()), token)?;
-        if pending.is_ok() {
-            self.reject("ResourceExistsException", format!("The secret {name} already exists."));
+        match self.look_up(Subject::Secret(name.to_owned()), token)? {
+            Ok(_) => {
+                self.reject(
+                    "ResourceExistsException",
+                    format!("The secret {name} already exists."),
+                );
+            }
+            Err(error) => self.fail_if_unavailable(error),
         }
-        self.fail_if_unavailable(pending.err());
         Ok(())
     }
 
@@ -259,12 +284,16 @@ impl Evaluator<'_> {
         Ok(self.request.is_true("Overwrite")? && !name.trim_start_matches('/').contains('/'))
     }
 
-    /// Replaces the parameter's name with the spelling that the upstream has stored.
+    /// Replaces the parameter's name with the spelling that the upstream has stored. The inner
+    /// error is that of the look-up.
     fn pin_parameter(&self) -> Result<Result<(), Error>, Stop> {
         let name = self.request.body.required("Name")?.text()?;
-        Ok(self.look_up(Subject::Parameter(name.to_owned()), "")?.map(|stored| {
-            self.pinned.borrow_mut().insert("Name".to_owned(), Value::String(stored.to_owned()));
-        }))
+        let stored = match self.look_up(Subject::Parameter(name.to_owned()), "")? {
+            Ok(stored) => stored,
+            Err(error) => return Ok(Err(error)),
+        };
+        self.pinned.borrow_mut().insert("Name".to_owned(), Value::String(stored.to_owned()));
+        Ok(Ok(()))
     }
 }
 

@@ -1,5 +1,6 @@
 //! The rules of API Gateway, CloudWatch, CloudWatch Logs, EventBridge and Step Functions that a
-//! template cannot express.
+//! resource template in `data/operations.jsonl` cannot express. These are the services that are
+//! enabled in development mode because CloudFormation stacks commonly use them.
 
 use tidegate_gateway_protocol::{Error, Permission, Scope};
 
@@ -8,7 +9,11 @@ use super::{
 };
 use crate::references::service_of;
 
+/// The longest free-form name or ARN.
 const TEXT_BYTES_MAX: usize = 2048;
+
+/// The most events in one `PutEvents` request, as in AWS.
+const EVENTS_MAX: usize = 10;
 
 /// The members and patch paths with which API Gateway is given a role.
 const API_ROLES: [&str; 5] = [
@@ -21,20 +26,27 @@ const API_ROLES: [&str; 5] = [
 /// Makes an integration use the credentials of the API's caller instead of a role.
 const CALLER_CREDENTIALS: &str = ":iam::*:user/*";
 
-/// Checks a free-form name, or an ARN that ends with one. The upstream must compare it as a whole.
-pub(super) fn text(text: &str, is_arn: bool) -> Result<&str, Error> {
-    let is_valid = (1..=TEXT_BYTES_MAX).contains(&text.len())
-        && !text.contains(char::is_control)
-        && text.starts_with("arn:") == is_arn;
+/// Checks a free-form name, which must not be an ARN. The upstream must compare it as a whole.
+pub(super) fn free_name(text: &str) -> Result<&str, Error> {
+    let is_valid = is_printable(text) && !text.starts_with("arn:");
     if is_valid { Ok(text) } else { Err(names::ambiguous(text)) }
+}
+
+/// Checks an ARN that ends with a free-form name. The upstream must compare it as a whole.
+pub(super) fn free_arn(text: &str) -> Result<&str, Error> {
+    let is_valid = is_printable(text) && text.starts_with("arn:");
+    if is_valid { Ok(text) } else { Err(names::ambiguous(text)) }
+}
+
+fn is_printable(text: &str) -> bool {
+    (1..=TEXT_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control)
 }
 
 /// Returns the name of a log group that is given by its name or ARN.
 pub(super) fn log_group<'a>(scope: Scope<'_>, text: &'a str) -> Result<&'a str, Error> {
-    let name = match names::strip_arn(text, &names::arn(scope, "logs", "log-group:"))? {
-        name if name == text => name,
-        name => name.strip_suffix(":*").unwrap_or(name),
-    };
+    let name = names::strip_arn(text, &names::arn(scope, "logs", "log-group:"))?;
+    let is_arn = name != text;
+    let name = if is_arn { name.strip_suffix(":*").unwrap_or(name) } else { name };
     let is_valid = (1..=TEXT_BYTES_MAX).contains(&name.len())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_./#".contains(c));
     if is_valid { Ok(name) } else { Err(names::ambiguous(text)) }
@@ -46,7 +58,7 @@ pub(super) fn state_machine<'a>(
     arn: &'a str,
 ) -> Result<(&'a str, Option<&'a str>), Error> {
     let rest = arn.strip_prefix(&names::arn(scope, "states", "stateMachine:"));
-    let rest = text(rest.ok_or_else(|| names::out_of_scope(arn))?, false)?;
+    let rest = free_name(rest.ok_or_else(|| names::out_of_scope(arn))?)?;
     let Some((name, qualifier)) = rest.split_once(':') else { return Ok((rest, None)) };
     // moto reads `01` as the version 1.
     if qualifier.starts_with('0') && qualifier.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -126,11 +138,11 @@ impl Evaluator<'_> {
     /// Decides each event by its own source and type. An allowed event could otherwise satisfy a
     /// condition for the whole batch.
     fn split_events(&self, permissions: &mut Vec<Permission>) -> Result<(), Error> {
-        let Some(batch) = permissions.drain(..).next() else { return Ok(()) };
+        let Some(batch) = std::mem::take(permissions).into_iter().next() else { return Ok(()) };
         let prefix = names::arn(self.scope, "events", "event-bus/");
         let entries = self.request.body.required("Entries")?.list()?;
-        if !(1..=10).contains(&entries.len()) {
-            return Err(invalid("Entries must have between 1 and 10 events"));
+        if !(1..=EVENTS_MAX).contains(&entries.len()) {
+            return Err(invalid(format!("Entries must have between 1 and {EVENTS_MAX} events")));
         }
         for entry in entries {
             let bus = entry.optional_text("EventBusName")?.unwrap_or("default");
@@ -138,9 +150,12 @@ impl Evaluator<'_> {
             let mut permission = Permission { resource, ..batch.clone() };
             for (key, member) in [("events:source", "Source"), ("events:detail-type", "DetailType")]
             {
-                permission.context.remove(key);
-                let value = entry.optional_text(member)?;
-                permission.context.extend(value.map(|v| (key.to_owned(), vec![v.to_owned()])));
+                match entry.optional_text(member)? {
+                    Some(value) => {
+                        permission.context.insert(key.to_owned(), vec![value.to_owned()])
+                    }
+                    None => permission.context.remove(key),
+                };
             }
             add_distinct(permissions, permission);
         }
@@ -149,29 +164,38 @@ impl Evaluator<'_> {
 
     /// Adds the permissions for the roles and the policy that a request sets, also with a patch.
     fn add_api_permissions(&self, permissions: &mut Vec<Permission>) -> Result<(), Error> {
-        let (request, mut roles) = (self.request, Vec::new());
+        let request = self.request;
+        let mut roles = Vec::new();
         for member in API_ROLES {
             roles.extend(request.text(member)?);
         }
-        let has_role = ["UpdateAccount", "UpdateAuthorizer", "UpdateIntegration"]
-            .contains(&request.operation());
+
+        let can_patch_role = matches!(
+            request.operation(),
+            "UpdateAccount" | "UpdateAuthorizer" | "UpdateIntegration"
+        );
         let mut changes_policy = false;
         for patch in request.items("patchOperations")? {
             // moto looks for a name anywhere in the path.
             let Some(path) = patch.optional_text("path")? else { continue };
             changes_policy |= path.contains("/policy");
-            if has_role && API_ROLES.iter().any(|name| path.contains(&format!("/{name}"))) {
+            if can_patch_role && API_ROLES.iter().any(|name| path.contains(&format!("/{name}"))) {
                 roles.extend(patch.optional_text("value")?);
             }
         }
-        if changes_policy && request.operation() == "UpdateRestApi" {
-            let (action, first) = ("apigateway:UpdateRestApiPolicy".into(), permissions.first());
-            let permission = first.cloned().map(|first| Permission { action, ..first });
-            permissions.extend(permission);
+
+        if changes_policy
+            && request.operation() == "UpdateRestApi"
+            && let Some(update) = permissions.first().cloned()
+        {
+            permissions
+                .push(Permission { action: "apigateway:UpdateRestApiPolicy".into(), ..update });
         }
-        let caller = format!("arn:{}{CALLER_CREDENTIALS}", self.scope.partition);
-        for role in roles.into_iter().filter(|role| !role.is_empty() && *role != caller) {
-            permissions.push(self.pass_role(role)?);
+        let caller_credentials = format!("arn:{}{CALLER_CREDENTIALS}", self.scope.partition);
+        for role in roles {
+            if !role.is_empty() && role != caller_credentials {
+                permissions.push(self.pass_role(role)?);
+            }
         }
         Ok(())
     }

@@ -1,6 +1,13 @@
 //! Evaluates the resource templates and condition keys of an operation.
+//!
+//! A *template* is an ARN with references in braces, such as
+//! `arn:{P}:sqs:{R}:{A}:{QueueUrl|queue}`. `{P}`, `{R}` and `{A}` are the partition, region and
+//! account. Any other *reference* selects members of the request, and can select several, each of
+//! which gives one resource. `data/README.md` has the syntax.
 
-use std::{borrow::Cow, collections::BTreeMap};
+mod path;
+
+use std::collections::BTreeMap;
 
 use tidegate_gateway_protocol::{Error, Permission, Scope};
 
@@ -10,32 +17,32 @@ use super::{
     convert::{Conversion, Evaluator},
     dynamodb, invalid,
     lookup::Stop,
-    names,
-    request::Request,
-    unmapped,
+    names, unmapped,
     value::{Value, require_distinct},
 };
+use path::Selected;
 
 /// The most permissions in one request. A DynamoDB transaction has up to 100 items.
 pub(super) const PERMISSIONS_MAX: usize = 256;
 /// The most bytes of condition keys and values in all permissions of one request.
 pub(super) const CONTEXT_BYTES_MAX: usize = 1 << 20;
 
+/// The values of a permission's condition keys.
 pub(super) type Context = BTreeMap<String, Vec<String>>;
 
 /// A reference to members of the request: `PATH,PATH=DEFAULT|CONVERSION`.
 pub(super) struct Reference<'t> {
+    /// The alternative paths, separated by commas.
     pub paths: &'t str,
+    /// The text to use if the member is missing.
     default: Option<&'t str>,
     conversion: Option<Conversion>,
 }
 
 impl<'t> Reference<'t> {
     pub(super) fn parse(text: &'t str) -> Result<Self, Error> {
-        let split =
-            |text: &'t str, at| text.split_once(at).map_or((text, None), |(a, b)| (a, Some(b)));
-        let (text, conversion) = split(text, '|');
-        let (paths, default) = split(text, '=');
+        let (text, conversion) = split_optional(text, '|');
+        let (paths, default) = split_optional(text, '=');
         if let Some(name) = paths.strip_prefix('!') {
             return Err(unmapped(format!(
                 "the resource depends on {name}, which is not supported"
@@ -50,17 +57,15 @@ impl<'t> Reference<'t> {
 
 /// Splits a template into pairs of literal text and the name in the braces that follow it.
 pub(super) fn pieces(template: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
-    template
-        .split('}')
-        .map(|piece| piece.split_once('{').map_or((piece, None), |(a, b)| (a, Some(b))))
+    template.split('}').map(|piece| split_optional(piece, '{'))
 }
 
-/// A value that a path selects.
-pub(super) struct Selected<'a> {
-    /// The value, or `None` if the member is absent.
-    pub value: Option<Cow<'a, Value>>,
-    /// The structure that contains the member, or the value of the selected key.
-    element: &'a Value,
+/// Returns the text before the first `separator`, and the text after it if there is one.
+fn split_optional(text: &str, separator: char) -> (&str, Option<&str>) {
+    match text.split_once(separator) {
+        Some((before, after)) => (before, Some(after)),
+        None => (text, None),
+    }
 }
 
 /// An ARN, with the part of the request that it was taken from.
@@ -70,6 +75,7 @@ pub(super) struct Resource<'a> {
     pub element: &'a Value,
 }
 
+/// Returns the error for a request that exceeds [`PERMISSIONS_MAX`].
 pub(super) fn too_many() -> Error {
     invalid(format!("The request needs more than {PERMISSIONS_MAX} permissions"))
 }
@@ -80,69 +86,50 @@ pub(super) fn add_distinct(permissions: &mut Vec<Permission>, permission: Permis
     }
 }
 
-impl Request {
-    /// Returns the values that are present at a path.
-    pub(super) fn values(&self, path: &str) -> Result<Vec<Cow<'_, Value>>, Error> {
-        Ok(self.select(path)?.into_iter().filter_map(|selected| selected.value).collect())
-    }
-
-    pub(super) fn select<'a>(&'a self, path: &str) -> Result<Vec<Selected<'a>>, Error> {
-        let mut current = vec![(Some(&self.body), &self.body)];
-        for (depth, segment) in path.split('.').enumerate() {
-            if segment == "keys" && depth > 0 {
-                let mut keys = Vec::new();
-                for map in current.iter().filter_map(|(value, _)| *value) {
-                    keys.extend(map.entries()?.into_iter().map(|(key, value)| Selected {
-                        value: Some(Cow::Owned(Value::String(key.to_owned()))),
-                        element: value.unwrap_or(map),
-                    }));
-                }
-                return Ok(keys);
-            }
-            let name = segment.trim_end_matches("[]");
-            let mut next = Vec::new();
-            for (parent, element) in current {
-                let value = match parent {
-                    Some(_) if depth == 0 => self.member(name)?,
-                    Some(parent) => parent.member(name)?,
-                    None => None,
-                };
-                let element = parent.unwrap_or(element);
-                match value {
-                    Some(list) if name != segment && !list.is_empty() => {
-                        next.extend(list.list()?.iter().map(|item| (Some(item), element)));
-                    }
-                    _ if name != segment => next.push((None, element)),
-                    _ => next.push((value, element)),
-                }
-            }
-            current = next;
-        }
-        let selected = |(value, element): (Option<&'a Value>, _)| Selected {
-            value: value.map(Cow::Borrowed),
-            element,
-        };
-        Ok(current.into_iter().map(selected).collect())
-    }
-}
-
 impl<'a> Evaluator<'a> {
     /// Returns the permissions in the order of the operation's rules. There is at least one.
     pub(super) fn permissions(&self) -> Result<Vec<Permission>, Stop> {
-        // These members select another account's resource by its name alone.
+        self.check_owner_member()?;
+        if self.request.is_long_tail() {
+            return self.unreviewed_permissions();
+        }
+
+        let mut permissions = self.partiql_permissions()?;
+        self.add_rule_permissions(&mut permissions)?;
+        if permissions.is_empty() {
+            return Err(unmapped("the request does not name a resource").into());
+        }
+        let is_in_scope = |permission: &Permission| {
+            names::is_in_account(&permission.resource, self.scope.account)
+        };
+        if self.is_cross_account() && !permissions.iter().all(is_in_scope) {
+            return Err(unmapped("the request names resources of more than one account").into());
+        }
+
+        aws_owned::remove_account(&mut permissions, Scope { account: self.caller, ..self.scope });
+        permissions.extend(self.reference_permissions()?);
+        self.check_side_effects(&mut permissions)?;
+        self.check_stack_service(&mut permissions)?;
+        if permissions.len() > PERMISSIONS_MAX { Err(too_many().into()) } else { Ok(permissions) }
+    }
+
+    /// Rejects a member that selects another account's resource by its name alone.
+    fn check_owner_member(&self) -> Result<(), Error> {
         let member = match self.request.service() {
             "ecr" => "registryId",
             "glue" if self.request.body.map()?.contains_key("CatalogID") => "CatalogID",
             "glue" => "CatalogId",
             _ => "QueueOwnerAWSAccountId",
         };
-        if let Some(account) = self.request.text(member)?.filter(|a| *a != self.scope.account) {
-            return Err(names::out_of_scope(account).into());
+        match self.request.text(member)? {
+            Some(account) if account != self.scope.account => Err(names::out_of_scope(account)),
+            _ => Ok(()),
         }
-        if self.request.is_long_tail() {
-            return self.unreviewed_permissions();
-        }
-        let (mut permissions, mut context_bytes) = (self.partiql_permissions()?, 0);
+    }
+
+    /// Adds one permission for each resource of each rule that applies.
+    fn add_rule_permissions(&self, permissions: &mut Vec<Permission>) -> Result<(), Stop> {
+        let mut context_bytes = 0;
         for rule in &self.request.operation.rules {
             let Some(excluded) = self.applies(rule)? else { continue };
             for template in &rule.resources {
@@ -156,45 +143,37 @@ impl<'a> Evaluator<'a> {
                     if permissions.len() == PERMISSIONS_MAX {
                         return Err(too_many().into());
                     }
-                    let (action, resource) = (rule.action.clone(), resource.arn);
-                    add_distinct(&mut permissions, Permission { action, resource, context });
+                    let action = rule.action.clone();
+                    add_distinct(
+                        permissions,
+                        Permission { action, resource: resource.arn, context },
+                    );
                 }
             }
         }
-        if permissions.is_empty() {
-            return Err(unmapped("the request does not name a resource").into());
-        }
-        let is_elsewhere = |p: &Permission| !names::is_in_account(&p.resource, self.scope.account);
-        if self.is_cross_account() && permissions.iter().any(is_elsewhere) {
-            return Err(unmapped("the request names resources of more than one account").into());
-        }
-        aws_owned::remove_account(&mut permissions, Scope { account: self.caller, ..self.scope });
-        permissions.extend(self.reference_permissions()?);
-        self.check_side_effects(&mut permissions)?;
-        self.check_stack_service(&mut permissions)?;
-        if permissions.len() > PERMISSIONS_MAX { Err(too_many().into()) } else { Ok(permissions) }
+        Ok(())
     }
 
     /// Returns `None` if a rule does not apply. Otherwise, returns the number of list elements
-    /// that its condition excludes.
+    /// that its condition excludes, because they lack the member that it tests.
     pub(super) fn applies(&self, rule: &Rule) -> Result<Option<usize>, Error> {
         let Some(when) = &rule.when else { return Ok(Some(0)) };
+        let needs_member = when.starts_with('?');
         let reference = Reference::parse(when.trim_start_matches(['?', '!']))?;
-        let selected = self.request.select(reference.paths)?;
-        let is_unset = |value: &Value| match value {
-            // The Query protocol has only strings, and `false` can also be a name.
-            Value::String(text) if reference.conversion == Some(Conversion::Bool) => {
-                text == "false"
+
+        let mut is_present = false;
+        let mut absent = 0;
+        for Selected { value, .. } in self.request.select(reference.paths)? {
+            if value.is_some_and(|value| is_set(&value, reference.conversion)) {
+                is_present = true;
+            } else {
+                absent += 1;
             }
-            _ => value.is_empty() || *value == Value::Bool(false),
-        };
-        let is_absent = |s: &&Selected<'_>| s.value.as_deref().is_none_or(is_unset);
-        let absent = selected.iter().filter(is_absent).count();
-        Ok(match (when.starts_with('?'), absent < selected.len()) {
-            (true, true) => Some(absent),
-            (false, false) => Some(0),
-            _ => None,
-        })
+        }
+        if is_present != needs_member {
+            return Ok(None);
+        }
+        Ok(Some(if needs_member { absent } else { 0 }))
     }
 
     /// Expands a template for an action of `service`. `excluded` list elements may lack the member.
@@ -204,34 +183,40 @@ impl<'a> Evaluator<'a> {
         service: &str,
         excluded: usize,
     ) -> Result<Vec<Resource<'a>>, Stop> {
+        // The ARNs grow by one piece at a time. A reference with several values multiplies them.
         let mut resources = vec![Resource { arn: String::new(), element: &self.request.body }];
         for (literal, name) in pieces(template) {
-            let (field, reference) = match name {
+            let (scope_field, reference) = match name {
                 None => ("", None),
                 Some("P") => (self.scope.partition, None),
                 Some("R") => (self.scope.region, None),
                 Some("A") => (self.scope.account, None),
                 Some(name) => ("", Some(Reference::parse(name)?)),
             };
-            let mut next = Vec::new();
+            let mut extended = Vec::new();
             for mut resource in resources {
                 // `/*` stands for a stack's ID, which the request supplies if it has the ARN.
                 let has_id = service == "cloudformation" && resource.arn.matches('/').count() > 1;
                 if !(has_id && literal == "/*") {
-                    resource.arn.extend([literal, field]);
+                    resource.arn.push_str(literal);
+                    resource.arn.push_str(scope_field);
                 }
-                match &reference {
-                    Some(r) => next.extend(self.append(&resource, r, service, excluded)?),
-                    None => next.push(resource),
+                if let Some(reference) = &reference {
+                    extended.extend(self.append(&resource, reference, service, excluded)?);
+                } else {
+                    extended.push(resource);
                 }
-                if next.len() > PERMISSIONS_MAX {
+                if extended.len() > PERMISSIONS_MAX {
                     return Err(too_many().into());
                 }
             }
-            resources = next;
+            resources = extended;
         }
+
         if service == "rds" {
-            resources.iter_mut().try_for_each(|found| names::fold_rds_case(&mut found.arn))?;
+            for resource in &mut resources {
+                names::fold_rds_case(&mut resource.arn)?;
+            }
         }
         Ok(resources)
     }
@@ -244,13 +229,17 @@ impl<'a> Evaluator<'a> {
         service: &str,
         excluded: usize,
     ) -> Result<Vec<Resource<'a>>, Stop> {
-        let (prefix, mut resources, mut absent) = (start.arn.as_str(), Vec::new(), 0);
+        let prefix = start.arn.as_str();
         let missing = || unmapped(format!("the request has no {}", reference.paths));
+        let mut resources = Vec::new();
+        let mut elements_without_member = 0;
         // If several alternatives are given, the upstream may use any of them.
         for path in reference.paths.split(',') {
             for Selected { value, element } in self.request.select(path)? {
                 let Some(value) = value else {
-                    absent += usize::from(path.contains("[]."));
+                    if path.contains("[].") {
+                        elements_without_member += 1;
+                    }
                     continue;
                 };
                 if resources.len() >= PERMISSIONS_MAX {
@@ -267,30 +256,49 @@ impl<'a> Evaluator<'a> {
                     }
                     None => value.scalar()?.to_owned(),
                 };
-                let arn = if reference.conversion.is_some_and(Conversion::returns_resource) {
-                    text
-                } else if prefix.is_empty() {
-                    names::check_arn(self.scope, service, &text)?;
-                    text
-                } else {
-                    let name = names::strip_arn(&text, prefix)?;
-                    // Other conversions check their result, which may have more punctuation.
-                    if matches!(reference.conversion, None | Some(Conversion::Name)) {
-                        names::check(name, names::punctuation(prefix))?;
-                    }
-                    format!("{prefix}{name}")
-                };
+                let arn = self.complete_arn(prefix, text, reference.conversion, service)?;
                 resources.push(Resource { arn, element });
             }
         }
-        if resources.is_empty() || absent > excluded {
-            let is_bus = reference.conversion == Some(Conversion::Bus);
-            let default = reference.default.or(is_bus.then_some("")).ok_or_else(missing)?;
+
+        // The default stands for a missing member, also in an element that the rule applies to.
+        if resources.is_empty() || elements_without_member > excluded {
+            let default = match (reference.default, reference.conversion) {
+                (Some(default), _) => default,
+                // An ARN does not mention the default event bus.
+                (None, Some(Conversion::Bus)) => "",
+                (None, _) => return Err(missing().into()),
+            };
             resources.push(Resource { arn: format!("{prefix}{default}"), element: start.element });
         }
         Ok(resources)
     }
 
+    /// Returns the ARN that starts with `prefix` and continues with a member's converted `text`.
+    /// That text can also be the whole ARN.
+    fn complete_arn(
+        &self,
+        prefix: &str,
+        text: String,
+        conversion: Option<Conversion>,
+        service: &str,
+    ) -> Result<String, Error> {
+        if conversion.is_some_and(Conversion::returns_resource) {
+            return Ok(text);
+        }
+        if prefix.is_empty() {
+            names::check_arn(self.scope, service, &text)?;
+            return Ok(text);
+        }
+        let name = names::strip_arn(&text, prefix)?;
+        // Other conversions check their result, which may have more punctuation.
+        if matches!(conversion, None | Some(Conversion::Name)) {
+            names::check(name, names::punctuation(prefix))?;
+        }
+        Ok(format!("{prefix}{name}"))
+    }
+
+    /// Returns the condition keys of a rule for one of its resources.
     fn context(&self, rule: &Rule, resource: &Resource<'_>) -> Result<Context, Stop> {
         let operation = self.request.operation;
         let fixed = rule.fixed_keys.iter().map(|(key, value)| (key.clone(), vec![value.clone()]));
@@ -302,6 +310,7 @@ impl<'a> Evaluator<'a> {
                     result => result?,
                 },
                 ("*|attributes", _) => dynamodb::attributes(resource.element)?,
+                // A key such as `aws:RequestTag/*` stands for one key for each entry.
                 (_, Some(prefix)) => {
                     self.add_entries(prefix, source, &mut context)?;
                     continue;
@@ -318,14 +327,16 @@ impl<'a> Evaluator<'a> {
         Ok(context)
     }
 
+    /// Returns the converted values of the members that the reference `source` selects.
     pub(super) fn values(&self, source: &str) -> Result<Vec<String>, Stop> {
-        let (reference, mut values) = (Reference::parse(source)?, Vec::new());
+        let reference = Reference::parse(source)?;
+        let mut values = Vec::new();
         for path in reference.paths.split(',') {
             for value in self.request.values(path)? {
-                values.extend(match reference.conversion {
-                    Some(conversion) => self.convert(conversion, path, &value)?,
-                    None => Some(value.scalar()?.to_owned()),
-                });
+                match reference.conversion {
+                    Some(conversion) => values.extend(self.convert(conversion, path, &value)?),
+                    None => values.push(value.scalar()?.to_owned()),
+                }
             }
         }
         Ok(values)
@@ -341,7 +352,7 @@ impl<'a> Evaluator<'a> {
         for map in self.request.values(path)? {
             let entries = map.entries()?;
             // The names of condition keys are not case-sensitive.
-            require_distinct(entries.iter().map(|entry| entry.0))?;
+            require_distinct(entries.iter().map(|&(key, _)| key))?;
             for (key, value) in entries {
                 let values = vec![value.map_or(Ok(""), Value::text)?.to_owned()];
                 let previous = context.insert(format!("{prefix}{key}"), values.clone());
@@ -351,5 +362,14 @@ impl<'a> Evaluator<'a> {
             }
         }
         Ok(())
+    }
+}
+
+/// Returns whether a member counts as present in a rule's condition.
+fn is_set(value: &Value, conversion: Option<Conversion>) -> bool {
+    match value {
+        // The Query protocol has only strings, and `false` can also be a name.
+        Value::String(text) if conversion == Some(Conversion::Bool) => text != "false",
+        _ => !value.is_empty() && *value != Value::Bool(false),
     }
 }

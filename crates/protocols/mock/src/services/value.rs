@@ -1,7 +1,8 @@
 //! Request parameters as a tree, and their JSON form.
 //!
-//! `serde_json::Value` rounds large numbers and drops duplicate keys, so only strings are left to
-//! that crate.
+//! `serde_json::Value` rounds large numbers and drops duplicate keys, so the upstream could read a
+//! request differently from the gateway. This module therefore has its own parser, which leaves
+//! only the syntax of strings and numbers to that crate.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +21,7 @@ const MEMBER_NAME_BYTES: usize = 128;
 
 pub(super) type Map = BTreeMap<String, Value>;
 
+/// A parameter, in any protocol. Its accessors fail with the client's error for a wrong type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Value {
     Null,
@@ -56,7 +58,9 @@ impl Value {
             Self::List(items) => {
                 out.push('[');
                 for (index, item) in items.iter().enumerate() {
-                    out.push_str(if index == 0 { "" } else { "," });
+                    if index > 0 {
+                        out.push(',');
+                    }
                     item.write(out);
                 }
                 out.push(']');
@@ -64,7 +68,9 @@ impl Value {
             Self::Map(map) => {
                 out.push('{');
                 for (index, (key, value)) in map.iter().enumerate() {
-                    out.push_str(if index == 0 { "" } else { "," });
+                    if index > 0 {
+                        out.push(',');
+                    }
                     out.push_str(&string(key));
                     out.push(':');
                     value.write(out);
@@ -84,8 +90,8 @@ impl Value {
             return Err(invalid(format!("The name of the member {} is too long", quote(key))));
         }
         // Unicode case folding maps some other characters to ASCII letters.
-        let is_similar = |key: &&String| !key.is_ascii() || key.eq_ignore_ascii_case(name);
-        if let Some(key) = map.keys().filter(is_similar).find(|key| *key != name) {
+        let is_similar = |key: &str| !key.is_ascii() || key.eq_ignore_ascii_case(name);
+        if let Some(key) = map.keys().find(|key| *key != name && is_similar(key)) {
             return Err(invalid(format!("The member {} could be read as {name}", quote(key))));
         }
         Ok(map.get(name).filter(|value| **value != Self::Null))
@@ -149,6 +155,7 @@ impl Value {
         }
     }
 
+    /// Reads a key-value structure, with any of the member names that services use for one.
     fn entry(&self) -> Result<(&str, Option<&Self>), Error> {
         const NAMES: [(&str, &str); 4] =
             [("Key", "Value"), ("key", "value"), ("Name", "Value"), ("TagKey", "TagValue")];
@@ -172,7 +179,9 @@ pub(crate) fn json_text(json: &serde_json::Value) -> String {
 
 /// Adds the token of the next page, if there is one, to the body of a request.
 pub(crate) fn add_token(body: &mut serde_json::Value, member: &str, token: Option<&str>) {
-    if let Some((members, token)) = body.as_object_mut().zip(token) {
+    if let Some(token) = token
+        && let Some(members) = body.as_object_mut()
+    {
         members.insert(member.to_owned(), token.into());
     }
 }
@@ -192,8 +201,11 @@ fn malformed() -> Error {
     invalid("The body is not valid JSON")
 }
 
+/// A JSON parser that keeps the text of numbers and rejects duplicate keys.
 struct Parser<'a> {
+    /// The text that has not been read yet.
     rest: &'a str,
+    /// The number of values so far.
     values: usize,
 }
 
@@ -202,9 +214,12 @@ impl Parser<'_> {
         self.rest = self.rest.trim_start_matches([' ', '\t', '\n', '\r']);
     }
 
+    /// Skips `token` if it comes next, and returns whether it did.
     fn eat(&mut self, token: &str) -> bool {
         self.skip_space();
-        self.rest.strip_prefix(token).map(|rest| self.rest = rest).is_some()
+        let Some(rest) = self.rest.strip_prefix(token) else { return false };
+        self.rest = rest;
+        true
     }
 
     fn expect(&mut self, token: &str) -> Result<(), Error> {
@@ -227,28 +242,9 @@ impl Parser<'_> {
             return Err(invalid("The body is nested too deeply or has too many values"));
         }
         if self.eat("{") {
-            let mut map = Map::new();
-            while !self.eat("}") {
-                if !map.is_empty() {
-                    self.expect(",")?;
-                }
-                let (key, _) = self.token::<String>()?;
-                self.expect(":")?;
-                if map.contains_key(&key) {
-                    return Err(invalid(format!("The key {} occurs more than once", quote(&key))));
-                }
-                map.insert(key, self.value(depth + 1)?);
-            }
-            Ok(Value::Map(map))
+            self.object(depth).map(Value::Map)
         } else if self.eat("[") {
-            let mut items = Vec::new();
-            while !self.eat("]") {
-                if !items.is_empty() {
-                    self.expect(",")?;
-                }
-                items.push(self.value(depth + 1)?);
-            }
-            Ok(Value::List(items))
+            self.array(depth).map(Value::List)
         } else if self.eat("null") {
             Ok(Value::Null)
         } else if self.eat("true") {
@@ -256,9 +252,40 @@ impl Parser<'_> {
         } else if self.eat("false") {
             Ok(Value::Bool(false))
         } else if self.rest.starts_with('"') {
-            Ok(Value::String(self.token()?.0))
+            let (string, _) = self.token()?;
+            Ok(Value::String(string))
         } else {
-            Ok(Value::Number(self.token::<f64>()?.1.to_owned()))
+            let (_, source) = self.token::<f64>()?;
+            Ok(Value::Number(source.to_owned()))
         }
+    }
+
+    /// Reads the rest of an object, after its opening brace.
+    fn object(&mut self, depth: usize) -> Result<Map, Error> {
+        let mut map = Map::new();
+        while !self.eat("}") {
+            if !map.is_empty() {
+                self.expect(",")?;
+            }
+            let (key, _) = self.token::<String>()?;
+            self.expect(":")?;
+            if map.contains_key(&key) {
+                return Err(invalid(format!("The key {} occurs more than once", quote(&key))));
+            }
+            map.insert(key, self.value(depth + 1)?);
+        }
+        Ok(map)
+    }
+
+    /// Reads the rest of an array, after its opening bracket.
+    fn array(&mut self, depth: usize) -> Result<Vec<Value>, Error> {
+        let mut items = Vec::new();
+        while !self.eat("]") {
+            if !items.is_empty() {
+                self.expect(",")?;
+            }
+            items.push(self.value(depth + 1)?);
+        }
+        Ok(items)
     }
 }

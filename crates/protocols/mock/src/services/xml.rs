@@ -1,4 +1,7 @@
 //! Parses and rebuilds the body of a REST-XML request.
+//!
+//! The upstream gets a document that is rebuilt from the parsed elements, so it cannot find
+//! anything in the body that the gateway did not see.
 
 use quick_xml::{Reader, events::Event};
 use roxmltree::{Document, Node};
@@ -33,8 +36,10 @@ pub(super) fn parse(body: &[u8]) -> Result<(Value, String), Error> {
     }
 }
 
+/// Checks the limits with a streaming parser, before another parser builds the tree.
 fn check_limits(text: &str) -> Result<(), Error> {
-    let (mut reader, mut depth) = (Reader::from_str(text), 0_usize);
+    let mut reader = Reader::from_str(text);
+    let mut depth = 0_usize;
     for _ in 0..EVENTS_MAX {
         match reader.read_event().map_err(|_| malformed())? {
             Event::Start(tag) | Event::Empty(tag) if tag.len() > TAG_BYTES_MAX => break,
@@ -53,13 +58,16 @@ fn check_limits(text: &str) -> Result<(), Error> {
 fn read(element: Node<'_, '_>, out: &mut String) -> Value {
     let name = element.tag_name().name();
     out.extend(["<", name]);
-    if let (None, Some(namespace)) = (element.parent_element(), element.tag_name().namespace()) {
+    let is_root = element.parent_element().is_none();
+    if is_root && let Some(namespace) = element.tag_name().namespace() {
         out.extend([" xmlns=\"", escape_attribute(namespace).as_str(), "\""]);
     }
     out.push('>');
+
     let mut members = Map::new();
     for child in element.children().filter(Node::is_element) {
-        let (name, value) = (child.tag_name().name(), read(child, out));
+        let name = child.tag_name().name();
+        let value = read(child, out);
         let value = match members.remove(name) {
             None => value,
             Some(Value::List(mut items)) => {
@@ -70,6 +78,7 @@ fn read(element: Node<'_, '_>, out: &mut String) -> Value {
         };
         members.insert(name.to_owned(), value);
     }
+
     let value = if members.is_empty() {
         let text = element.text().unwrap_or_default();
         out.push_str(&escape_content(text));

@@ -1,4 +1,8 @@
 //! Computes the policy that a request leaves in the registry.
+//!
+//! The *stored* policy is the registry's document. The *visible* policy is the one that AWS would
+//! return: a topic without a stored policy has a default one, and the versions and aliases of a
+//! function each see their own part of one stored document.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::{Value as Json, json};
@@ -6,49 +10,10 @@ use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::{Error, registry::PARTITION};
 
 use super::PolicyAction;
-use crate::services::{
-    Probe, Request, accounts::is_account_id, invalid, names, quote, value::Value,
-};
+use crate::services::{Probe, Request, invalid, names, quote};
 
-/// The parameters of Lambda's `AddPermission` that become conditions, with operator and key.
-const FUNCTION_CONDITIONS: [(&str, &str, &str); 6] = [
-    ("EventSourceToken", "StringEquals", "lambda:EventSourceToken"),
-    ("FunctionUrlAuthType", "StringEquals", "lambda:FunctionUrlAuthType"),
-    ("InvokedViaFunctionUrl", "Bool", "lambda:InvokedViaFunctionUrl"),
-    ("PrincipalOrgID", "StringEquals", "aws:PrincipalOrgID"),
-    ("SourceAccount", "StringEquals", "AWS:SourceAccount"),
-    ("SourceArn", "ArnLike", "AWS:SourceArn"),
-];
-
-/// The start of the registry's message for a principal that is malformed or does not exist.
-const PRINCIPAL: &str = "Invalid principal in policy";
-
-/// AWS's messages, by service and by the start of the registry's message. The first match applies.
-const ERROR_SUMMARIES: [(&str, &str, &str); 9] = [
-    (
-        "dynamodb",
-        PRINCIPAL,
-        "One or more parameter values were invalid: Invalid principal in policy document",
-    ),
-    ("dynamodb", "", "One or more parameter values were invalid: Invalid policy document:"),
-    ("kms", PRINCIPAL, "Policy contains a statement with one or more invalid principals."),
-    (
-        "lambda",
-        PRINCIPAL,
-        "The provided principal was invalid. Please check the principal and try again.",
-    ),
-    ("secretsmanager", PRINCIPAL, "This resource policy contains an unsupported principal."),
-    ("sns", PRINCIPAL, "Invalid parameter: Policy Error: PrincipalNotFound"),
-    (
-        "sns",
-        "Policy has invalid action",
-        "Invalid parameter: Policy statement action out of service scope!",
-    ),
-    ("sns", "", "Invalid parameter: Policy Error:"),
-    ("sqs", "", "Invalid value for the parameter Policy."),
-];
-
-fn root(account: &str) -> String {
+/// Returns the ARN of an account's root user, which stands for the whole account in a policy.
+pub(super) fn root(account: &str) -> String {
     format!("arn:{PARTITION}:iam::{account}:root")
 }
 
@@ -87,25 +52,40 @@ fn default_policy(arn: &str) -> Option<String> {
     Some(policy.to_string())
 }
 
-/// Applies `change` to a policy's statements. Returns `None` if none are left.
-fn edit(
-    policy: Option<&str>,
-    change: impl FnOnce(&mut Vec<Json>) -> Result<(), Error>,
-) -> Result<Option<String>, Error> {
-    let policy = policy.unwrap_or(r#"{"Version": "2012-10-17", "Id": "default"}"#);
-    let mut policy: serde_json::Map<String, Json> =
-        serde_json::from_str(policy).map_err(|_| invalid("The stored policy cannot be edited"))?;
-    let mut statements = match policy.remove("Statement") {
-        Some(Json::Array(statements)) => statements,
-        statement => Vec::from_iter(statement),
-    };
-    change(&mut statements)?;
-    let is_empty = statements.is_empty();
-    policy.insert("Statement".to_owned(), statements.into());
-    Ok((!is_empty).then(|| Json::Object(policy).to_string()))
+/// A policy whose statements are being changed. It is kept as JSON, so that clients read back
+/// everything else as they wrote it.
+struct Editor {
+    /// The members other than `Statement`.
+    header: serde_json::Map<String, Json>,
+    statements: Vec<Json>,
 }
 
-fn has(statement: &Json, name: &str, value: &str) -> bool {
+impl Editor {
+    /// Starts from a policy, or from one without statements.
+    fn new(policy: Option<&str>) -> Result<Self, Error> {
+        let policy = policy.unwrap_or(r#"{"Version": "2012-10-17", "Id": "default"}"#);
+        let mut header: serde_json::Map<String, Json> = serde_json::from_str(policy)
+            .map_err(|_| invalid("The stored policy cannot be edited"))?;
+        let statements = match header.remove("Statement") {
+            Some(Json::Array(statements)) => statements,
+            Some(statement) => vec![statement],
+            None => Vec::new(),
+        };
+        Ok(Self { header, statements })
+    }
+
+    /// Returns the policy, or `None` if it has no statements.
+    fn finish(mut self) -> Option<String> {
+        if self.statements.is_empty() {
+            return None;
+        }
+        self.header.insert("Statement".to_owned(), self.statements.into());
+        Some(Json::Object(self.header).to_string())
+    }
+}
+
+/// Returns whether an element of a statement is exactly this string.
+fn has_element(statement: &Json, name: &str, value: &str) -> bool {
     statement.get(name).and_then(Json::as_str) == Some(value)
 }
 
@@ -116,10 +96,11 @@ pub(in crate::services) fn visible(
     stored: Option<&str>,
 ) -> Result<Option<String>, Error> {
     match names::parse_arn(arn)?.service {
-        "lambda" => edit(stored, |statements| {
-            statements.retain(|statement| has(statement, "Resource", arn));
-            Ok(())
-        }),
+        "lambda" => {
+            let mut policy = Editor::new(stored)?;
+            policy.statements.retain(|statement| has_element(statement, "Resource", arn));
+            Ok(policy.finish())
+        }
         "sns" => Ok(stored.map(str::to_owned).or_else(|| default_policy(arn))),
         _ => Ok(stored.map(str::to_owned)),
     }
@@ -141,73 +122,77 @@ impl Request {
     ) -> Result<Option<String>, Error> {
         let arn = resource.arn();
         let current = visible(arn, stored)?;
-        let is_function = self.service() == "lambda";
-        let base = if is_function { stored } else { current.as_deref() };
-        let is_named =
-            |s: &Json, id: &str| has(s, "Sid", id) && (!is_function || has(s, "Resource", arn));
-        if !matches!(action, PolicyAction::CreateResource(_) | PolicyAction::DeleteResource) {
+        let creates_or_deletes =
+            matches!(action, PolicyAction::CreateResource(_) | PolicyAction::DeleteResource);
+        if !creates_or_deletes {
             self.check_revision(arn, current.as_deref())?;
+        } else if arn != resource.registered_arn() {
+            // A new or deleted version or alias has no statements, and its function keeps the rest.
+            let mut policy = Editor::new(stored)?;
+            policy.statements.retain(|statement| !has_element(statement, "Resource", arn));
+            return Ok(policy.finish());
         }
+
+        // The stored policy of a function also has the statements of its other versions.
+        let editable = if self.is_for_function() { stored } else { current.as_deref() };
         match action {
-            PolicyAction::CreateResource(_) | PolicyAction::DeleteResource
-                if arn != resource.registered_arn() =>
-            {
-                edit(stored, |statements| {
-                    statements.retain(|statement| !has(statement, "Resource", arn));
-                    Ok(())
-                })
-            }
             PolicyAction::CreateResource(policy) => Ok(policy.clone()),
             PolicyAction::Put(policy) => Ok(Some(policy.clone())),
             PolicyAction::Delete | PolicyAction::DeleteResource => Ok(None),
-            PolicyAction::AddStatement(id) => edit(base, |statements| {
-                if statements.iter().any(|statement| is_named(statement, id)) {
-                    let message = format!("The statement ID {} already exists", quote(id));
-                    let conflict = Error::service(409, "ResourceConflictException", &message);
-                    return Err(if is_function { conflict } else { invalid(message) });
-                }
-                statements.push(self.statement(arn, id)?);
-                Ok(())
-            }),
-            PolicyAction::RemoveStatement(id) => edit(base, |statements| {
-                // SNS ignores a label that does not exist.
-                if !statements.iter().any(|s| is_named(s, id)) && self.service() != "sns" {
-                    let message = format!("The statement {} is not in the policy", quote(id));
-                    let missing = Error::service(404, "ResourceNotFoundException", &message);
-                    return Err(if is_function { missing } else { invalid(message) });
-                }
-                statements.retain(|statement| !is_named(statement, id));
-                Ok(())
-            }),
+            PolicyAction::AddStatement(id) => self.add_statement(editable, arn, id),
+            PolicyAction::RemoveStatement(id) => self.remove_statement(editable, arn, id),
             PolicyAction::Get | PolicyAction::GetAttributes | PolicyAction::ScheduleDeletion => {
                 Ok(stored.map(str::to_owned))
             }
         }
     }
 
-    /// Returns the service's error for a policy that is invalid or exceeds a limit. It starts with
-    /// AWS's wording, on which clients such as Terraform retry, and ends with `details`.
-    pub fn policy_error(&self, details: &str) -> Error {
-        if self.service() == "sqs" && details.starts_with("Value ") {
-            return Error::service(400, "InvalidParameterValue", details);
+    fn is_for_function(&self) -> bool {
+        self.service() == "lambda"
+    }
+
+    /// Returns whether a statement has this ID. Each version of a function has its own IDs.
+    fn has_id(&self, statement: &Json, arn: &str, id: &str) -> bool {
+        has_element(statement, "Sid", id)
+            && (!self.is_for_function() || has_element(statement, "Resource", arn))
+    }
+
+    fn add_statement(
+        &self,
+        policy: Option<&str>,
+        arn: &str,
+        id: &str,
+    ) -> Result<Option<String>, Error> {
+        let mut policy = Editor::new(policy)?;
+        if policy.statements.iter().any(|statement| self.has_id(statement, arn, id)) {
+            let message = format!("The statement ID {} already exists", quote(id));
+            return Err(match self.service() {
+                "lambda" => Error::service(409, "ResourceConflictException", message),
+                _ => invalid(message),
+            });
         }
-        let mut rows = ERROR_SUMMARIES.iter();
-        let row = rows
-            .find(|(service, start, _)| *service == self.service() && details.starts_with(start));
-        // A message that ends with a colon continues with the details on AWS too.
-        let (message, hint) = match row {
-            Some((.., summary)) if summary.ends_with(':') => (format!("{summary} {details}"), ""),
-            Some((.., summary)) => ((*summary).to_owned(), details),
-            None => (details.to_owned(), ""),
-        };
-        let code = match self.service() {
-            "kms" | "secretsmanager" => "MalformedPolicyDocumentException",
-            "lambda" => "InvalidParameterValueException",
-            "sqs" => "InvalidAttributeValue",
-            "ssm" => "MalformedResourcePolicyDocumentException",
-            _ => return invalid(message).with_hint(hint),
-        };
-        Error::service(400, code, message).with_hint(hint)
+        policy.statements.push(self.statement(arn, id)?);
+        Ok(policy.finish())
+    }
+
+    fn remove_statement(
+        &self,
+        policy: Option<&str>,
+        arn: &str,
+        id: &str,
+    ) -> Result<Option<String>, Error> {
+        let mut policy = Editor::new(policy)?;
+        if !policy.statements.iter().any(|statement| self.has_id(statement, arn, id)) {
+            let message = format!("The statement {} is not in the policy", quote(id));
+            match self.service() {
+                // SNS ignores a label that does not exist.
+                "sns" => {}
+                "lambda" => return Err(Error::service(404, "ResourceNotFoundException", message)),
+                _ => return Err(invalid(message)),
+            }
+        }
+        policy.statements.retain(|statement| !self.has_id(statement, arn, id));
+        Ok(policy.finish())
     }
 
     /// Returns whether the request asks to reject a policy that grants public access.
@@ -224,19 +209,7 @@ impl Request {
             _ => return Ok(()),
         };
         if self.service() == "ssm" {
-            match (self.text("PolicyId")?, current) {
-                (None, None) => {}
-                (None, Some(_)) => {
-                    let message = "A parameter can have one policy; specify its PolicyId";
-                    let code = "ResourcePolicyLimitExceededException";
-                    return Err(Error::service(400, code, message));
-                }
-                (Some(id), Some(_)) if id == revision(arn) => {}
-                (Some(_), _) => {
-                    let message = "The policy does not exist";
-                    return Err(Error::service(400, "ResourcePolicyNotFoundException", message));
-                }
-            }
+            self.check_policy_id(arn, current)?;
         }
         let actual = current.map_or_else(|| "NO_POLICY".to_owned(), revision);
         if self.text(member)?.is_some_and(|expected| expected != actual) {
@@ -246,75 +219,20 @@ impl Request {
         Ok(())
     }
 
-    /// Builds the statement of an `AddPermission` request.
-    pub(super) fn statement(&self, arn: &str, id: &str) -> Result<Json, Error> {
-        if id.len() > 100 || !id.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
-            return Err(invalid(format!("The statement ID {} is not valid", quote(id))));
-        }
-        if self.service() == "lambda" {
-            return function_statement(arn, id, |key| {
-                self.member(key)?.map(Value::scalar).transpose()
-            });
-        }
-        let is_action = |name: &str| name == "*" || name.bytes().all(|b| b.is_ascii_alphabetic());
-        let accounts = self.texts(["AWSAccountIds", "AWSAccountId"], is_account_id)?;
-        let actions = self.texts(["Actions", "ActionName"], is_action)?;
-        let one_or_many = |values: Vec<String>| match values.as_slice() {
-            [value] => json!(value),
-            values => json!(values),
-        };
-        let service = self.service().to_ascii_uppercase();
-        let principals = one_or_many(accounts.iter().map(|id| root(id)).collect());
-        let actions = one_or_many(actions.iter().map(|name| format!("{service}:{name}")).collect());
-        Ok(json!({
-            "Sid": id,
-            "Effect": "Allow",
-            "Principal": {"AWS": principals},
-            "Action": actions,
-            "Resource": arn,
-        }))
-    }
-
-    /// Returns a non-empty list that has different names in the JSON and Query protocols.
-    fn texts(&self, names: [&str; 2], is_valid: fn(&str) -> bool) -> Result<Vec<&str>, Error> {
-        let [json, query] = names;
-        let list = self.member(json)?.or(self.member(query)?).map_or(Ok(&[][..]), Value::list)?;
-        let texts: Vec<&str> = list.iter().map(Value::text).collect::<Result<_, _>>()?;
-        if texts.is_empty() || !texts.iter().all(|text| is_valid(text)) {
-            return Err(invalid(format!("The parameter {query} is missing or not valid")));
-        }
-        Ok(texts)
-    }
-}
-
-/// Builds a statement of a function's policy from the parameters of `AddPermission`.
-pub(crate) fn function_statement<'a>(
-    arn: &str,
-    id: &str,
-    get: impl Fn(&'static str) -> Result<Option<&'a str>, Error>,
-) -> Result<Json, Error> {
-    let required = |key: &'static str| {
-        get(key)?.ok_or_else(|| invalid(format!("The member {key} is required")))
-    };
-    let principal = match required("Principal")? {
-        "*" => json!("*"),
-        account if is_account_id(account) => json!({"AWS": root(account)}),
-        principal if principal.starts_with("arn:") => json!({"AWS": principal}),
-        service => json!({"Service": service}),
-    };
-    let mut conditions = std::collections::BTreeMap::<_, serde_json::Map<_, _>>::new();
-    for (member, operator, key) in FUNCTION_CONDITIONS {
-        if let Some(value) = get(member)? {
-            let entries = conditions.entry(operator).or_default();
-            entries.insert(key.to_owned(), value.into());
+    /// Fails unless an SSM request names the parameter's policy if, and only if, it has one. The
+    /// policy's ID is the [`revision`] of the parameter's ARN.
+    fn check_policy_id(&self, arn: &str, current: Option<&str>) -> Result<(), Error> {
+        match (self.text("PolicyId")?, current) {
+            (None, None) => Ok(()),
+            (None, Some(_)) => {
+                let message = "A parameter can have one policy; specify its PolicyId";
+                Err(Error::service(400, "ResourcePolicyLimitExceededException", message))
+            }
+            (Some(id), Some(_)) if id == revision(arn) => Ok(()),
+            (Some(_), _) => {
+                let message = "The policy does not exist";
+                Err(Error::service(400, "ResourcePolicyNotFoundException", message))
+            }
         }
     }
-    let action = required("Action")?;
-    let mut statement = json!({
-        "Sid": id, "Effect": "Allow", "Principal": principal, "Action": action, "Resource": arn,
-    });
-    if let Some(members) = statement.as_object_mut().filter(|_| !conditions.is_empty()) {
-        members.insert("Condition".to_owned(), json!(conditions));
-    }
-    Ok(statement)
 }

@@ -38,6 +38,7 @@ impl Request {
         Ok(response)
     }
 
+    /// Returns the status and the body, given the `policy` that clients see.
     fn policy_output(
         &self,
         arn: &str,
