@@ -69,7 +69,8 @@ struct Omission {
 
 impl Omission {
     fn of_stack(stack: &str, message: String) -> Self {
-        let (verdict, uncertainty) = (Verdict::NotChecked, Some(Uncertainty::All));
+        let verdict = Verdict::NotChecked;
+        let uncertainty = Some(Uncertainty::All);
         Self { stack: stack.into(), resource: String::new(), message, verdict, uncertainty }
     }
 }
@@ -90,9 +91,9 @@ impl Report {
     /// Returns whether `action` may fail for a reference only because of an omission.
     pub(super) fn explains(&self, reference: &Reference, action: &str) -> bool {
         let accounts = [Some(reference.account.as_str()), reference.target.split(':').nth(4)];
-        let mut uncertainties =
-            self.uncertainties.iter().filter(|d| accounts.contains(&Some(d.0.as_str())));
-        uncertainties.any(|(_, uncertainty)| uncertainty.explains(reference, action))
+        self.uncertainties.iter().any(|(account, uncertainty)| {
+            accounts.contains(&Some(account.as_str())) && uncertainty.explains(reference, action)
+        })
     }
 }
 
@@ -138,14 +139,15 @@ impl State {
                     all.references.insert(arn.clone(), stack.references.clone());
                 }
                 all.event_sources.extend(stack.event_sources.clone());
-                all.uncertainties.extend(
-                    stack.uncertainties.iter().map(|uncertainty| (id.clone(), uncertainty.clone())),
-                );
+                for uncertainty in &stack.uncertainties {
+                    all.uncertainties.insert((id.clone(), uncertainty.clone()));
+                }
             }
             for Omission { stack, resource, message, verdict, uncertainty } in &account.failures {
                 all.findings.insert(Finding::new(*verdict, "stack", stack, resource, message));
-                all.uncertainties
-                    .extend(uncertainty.clone().map(|uncertainty| (id.clone(), uncertainty)));
+                if let Some(uncertainty) = uncertainty {
+                    all.uncertainties.insert((id.clone(), uncertainty.clone()));
+                }
             }
         }
         all

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
 use tidegate_gateway_protocol::Error;
+use tidegate_policy::global_keys;
 
 use super::document::root;
 use crate::services::{Request, accounts::is_account_id, invalid, quote, value::Value};
@@ -15,7 +16,8 @@ const ID_BYTES_MAX: usize = 100;
 struct FunctionCondition {
     member: &'static str,
     operator: &'static str,
-    /// The condition key, in the case in which Lambda writes it.
+    /// The condition key as clients read it back. Lambda writes some with an uppercase `AWS:`, so
+    /// those cannot be the constants of [`global_keys`].
     key: &'static str,
 }
 
@@ -38,7 +40,7 @@ const FUNCTION_CONDITIONS: [FunctionCondition; 6] = [
     FunctionCondition {
         member: "PrincipalOrgID",
         operator: "StringEquals",
-        key: "aws:PrincipalOrgID",
+        key: global_keys::PRINCIPAL_ORG_ID,
     },
     FunctionCondition {
         member: "SourceAccount",
