@@ -1,4 +1,7 @@
 //! The key policy lockout safety check of KMS.
+//!
+//! Only a key's own policy can grant access to it. KMS therefore rejects a policy under which the
+//! caller could not call `PutKeyPolicy` again.
 
 use std::sync::Arc;
 
@@ -24,11 +27,12 @@ impl Request {
         caller_arn: &str,
         user_id: &str,
     ) -> Result<(), Error> {
-        if self.service() != "kms"
-            || self.is_true("BypassPolicyLockoutSafetyCheck")?
-            || principal(caller_arn, user_id, policy)
-                .and_then(|caller| can_put_policy(&caller, key_arn, policy))
-                .unwrap_or(false)
+        if self.service() != "kms" || self.is_true("BypassPolicyLockoutSafetyCheck")? {
+            return Ok(());
+        }
+        if let Ok(policy) = PolicyDocument::parse(policy, PolicyKind::Resource)
+            && let Some(caller) = principal(caller_arn, user_id, &policy)
+            && can_put_policy(&caller, key_arn, &policy) == Some(true)
         {
             return Ok(());
         }
@@ -38,7 +42,8 @@ impl Request {
     }
 }
 
-fn principal(arn: &str, user_id: &str, policy: &str) -> Option<Principal> {
+/// Returns the caller with this ARN and user ID, or `None` if the ARN is malformed.
+fn principal(arn: &str, user_id: &str, policy: &PolicyDocument) -> Option<Principal> {
     let ArnRef { partition, account, resource, .. } = ArnRef::parse(arn)?;
     let account: AccountId = account.parse().ok()?;
     let principal = match resource.split_once('/') {
@@ -48,13 +53,9 @@ fn principal(arn: &str, user_id: &str, policy: &str) -> Option<Principal> {
         }
         Some(("assumed-role", rest)) => {
             let (role, session) = rest.split_once('/')?;
-            // A session's ARN omits the role's path, which matters only if the policy has it.
-            let (prefix, suffix) =
-                (format!("arn:{partition}:iam::{account}:role"), format!("/{role}"));
-            let mut paths =
-                policy.split('"').filter_map(|s| s.strip_prefix(&prefix)?.strip_suffix(&suffix));
-            let path = format!("{}/", paths.next().unwrap_or_default());
-            Principal::role_session(account, &path, role, user_id.split(':').next()?, session)
+            let path = role_path(policy, &format!("arn:{partition}:iam::{account}:role"), role);
+            let role_id = user_id.split(':').next()?;
+            Principal::role_session(account, &path, role, role_id, session)
         }
         Some((_, session)) => Principal::federated_user(account, "/", session, user_id, session),
         None => Principal::root(account),
@@ -62,18 +63,36 @@ fn principal(arn: &str, user_id: &str, policy: &str) -> Option<Principal> {
     Some(principal.in_partition(partition))
 }
 
-fn can_put_policy(caller: &Principal, key_arn: &str, policy: &str) -> Option<bool> {
-    let compile = |text, kind, source| {
-        let document = PolicyDocument::parse(text, kind).ok()?;
-        Some(Arc::new(CompiledPolicy::compile(source, &document)))
-    };
-    let source = PolicySource::Resource(key_arn.into());
+/// Returns the path with which a policy names a role, or `/` if it does not. A session's ARN omits
+/// the path, which matters only if the policy has it. `prefix` is the role's ARN up to the path.
+fn role_path(policy: &PolicyDocument, prefix: &str, role: &str) -> String {
+    let suffix = format!("/{role}");
+    for statement in policy.statements() {
+        let principals = statement.principals.listed().iter().map(|(_, value)| value);
+        let condition_values = statement.conditions.iter().flat_map(|entry| &entry.values);
+        for arn in principals.chain(condition_values) {
+            if let Some(path) = arn.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(&suffix))
+            {
+                return format!("{path}/");
+            }
+        }
+    }
+    "/".to_owned()
+}
+
+/// Returns whether a key's policy lets `caller` replace it, if its own policies allow everything.
+fn can_put_policy(caller: &Principal, key_arn: &str, policy: &PolicyDocument) -> Option<bool> {
+    let allow_all = PolicyDocument::parse(ALLOW_ALL, PolicyKind::Identity).ok()?;
+    let identity_policy = CompiledPolicy::compile(PolicySource::Input("".into()), &allow_all);
+    let key_policy = CompiledPolicy::compile(PolicySource::Resource(key_arn.into()), policy);
     let policies = PolicySet {
-        identity: vec![compile(ALLOW_ALL, PolicyKind::Identity, PolicySource::Input("".into()))?],
-        resource: Some(compile(policy, PolicyKind::Resource, source)?),
+        identity: vec![Arc::new(identity_policy)],
+        resource: Some(Arc::new(key_policy)),
         ..PolicySet::default()
     };
-    let (action, context) = (Action::parse("kms:PutKeyPolicy").ok()?, Context::default());
+
+    let action = Action::parse("kms:PutKeyPolicy").ok()?;
+    let context = Context::default();
     let facts = ResourceFacts { policy_must_allow: true, ..ResourceFacts::default() };
     let request = tidegate_policy::Request {
         resource_account: caller.account,
@@ -82,3 +101,6 @@ fn can_put_policy(caller: &Principal, key_arn: &str, policy: &str) -> Option<boo
     };
     Some(authorize(&policies, &request).is_allowed())
 }
+
+#[cfg(test)]
+mod tests;
