@@ -141,14 +141,6 @@ fn reference_paths(service: &str) -> &'static [&'static str] {
 /// The protocols of SNS subscriptions whose endpoints are not AWS resources.
 const EXTERNAL_PROTOCOLS: &[&str] = &["email", "email-json", "http", "https", "sms"];
 
-/// Returns the words in the row of a table that has this name.
-pub(crate) fn words(
-    table: &[(&str, &'static str)],
-    name: &str,
-) -> impl Iterator<Item = &'static str> {
-    table.iter().find(|row| row.0 == name).map_or("", |row| row.1).split_whitespace()
-}
-
 pub(super) fn is_account_id(text: &str) -> bool {
     text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit())
 }
