@@ -262,8 +262,14 @@ fn may_trust(role: &Entity, row: &ServiceStep) -> bool {
     if role.is_original {
         return true;
     }
-    let text = role.trust.as_ref().map_or("", |trust| trust.text());
-    text.contains(&row.service) || row.pass_role && text.contains("\"*\"")
+    let Some(trust) = &role.trust else { return false };
+    let trusts_anyone = || {
+        let mut allows = trust.statements().filter(|statement| statement.is_allow());
+        allows.any(|statement| statement.aws_principals().contains(&"*"))
+            || trust.services().any(|name| name == "*")
+    };
+    // No existing resource has a role that a path has just opened to everyone.
+    trust.services().any(|name| name == row.service) || row.pass_role && trusts_anyone()
 }
 
 impl Step {
