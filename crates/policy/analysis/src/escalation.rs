@@ -33,7 +33,7 @@ pub use report::{
     Condition, ConditionKind, ContextValue, Entrance, Finding, Limit, NotExamined, Outcome, Path,
     Report, StartKind, StatementId, Step,
 };
-pub use search::{admits_anyone, search, search_with_progress};
+pub use search::{UnchangedPaths, admits_anyone, search, search_with_progress, unchanged_paths};
 pub use services::{ServiceStep, service_steps};
 pub use surface::AttackSurface;
 pub(crate) use surface::Rule;

@@ -11,7 +11,7 @@ use tidegate_base::AccountId;
 use tidegate_policy::{Budget, Context, PolicyKind, Principal, WorkLimit, wildcard_matches};
 
 use super::{
-    ALLOW_ALL, Condition, Limit, Options,
+    ALLOW_ALL, Condition, Limit, Options, Step,
     steps::{Hop, HopKind, PolicyClasses},
     world::{Account, Accounts, Entity, Grant, Identity, IdentityKey, Kind, Policy, Session},
 };
@@ -48,6 +48,8 @@ pub(super) struct Engine<'a> {
     pub(super) withheld: RefCell<Vec<Condition>>,
     identities: Cache<IdentityKey, Rc<Identity>>,
     pub(super) hops: Cache<(IdentityKey, HopKind), Rc<[Hop]>>,
+    /// The requests in which a service assumes a role, by the role's ARN and the service.
+    pub(super) service_trust: Cache<(Rc<str>, String), Option<Step>>,
     pub(super) samples: Cache<(String, Vec<String>), Rc<[String]>>,
     pub(super) policy_classes: Cache<(AccountId, Vec<String>), PolicyClasses>,
     /// AWS managed policies by ARN.
@@ -82,6 +84,7 @@ impl<'a> Engine<'a> {
             withheld: RefCell::default(),
             identities: Cache::new(|_| 1),
             hops: Cache::new(|hops| hops.len()),
+            service_trust: Cache::new(|_| 1),
             samples: Cache::new(|samples| samples.iter().map(|s| 1 + s.len() / ITEM_BYTES).sum()),
             policy_classes: Cache::new(|classes| classes.iter().map(Vec::len).sum()),
             built_in: Cache::new(|_| 1),

@@ -28,12 +28,14 @@ mod exceptions;
 mod goal;
 mod record;
 mod shortest;
+mod unchanged;
 mod unmodeled;
 
 use bound::Bound;
 use conceal::Secrets;
 pub use entrances::admits_anyone;
 use shortest::{Pass, Shortest};
+pub use unchanged::{UnchangedPaths, unchanged_paths};
 
 /// The approximate size of a report at which the remaining principals become unknown. Many users
 /// can share one long chain of roles, so a report can be far larger than its input.

@@ -25,6 +25,7 @@ mod improve;
 mod joint;
 mod managed;
 pub(super) mod pass_role;
+mod passing;
 mod prepare;
 mod rename;
 mod resources;

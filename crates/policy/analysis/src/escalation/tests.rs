@@ -7,6 +7,7 @@ use super::{Limit, Outcome, STEP_ACTIONS};
 mod scenario;
 mod services;
 mod surface;
+mod unchanged;
 
 use scenario::Scenario;
 

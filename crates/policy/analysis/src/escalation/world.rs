@@ -13,7 +13,7 @@ mod workloads;
 
 pub(super) use accounts::{Account, Accounts};
 pub use actions::STEP_ACTIONS;
-pub(super) use actions::{ActionSet, StepAction, UNMODELED};
+pub(super) use actions::{ActionSet, StepAction, UNMODELED, may_match_step};
 pub(super) use classification::Reach;
 pub(super) use entity::{Change, Entity, Grant, Kind};
 pub(super) use identity::{Identity, IdentityKey, Memo, Origin, Session};

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, rc::Rc};
 
-use super::{Actor, Calls, Move, run_code::RowSearch};
+use super::{Actor, Calls, Move, passing::Passing, run_code::RowSearch};
 use crate::escalation::{
     ServiceStep,
     engine::Engine,
@@ -89,8 +89,9 @@ impl Engine<'_> {
                 members.push(helper);
             }
             let search = RowSearch::new(self, &members, row);
+            let passing = Passing::new(self, leader);
             for role in &roles {
-                let Some(role_calls) = self.role_calls(leader, row, role) else { continue };
+                let Some(role_calls) = self.role_calls(&passing, row, role) else { continue };
                 if !search.is_possible() {
                     break;
                 }

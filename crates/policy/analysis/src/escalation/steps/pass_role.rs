@@ -14,7 +14,7 @@ use tidegate_policy::{
     catalog::{self, AccessLevel, CatalogAction},
 };
 
-use super::Scope;
+use super::{Scope, passing::Passing};
 use crate::escalation::{
     Call, ConditionKind, Step,
     engine::Engine,
@@ -36,36 +36,59 @@ static READ_ONLY: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
     policy.iter().flat_map(|p| p.document.split('"')).map(str::to_ascii_lowercase).collect()
 });
 
-/// An allowed write, if there is one, by pattern of actions and by whether it is for [`EC2`].
-type Writes = BTreeMap<(String, bool), Option<Step>>;
+/// The writes that one caller was found to be allowed, or not.
+type Writes = BTreeMap<WriteQuery, Option<Step>>;
+
+/// The input of [`Engine::any_write`], apart from the caller.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct WriteQuery {
+    /// A pattern for the actions.
+    within: String,
+    /// Whether the role is for [`EC2`], to which more actions are modeled.
+    is_for_ec2: bool,
+}
 
 impl Engine<'_> {
-    /// Returns a step to each role that `actor` can pass to a service to which it can write.
+    /// Returns a step to each role that a caller can pass to a service to which it can write.
     pub(super) fn unlisted_steps(
         &self,
-        actor: &Identity,
+        passing: &Passing<'_>,
         scope: Scope<'_>,
         is_reached: impl Fn(&Rc<Entity>) -> bool,
     ) -> Vec<(Rc<Entity>, Step)> {
         let mut writes = Writes::new();
-        let roles = self.targets(actor, &["iam:PassRole"], Kind::Role, scope).into_iter();
-        let roles = roles.filter(|role| !role.is_service_linked() && !is_reached(role));
-        let steps = roles.take_while(|_| !self.meter.is_spent()).filter_map(|role| {
-            let services = self.trusted_services(actor, &role);
-            let mut services = services.iter().take_while(|_| self.meter.spend(1));
-            let step = services.find_map(|s| self.unlisted_step(actor, &role, s, &mut writes))?;
-            Some((role, step))
-        });
-        steps.collect()
+        let mut steps = Vec::new();
+        for role in self.targets(passing.actor, &["iam:PassRole"], Kind::Role, scope) {
+            if role.is_service_linked() || is_reached(&role) {
+                continue;
+            }
+            if self.meter.is_spent() {
+                break;
+            }
+            let step = self
+                .trusted_services(passing.actor, &role)
+                .iter()
+                .take_while(|_| self.meter.spend(1))
+                .find_map(|service| self.unlisted_step(passing, &role, service, &mut writes));
+            if let Some(step) = step {
+                steps.push((role, step));
+            }
+        }
+        steps
     }
 
     /// Returns `false` if `statement` covers no write to a service that some role names.
     pub(crate) fn may_cover_service_write(&self, statement: PolicyStatement<'_>) -> bool {
-        let trusted = &self.accounts.passing_prefixes;
-        !trusted.is_empty()
+        !self.accounts.passing_prefixes.is_empty()
             && write_patterns(statement).any(|(prefix, _)| {
-                prefix.contains(['*', '?']) || trusted.contains(prefix) || trusted.contains("*")
+                prefix.contains(['*', '?']) || self.may_pass_role_through(prefix)
             })
+    }
+
+    /// Returns `true` if the actions with a service prefix may hand some role to a service.
+    pub(crate) fn may_pass_role_through(&self, prefix: &str) -> bool {
+        let prefixes = &self.accounts.passing_prefixes;
+        prefixes.contains(prefix) || prefixes.contains("*")
     }
 
     /// Returns the service principals that may be able to assume `role`.
@@ -93,21 +116,26 @@ impl Engine<'_> {
 
     fn unlisted_step(
         &self,
-        actor: &Identity,
+        passing: &Passing<'_>,
         role: &Entity,
         service: &str,
         writes: &mut Writes,
     ) -> Option<Step> {
+        let actor = passing.actor;
         let (write, pass) = passing_actions(service).into_iter().find_map(|within| {
-            let entry = writes.entry((within, service == EC2));
-            let write = entry.or_insert_with_key(|key| self.any_write(actor, &key.0, service));
-            let write = write.as_ref()?;
+            let write = writes
+                .entry(WriteQuery { within, is_for_ec2: service == EC2 })
+                .or_insert_with_key(|query| self.any_write(actor, &query.within, service))
+                .as_ref()?;
+            // `iam:PassedToService` may name the service that is called, not the trusted one.
             let called = format!("{}.amazonaws.com", split(&write.action).0);
-            let pass = self.pass_role(actor, role, service).or_else(|| {
-                (called != service).then(|| self.pass_role(actor, role, &called)).flatten()
-            })?;
-            Some((write.clone(), pass))
+            let mut pass = passing.permit(role, service);
+            if pass.is_none() && called != service {
+                pass = passing.permit(role, &called);
+            }
+            Some((write.clone(), pass?))
         })?;
+
         let assume = self.service_assumes(service, role, None)?;
         let mut step = Step::merging(actor, role, [&pass, &write, &assume].into_iter());
         step.conditions.push(ConditionKind::Data.needs(format!("{service} to use the role")));

@@ -10,12 +10,12 @@ use tidegate_policy::{Organization, Principal};
 
 use super::{
     Hop, Scope,
+    passing::Passing,
     resources::{Candidates, Requests, Sources},
 };
 use crate::escalation::{
     Call, ConditionKind, ServiceStep, Step,
     engine::Engine,
-    permit::Attempt,
     report::Doubt,
     service_steps,
     services::is_federated,
@@ -46,15 +46,16 @@ impl Engine<'_> {
     /// avoids the first one's guess.
     pub(super) fn service_hops(&self, actor: &Identity, scope: Scope<'_>) -> Vec<Hop> {
         let may_pass = actor.may("iam:PassRole");
+        let passing = Passing::new(self, actor);
         let mut found = Found::default();
         for row in service_steps() {
             if (may_pass || !row.pass_role) && row.actions.iter().all(|action| actor.may(action)) {
-                self.add_row_steps(&mut found, actor, row, scope);
+                self.add_row_steps(&mut found, &passing, row, scope);
             }
         }
         if may_pass {
             let is_reached = |role: &Rc<Entity>| found.doubts.contains_key(&Rc::as_ptr(role));
-            found.steps.extend(self.unlisted_steps(actor, scope, is_reached));
+            found.steps.extend(self.unlisted_steps(&passing, scope, is_reached));
         }
 
         let hops = found.steps.into_iter().filter_map(|(role, step)| {
@@ -67,10 +68,11 @@ impl Engine<'_> {
     fn add_row_steps(
         &self,
         found: &mut Found,
-        actor: &Identity,
+        passing: &Passing<'_>,
         row: &'static ServiceStep,
         scope: Scope<'_>,
     ) {
+        let actor = passing.actor;
         let roles = match scope {
             Scope::Input => self.accounts.trusting(&row.service),
             Scope::Altered(entities) => entities,
@@ -99,7 +101,7 @@ impl Engine<'_> {
                 break;
             }
 
-            let Some(role_calls) = self.role_calls(actor, row, role) else {
+            let Some(role_calls) = self.role_calls(passing, row, role) else {
                 found.rejected.insert(requirement);
                 continue;
             };
@@ -115,7 +117,7 @@ impl Engine<'_> {
     /// Returns the requests that give the role to the service.
     pub(super) fn role_calls(
         &self,
-        actor: &Identity,
+        passing: &Passing<'_>,
         row: &ServiceStep,
         role: &Entity,
     ) -> Option<Vec<Step>> {
@@ -126,10 +128,10 @@ impl Engine<'_> {
             return is_usable.then(Vec::new);
         }
 
-        let mut calls = vec![self.pass_role(actor, role, row.passed_to())?];
+        let mut calls = vec![passing.permit(role, row.passed_to())?];
         if lacks_profile {
             let action = "iam:AddRoleToInstanceProfile";
-            let mut add = self.permit_somewhere(actor, action)?;
+            let mut add = self.permit_somewhere(passing.actor, action)?;
             let text = format!("an empty instance profile for {action}");
             add.conditions.push(ConditionKind::Data.needs(text));
             calls.push(add);
@@ -137,13 +139,22 @@ impl Engine<'_> {
         Some(calls)
     }
 
-    pub(super) fn pass_role(&self, actor: &Identity, role: &Entity, to: &str) -> Option<Step> {
-        let attempt = Attempt::on("iam:PassRole", role).with("iam:PassedToService", Some(to));
-        Some(self.permit(actor, &attempt)?.step)
-    }
-
     /// Finds a request in which a service assumes `role` for the resource `source`, or for any.
     pub(super) fn service_assumes(
+        &self,
+        service: &str,
+        role: &Entity,
+        source: Option<&str>,
+    ) -> Option<Step> {
+        let evaluate = || self.evaluate_service_trust(service, role, source);
+        if source.is_some() || !self.is_shared(role) || !self.aliases.borrow().is_empty() {
+            return evaluate();
+        }
+        // The result is the same for every principal that may use the role.
+        self.service_trust.get((Rc::clone(&role.arn), service.to_owned()), &self.meter, evaluate)
+    }
+
+    fn evaluate_service_trust(
         &self,
         service: &str,
         role: &Entity,
@@ -233,9 +244,7 @@ impl<'a> RowSearch<'a> {
         let Self { engine, team, row, .. } = *self;
         let cached = self.cached(candidates)?;
 
-        let service = service_identity(&row.service, role);
-        let attempt = Engine::assume_request(&service, role);
-        let patterns = engine.listed_values(&service, &attempt, "aws:SourceArn");
+        let patterns = source_patterns(engine, &row.service, role);
         if !patterns.is_empty() {
             let sources = Sources { role, patterns: &patterns };
             return engine.requests(team, row, candidates, Some(sources));
@@ -245,6 +254,16 @@ impl<'a> RowSearch<'a> {
         requests.steps.push(engine.service_assumes(&row.service, role, None)?);
         Some(requests)
     }
+}
+
+/// Returns the patterns that the trust policy of `role` compares `aws:SourceArn` with.
+fn source_patterns(engine: &Engine<'_>, service: &str, role: &Entity) -> Vec<String> {
+    let mut statements = role.trust.iter().flat_map(|trust| trust.statements());
+    if statements.all(|statement| statement.compiled.conditions.is_empty()) {
+        return Vec::new();
+    }
+    let service = service_identity(service, role);
+    engine.listed_values(&service, &Engine::assume_request(&service, role), "aws:SourceArn")
 }
 
 fn service_identity(service: &str, role: &Entity) -> Rc<Identity> {

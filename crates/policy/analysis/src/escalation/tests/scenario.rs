@@ -8,11 +8,11 @@ use tidegate_policy::{CompiledPolicy, Organization, PolicyDocument, PolicyKind, 
 
 use crate::{
     escalation::{Goal, Options, Outcome, Report, search},
-    snapshot::{AccountDetails, Facts, PolicyLevels, Tag, Workload},
+    snapshot::{AccountDetails, Facts, PolicyLevels, Snapshot, Tag, Workload},
 };
 
 /// 2026-01-01T00:00:00Z.
-const NOW: UnixMillis = UnixMillis(1_767_225_600_000);
+pub(super) const NOW: UnixMillis = UnixMillis(1_767_225_600_000);
 
 pub(super) struct Scenario {
     accounts: BTreeMap<&'static str, Account>,
@@ -95,6 +95,12 @@ impl Scenario {
     }
 
     pub(super) fn report(self) -> Report {
+        let options = self.options.clone();
+        let is_stopped = self.is_stopped;
+        search(&self.snapshot(), &options, &|| !is_stopped)
+    }
+
+    pub(super) fn snapshot(self) -> Snapshot {
         let accounts = self.accounts.into_iter().map(|(id, mut account)| {
             if self.is_escaped {
                 let entities = account.entities.values_mut();
@@ -122,7 +128,7 @@ impl Scenario {
                 ..crate::snapshot::Account::new(&details, id.parse().ok()).unwrap()
             }
         });
-        search(&accounts.collect(), &self.options, &|| !self.is_stopped)
+        accounts.collect()
     }
 }
 

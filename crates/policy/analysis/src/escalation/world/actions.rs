@@ -5,7 +5,9 @@ use core::ops::Bound;
 use std::{borrow::Cow, collections::BTreeMap, sync::LazyLock};
 
 use smallvec::SmallVec;
-use tidegate_policy::{Action, Context, Principal, Request, internals::CompiledStatement};
+use tidegate_policy::{
+    Action, Context, Principal, Request, internals::CompiledStatement, wildcard_matches,
+};
 
 use super::classification::{ActionClass, classify};
 use crate::escalation::service_steps;
@@ -87,6 +89,11 @@ static INDEXED: LazyLock<BTreeMap<&str, StepAction>> = LazyLock::new(|| {
 
 static BY_LOWERCASE_NAME: LazyLock<BTreeMap<&str, &StepAction>> =
     LazyLock::new(|| INDEXED.values().map(|known| (known.action.lower(), known)).collect());
+
+/// Returns `true` if a lowercase pattern matches an action that can be in an [`ActionSet`].
+pub(crate) fn may_match_step(pattern: &str) -> bool {
+    BY_LOWERCASE_NAME.keys().any(|name| wildcard_matches(pattern, name))
+}
 
 /// An action, with its position in an [`ActionSet`] if it has one.
 #[derive(Clone)]
