@@ -9,6 +9,15 @@
 //! | `search` | an upper bound that proves "no path", and the search for a shortest path |
 //! | `surface`, `widening` | the statements that all paths consist of, and how they became wider |
 //!
+//! # Terms
+//!
+//! - An *entity* is a user, role, group or policy. An *identity* is a user or role with the
+//!   attributes of one set of credentials. The attacker *holds* the identities that it obtained.
+//! - A *step* is one API call. A *hop* is a step, or a few, that obtains another identity. A *move*
+//!   is one that changes an entity. A *form* of an entity is its state after some changes.
+//! - A *guess* is an assumption about something that the input does not show.
+//! - All loops charge their work to a meter, and end early once it is used up.
+//!
 //! # Invariants
 //!
 //! - The evaluator has allowed every step as a concrete request, after the steps before it.

@@ -108,7 +108,8 @@ impl EscalationArgs {
     }
 
     fn validate(&self, services: &ServiceDefinitions) -> Result<(), UsageError> {
-        let (is_live, allow_unknown) = (self.account.is_none(), self.catalog.allow_unknown_actions);
+        let is_live = self.account.is_none();
+        let allow_unknown = self.catalog.allow_unknown_actions;
         if is_live && allow_unknown {
             let message = "--allow-unknown-actions requires --account; for a live account, set \
                            `allow_unknown_actions` on the node";

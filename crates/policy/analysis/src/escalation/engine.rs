@@ -96,6 +96,11 @@ impl<'a> Engine<'a> {
         self.accounts.by_id.get(&id)
     }
 
+    /// Returns the entity of the input that has this ARN.
+    pub(super) fn entity(&self, arn: &str) -> Option<&Rc<Entity>> {
+        self.account(AccountId::in_arn(arn)?)?.entities.get(arn)
+    }
+
     pub(super) fn aliases_of(&self, entity: &Entity) -> BTreeSet<Rc<str>> {
         self.aliases.borrow().get(&entity.arn).cloned().unwrap_or_default()
     }
@@ -113,7 +118,8 @@ impl<'a> Engine<'a> {
 
     /// Returns credentials of a user or role.
     pub(super) fn identity(&self, entity: &Rc<Entity>, session: Session) -> Option<Rc<Identity>> {
-        let (home, session) = (self.account(entity.account)?, Rc::new(session));
+        let home = self.account(entity.account)?;
+        let session = Rc::new(session);
         let key = (Rc::clone(&entity.arn), Rc::clone(&session));
         let create = || Rc::new(Identity::new(home, Rc::clone(entity), session, self.options.now));
         Some(if self.is_shared(entity) {
@@ -229,11 +235,18 @@ impl Meter<'_> {
         }
         let limit = WorkLimit::new(EVALUATION_STEPS_MAX);
         let result = run(limit.budget());
-        self.spend(usize::try_from(limit.spent()).map_or(usize::MAX, |n| n / STEPS_PER_WORK))
-            .then_some(())?;
-        limit.budget().check().map_err(|_| self.record(Limit::Work)).ok().map(|()| result)
+        let work = usize::try_from(limit.spent()).map_or(usize::MAX, |n| n / STEPS_PER_WORK);
+        if !self.spend(work) {
+            return None;
+        }
+        if limit.budget().check().is_err() {
+            self.record(Limit::Work);
+            return None;
+        }
+        Some(result)
     }
 
+    /// Returns `true` if the work is used up, and then records that as a limit.
     pub(super) fn is_spent(&self) -> bool {
         let is_spent = self.remaining.get() == 0;
         if is_spent {
@@ -274,16 +287,17 @@ impl<K: Ord, V: Clone> Cache<K, V> {
     pub(super) fn get(&self, key: K, meter: &Meter<'_>, compute: impl FnOnce() -> V) -> V {
         let cached = self.entries.borrow().get(&key).cloned();
         let (value, limit) = cached.unwrap_or_else(|| {
-            let entry = meter.observe(compute);
+            let (value, limit) = meter.observe(compute);
             if self.items.get() > CACHE_ITEMS_MAX {
                 self.entries.take();
                 self.items.take();
             }
-            if entry.1.is_none() || !meter.is_spent() {
-                self.items.set(self.items.get() + 1 + (self.count_items)(&entry.0));
-                self.entries.borrow_mut().insert(key, entry.clone());
+            // A value that was cut off for lack of work may be complete in a later phase.
+            if limit.is_none() || !meter.is_spent() {
+                self.items.set(self.items.get() + 1 + (self.count_items)(&value));
+                self.entries.borrow_mut().insert(key, (value.clone(), limit.clone()));
             }
-            entry
+            (value, limit)
         });
         if let Some(limit) = limit {
             meter.record(limit);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use tidegate_base::{AccountId, UnixMillis};
-use tidegate_policy::Context;
+use tidegate_policy::{Context, global_keys};
 
 /// Where a path ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,11 +65,11 @@ impl Options {
     /// address that policies have no reason to list (RFC 2544).
     pub fn request_context(&self) -> Context {
         Context::default()
-            .with("aws:CurrentTime", self.now.to_string())
-            .with("aws:EpochTime", (self.now.0 / 1_000).to_string())
-            .with("aws:RequestedRegion", self.region.as_str())
-            .with("aws:SecureTransport", true)
-            .with("aws:SourceIp", "198.18.0.1")
-            .with("aws:ViaAWSService", false)
+            .with(global_keys::CURRENT_TIME, self.now.to_string())
+            .with(global_keys::EPOCH_TIME, (self.now.0 / 1_000).to_string())
+            .with(global_keys::REQUESTED_REGION, self.region.as_str())
+            .with(global_keys::SECURE_TRANSPORT, true)
+            .with(global_keys::SOURCE_IP, "198.18.0.1")
+            .with(global_keys::VIA_AWS_SERVICE, false)
     }
 }

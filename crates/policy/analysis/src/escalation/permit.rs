@@ -9,8 +9,9 @@ use std::{borrow::Cow, rc::Rc, sync::Arc};
 
 use tidegate_base::AccountId;
 use tidegate_policy::{
-    Assumption, Context, Guardrails, PolicySet, Principal, Request, SessionContext, StatementRef,
-    UnknownKeys, authorize,
+    Assumption, Budget, Context, Guardrails, PolicySet, Principal, Request, SessionContext,
+    StatementRef, UnknownKeys, authorize,
+    global_keys::{self, REQUEST_TAG, TAG_KEYS},
     internals::{Key, simulated_context},
 };
 
@@ -24,7 +25,8 @@ mod attempt;
 mod keys;
 mod samples;
 
-pub(super) use attempt::{Attempt, Owner, REQUEST_TAG, Target, Values, tag_key};
+use attempt::Passed;
+pub(super) use attempt::{Attempt, Owner, Target, Values};
 use keys::{Freedom, OpenKey, Test};
 pub(super) use keys::{is_claim, is_environment};
 pub(super) use samples::{example, is_name, is_valid, resolve};
@@ -57,14 +59,15 @@ impl Engine<'_> {
 
     fn permit_as_named(&self, actor: &Identity, attempt: &Attempt<'_>) -> Option<Permit> {
         let entity = attempt.entity();
-        let trust = entity.and_then(|role| role.trust.as_ref()).filter(|_| attempt.is_assume());
+        let trust = entity.and_then(|role| role.trust.as_ref());
+        let trust = if attempt.is_assume() { trust } else { None };
+        // Only a trust policy can admit another account, or a caller that lacks the permission.
         let is_foreign = entity.is_some_and(|entity| entity.account != actor.entity.account);
-        if trust.is_none() && (is_foreign || actor.actions.contains(&attempt.action) == Some(false))
-            || actor.problem().is_some()
-            || self.meter.is_spent()
-        {
+        let needs_trust = is_foreign || actor.actions.contains(&attempt.action) == Some(false);
+        if needs_trust && trust.is_none() || actor.problem().is_some() || self.meter.is_spent() {
             return None;
         }
+
         let mut policies = Cow::Borrowed(&actor.policies);
         if let Some(trust) = trust {
             policies.to_mut().resource.clone_from(&trust.compiled);
@@ -72,13 +75,16 @@ impl Engine<'_> {
         let owner = self.account(entity.unwrap_or(&actor.entity).account)?;
         let bytes: usize = actor.binding_policies().chain(trust).map(|p| p.text().len()).sum();
         let cost = 1 + bytes / 32_768;
-        let other_owner = AccountId::in_arn(attempt.resource())
-            .or_else(|| (attempt.owner == Owner::Other).then(|| self.unknown_account())?)
-            .filter(|id| *id != owner.id);
+        let resource_account = match AccountId::in_arn(attempt.resource()) {
+            None if attempt.owner == Owner::Other => self.unknown_account(),
+            named => named,
+        };
+        let other_owner = resource_account.filter(|id| *id != owner.id);
         Solver { engine: self, actor, attempt, owner, other_owner, trust, policies, cost }.solve()
     }
 }
 
+/// The search for values with which one request is allowed.
 struct Solver<'a> {
     engine: &'a Engine<'a>,
     actor: &'a Identity,
@@ -95,36 +101,55 @@ struct Solver<'a> {
 
 impl Solver<'_> {
     fn solve(&self) -> Option<Permit> {
-        let (principal, mut values) = (&self.actor.principal, self.attempt.values.clone());
-        if let Some(statements) = self.evaluate(principal, &values, &[]) {
-            return Some(Permit { step: self.step(&statements), values, session: None });
+        let values = &self.attempt.values;
+        if let Some(statements) = self.evaluate(&self.actor.principal, values, &[]) {
+            let step = self.step(&statements);
+            return Some(Permit { step, values: values.clone(), session: None });
         }
         if self.engine.meter.is_spent() {
             return None;
         }
+
         let tests = self.tests();
-        let all = self.open_keys(&tests);
-        if all.len() > OPEN_KEYS_MAX {
+        let keys = self.open_keys(&tests);
+        if keys.len() > OPEN_KEYS_MAX {
             self.engine.meter.record(Limit::Work);
             return None;
         }
-        let needed = all.iter().take_while(|key| !key.freedom.is_chosen()).count();
-        let mut others = self.other_credentials(&tests);
+        let mut sessions = self.other_credentials(&tests);
         for withheld in self.engine.withheld.borrow().iter().filter(|c| c.context.is_none()) {
-            others.retain(|(_, needs)| needs.kind != withheld.kind);
+            sessions.retain(|(_, needs)| needs.kind != withheld.kind);
         }
-        for keys in [all.get(needed..), (needed > 0).then_some(&*all)].into_iter().flatten() {
-            let own = (!keys.is_empty()).then_some((principal, None));
-            let others = others.iter().map(|(principal, needs)| (principal, Some(needs)));
-            for (principal, needs) in own.into_iter().chain(others) {
-                let Some(statements) = self.assign(principal, &mut values, keys) else { continue };
-                let mut step = self.step(&statements);
-                step.conditions.extend(needs.cloned());
-                for key in keys {
-                    self.describe(key, &values, &mut step);
-                }
-                return Some(Permit { step, values, session: principal.session.clone() });
+
+        // The keys that the caller chooses freely come last. They add no condition to the step, so
+        // they are first tried alone.
+        let first_chosen = keys.partition_point(|key| !key.freedom.is_chosen());
+        let permit = self.solve_for(keys.get(first_chosen..)?, &sessions);
+        if permit.is_some() || first_chosen == 0 {
+            return permit;
+        }
+        self.solve_for(&keys, &sessions)
+    }
+
+    /// Varies `keys`, first with the caller's own credentials and then with each of `sessions`.
+    fn solve_for(
+        &self,
+        keys: &[OpenKey<'_>],
+        sessions: &[(Principal, Condition)],
+    ) -> Option<Permit> {
+        // The caller's own credentials were already tried without any key.
+        let own = (!keys.is_empty()).then_some((&self.actor.principal, None));
+        let others = sessions.iter().map(|(principal, needs)| (principal, Some(needs)));
+
+        let mut values = self.attempt.values.clone();
+        for (principal, needs) in own.into_iter().chain(others) {
+            let Some(statements) = self.assign(principal, &mut values, keys) else { continue };
+            let mut step = self.step(&statements);
+            step.conditions.extend(needs.cloned());
+            for key in keys {
+                self.describe(key, &values, &mut step);
             }
+            return Some(Permit { step, values, session: principal.session.clone() });
         }
         None
     }
@@ -162,12 +187,16 @@ impl Solver<'_> {
         values: &Values,
         unassigned: &[OpenKey<'_>],
     ) -> Option<Vec<StatementRef>> {
-        self.engine.meter.spend(self.cost).then_some(())?;
+        let meter = &self.engine.meter;
+        if !meter.spend(self.cost) {
+            return None;
+        }
+
         let mut context = self.attempt.context(&self.engine.context, values);
         if !unassigned.is_empty() {
             let mut undetermined: Vec<_> = unassigned.iter().map(|k| k.name.to_string()).collect();
-            if undetermined.iter().any(|name| tag_key(name, REQUEST_TAG).is_some()) {
-                undetermined.extend(["aws:TagKeys", "sts:TransitiveTagKeys"].map(String::from));
+            if undetermined.iter().any(|name| global_keys::is(name, REQUEST_TAG)) {
+                undetermined.extend([TAG_KEYS, "sts:TransitiveTagKeys"].map(String::from));
             }
             let keys = UnknownKeys { undetermined, inherited: Vec::new() };
             context.set_unknown_keys(Arc::new(keys), Assumption::Best);
@@ -175,6 +204,7 @@ impl Solver<'_> {
         if values.0.iter().any(|(name, _)| !matches!(Key::new(name), Key::Context(_))) {
             context = simulated_context(context);
         }
+
         // RCPs do not govern the resources of other accounts.
         let has_rcps = self.other_owner.is_none() && self.attempt.owner != Owner::Departed;
         let owner = self.engine.account(self.other_owner.unwrap_or(self.owner.id));
@@ -185,28 +215,37 @@ impl Solver<'_> {
             resource_control: if has_rcps { &self.owner.resource_control } else { &[] },
         };
         let request = self.request(principal, &context);
-        let has_tags = !values.tags().is_empty()
-            || self.trust.is_some() && !self.actor.session.transitive_tags.is_empty();
-        let implied = self.attempt.implied(has_tags, values.get("sts:SourceIdentity").is_some());
+        let inherits_tags = self.trust.is_some() && !self.actor.session.transitive_tags.is_empty();
+        let implied = self.attempt.implied(Passed {
+            tags: inherits_tags || !values.tags().is_empty(),
+            source_identity: values.get("sts:SourceIdentity").is_some(),
+        });
+
         let mut statements = Vec::new();
         for action in [&self.attempt.action].into_iter().chain(&implied) {
-            let decision = self.engine.meter.evaluate(|budget| {
+            let decision = meter.evaluate(|budget| {
                 let request = Request { action: &action.action, budget, ..request };
                 guardrails.authorize(&self.policies, &request)
             })?;
-            statements.extend(decision.is_allowed().then_some(decision.statements)?);
+            if !decision.is_allowed() {
+                return None;
+            }
+            statements.extend(decision.statements);
         }
-        let mut probes = self.attempt.probes().iter();
-        let is_allowed = probes.all(|(action, resource)| {
-            let request = Request { action: &action.action, resource, ..request };
-            self.engine.meter.spend(self.cost)
-                && self
-                    .engine
-                    .meter
-                    .evaluate(|budget| authorize(&self.policies, &Request { budget, ..request }))
-                    .is_some_and(|decision| decision.is_allowed())
-        });
-        is_allowed.then_some(statements)
+
+        for (action, resource) in self.attempt.probes() {
+            if !meter.spend(self.cost) {
+                return None;
+            }
+            let decision = meter.evaluate(|budget| {
+                let request = Request { action: &action.action, resource, budget, ..request };
+                authorize(&self.policies, &request)
+            })?;
+            if !decision.is_allowed() {
+                return None;
+            }
+        }
+        Some(statements)
     }
 
     fn request<'r>(&'r self, principal: &'r Principal, context: &'r Context) -> Request<'r> {
@@ -220,29 +259,30 @@ impl Solver<'_> {
     /// Returns the conditions of the statements that can apply to the call.
     fn tests(&self) -> Vec<Test<'_>> {
         let request = self.request(&self.actor.principal, &self.engine.context);
-        let implied = self.attempt.implied(true, true);
-        let applies = |statement: &PolicyStatement<'_>| {
-            let (compiled, has_boundary) = (statement.compiled, self.policies.boundary.is_some());
+        let implied = self.attempt.implied(Passed::ALL);
+        let has_boundary = self.policies.boundary.is_some();
+        let applies = |statement: PolicyStatement<'_>| {
+            // The probes stand for all requests, so any of the caller's own statements can apply.
+            if !statement.is_guardrail && !self.attempt.probes().is_empty() {
+                return true;
+            }
+            let compiled = statement.compiled;
+            let covers_resource =
+                |budget: Budget<'_>| compiled.covers_resource(&Request { budget, ..request });
             let mut actions = [&self.attempt.action].into_iter().chain(&implied);
-            !statement.is_guardrail && !self.attempt.probes().is_empty()
-                || actions.any(|action| statement.covers(action))
-                    && compiled.match_principal(request.principal, has_boundary).is_some()
-                    && self
-                        .engine
-                        .meter
-                        .evaluate(|budget| compiled.covers_resource(&Request { budget, ..request }))
-                        == Some(true)
+            actions.any(|action| statement.covers(action))
+                && compiled.match_principal(request.principal, has_boundary).is_some()
+                && self.engine.meter.evaluate(covers_resource) == Some(true)
         };
+
         let policies = self.actor.binding_policies().chain(self.trust).chain(&self.owner.rcps);
-        let statements = policies.flat_map(|policy| policy.statements());
         let mut tests = Vec::new();
-        for statement in statements.filter(|s| !s.compiled.conditions.is_empty() && applies(s)) {
-            let (conditions, is_guardrail) = (statement.conditions(), statement.is_guardrail);
-            tests.extend(conditions.map(|(compiled, entry)| Test {
-                compiled,
-                entry,
-                is_guardrail,
-            }));
+        for statement in policies.flat_map(|policy| policy.statements()) {
+            if !statement.compiled.conditions.is_empty() && applies(statement) {
+                for (compiled, entry) in statement.conditions() {
+                    tests.push(Test { compiled, entry, is_guardrail: statement.is_guardrail });
+                }
+            }
         }
         self.engine.meter.spend(tests.len() / 8);
         tests
@@ -251,29 +291,38 @@ impl Solver<'_> {
     /// Returns the other kinds of session that the caller may have, with what each needs.
     fn other_credentials(&self, tests: &[Test<'_>]) -> Vec<(Principal, Condition)> {
         let Identity { principal, session, entity, .. } = self.actor;
-        let mut tests = tests.iter().filter(|t| matches!(t.compiled.key, Key::Session(_)));
-        if tests.clone().next().is_none()
+        let on_session =
+            || tests.iter().filter(|test| matches!(test.compiled.key, Key::Session(_)));
+        if on_session().next().is_none()
             || principal.kind.is_accountless()
             || matches!(session.origin, Origin::Mfa | Origin::Service)
         {
             return Vec::new();
         }
-        let is_hidden = self.engine.options.hide_guardrails && tests.all(|test| test.is_guardrail);
-        let option = |keys, kind: ConditionKind, what: &str| {
-            let needs = kind.needs(format!("{what} as {}", entity.arn));
-            (
-                principal.clone().with_session(keys),
-                if is_hidden { Condition::hidden() } else { needs },
-            )
+
+        let is_hidden =
+            self.engine.options.hide_guardrails && on_session().all(|test| test.is_guardrail);
+        let condition = |kind: ConditionKind, what: &str| {
+            if is_hidden {
+                Condition::hidden()
+            } else {
+                kind.needs(format!("{what} as {}", entity.arn))
+            }
         };
-        let new = || SessionContext::new(self.engine.options.now);
-        let console = (session.origin == Origin::AccessKey)
-            .then(|| option(new(), ConditionKind::Data, "a console session"));
-        let keys = principal.session.as_deref().map_or_else(new, Clone::clone);
-        let mfa = option(keys.with_mfa(Duration::ZERO), ConditionKind::Mfa, "MFA");
-        console.into_iter().chain([mfa]).collect()
+        let new_session = || SessionContext::new(self.engine.options.now);
+
+        let mut options = Vec::new();
+        if session.origin == Origin::AccessKey {
+            let console = principal.clone().with_session(new_session());
+            options.push((console, condition(ConditionKind::Data, "a console session")));
+        }
+        let current = principal.session.as_deref().map_or_else(new_session, Clone::clone);
+        let with_mfa = principal.clone().with_session(current.with_mfa(Duration::ZERO));
+        options.push((with_mfa, condition(ConditionKind::Mfa, "MFA")));
+        options
     }
 
+    /// Creates the step for a request that the statements in `allowing` allow.
     fn step(&self, allowing: &[StatementRef]) -> Step {
         self.engine.meter.spend(STORAGE_WORK);
         let mut statements = Vec::new();
@@ -304,9 +353,13 @@ impl Solver<'_> {
         if let Some(trust) = self.trust.filter(|trust| has(trust)) {
             return Some(id(self.attempt.resource(), None, trust));
         }
-        let mut grants = self.actor.entity.grants.iter().filter(|_| self.actor.home.is_some());
-        let grant = grants.find(|grant| has(&grant.policy))?;
-        let owner = if grant.is_inline() { &grant.holder } else { &grant.name };
-        Some(id(owner, grant.is_inline().then_some(&grant.name), &grant.policy))
+        // The policy of an outsider is only assumed.
+        self.actor.home.as_ref()?;
+        let grant = self.actor.entity.grants.iter().find(|grant| has(&grant.policy))?;
+        if grant.is_inline() {
+            Some(id(&grant.owner, Some(&grant.name), &grant.policy))
+        } else {
+            Some(id(&grant.name, None, &grant.policy))
+        }
     }
 }

@@ -101,8 +101,12 @@ impl From<Path> for Outcome {
     fn from(path: Path) -> Self {
         let unlisted = path.steps.iter().find(|step| step.doubt() == Doubt::Unlisted);
         if let Some(Step { action, resource, call: Call::Service { service, .. }, .. }) = unlisted {
-            let (role, service, action) = (resource.clone(), service.clone(), action.clone());
-            return Self::Unknown { reason: Limit::PassRole { role, service, action } };
+            let reason = Limit::PassRole {
+                role: resource.clone(),
+                service: service.clone(),
+                action: action.clone(),
+            };
+            return Self::Unknown { reason };
         }
         match path.doubt() {
             Doubt::None => Self::Certain(path),
@@ -243,7 +247,8 @@ impl fmt::Display for StatementId {
         if let Some(sid) = &self.sid {
             write!(f, " ({sid})")?;
         }
-        let (owner, new) = (&self.owner, if self.is_new { "new " } else { "" });
+        let owner = &self.owner;
+        let new = if self.is_new { "new " } else { "" };
         match &self.policy {
             Some(name) => write!(f, " of the {new}inline policy {name} of {owner}"),
             None if iam_arn::has_type(owner, "role") => {

@@ -177,8 +177,8 @@ impl Engine<'_> {
 
     /// Creates a hop, unless it has no steps or no credentials.
     fn hop(mut steps: Vec<Step>, to: Option<Rc<Identity>>) -> Option<Hop> {
-        let (last, to) = (steps.last_mut()?, to?);
-        last.require_enabled(&to.entity);
+        let to = to?;
+        steps.last_mut()?.require_enabled(&to.entity);
         Some(Hop { steps: steps.into_iter().map(Rc::new).collect(), to })
     }
 
@@ -197,6 +197,7 @@ impl Engine<'_> {
         let mut patterns: Vec<_> =
             actions.iter().flat_map(|action| self.allowed_patterns(actor, action)).collect();
         if !patterns.is_empty() {
+            // An entity also counts if it can be renamed to match.
             let aliases = self.aliases.borrow();
             let matches = |arn: &Rc<str>| patterns.iter().any(|p| self.meter.matches(p, arn));
             let renamed = aliases.iter().filter(|(_, others)| others.iter().any(matches));
@@ -206,12 +207,14 @@ impl Engine<'_> {
         }
         patterns.sort();
         patterns.dedup();
+
         if let Scope::Altered(entities) = scope {
             self.meter.spend(entities.len() * patterns.len() / 16);
             let own = entities.iter().filter(|e| e.kind == kind && e.account == home.id);
             let matches = |e: &&Rc<Entity>| patterns.iter().any(|p| self.meter.matches(p, &e.arn));
             return own.take_while(|_| !self.meter.is_spent()).filter(matches).cloned().collect();
         }
+
         let mut found = BTreeMap::new();
         for pattern in patterns.iter().take_while(|_| !self.meter.is_spent()) {
             let candidates = home.candidates(kind, pattern);
@@ -224,8 +227,7 @@ impl Engine<'_> {
 
     /// Returns the current form of a group or customer managed policy of the subject's account.
     fn related(&self, world: &World, subject: &Entity, arn: &str) -> Option<Rc<Entity>> {
-        let is_own = tidegate_base::AccountId::in_arn(arn) == Some(subject.account);
-        let entity = self.account(subject.account)?.entities.get(arn).filter(|_| is_own)?;
+        let entity = self.entity(arn).filter(|entity| entity.account == subject.account)?;
         Some(world.current(entity))
     }
 
@@ -235,7 +237,9 @@ impl Engine<'_> {
 
     /// Finds an actor that can make the call.
     fn call_by_any(&self, actors: &[Actor], attempt: &Attempt<'_>, call: Call) -> Option<Act> {
-        self.meter.spend(actors.len() / 32).then_some(())?;
+        if !self.meter.spend(actors.len() / 32) {
+            return None;
+        }
         let acts =
             actors.iter().filter_map(|(n, actor)| Some((*n, self.permit(actor, attempt)?.step)));
         let (actor, step) = most_certain(acts, |(_, step)| step.is_certain())?;

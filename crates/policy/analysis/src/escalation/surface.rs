@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use tidegate_base::AccountId;
+use tidegate_policy::global_keys;
 
 use super::world::Reach;
 
@@ -21,7 +23,7 @@ pub(super) const UNLISTED_ACTION: &str = "any:thing";
 #[serde(default, deny_unknown_fields)]
 pub struct AttackSurface {
     /// Users, roles, groups and policies by ARN. A stored policy version has its ID appended.
-    pub(super) identities: BTreeMap<String, Privileged>,
+    pub(super) identities: BTreeMap<String, PrivilegedIdentity>,
     /// The organization's policies, by account ID.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) guardrails: BTreeMap<String, Guardrails>,
@@ -35,7 +37,7 @@ pub struct AttackSurface {
 /// A privileged identity's relation to the goal, from the weakest to the strongest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Standing {
+pub(super) enum PathStatus {
     /// It has no path, but a principal that has one can use its permissions.
     #[default]
     Indirect,
@@ -50,8 +52,8 @@ pub(super) enum Standing {
 /// One privileged identity.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Privileged {
-    pub(super) access: Standing,
+pub(super) struct PrivilegedIdentity {
+    pub(super) access: PathStatus,
     /// One of the principals that can use an indirect identity.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) used_by: Option<String>,
@@ -110,7 +112,7 @@ impl AttackSurface {
 
     /// Removes the identities that are recorded only because they may reach an unread account.
     pub(crate) fn within_input(mut self) -> Self {
-        self.identities.retain(|_, one| one.access != Standing::Unexamined);
+        self.identities.retain(|_, identity| identity.access != PathStatus::Unexamined);
         self
     }
 
@@ -119,25 +121,57 @@ impl AttackSurface {
         self.guardrails.values().any(|guardrails| guardrails.hidden.is_some())
     }
 
+    /// Returns the organization's policies for the account in `arn`.
+    pub(super) fn guardrails_of(&self, arn: &str) -> &Guardrails {
+        static NONE: Guardrails =
+            Guardrails { scps: BTreeSet::new(), rcps: Rules::new(), hidden: None };
+        AccountId::digits_in_arn(arn).and_then(|id| self.guardrails.get(id)).unwrap_or(&NONE)
+    }
+
     /// Returns the attributes of identities that some statement depends on, such as `tag/team`.
     pub(super) fn tested_attributes(&self) -> BTreeSet<String> {
-        let own = self.identities.values();
-        let own = own.flat_map(|one| one.boundary.iter().chain([&one.trust, &one.permissions]));
-        let shared = self.guardrails.values().flat_map(|one| one.scps.iter().chain([&one.rcps]));
-        let keys: BTreeSet<_> = own.chain(shared).flatten().flat_map(Rule::keys).collect();
-        let attribute = |key: &str| {
-            let key = key.to_lowercase();
-            let name = key.strip_prefix("aws:").or_else(|| key.strip_prefix("iam:"))?;
-            Some(name.trim_start_matches("principal").trim_start_matches("resource").to_owned())
-        };
-        keys.into_iter().filter_map(attribute).collect()
+        let mut lists: Vec<&Rules> = Vec::new();
+        for identity in self.identities.values() {
+            lists.extend([&identity.trust, &identity.permissions]);
+            lists.extend(&identity.boundary);
+        }
+        for guardrails in self.guardrails.values() {
+            lists.extend(&guardrails.scps);
+            lists.push(&guardrails.rcps);
+        }
+        let keys: BTreeSet<_> = lists.into_iter().flatten().flat_map(Rule::keys).collect();
+        keys.into_iter().filter_map(attribute_name).collect()
     }
 }
 
-impl Privileged {
+/// Returns the attribute that a condition key reads, whether from the caller or from the resource.
+/// For example, `aws:PrincipalTag/team` and `iam:ResourceTag/team` both read `tag/team`.
+fn attribute_name(key: &str) -> Option<String> {
+    let (service, name) = key.split_once(':')?;
+    if !global_keys::has_aws_prefix(key) && !service.eq_ignore_ascii_case("iam") {
+        return None;
+    }
+    let name = name.to_lowercase();
+    Some(name.trim_start_matches("principal").trim_start_matches("resource").to_owned())
+}
+
+impl PrivilegedIdentity {
     /// Returns `true` if it meets the goal without a step or a condition.
     pub(super) fn has_goal(&self) -> bool {
-        self.already && self.access == Standing::Certain
+        self.already && self.access == PathStatus::Certain
+    }
+
+    /// Returns `true` if it has a path with steps, but only to an administrator with exceptions.
+    pub(super) fn has_limited_path(&self) -> bool {
+        self.limited && !self.already
+    }
+
+    /// Returns `false` if its trust policy names no principal of the account with this ID.
+    pub(super) fn may_trust(&self, account: &str) -> bool {
+        self.trusted().any(|name| {
+            // A unique ID, such as `AROA...`, does not show its account.
+            name == "*" || name.starts_with('A') || name.split(':').any(|field| field == account)
+        })
     }
 
     /// Iterates over the principals that its trust policy allows, with `*` for any.

@@ -1,28 +1,23 @@
 //! Finds the escalation paths that are new or wider than before (ADR 48).
+//!
+//! Two attack surfaces are compared identity by identity. An identity that only the new one has is
+//! a new path. For the others, the prover must show that no step has become allowed.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use serde::Serialize;
-use serde_json::json;
 use tidegate_base::AccountId;
-use tidegate_policy::{PolicyKind, PolicySet, iam_arn, with_rcp_full_access};
+use tidegate_policy::iam_arn;
 
 use super::{
-    ALLOW_ALL, Goal,
-    surface::{AttackSurface, Guardrails, Privileged, Rule, Rules, Standing, UNLISTED_ACTION},
-    world::Policy,
-};
-use crate::{
-    glob::Glob,
-    reachability::{
-        Caller, CallerKind, SearchLimit,
-        documents::DocumentCache,
-        prove::{Budget, Proof, Query, all_classes},
-    },
+    Goal,
+    surface::{AttackSurface, PathStatus, PrivilegedIdentity, Rule, Rules, UNLISTED_ACTION},
 };
 
+mod proof;
 mod scope;
 
+use proof::{Comparison, Policies};
 use scope::{Requests, SESSION_ACTIONS};
 
 /// A change that was not proved to leave the paths to the goal as narrow as they were.
@@ -60,71 +55,83 @@ pub fn widenings(
     principals: &[String],
     should_continue: &dyn Fn() -> bool,
 ) -> Vec<Widening> {
-    // An attribute that only one version tests has any value in the proofs.
-    let attributes = &old.tested_attributes() & &new.tested_attributes();
+    let reachable = scope::reachable(new, principals);
+    let mut arns: Vec<_> = new.identities.keys().map(String::as_str).collect();
+    if !principals.is_empty() {
+        arns.retain(|arn| reachable.contains(arn));
+    }
     let mut comparer = Comparer {
         old,
         new,
         goal,
-        attributes,
+        // An attribute that only one version tests has any value in the proofs.
+        attributes: &old.tested_attributes() & &new.tested_attributes(),
         opened: BTreeSet::new(),
         new_links: new_links(old, new),
         should_continue,
     };
-    let reachable = scope::reachable(new, principals);
-    let arns = new.identities.keys().map(String::as_str);
-    let arns = arns.filter(|arn| principals.is_empty() || reachable.contains(arn));
-    let trusts: Vec<_> =
-        arns.take_while(|_| should_continue()).map(|arn| (arn, comparer.trust(arn))).collect();
-    comparer.opened = trusts.iter().filter(|(_, found)| found.is_some()).map(|t| t.0).collect();
-    let mut all = Vec::new();
-    for (arn, trust) in trusts.into_iter().take_while(|_| should_continue()) {
-        let Some(found) = worst(trust.into_iter().chain(comparer.identity(arn))) else { continue };
-        let [before, after] = [old, new].map(|surface| describe(surface, arn));
-        let (removed, added) = (Vec::from_iter(&before - &after), Vec::from_iter(&after - &before));
-        all.push(Widening { subject: arn.to_owned(), removed, added, ..found });
+
+    // Trust policies come first, because comparing a caller depends on which of them are wider.
+    let mut trust_changes = Vec::new();
+    for arn in arns.into_iter().take_while(|_| should_continue()) {
+        let change = comparer.trust(arn);
+        if change.is_some() {
+            comparer.opened.insert(arn);
+        }
+        trust_changes.push((arn, change));
     }
-    for (id, before) in old.guardrails.iter().filter(|(_, before)| before.hidden.is_some()) {
-        if new.guardrails.get(id) != Some(before) {
+
+    let mut all = Vec::new();
+    for (arn, trust) in trust_changes.into_iter().take_while(|_| should_continue()) {
+        let Some(found) = worst(trust.into_iter().chain(comparer.identity(arn))) else { continue };
+        let before = describe(old, arn);
+        let after = describe(new, arn);
+        all.push(Widening {
+            subject: arn.to_owned(),
+            removed: before.difference(&after).cloned().collect(),
+            added: after.difference(&before).cloned().collect(),
+            ..found
+        });
+    }
+
+    for (id, before) in &old.guardrails {
+        if before.hidden.is_some() && new.guardrails.get(id) != Some(before) {
             let found = Widening::unknown("its hidden SCPs or RCPs have changed");
             all.push(Widening { subject: format!("account {id}"), ..found });
         }
     }
     let stopped = (!should_continue()).then_some("the comparison was stopped before it finished");
-    let incomplete = new.incomplete.as_deref().or(stopped).map(Widening::unknown);
-    all.extend(incomplete.map(|found| Widening { subject: "other identities".into(), ..found }));
+    if let Some(reason) = new.incomplete.as_deref().or(stopped) {
+        all.push(Widening { subject: "other identities".into(), ..Widening::unknown(reason) });
+    }
     all
 }
 
 /// Returns the first confirmed change, or else the first unknown one.
-fn worst(mut changes: impl Iterator<Item = Widening>) -> Option<Widening> {
-    let first = changes.next()?;
-    if first.is_unknown {
-        changes.find(|next| !next.is_unknown).or(Some(first))
-    } else {
-        Some(first)
-    }
-}
-
-fn guardrails<'a>(surface: &'a AttackSurface, arn: &str) -> &'a Guardrails {
-    static NONE: Guardrails =
-        Guardrails { scps: BTreeSet::new(), rcps: Rules::new(), hidden: None };
-    AccountId::digits_in_arn(arn).and_then(|id| surface.guardrails.get(id)).unwrap_or(&NONE)
+fn worst(changes: impl IntoIterator<Item = Widening>) -> Option<Widening> {
+    super::steps::most_certain(changes, |change| !change.is_unknown)
 }
 
 /// Returns one line for each statement and attribute that applies to an identity.
 fn describe(surface: &AttackSurface, arn: &str) -> BTreeSet<String> {
-    let (shared, mut lines) = (guardrails(surface, arn), BTreeSet::new());
-    let mut lists = vec![("RCP", &shared.rcps)];
-    lists.extend(shared.scps.iter().map(|level| ("SCP", level)));
-    if let Some(one) = surface.identities.get(arn) {
-        lists.extend([("trust", &one.trust), ("policy", &one.permissions)]);
-        lists.extend(one.boundary.iter().map(|rules| ("boundary", rules)));
-        lines.extend(one.attributes.iter().map(|(name, value)| format!("{name}: {value}")));
-        lines.extend(one.exceptions.iter().map(|action| format!("exception: {action}")));
-    }
-    for (label, rules) in lists {
+    let mut lines = BTreeSet::new();
+    let mut add = |label: &str, rules: &Rules| {
         lines.extend(rules.iter().map(|rule| format!("{label}: {rule}")));
+    };
+    let guardrails = surface.guardrails_of(arn);
+    add("RCP", &guardrails.rcps);
+    for level in &guardrails.scps {
+        add("SCP", level);
+    }
+
+    if let Some(identity) = surface.identities.get(arn) {
+        add("trust", &identity.trust);
+        add("policy", &identity.permissions);
+        if let Some(boundary) = &identity.boundary {
+            add("boundary", boundary);
+        }
+        lines.extend(identity.attributes.iter().map(|(name, value)| format!("{name}: {value}")));
+        lines.extend(identity.exceptions.iter().map(|action| format!("exception: {action}")));
     }
     lines
 }
@@ -148,6 +155,26 @@ fn new_links<'a>(old: &AttackSurface, new: &'a AttackSurface) -> Vec<NewLink<'a>
     links
 }
 
+/// The two versions of an identity that both surfaces have.
+struct Versions<'a> {
+    arn: &'a str,
+    old: &'a PrivilegedIdentity,
+    new: &'a PrivilegedIdentity,
+    /// Its permissions, boundary and SCPs in each version.
+    before: Policies<'a>,
+    after: Policies<'a>,
+}
+
+impl<'a> Versions<'a> {
+    /// Returns a comparison of two sets of policies for this identity's requests.
+    fn comparing<'p>(&self, old: Policies<'p>, new: Policies<'p>) -> Comparison<'p>
+    where
+        'a: 'p,
+    {
+        Comparison { old, new, caller: Some(self.arn), role: None }
+    }
+}
+
 struct Comparer<'a> {
     old: &'a AttackSurface,
     new: &'a AttackSurface,
@@ -161,288 +188,205 @@ struct Comparer<'a> {
 }
 
 impl Comparer<'_> {
+    fn prove(&self, comparison: Comparison<'_>, requests: &[Requests]) -> Option<Widening> {
+        comparison.find_new_request(requests, self.should_continue)
+    }
+
     /// Compares who can assume a role, if the caller's own policies allow it.
     fn trust(&self, arn: &str) -> Option<Widening> {
-        let [old, new] = [self.old, self.new].map(|surface| {
-            let trust = Some(&surface.identities.get(arn)?.trust);
-            Some(Policies {
-                trust,
-                rcps: Some(&guardrails(surface, arn).rcps),
-                ..Policies::default()
-            })
-        });
-        let sides = [old?, new.filter(|_| iam_arn::has_type(arn, "role"))?];
-        let found =
-            self.compare(sides, None, Some(arn), &[Requests::new(SESSION_ACTIONS, [arn])])?;
+        if !iam_arn::has_type(arn, "role") {
+            return None;
+        }
+        let comparison = Comparison {
+            old: Policies::of_role(self.old, arn)?,
+            new: Policies::of_role(self.new, arn)?,
+            caller: None,
+            role: Some(arn),
+        };
+        let found = self.prove(comparison, &[Requests::new(SESSION_ACTIONS, [arn])])?;
         Some(if found.is_unknown { found } else { Widening::found("it admits more callers") })
     }
 
+    /// Compares everything about an identity other than its trust policy.
     fn identity(&self, arn: &str) -> Option<Widening> {
         let new = self.new.identities.get(arn)?;
         let old = self.old.identities.get(arn);
-        let reason = match (old, new.access) {
-            _ if new.has_goal() && !old.is_some_and(Privileged::has_goal) => {
-                "it now has the access"
-            }
+        if new.has_goal() && !old.is_some_and(PrivilegedIdentity::has_goal) {
+            return Some(Widening::found("it now has the access"));
+        }
+        if let Some(old) = old {
+            let before = Policies::of_caller(self.old, arn, old);
+            let after = Policies::of_caller(self.new, arn, new);
+            return self.known_identity(&Versions { arn, old, new, before, after });
+        }
+        match new.access {
             // The search reports this result itself.
-            (None, Standing::Unknown) => return None,
-            (None, Standing::Indirect) => {
+            PathStatus::Unknown => None,
+            PathStatus::Indirect => {
                 let user = new.used_by.as_deref().unwrap_or("a principal");
-                return Some(Widening::found(format!("{user} can now use it as part of a path")));
+                Some(Widening::found(format!("{user} can now use it as part of a path")))
             }
-            (None, Standing::Unexamined) => {
-                return Some(Widening::unknown("it may now reach an account that was not read"));
+            PathStatus::Unexamined => {
+                Some(Widening::unknown("it may now reach an account that was not read"))
             }
-            (None, _) => "it can now get the access",
-            (Some(old), _) => return self.known_identity(arn, old, new),
-        };
-        Some(Widening::found(reason))
+            PathStatus::Possible | PathStatus::Conditional | PathStatus::Certain => {
+                Some(Widening::found("it can now get the access"))
+            }
+        }
     }
 
-    fn known_identity(&self, arn: &str, old: &Privileged, new: &Privileged) -> Option<Widening> {
-        let has_path = new.access > Standing::Unknown;
-        let differs = |name: &String| old.attributes.get(name) != new.attributes.get(name);
-        let changes = [
-            (has_path && new.access > old.access, "its path needs less than before"),
-            (
-                has_path && old.limited && !new.limited
-                    || new.already && new.exceptions.is_empty() && !old.exceptions.is_empty(),
-                "its access no longer has exceptions",
-            ),
-            (new.instance_profile && !old.instance_profile, "it is now in an instance profile"),
-            (self.attributes.iter().any(differs), "an attribute that a policy tests has changed"),
-        ];
-        let changes = changes.into_iter().filter(|c| c.0).map(|c| Widening::found(c.1));
+    fn known_identity(&self, versions: &Versions<'_>) -> Option<Widening> {
+        let Versions { arn, old, new, .. } = *versions;
+        let mut found = Vec::from_iter(self.permissions(versions));
+        found.extend(self.linked_workloads(versions));
+
+        let has_path = new.access > PathStatus::Unknown;
+        if has_path && new.access > old.access {
+            found.push(Widening::found("its path needs less than before"));
+        }
+        if has_path && old.limited && !new.limited
+            || new.already && new.exceptions.is_empty() && !old.exceptions.is_empty()
+        {
+            found.push(Widening::found("its access no longer has exceptions"));
+        }
+        if new.instance_profile && !old.instance_profile {
+            found.push(Widening::found("it is now in an instance profile"));
+        }
+        if self.attributes.iter().any(|name| old.attributes.get(name) != new.attributes.get(name)) {
+            found.push(Widening::found("an attribute that a policy tests has changed"));
+        }
         // A missing policy can turn any change into a wider path.
-        let is_changed = old != new || guardrails(self.old, arn) != guardrails(self.new, arn);
-        let unreadable = new.unreadable.iter().filter(|_| is_changed).map(Widening::unknown);
-        let allowed = self.permissions(arn, old, new).into_iter();
-        let linked = self.linked_workloads(arn, old, new);
-        worst(allowed.chain(linked).chain(changes).chain(unreadable))
+        if old != new || self.old.guardrails_of(arn) != self.new.guardrails_of(arn) {
+            found.extend(new.unreadable.iter().map(Widening::unknown));
+        }
+        worst(found)
+    }
+
+    /// Returns `true` if an identity has nothing to gain in its own account.
+    fn is_full_administrator(&self, identity: &PrivilegedIdentity) -> bool {
+        *self.goal == Goal::Administrator && identity.has_goal() && identity.exceptions.is_empty()
     }
 
     /// Checks whether an identity can enter a workload that was given a privileged role.
-    fn linked_workloads(&self, arn: &str, old: &Privileged, new: &Privileged) -> Option<Widening> {
-        if *self.goal == Goal::Administrator && old.has_goal() && old.exceptions.is_empty() {
+    fn linked_workloads(&self, versions: &Versions<'_>) -> Option<Widening> {
+        if self.is_full_administrator(versions.old) {
             return None;
         }
-        let nothing = Rules::new();
-        let before = Policies { permissions: Some(&nothing), ..Policies::default() };
-        let after = Policies {
-            permissions: Some(&new.permissions),
-            boundary: new.boundary.as_ref(),
-            scps: Some(&guardrails(self.new, arn).scps),
-            ..Policies::default()
-        };
-        let account = AccountId::in_arn(arn);
-        let links = self.new_links.iter();
-        let links =
-            links.filter(|link| link.role != arn && AccountId::in_arn(link.role) == account);
-        worst(links.filter_map(|NewLink { workload, role }| {
-            let requests = scope::entering(new, workload)?;
-            let found = self.compare([before, after], Some(arn), None, &[requests])?;
+        // The link is new, so every allowed request is.
+        let no_rules = Rules::new();
+        let nothing = Policies { permissions: Some(&no_rules), ..Policies::default() };
+        let comparison = versions.comparing(nothing, versions.after);
+
+        let account = AccountId::in_arn(versions.arn);
+        worst(self.new_links.iter().filter_map(|&NewLink { workload, role }| {
+            if role == versions.arn || AccountId::in_arn(role) != account {
+                return None;
+            }
+            let found = self.prove(comparison, &[scope::entering(versions.new, workload)?])?;
             let reason = format!("it can run code in {workload}, which now has the role {role}");
             Some(if found.is_unknown { found } else { Widening::found(reason) })
         }))
     }
 
     /// Compares the steps that an identity can take, and its access to the goal itself.
-    fn permissions(&self, arn: &str, old: &Privileged, new: &Privileged) -> Option<Widening> {
-        let [before, after] = [(self.old, old), (self.new, new)].map(|(surface, one)| Policies {
-            permissions: Some(&one.permissions),
-            boundary: one.boundary.as_ref(),
-            scps: Some(&guardrails(surface, arn).scps),
-            ..Policies::default()
-        });
-        // A full administrator has nothing to gain in its own account.
-        let is_full =
-            *self.goal == Goal::Administrator && old.has_goal() && old.exceptions.is_empty();
+    fn permissions(&self, versions: &Versions<'_>) -> Option<Widening> {
+        let Versions { arn, old, before, after, .. } = *versions;
         let mut found = Vec::new();
-        if !is_full && before != after {
-            let mut requests = scope::steps(self.new, arn, new);
-            let lists = [before, after].into_iter().flat_map(|side| {
-                side.scps.into_iter().flatten().chain(side.permissions).chain(side.boundary)
-            });
-            requests.push(scope::other_calls(self.new, arn, new, &lists.flatten().collect()));
-            if *self.goal == Goal::Administrator {
-                let has_exceptions = !old.exceptions.is_empty();
-                requests.push(Requests::new(
-                    [if has_exceptions { "*" } else { UNLISTED_ACTION }],
-                    ["*"],
-                ));
-            }
-            found.extend(self.compare([before, after], Some(arn), None, &requests));
-            found.extend(self.exceptions(arn, old, [before, after]));
+        if !self.is_full_administrator(old) && before != after {
+            found.extend(self.steps(versions));
+            found.extend(self.exceptions(versions));
         }
+
         if let Goal::Access { action, resource } = self.goal {
-            let guarded = [(self.old, before), (self.new, after)].map(|(surface, side)| Policies {
-                rcps: Some(&guardrails(surface, arn).rcps),
-                ..side
-            });
+            let requests = [Requests::new([action], [resource])];
             // The resource can belong to an account that the RCPs do not govern.
-            for sides in [[before, after], guarded] {
-                found.extend(self.compare(
-                    sides,
-                    Some(arn),
-                    None,
-                    &[Requests::new([action], [resource])],
-                ));
-            }
+            found.extend(self.prove(versions.comparing(before, after), &requests));
+            let before = Policies { rcps: Some(&self.old.guardrails_of(arn).rcps), ..before };
+            let after = Policies { rcps: Some(&self.new.guardrails_of(arn).rcps), ..after };
+            found.extend(self.prove(versions.comparing(before, after), &requests));
         }
-        let (account, is_same) = (AccountId::digits_in_arn(arn)?, before == after);
-        let assumed = self.new.identities.iter().filter_map(|(role, target)| {
-            target.trusted().find(|n| *n == "*" || n.contains(account) || n.starts_with('A'))?;
-            let earlier = self.old.identities.get(role).filter(|_| !self.opened.contains(&**role));
-            let trust = &earlier.unwrap_or(target).trust;
-            let is_local = AccountId::digits_in_arn(role) == Some(account);
-            if is_full && is_local || is_same && *trust == target.trust {
-                return None;
-            }
-            let sides = [(before, trust), (after, &target.trust)]
-                .map(|(side, trust)| Policies { trust: Some(trust), ..side });
-            let actions = SESSION_ACTIONS.iter().filter(|action| !action.contains("With"));
-            self.compare(sides, Some(arn), Some(role), &[Requests::new(actions, [role])])
-        });
+
+        let account = AccountId::digits_in_arn(arn)?;
+        let roles = self.new.identities.iter().filter(|(_, role)| role.may_trust(account));
+        let assumed = roles.filter_map(|(arn, role)| self.assumption(versions, arn, &role.trust));
         worst(found.into_iter().chain(assumed))
+    }
+
+    /// Compares the calls that may be steps, apart from assuming a privileged role.
+    fn steps(&self, versions: &Versions<'_>) -> Option<Widening> {
+        let Versions { arn, old, new, before, after } = *versions;
+        let mut requests = scope::steps(self.new, arn, new);
+        let rules = before.caller_rules().chain(after.caller_rules()).collect();
+        requests.push(scope::other_calls(self.new, arn, new, &rules));
+        if *self.goal == Goal::Administrator {
+            let action = if old.exceptions.is_empty() { UNLISTED_ACTION } else { "*" };
+            requests.push(Requests::new([action], ["*"]));
+        }
+        self.prove(versions.comparing(before, after), &requests)
+    }
+
+    /// Compares whether an identity can assume `role`, whose trust policy is now `trust`.
+    fn assumption(&self, versions: &Versions<'_>, role: &str, trust: &Rules) -> Option<Widening> {
+        let Versions { arn, old, before, after, .. } = *versions;
+        let old_trust = match self.old.identities.get(role) {
+            Some(earlier) if !self.opened.contains(role) => &earlier.trust,
+            _ => trust,
+        };
+        let is_local = AccountId::digits_in_arn(role) == AccountId::digits_in_arn(arn);
+        if is_local && self.is_full_administrator(old) {
+            return None;
+        }
+        let comparison = Comparison {
+            old: Policies { trust: Some(old_trust), ..before },
+            new: Policies { trust: Some(trust), ..after },
+            caller: Some(arn),
+            role: Some(role),
+        };
+        if comparison.old == comparison.new {
+            return None;
+        }
+        let actions = ["sts:AssumeRole", "sts:SetSourceIdentity", "sts:TagSession"];
+        self.prove(comparison, &[Requests::new(actions, [role])])
     }
 
     /// Compares, on all actions, the policies that can make an administrator with exceptions or
     /// conditions.
-    fn exceptions(
-        &self,
-        arn: &str,
-        old: &Privileged,
-        [before, after]: [Policies<'_>; 2],
-    ) -> Option<Widening> {
-        let is_open = |rules: &Rules| {
-            let open = rules.iter().filter(|rule| rule.is_allow() && rule.covers(UNLISTED_ACTION));
-            open.flat_map(Rule::resource_bounds).any(|pattern| pattern == "*")
-        };
-        if *self.goal != Goal::Administrator || !old.boundary.iter().all(is_open) {
+    fn exceptions(&self, versions: &Versions<'_>) -> Option<Widening> {
+        let Versions { old, before, after, .. } = *versions;
+        if *self.goal != Goal::Administrator || !old.boundary.iter().all(is_open_ended) {
             return None;
         }
         // An SCP is not an exception.
         let before = Policies { scps: after.scps, ..before };
         let everything = [Requests::new(["*"], ["*"])];
+
         let mut found = Vec::new();
-        if old.exceptions.is_empty() && (old.already || is_open(&old.permissions)) {
-            found.extend(self.compare([before, after], Some(arn), None, &everything));
+        if old.exceptions.is_empty() && (old.already || is_open_ended(&old.permissions)) {
+            found.extend(self.prove(versions.comparing(before, after), &everything));
         }
+
         // A path can add any allow, which leaves the denies and the boundary as its exceptions.
-        let is_used = old.access < Standing::Possible
-            && self.old.identities.values().any(|one| one.limited && !one.already);
-        if old.limited && !old.already || is_used {
-            let [earlier, later] = [before, after].map(|side| -> Rules {
-                let denies = side.permissions.into_iter().flatten().filter(|r| !r.is_allow());
-                denies.cloned().chain([Rule::allow_all()]).collect()
-            });
-            let sides = [(before, &earlier), (after, &later)]
-                .map(|(side, rules)| Policies { permissions: Some(rules), ..side });
-            found.extend(self.compare(sides, Some(arn), None, &everything));
+        let may_end_a_path = old.access < PathStatus::Possible
+            && self.old.identities.values().any(PrivilegedIdentity::has_limited_path);
+        if old.has_limited_path() || may_end_a_path {
+            let old_rules = with_every_allow(&old.permissions);
+            let new_rules = with_every_allow(&versions.new.permissions);
+            let before = Policies { permissions: Some(&old_rules), ..before };
+            let after = Policies { permissions: Some(&new_rules), ..after };
+            found.extend(self.prove(versions.comparing(before, after), &everything));
         }
-        worst(found.into_iter())
-    }
-
-    /// Searches `requests` for one that only the second side allows. Without a `caller`, anyone can
-    /// make it. `role` is the owner of the trust policies.
-    fn compare(
-        &self,
-        [old, new]: [Policies<'_>; 2],
-        caller: Option<&str>,
-        role: Option<&str>,
-        requests: &[Requests],
-    ) -> Option<Widening> {
-        if old == new {
-            return None;
-        }
-        let Some((old, new)) = old.compile().zip(new.compile()) else {
-            return Some(Widening::unknown("a recorded statement is invalid"));
-        };
-        let (documents, owner) =
-            (DocumentCache::new(&[&old, &new]), role.and_then(AccountId::in_arn));
-        let classes = match caller {
-            Some(arn) => user_of(arn).map(|caller| vec![caller.into()]),
-            None => all_classes(&documents.all(), owner.as_slice(), &[]),
-        };
-        let Some(classes) = classes else {
-            return Some(Widening::unknown(SearchLimit::Budget.description()));
-        };
-        let globs = |all: &BTreeSet<String>| all.iter().map(|p| Glob::new(p)).collect::<Vec<_>>();
-        let requests = requests.iter().filter(|r| !r.actions.is_empty() && !r.resources.is_empty());
-        worst(requests.filter_map(|Requests { actions, resources }| {
-            let query = Query {
-                denied_by: Some(&old),
-                actions: &globs(actions),
-                resources: &globs(resources),
-                owner,
-                policy_must_allow: role.is_some(),
-                ..Query::new(&documents, &new)
-            };
-            match query.prove(&classes, &Budget::new(self.should_continue)) {
-                Proof::Proved => None,
-                Proof::Unknown(limit) => Some(Widening::unknown(limit.description())),
-                Proof::Refuted(witness) => Some(Widening::found(format!(
-                    "it is allowed more, such as {} on {}",
-                    witness.action, witness.resource
-                ))),
-            }
-        }))
+        worst(found)
     }
 }
 
-/// One side of a proof.
-#[derive(Clone, Copy, Default, PartialEq)]
-struct Policies<'a> {
-    /// `None` allows everything.
-    permissions: Option<&'a Rules>,
-    boundary: Option<&'a Rules>,
-    trust: Option<&'a Rules>,
-    scps: Option<&'a BTreeSet<Rules>>,
-    rcps: Option<&'a Rules>,
+/// Returns `true` if `rules` may allow actions and resources that they do not name.
+fn is_open_ended(rules: &Rules) -> bool {
+    let open = rules.iter().filter(|rule| rule.is_allow() && rule.covers(UNLISTED_ACTION));
+    open.flat_map(Rule::resource_bounds).any(|pattern| pattern == "*")
 }
 
-impl Policies<'_> {
-    /// Returns `None` if a statement is invalid.
-    fn compile(self) -> Option<PolicySet> {
-        const ALLOW_NONE: &str =
-            r#"{"Statement":{"Effect":"Allow","NotAction":"*","Resource":"*"}}"#;
-        let parse = |text: &str, kind| Policy::parse(text, kind).compiled;
-        let compile = |rules: &Rules, kind| {
-            if rules.is_empty() {
-                return parse(ALLOW_NONE, PolicyKind::Identity);
-            }
-            let text = json!({"Version": "2012-10-17", "Statement": rules}).to_string();
-            // An RCP must use this spelling.
-            parse(&text.replace(r#""Principal":{"AWS":["*"]}"#, r#""Principal":"*""#), kind)
-        };
-        let all = |rules: Option<&Rules>, kind| -> Option<Vec<Arc<_>>> {
-            rules.into_iter().map(|rules| compile(rules, kind)).collect()
-        };
-        let identity = match self.permissions {
-            Some(rules) => compile(rules, PolicyKind::Identity),
-            None => parse(ALLOW_ALL, PolicyKind::Identity),
-        };
-        let scps = self
-            .scps
-            .into_iter()
-            .flatten()
-            .map(|level| all(Some(level), PolicyKind::ServiceControl));
-        let rcps = all(self.rcps.filter(|rules| !rules.is_empty()), PolicyKind::ResourceControl)?;
-        Some(PolicySet {
-            identity: vec![identity?],
-            boundary: all(self.boundary, PolicyKind::Identity)?.pop(),
-            resource: all(self.trust, PolicyKind::Trust)?.pop(),
-            service_control: scps.collect::<Option<_>>()?,
-            resource_control: with_rcp_full_access(rcps.into_iter().map(|p| vec![p]).collect()),
-            ..PolicySet::default()
-        })
-    }
-}
-
-/// Returns the caller that has the permissions of a user, role, group or policy.
-fn user_of(arn: &str) -> Option<Caller> {
-    if iam_arn::has_type(arn, "user") || iam_arn::has_type(arn, "role") {
-        return Caller::from_arn(arn);
-    }
-    Some(Caller::any_in_account(CallerKind::Account, arn, AccountId::in_arn(arn)?))
+/// Replaces the allows of `rules` with one for everything.
+fn with_every_allow(rules: &Rules) -> Rules {
+    let denies = rules.iter().filter(|rule| !rule.is_allow());
+    denies.cloned().chain([Rule::allow_all()]).collect()
 }

@@ -17,7 +17,7 @@ pub(super) use actions::{ActionSet, StepAction, UNMODELED, may_match_step};
 pub(super) use classification::Reach;
 pub(super) use entity::{Change, Entity, Grant, Kind};
 pub(super) use identity::{Identity, IdentityKey, Memo, Origin, Session};
-pub(super) use policy::{Policy, PolicyStatement};
+pub(super) use policy::{Policy, PolicyStatement, requires_match};
 pub(super) use workloads::{Workloads, unqualified};
 
 /// An overlay on the input.
@@ -72,7 +72,9 @@ impl World {
                 && known.credentials == entity.credentials
                 && known.has_new_trust() == entity.has_new_trust()
         });
-        variants.extend(is_new.then(|| Rc::clone(entity)));
+        if is_new {
+            variants.push(Rc::clone(entity));
+        }
         is_new
     }
 }

@@ -35,7 +35,8 @@ impl Baseline {
     /// Reads the file, which must be for the same goal. It may be missing only for an update.
     pub(super) fn read(path: &Path, args: &EscalationArgs) -> Result<Self, BoxError> {
         let account = args.in_account.map_or_default(|id| format!(" in {id}"));
-        let (goal, name) = (args.goal_name() + &account, path.display());
+        let goal = args.goal_name() + &account;
+        let name = path.display();
         if !path.exists() {
             if args.update_baseline {
                 return Ok(Self { goal, ..Self::default() });

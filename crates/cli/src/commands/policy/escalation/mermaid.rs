@@ -18,13 +18,20 @@ struct Graph {
     edges: BTreeSet<String>,
 }
 
+#[derive(Clone, Copy)]
+enum Arrow {
+    Solid,
+    Dotted,
+}
+
 pub(super) fn render(results: &Results) -> String {
     let mut graph = Graph::default();
     for entrance in &results.entrances {
         for name in &entrance.principals {
             let from = if entrance.is_public { "Anyone on the internet" } else { name.as_str() };
-            let ends = [graph.identity(from), graph.identity(&entrance.role)];
-            graph.add_edge(ends, &entrance.conditions, false);
+            let from = graph.identity(from);
+            let to = graph.identity(&entrance.role);
+            graph.add_edge(from, to, &entrance.conditions, Arrow::Dotted);
         }
     }
     for change in results.changes() {
@@ -40,10 +47,12 @@ pub(super) fn render(results: &Results) -> String {
         graph.add_remark(&row.principal, &format!("unknown: {reason}"));
     }
     for step in results.crossings() {
-        let ends = [graph.identity(&step.from), graph.identity(&step.to)];
-        graph.add_edge(ends, &["not examined".to_owned()], false);
+        let from = graph.identity(&step.from);
+        let to = graph.identity(&step.to);
+        graph.add_edge(from, to, &["not examined".to_owned()], Arrow::Dotted);
     }
     graph.node(format!("({})", label(&results.caveats())));
+
     let nodes: BTreeMap<_, _> = graph.nodes.iter().map(|(shape, id)| (id, shape)).collect();
     let nodes = nodes.iter().map(|(id, shape)| format!("  n{id}{shape}\n"));
     ["flowchart LR\n".to_owned()].into_iter().chain(nodes).chain(graph.edges).collect()
@@ -61,33 +70,45 @@ impl Graph {
         self.node(format!("[{}]", label(&parts)))
     }
 
-    fn add_edge(&mut self, [from, to]: [usize; 2], lines: &[String], is_certain: bool) {
-        let arrow = if is_certain { "-->" } else { "-.->" };
+    fn add_edge(&mut self, from: usize, to: usize, lines: &[String], arrow: Arrow) {
+        let arrow = match arrow {
+            Arrow::Solid => "-->",
+            Arrow::Dotted => "-.->",
+        };
         let text = if lines.is_empty() { String::new() } else { format!("|{}|", label(lines)) };
         self.edges.insert(format!("  n{from} {arrow}{text} n{to}\n"));
     }
 
     fn add_remark(&mut self, principal: &str, text: &str) {
-        let ends = [self.identity(principal), self.node(format!("({})", label(&[text])))];
-        self.add_edge(ends, &[], false);
+        let from = self.identity(principal);
+        let remark = self.node(format!("({})", label(&[text])));
+        self.add_edge(from, remark, &[], Arrow::Dotted);
     }
 
+    /// Adds an edge for each run of calls by one identity.
     fn add_path(&mut self, start: &str, path: &Path, goal: &str) {
-        let (mut from, mut lines, mut is_certain) = (self.identity(start), Vec::new(), true);
+        let mut from = self.identity(start);
+        let mut lines = Vec::new();
+        let mut arrow = Arrow::Solid;
         let calls = path.steps.iter().map(|step| (step, Some(describe(step))));
         for (step, call) in calls.chain([(&*path.end, None)]) {
             let actor = self.identity(&step.actor);
             if actor != from {
-                self.add_edge([from, actor], &lines, is_certain);
-                (from, lines, is_certain) = (actor, Vec::new(), true);
+                self.add_edge(from, actor, &lines, arrow);
+                from = actor;
+                lines.clear();
+                arrow = Arrow::Solid;
             }
             lines.extend(call);
             lines.extend(step.conditions.iter().map(Condition::phrase));
-            is_certain &= step.conditions.is_empty();
+            if !step.conditions.is_empty() {
+                arrow = Arrow::Dotted;
+            }
         }
+
         let goal = if path.exceptions.is_empty() { goal } else { "administrator with exceptions" };
         let goal = self.node(format!("[[{}]]", label(&[goal, &path.account])));
-        self.add_edge([from, goal], &lines, is_certain);
+        self.add_edge(from, goal, &lines, arrow);
     }
 }
 

@@ -72,6 +72,14 @@ pub(super) struct Row {
     pub(super) accepted: bool,
 }
 
+/// Which of a [`Finding`]'s outcomes a row has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Question {
+    First,
+    Beyond,
+    Onward,
+}
+
 /// A step into or out of an account that was not examined.
 #[derive(Serialize)]
 pub(super) struct Crossing {
@@ -125,14 +133,19 @@ impl Results {
         for Finding { principal, kind, outcome, beyond, onward, unexamined_accounts } in
             report.findings
         {
-            for (index, outcome) in [Some(outcome), beyond, onward].into_iter().enumerate() {
+            let outcomes = [
+                (Question::First, Some(outcome)),
+                (Question::Beyond, beyond),
+                (Question::Onward, onward),
+            ];
+            for (question, outcome) in outcomes {
                 let Some(outcome) = outcome else { continue };
                 let replay = outcome.path().and_then(|path| replay(&principal, path));
                 rows.push(Row {
                     principal: principal.clone(),
                     kind,
-                    beyond: index == 1,
-                    onward: index == 2,
+                    beyond: question == Question::Beyond,
+                    onward: question == Question::Onward,
                     outcome,
                     unexamined_accounts: unexamined_accounts.clone(),
                     confirmed: replay.as_ref().is_some_and(Replay::is_confirmed),
@@ -141,6 +154,7 @@ impl Results {
                 });
             }
         }
+
         let mut notes = vec![NO_PATH_NOTE.to_owned()];
         notes.extend(args.in_account.map(|id| format!("only paths that end in {id} were sought")));
         if args.account.is_none() && args.action.is_some() {
@@ -242,8 +256,11 @@ impl Results {
         let mut summary = Summary::default();
         for row in self.rows.iter().filter(|row| !row.onward && !row.beyond) {
             summary.principals += 1;
+            if row.has_goal_already() {
+                summary.already += 1;
+                continue;
+            }
             match row.outcome {
-                _ if row.has_goal_already() => summary.already += 1,
                 Outcome::Certain(_) => summary.certain += 1,
                 Outcome::Conditional(_) => summary.conditional += 1,
                 Outcome::Possible(_) => summary.possible += 1,

@@ -46,6 +46,7 @@ pub(super) fn search_files(args: &EscalationArgs, path: &Path) -> Result<Searche
     }
     let principals = args.principal.iter().map(|name| find_principal(name, &[&input]));
     let principals = principals.collect::<Result<Vec<_>, _>>()?;
+
     let mut options = Options::new(args.goal(), now);
     options.account = args.in_account;
     options.principals = args.starts(&principals).iter().cloned().collect();
@@ -81,14 +82,12 @@ fn load_account(args: &EscalationArgs, path: &Path, now: UnixMillis) -> Result<L
     let (details, text) = args.context.read_details(path)?;
     let account = args.context.compile(&details)?;
     require_organization(&account)?;
-    let sandbox = match text {
-        _ if !args.verify => None,
-        Some(text) => Some(Sandbox::from_details(&text, &account, now)?),
-        None => {
-            let message = "--verify needs an export or a live account, not a policy directory";
-            return Err(usage_error(message));
-        }
-    };
+    let mut sandbox = None;
+    if args.verify {
+        let message = "--verify needs an export or a live account, not a policy directory";
+        let text = text.ok_or_else(|| usage_error(message))?;
+        sandbox = Some(Sandbox::from_details(&text, &account, now)?);
+    }
     Ok((account.into(), sandbox))
 }
 
@@ -113,7 +112,9 @@ pub(super) async fn search_live(
     let timeout = NODE_WORK_MAX.saturating_add(*globals.timeout);
     let mut request = client.sign(RPC, message)?;
     request.set_timeout(timeout);
-    let (mut report, mut verification) = (Vec::new(), Vec::new());
+
+    let mut report = Vec::new();
+    let mut verification = Vec::new();
     let receive = async {
         let mut service = AnalysisServiceClient::new(client.channel());
         let mut stream = service.find_escalation_paths(request).await?.into_inner();
@@ -127,6 +128,7 @@ pub(super) async fn search_live(
         .await
         .map_err(|_| "the node did not finish the search in time; try another one with --at")?
         .map_err(CallError::from_status)?;
+
     let invalid = |error| format!("invalid response from the node: {error}");
     let mut replays: BTreeMap<String, Replay> = BTreeMap::new();
     if args.verify {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tidegate_base::{ArnRef, text::escape};
-use tidegate_policy_analysis::escalation::{Outcome, Path, Step, Widening};
+use tidegate_policy_analysis::escalation::{Entrance, Outcome, Path, Step, Widening};
 
 use super::results::{Results, Row};
 use crate::commands::policy::files::pluralize;
@@ -20,10 +20,12 @@ pub(super) fn render(results: &Results, all: bool) -> String {
         let is_plain = path.exceptions.is_empty() && path.conditions().is_empty();
         row.has_goal_already() && is_plain && !row.has_failed_replay()
     });
+    let (public, private): (Vec<_>, Vec<_>) =
+        results.entrances.iter().partition(|entrance| entrance.is_public);
     let heading = format!("already have {}:", results.goal);
-    let mut sections = vec![entrances(results, true)];
+    let mut sections = vec![entrances("Anyone on the internet", &public, &results.goal)];
     sections.extend(results.changes().map(describe_change));
-    sections.push(entrances(results, false));
+    sections.push(entrances("federated or outside principals", &private, &results.goal));
     sections.push(section(heading, names(already.iter().map(|(row, _)| *row))));
 
     paths.sort_by_key(|(row, _)| (row.onward, label(&row.outcome)));
@@ -63,18 +65,17 @@ pub(super) fn render(results: &Results, all: bool) -> String {
     sections.join(&String::new()).iter().map(|line| escape(line) + "\n").collect()
 }
 
-/// Lists the roles that anyone can assume, or those that only particular outsiders can.
-fn entrances(results: &Results, is_public: bool) -> Vec<String> {
+/// Lists the roles that `who` can assume.
+fn entrances(who: &str, entrances: &[&Entrance], goal: &str) -> Vec<String> {
     let mut lines = Vec::new();
-    for entrance in results.entrances.iter().filter(|entrance| entrance.is_public == is_public) {
+    for entrance in entrances {
         let doubt = if entrance.is_unknown { " (unknown)" } else { "" };
         lines.push(format!("  {}{doubt}", entrance.role));
         lines.extend(entrance.principals.iter().map(|name| format!("     from {}", caller(name))));
         lines.extend(entrance.conditions.iter().map(|text| format!("     if {text}")));
         lines.extend(entrance.denies.iter().map(|text| format!("     limited by: {text}")));
     }
-    let who = if is_public { "Anyone on the internet" } else { "federated or outside principals" };
-    section(format!("{who} can assume these roles, which lead to {}:", results.goal), lines)
+    section(format!("{who} can assume these roles, which lead to {goal}:"), lines)
 }
 
 fn describe_change(change: &Widening) -> Vec<String> {
@@ -116,7 +117,8 @@ fn names<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Vec<String> {
 
 /// Lists principals by account, several to a line.
 fn list<'a>(principals: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let (mut lines, mut previous) = (Vec::<String>::new(), "");
+    let mut lines = Vec::<String>::new();
+    let mut previous = "";
     for principal in principals {
         let (account, name) = split_arn(principal).unwrap_or(("outside", principal));
         match lines.last_mut() {
@@ -132,8 +134,10 @@ fn list<'a>(principals: impl Iterator<Item = &'a str>) -> Vec<String> {
 
 /// Returns the rank and the name of an outcome that has a path.
 fn label(outcome: &Outcome) -> (u8, &'static str) {
+    if outcome.path().is_some_and(|path| path.steps.is_empty()) {
+        return (0, "existing access");
+    }
     match outcome {
-        _ if outcome.path().is_some_and(|path| path.steps.is_empty()) => (0, "existing access"),
         Outcome::Certain(_) => (1, "certain"),
         Outcome::Conditional(_) => (2, "conditional"),
         _ => (3, "possible"),
@@ -186,6 +190,14 @@ fn describe_path(row: &Row, path: &Path, goal: &str, limit: usize) -> Vec<String
     lines
 }
 
+/// Counts the further rows that `is_selected` selects. Returns `None` if there are none.
+fn further_totals(results: &Results, scope: &str, is_selected: fn(&Row) -> bool) -> Option<String> {
+    let rows = results.rows.iter().filter(|row| is_selected(row) && !row.has_goal_already());
+    let found = rows.clone().filter(|row| row.limit().is_none()).count();
+    let unknown = rows.count() - found;
+    (found + unknown > 0).then(|| format!("{scope}: {found} with a path, {unknown} unknown"))
+}
+
 fn totals(results: &Results) -> Vec<String> {
     let summary = results.summary();
     let mut lines = vec![format!(
@@ -199,18 +211,13 @@ fn totals(results: &Results) -> Vec<String> {
         summary.unknown,
         summary.no_path,
     )];
+    lines.extend(further_totals(results, "beyond the exceptions", |row| row.beyond));
+    lines.extend(further_totals(results, "on to another account", |row| row.onward));
+
     let count = |test: fn(&Row) -> bool| results.rows.iter().filter(|row| test(row)).count();
-    for (scope, is_onward) in [("beyond the exceptions", false), ("on to another account", true)] {
-        let rows = results.rows.iter().filter(|row| !row.has_goal_already());
-        let rows = rows.filter(|row| if is_onward { row.onward } else { row.beyond });
-        let found = rows.clone().filter(|row| row.limit().is_none()).count();
-        let unknown = rows.count() - found;
-        if found + unknown > 0 {
-            lines.push(format!("{scope}: {found} with a path, {unknown} unknown"));
-        }
-    }
     if count(|row| row.replay.is_some()) > 0 {
-        let (confirmed, failed) = (count(|row| row.confirmed), count(Row::has_failed_replay));
+        let confirmed = count(|row| row.confirmed);
+        let failed = count(Row::has_failed_replay);
         let rest = count(|row| row.outcome.path().is_some()) - confirmed - failed;
         lines.push(format!(
             "replay: {confirmed} confirmed on Tidegate, {rest} not fully replayed, {failed} failed"

@@ -2,20 +2,15 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use tidegate_policy::{Context, TagKeyCase};
+use tidegate_policy::{
+    Context, TagKeyCase,
+    global_keys::{self, REQUEST_TAG, RESOURCE_TAG, TAG_KEYS},
+};
 
 use crate::escalation::{
     NEW_NAME, Tags,
     world::{Entity, Kind, StepAction},
 };
-
-pub(crate) const REQUEST_TAG: &str = "aws:RequestTag/";
-
-/// Returns the tag key in a condition key that starts with `prefix`, in any case.
-pub(crate) fn tag_key<'k>(key: &'k str, prefix: &str) -> Option<&'k str> {
-    let (head, tag) = key.split_at_checked(prefix.len())?;
-    head.eq_ignore_ascii_case(prefix).then_some(tag)
-}
 
 /// Values by condition key. `None` makes a key absent.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +28,7 @@ impl Values {
     /// Returns the tags that the request sets.
     pub(crate) fn tags(&self) -> Tags {
         let tag = |(key, value): &(String, Option<String>)| {
-            Some((tag_key(key, REQUEST_TAG)?.to_owned(), value.clone()?))
+            Some((global_keys::tag_name(key, REQUEST_TAG)?.to_owned(), value.clone()?))
         };
         self.0.iter().filter_map(tag).collect()
     }
@@ -58,6 +53,17 @@ pub(crate) enum Owner {
     Departed,
     /// Any account but the caller's.
     Other,
+}
+
+/// The optional arguments of a call that need a permission of their own.
+#[derive(Clone, Copy)]
+pub(crate) struct Passed {
+    pub(crate) tags: bool,
+    pub(crate) source_identity: bool,
+}
+
+impl Passed {
+    pub(crate) const ALL: Self = Self { tags: true, source_identity: true };
 }
 
 /// A request without its caller.
@@ -98,10 +104,11 @@ impl<'a> Attempt<'a> {
     }
 
     pub(crate) fn with_all(&self, values: &Values) -> Self {
-        values
-            .0
-            .iter()
-            .fold(self.clone(), |attempt, (key, value)| attempt.with(key, value.as_deref()))
+        let mut attempt = self.clone();
+        for (key, value) in &values.0 {
+            attempt = attempt.with(key, value.as_deref());
+        }
+        attempt
     }
 
     pub(crate) fn entity(&self) -> Option<&'a Entity> {
@@ -126,7 +133,8 @@ impl<'a> Attempt<'a> {
 
     /// Returns the action that passing tags needs, or `None` if the call takes no tags.
     pub(super) fn tagging_action(&self) -> Option<&'static str> {
-        match self.entity().map(|_| self.action.action.lower())? {
+        self.entity()?;
+        match self.action.action.lower() {
             "iam:createuser" | "iam:taguser" => Some("iam:TagUser"),
             "iam:createrole" | "iam:tagrole" => Some("iam:TagRole"),
             "iam:createpolicy" | "iam:tagpolicy" => Some("iam:TagPolicy"),
@@ -134,31 +142,34 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    /// Returns the further actions that the call needs with tags or a source identity.
-    pub(crate) fn implied(
-        &self,
-        has_tags: bool,
-        has_source: bool,
-    ) -> Vec<Cow<'static, StepAction>> {
-        let source = (has_source && self.is_assume()).then_some("sts:SetSourceIdentity");
-        let tagging = self.tagging_action().filter(|_| has_tags);
-        tagging.into_iter().chain(source).map(StepAction::new).collect()
+    /// Returns the further actions that the call needs if it sets tags or a source identity.
+    pub(crate) fn implied(&self, passed: Passed) -> Vec<Cow<'static, StepAction>> {
+        let mut actions = Vec::new();
+        if passed.tags {
+            actions.extend(self.tagging_action().map(StepAction::new));
+        }
+        if passed.source_identity && self.is_assume() {
+            actions.push(StepAction::new("sts:SetSourceIdentity"));
+        }
+        actions
     }
 
     /// Returns the request's context. Any value of `sts:TransitiveTagKeys` stands for all tags,
     /// and that of `aws:TagKeys` has one key per line.
     pub(crate) fn context(&self, common: &Arc<Context>, values: &Values) -> Context {
         let mut context = Context::default().with_fallback(Arc::clone(common));
+        // A fallback cannot hide a key, so removing one needs a copy.
         if values.0.iter().any(|(key, value)| value.is_none() && common.get(key).is_some()) {
             context = Context::clone(common);
             context.retain(|key| values.entry(key).is_none());
         }
+
         if let Some(entity) = self.entity() {
             let is_principal = matches!(entity.kind, Kind::User | Kind::Role);
             let case = if is_principal { TagKeyCase::Ignored } else { TagKeyCase::Distinct };
             context.mark_iam_tag_keys(case);
             for (key, value) in &entity.tags {
-                context.add(&["aws:ResourceTag/", key].concat(), value.as_str());
+                context.add(&global_keys::tag_key(RESOURCE_TAG, key), value.as_str());
                 if is_principal {
                     context.insert(&["iam:ResourceTag/", key].concat(), value.as_str());
                 }
@@ -167,19 +178,20 @@ impl<'a> Attempt<'a> {
         if self.is_assume() {
             context.insert("sts:RoleSessionName", NEW_NAME);
         }
+
         let tag_keys: Vec<String> = values.tags().into_keys().collect();
         for (key, value) in &values.0 {
             let Some(value) = value else { continue };
             if key.eq_ignore_ascii_case("sts:TransitiveTagKeys") {
                 context.insert(key, tag_keys.clone());
-            } else if key.eq_ignore_ascii_case("aws:TagKeys") {
+            } else if global_keys::is(key, TAG_KEYS) {
                 context.insert(key, value.lines().map(str::to_owned).collect::<Vec<_>>());
             } else {
                 context.insert(key, value.as_str());
             }
         }
         if !tag_keys.is_empty() {
-            context.insert("aws:TagKeys", tag_keys);
+            context.insert(TAG_KEYS, tag_keys);
         }
         context
     }

@@ -5,11 +5,13 @@ use std::borrow::Cow;
 
 use tidegate_base::{AccountId, parse_date};
 use tidegate_policy::{
-    ConditionEntry, Context, PrincipalKind, iam_arn,
+    ConditionEntry, Context, PrincipalKind,
+    global_keys::{self, REQUEST_TAG, Source},
+    iam_arn,
     internals::{self, Key},
 };
 
-use super::{REQUEST_TAG, Solver, Target, Values, example, resolve, samples::is_valid, tag_key};
+use super::{Solver, Target, Values, example, resolve, samples::is_valid};
 use crate::{
     escalation::{
         Condition, ConditionKind, Step,
@@ -58,19 +60,23 @@ pub(super) struct OpenKey<'a> {
 
 /// Returns the freedom of a lowercase key that describes when, from where or how a call is made.
 fn environment(name: &str) -> Option<Freedom> {
-    let conditional = Freedom::Needs(ConditionKind::Context);
-    match name.strip_prefix("aws:")? {
-        "useragent" | "referer" | "requestedregion" => Some(Freedom::Client),
-        "calledvia" | "viaawsservice" => Some(Freedom::Forwarded),
-        "sourceip" | "currenttime" | "epochtime" => Some(conditional),
-        name => (name.starts_with("sourcevpc") || name.starts_with("vpc")).then_some(conditional),
+    let key = global_keys::lookup(name)?;
+    match key.source {
+        // Every step is assumed to use TLS.
+        Source::Client if key.name == global_keys::SECURE_TRANSPORT => None,
+        Source::Client => Some(Freedom::Client),
+        Source::CallingService => Some(Freedom::Forwarded),
+        Source::Network | Source::Clock => Some(Freedom::Needs(ConditionKind::Context)),
+        _ => None,
     }
 }
 
 /// Returns `true` if `key` does not depend on the action, its arguments or the resource.
 pub(crate) fn is_environment(key: &Key) -> bool {
     match key {
-        Key::Context(name) => environment(name).is_some() || &**name == "aws:securetransport",
+        Key::Context(name) => {
+            environment(name).is_some() || global_keys::is(name, global_keys::SECURE_TRANSPORT)
+        }
         key => !matches!(key, Key::ResourceTag(_)),
     }
 }
@@ -104,7 +110,7 @@ impl Solver<'_> {
         tests.sort_by_key(|&Test { entry, .. }| (&entry.key, &entry.values));
         for test in &tests {
             let ConditionEntry { key, values, operator } = test.entry;
-            if key.eq_ignore_ascii_case("aws:TagKeys") && self.takes_tags() {
+            if global_keys::is(key, global_keys::TAG_KEYS) && self.takes_tags() {
                 // Further tags help only if the condition requires some key.
                 let is_limit = operator.qualifier == internals::Qualifier::ForAllValues;
                 let count = if is_limit == operator.negated { values.len() } else { 1 };
@@ -131,7 +137,7 @@ impl Solver<'_> {
     }
 
     fn is_unknown_id(&self, key: &str) -> bool {
-        key.eq_ignore_ascii_case("aws:userid") && self.actor.entity.has_unknown_id
+        global_keys::is(key, global_keys::USER_ID) && self.actor.entity.has_unknown_id
     }
 
     fn takes_tags(&self) -> bool {
@@ -141,16 +147,20 @@ impl Solver<'_> {
 
     /// Returns `None` if the key's value, or its absence, is certain.
     fn freedom(&self, test: &Test<'_>) -> Option<Freedom> {
-        let (actor, input) = (self.actor, self.engine.input);
+        let actor = self.actor;
+        let input = self.engine.input;
         let is_outsider = actor.home.is_none() && actor.principal.account.is_some();
         let is_unknown = match &test.compiled.key {
             Key::Context(name) | Key::ResourceTag(name) => return self.context_freedom(name, test),
             Key::CalledViaFirst(_) | Key::CalledViaLast(_) => !self.attempt.is_assume(),
-            Key::Session(name) if name.starts_with("aws:multifactor") => false,
-            Key::Session(name) if &**name == "aws:tokenissuetime" => {
-                actor.principal.session.is_some()
-            }
-            Key::Session(_) => actor.session.origin >= Origin::Service,
+            Key::Session(name) => match global_keys::canonical_name(name) {
+                // MFA is tried as another kind of session.
+                Some(
+                    global_keys::MULTI_FACTOR_AUTH_AGE | global_keys::MULTI_FACTOR_AUTH_PRESENT,
+                ) => false,
+                Some(global_keys::TOKEN_ISSUE_TIME) => actor.principal.session.is_some(),
+                _ => actor.session.origin >= Origin::Service,
+            },
             // IAM Roles Anywhere takes the tags from the caller's certificate.
             Key::PrincipalTag(_) => is_outsider || actor.entity.arn.starts_with("rolesanywhere."),
             Key::UserId if actor.entity.has_unknown_id => true,
@@ -175,51 +185,62 @@ impl Solver<'_> {
         is_unknown.then_some(Freedom::Attribute)
     }
 
+    /// Returns the freedom of a lowercase key that is read from the request's context.
     fn context_freedom(&self, name: &str, test: &Test<'_>) -> Option<Freedom> {
-        let (action, target) = (&self.attempt.action.action, self.attempt.target);
+        let action = &self.attempt.action.action;
+        let target = self.attempt.target;
         let conditional = Freedom::Needs(ConditionKind::Context);
-        match (name, target) {
-            ("aws:requestedregion", Target::Everything(_)) if !test.is_guardrail => {
-                Some(conditional)
+        let guessed = Freedom::Needs(ConditionKind::Data);
+
+        match global_keys::canonical_name(name).unwrap_or(name) {
+            global_keys::REQUESTED_REGION => {
+                if matches!(target, Target::Everything(_)) && !test.is_guardrail {
+                    return Some(conditional);
+                }
+                // AWS serves IAM from one region, but Tidegate serves it from all.
+                if action.service() == "iam" {
+                    return self.owner.is_live.then_some(conditional);
+                }
             }
-            // AWS serves IAM from one region, but Tidegate serves it from all.
-            ("aws:requestedregion", _) if action.service() == "iam" => {
-                self.owner.is_live.then_some(conditional)
+            "sts:externalid"
+            | "sts:rolesessionname"
+            | "sts:sourceidentity"
+            | "sts:transitivetagkeys" => {
+                return self.attempt.is_assume().then_some(Freedom::Argument);
             }
-            (
-                "sts:externalid"
-                | "sts:rolesessionname"
-                | "sts:sourceidentity"
-                | "sts:transitivetagkeys",
-                _,
-            ) => self.attempt.is_assume().then_some(Freedom::Argument),
-            ("iam:associatedresourcearn" | "iam:passedtoservice", _) => {
-                (action.lower() == "iam:passrole").then_some(Freedom::Client)
+            "iam:associatedresourcearn" | "iam:passedtoservice" => {
+                return (action.lower() == "iam:passrole").then_some(Freedom::Client);
             }
-            ("aws:sourcearn" | "aws:sourceorgpaths", _) => {
-                (self.actor.principal.kind == PrincipalKind::Service).then_some(conditional)
+            global_keys::SOURCE_ARN | global_keys::SOURCE_ORG_PATHS => {
+                return (self.actor.principal.kind == PrincipalKind::Service)
+                    .then_some(conditional);
             }
-            (_, Target::Resource(_)) if name.starts_with("aws:requesttag/") => {
-                Some(Freedom::Client)
-            }
-            _ if name.starts_with("aws:requesttag/") => {
-                self.takes_tags().then_some(Freedom::Argument)
-            }
-            (_, Target::Resource(_)) if !name.starts_with("aws:") || Context::is_tag_key(name) => {
-                Some(Freedom::Needs(ConditionKind::Data))
+            REQUEST_TAG if matches!(target, Target::Resource(_)) => return Some(Freedom::Client),
+            REQUEST_TAG => return self.takes_tags().then_some(Freedom::Argument),
+            _ => {}
+        }
+
+        match target {
+            // The input does not describe the resource, or the keys of its service.
+            Target::Resource(_)
+                if !global_keys::has_aws_prefix(name) || Context::is_tag_key(name) =>
+            {
+                return Some(guessed);
             }
             // An export lacks the tags of policies and providers.
-            (_, Target::Entity(entity)) if name.starts_with("aws:resourcetag/") => {
-                (matches!(entity.kind, Kind::Policy | Kind::Other)
+            Target::Entity(entity) if global_keys::is(name, global_keys::RESOURCE_TAG) => {
+                let has_unknown_tags = matches!(entity.kind, Kind::Policy | Kind::Other)
                     && !self.owner.is_live
-                    && entity.tags.is_empty())
-                .then_some(Freedom::Needs(ConditionKind::Data))
+                    && entity.tags.is_empty();
+                return has_unknown_tags.then_some(guessed);
             }
-            _ if self.actor.session.origin == Origin::Unknown && is_claim(name) => {
-                Some(Freedom::Needs(ConditionKind::Federation))
-            }
-            _ => environment(name),
+            _ => {}
         }
+
+        if self.actor.session.origin == Origin::Unknown && is_claim(name) {
+            return Some(Freedom::Needs(ConditionKind::Federation));
+        }
+        environment(name)
     }
 
     /// Returns the values to try besides the key's default.
@@ -227,7 +248,8 @@ impl Solver<'_> {
         key.candidates.get_or_init(|| {
             let context = self.attempt.context(&self.engine.context, &self.attempt.values);
             let request = self.request(&self.actor.principal, &context);
-            let (mut values, mut patterns) = (Vec::new(), Vec::new());
+            let mut values = Vec::new();
+            let mut patterns = Vec::new();
             for Test { compiled, entry, .. } in &key.tests {
                 values.extend(boundary_values(entry.operator.comparison, &entry.values));
                 patterns.extend(compiled.templates().iter().filter_map(|t| resolve(t, &request)));
@@ -235,23 +257,36 @@ impl Solver<'_> {
             if values.is_empty() || !patterns.is_empty() {
                 values.extend(self.engine.samples(patterns, "*").iter().cloned());
             }
-            let name = key.name.to_ascii_lowercase();
-            if matches!(&*name, "aws:currenttime" | "aws:epochtime" | "aws:tokenissuetime") {
+            self.retain_possible(&key.name, &mut values);
+
+            let mut candidates: Vec<_> = values.into_iter().map(Some).collect();
+            // A request through a VPC endpoint has no public address.
+            if global_keys::is(&key.name, global_keys::SOURCE_IP) {
+                candidates.push(None);
+            }
+            candidates
+        })
+    }
+
+    /// Removes the values that the key `name` cannot have in this request.
+    fn retain_possible(&self, name: &str, values: &mut Vec<String>) {
+        match global_keys::canonical_name(name) {
+            Some(
+                global_keys::CURRENT_TIME | global_keys::EPOCH_TIME | global_keys::TOKEN_ISSUE_TIME,
+            ) => {
                 let now = i64::try_from(self.engine.options.now.0).ok();
                 values.retain(|value| parse_date(value) > now);
             }
-            if name == "aws:resourceaccount" {
+            Some(global_keys::RESOURCE_ACCOUNT) => {
                 values.retain(|value| value != self.owner.id.as_str());
             }
-            if self.is_unknown_id(&name) {
+            Some(global_keys::USER_ID) if self.actor.entity.has_unknown_id => {
                 let other_kind = if self.actor.entity.kind == Kind::Role { "AIDA" } else { "AROA" };
                 values.retain(|value| !value.starts_with(other_kind));
             }
-            values.retain(|value| is_valid(&name, value));
-            // A request through a VPC endpoint has no public address.
-            let absent = (name == "aws:sourceip").then_some(None);
-            values.into_iter().map(Some).chain(absent).collect()
-        })
+            _ => {}
+        }
+        values.retain(|value| is_valid(name, value));
     }
 
     /// Adds the value that was chosen for `key` to the step's context and conditions.
@@ -264,7 +299,7 @@ impl Solver<'_> {
             Freedom::Attribute if self.is_unknown_id(name) => Some(ConditionKind::Data),
             Freedom::Attribute | Freedom::Forwarded => Some(ConditionKind::Context),
         };
-        let has_unknown_source = key.tests.is_empty() && tag_key(name, REQUEST_TAG).is_some();
+        let has_unknown_source = key.tests.is_empty() && global_keys::is(name, REQUEST_TAG);
         if self.engine.options.hide_guardrails
             && (has_unknown_source || key.tests.iter().any(|test| test.is_guardrail))
         {

@@ -5,10 +5,11 @@ use std::{borrow::Cow, collections::BTreeSet, rc::Rc};
 use tidegate_base::AccountId;
 use tidegate_policy::{
     Request,
+    global_keys::{self, REQUEST_TAG},
     internals::{Template, TemplatePart},
 };
 
-use super::{Attempt, Owner, REQUEST_TAG, Target, tag_key};
+use super::{Attempt, Owner, Passed, Target};
 use crate::{
     escalation::{
         Limit, NEW_NAME, Step,
@@ -59,9 +60,9 @@ pub(crate) fn is_name(text: &str) -> bool {
 /// Returns `false` if IAM or STS rejects `value` for the argument that has the condition key `key`.
 pub(crate) fn is_valid(key: &str, value: &str) -> bool {
     let is_tag = |text: &str| text.chars().all(|c| c.is_alphanumeric() || " _.:/=+-@".contains(c));
-    match (&*key.to_ascii_lowercase(), tag_key(key, REQUEST_TAG)) {
+    match (&*key.to_ascii_lowercase(), global_keys::tag_name(key, REQUEST_TAG)) {
         ("sts:rolesessionname" | "sts:sourceidentity", _) => value.len() > 1 && is_name(value),
-        (_, Some(tag)) => tag_key(tag, "aws:").is_none() && is_tag(tag) && is_tag(value),
+        (_, Some(tag)) => !global_keys::has_aws_prefix(tag) && is_tag(tag) && is_tag(value),
         _ => !value.is_empty(),
     }
 }
@@ -86,36 +87,56 @@ impl Engine<'_> {
         let key = (within.to_owned(), patterns.iter().cloned().collect());
         self.samples.get(key, &self.meter, || {
             self.samples.count_bytes(bytes);
-            let (bound, mut texts) = (Glob::new(within), vec![example(within)]);
-            let examples = patterns.iter().map(|pattern| example(pattern));
-            texts.extend(examples.filter(|text| self.meter.matches(within, text)));
-            let globs = patterns
-                .iter()
-                .filter(|p| p.contains(['*', '?']))
-                .take_while(|p| self.meter.spend_steps(p.len() * within.len()))
-                .map(|p| Glob::new(p));
-            let globs: Vec<_> = globs.filter(|glob| glob.intersects(&bound)).collect();
-            if globs.iter().map(|glob| glob.steps().len().pow(2)).sum::<usize>() > COMPARISONS_MAX {
-                self.meter.record(Limit::Work);
-            } else if globs.len() > usize::from(within == "*") && !self.meter.is_spent() {
-                let matchers: Vec<_> = globs.iter().map(Matcher::glob).collect();
-                let must_match = Some(&Matcher::glob(&bound));
-                let filter = CellFilter { must_match, allows_char: |c| !c.is_control() };
-                // Without its seed, a cell only gets a second sample.
-                let seeds = texts.iter().filter(|text| {
-                    let steps = text.len().saturating_mul(bytes);
-                    steps <= COMPARISONS_MAX && self.meter.tick(steps)
-                });
-                let found = cells(&matchers, seeds.cloned(), filter, &|| self.meter.poll());
-                self.meter.spend(found.steps / 16);
-                if !found.complete {
-                    self.meter.record(Limit::Work);
-                }
-                texts.extend(found.texts);
-            }
-            let mut seen = BTreeSet::new();
-            texts.into_iter().filter(|text| seen.insert(text.clone())).collect()
+            self.compute_samples(&patterns, within, bytes).into()
         })
+    }
+
+    /// Computes [`Self::samples`]. `bytes` is the size of the patterns.
+    fn compute_samples(
+        &self,
+        patterns: &BTreeSet<String>,
+        within: &str,
+        bytes: usize,
+    ) -> Vec<String> {
+        // Readable examples come first, so that a path shows one of them if it can.
+        let mut texts = vec![example(within)];
+        let examples = patterns.iter().map(|pattern| example(pattern));
+        texts.extend(examples.filter(|text| self.meter.matches(within, text)));
+
+        let bound = Glob::new(within);
+        let globs: Vec<_> = patterns
+            .iter()
+            .filter(|pattern| pattern.contains(['*', '?']))
+            .take_while(|pattern| self.meter.spend_steps(pattern.len() * within.len()))
+            .map(|pattern| Glob::new(pattern))
+            .filter(|glob| glob.intersects(&bound))
+            .collect();
+        let comparisons: usize = globs.iter().map(|glob| glob.steps().len().pow(2)).sum();
+        // The examples cover a single pattern, but not the ways in which several overlap.
+        let can_overlap = globs.len() > 1 || globs.len() == 1 && within != "*";
+
+        if comparisons > COMPARISONS_MAX {
+            self.meter.record(Limit::Work);
+        } else if can_overlap && !self.meter.is_spent() {
+            let matchers: Vec<_> = globs.iter().map(Matcher::glob).collect();
+            let must_match = Some(&Matcher::glob(&bound));
+            let filter = CellFilter { must_match, allows_char: |c| !c.is_control() };
+            // Without its seed, a cell only gets a second sample.
+            let seeds = texts.iter().filter(|text| {
+                let steps = text.len().saturating_mul(bytes);
+                steps <= COMPARISONS_MAX && self.meter.tick(steps)
+            });
+            let found = cells(&matchers, seeds.cloned(), filter, &|| self.meter.poll());
+            self.meter.spend(found.steps / 16);
+            if !found.complete {
+                self.meter.record(Limit::Work);
+            }
+            texts.extend(found.texts);
+        }
+
+        let mut seen = BTreeSet::new();
+        texts.retain(|text| seen.insert(text.clone()));
+        texts
     }
 
     /// Substitutes the variables of `actor` in `templates`, until the search is stopped.
@@ -144,17 +165,25 @@ impl Engine<'_> {
         if actor.actions.contains(&action) == Some(false) || self.meter.is_stopped() {
             return Vec::new();
         }
-        let allowed_by = |grants: &'i [Grant]| {
-            let statements = grants.iter().flat_map(|grant| grant.policy.statements());
-            let allows: Vec<_> = statements.filter(|s| s.is_allow() && s.covers(&action)).collect();
-            let patterns = self.patterns(actor, allows.iter().flat_map(|s| s.resources()));
-            let is_any =
-                allows.iter().any(|s| s.has_not_resource()) || patterns.iter().any(|p| p == "*");
-            (!is_any && !grants.is_empty()).then_some(patterns)
-        };
-        let limited = allowed_by(&actor.entity.grants)
-            .or_else(|| allowed_by(actor.entity.boundary.as_slice()));
-        limited.unwrap_or_else(|| vec!["*".into()])
+        self.limiting_patterns(actor, &actor.entity.grants, &action)
+            .or_else(|| self.limiting_patterns(actor, actor.entity.boundary.as_slice(), &action))
+            .unwrap_or_else(|| vec!["*".into()])
+    }
+
+    /// Returns the resources to which `grants` limit `action`, or `None` if they set no limit.
+    fn limiting_patterns<'g>(
+        &self,
+        actor: &Identity,
+        grants: &'g [Grant],
+        action: &StepAction,
+    ) -> Option<Vec<Cow<'g, str>>> {
+        let statements = grants.iter().flat_map(|grant| grant.policy.statements());
+        let allows: Vec<_> = statements.filter(|s| s.is_allow() && s.covers(action)).collect();
+        let patterns = self.patterns(actor, allows.iter().flat_map(|allow| allow.resources()));
+        let is_unlimited = grants.is_empty()
+            || allows.iter().any(|allow| allow.has_not_resource())
+            || patterns.iter().any(|pattern| pattern == "*");
+        if is_unlimited { None } else { Some(patterns) }
     }
 
     /// Returns the patterns that the policies for a call compare the condition key `key` with.
@@ -165,7 +194,7 @@ impl Engine<'_> {
         key: &str,
     ) -> Vec<String> {
         let trust = attempt.entity().and_then(|role| role.trust.as_ref());
-        let implied = attempt.implied(true, true);
+        let implied = attempt.implied(Passed::ALL);
         let statements = actor
             .binding_policies()
             .chain(trust)
@@ -201,18 +230,25 @@ impl Engine<'_> {
         };
         let plain = if within == "*" { within.to_owned() } else { example(within) };
         let first = on(&plain);
-        let others = core::iter::once_with(|| {
-            let action = StepAction::new(action);
-            let statements = actor.binding_policies().flat_map(|policy| policy.statements());
-            let templates =
-                statements.filter(|s| s.covers(&action)).flat_map(PolicyStatement::resources);
-            let mut patterns = self.patterns(actor, templates);
-            // A wildcard can span the fields of an ARN, but no real resource has two accounts.
-            let account = AccountId::in_arn(within);
-            patterns.retain(|p| account.zip(AccountId::in_arn(p)).is_none_or(|(a, b)| a == b));
-            self.samples(patterns, within).to_vec()
-        });
-        let others = others.flatten().filter(|arn| *arn != plain).filter_map(|arn| on(&arn));
+        // Samples are computed only if the plain request is denied or conditional.
+        let samples = core::iter::once_with(|| self.sample_resources(actor, action, within));
+        let others = samples.flatten().filter(|arn| *arn != plain).filter_map(|arn| on(&arn));
         most_certain(first.into_iter().chain(others), Step::is_certain)
+    }
+
+    /// Returns ARNs that match `within`, one for each way to match the statements for `action`.
+    fn sample_resources(&self, actor: &Identity, action: &str, within: &str) -> Vec<String> {
+        let action = StepAction::new(action);
+        let templates = actor
+            .binding_policies()
+            .flat_map(|policy| policy.statements())
+            .filter(|statement| statement.covers(&action))
+            .flat_map(PolicyStatement::resources);
+        let mut patterns = self.patterns(actor, templates);
+        // A wildcard can span the fields of an ARN, but no real resource has two accounts.
+        if let Some(account) = AccountId::in_arn(within) {
+            patterns.retain(|pattern| AccountId::in_arn(pattern).is_none_or(|id| id == account));
+        }
+        self.samples(patterns, within).to_vec()
     }
 }

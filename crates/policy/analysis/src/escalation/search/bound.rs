@@ -10,7 +10,7 @@ use std::{
     rc::Rc,
 };
 
-use super::{Destination, Exceptions};
+use super::{Destination, Exceptions, unmodeled::Scrutiny};
 use crate::escalation::{
     Limit,
     engine::{Engine, STORAGE_WORK},
@@ -21,6 +21,28 @@ use crate::escalation::{
 /// The policies that one round adds to a form, besides doubling their number. The most powerful
 /// come first, so the goal is usually met long before a form has all AWS managed policies.
 const GRANTS_PER_ROUND: usize = 16;
+
+/// The result of [`Bound::confine`].
+pub(super) struct Confinement {
+    /// Whether the steps do not reach the goal. If they may, the bound is left incomplete.
+    pub(super) is_confined: bool,
+    /// The first limit that was met.
+    pub(super) limit: Option<Limit>,
+}
+
+impl Confinement {
+    /// Returns `true` if there is no path, and nothing was left unexamined.
+    pub(super) fn is_proved(&self) -> bool {
+        self.is_confined && self.limit.is_none()
+    }
+}
+
+/// The lengths of [`Bound::held`] and [`Bound::altered`] that earlier rounds have examined.
+#[derive(Clone, Copy)]
+struct Examined {
+    held: usize,
+    altered: usize,
+}
 
 /// A fixed point in progress. `Break` means that the goal was met or the work is used up.
 #[derive(Clone)]
@@ -41,21 +63,30 @@ pub(super) struct Bound<'a> {
 
 impl<'a> Bound<'a> {
     pub(super) fn new(engine: &'a Engine<'a>, destination: Destination) -> Self {
-        let (held, by_arn, world, altered, demands, demanding) = Default::default();
-        Self { engine, destination, held, by_arn, world, altered, demands, demanding }
+        Self {
+            engine,
+            destination,
+            held: Vec::new(),
+            by_arn: BTreeMap::new(),
+            world: World::default(),
+            altered: Vec::new(),
+            demands: Demands::default(),
+            demanding: 0,
+        }
     }
 
-    /// Adds `starts`. Returns whether the goal is still out of reach, and the first limit that was
-    /// met. Unless it is out of reach, the bound is left incomplete.
-    pub(super) fn confine(
-        &mut self,
-        starts: &[Rc<Identity>],
-        work: usize,
-    ) -> (bool, Option<Limit>) {
+    /// Adds `starts`, and checks whether the goal is still out of reach.
+    pub(super) fn confine(&mut self, starts: &[Rc<Identity>], work: usize) -> Confinement {
         let old_held = self.held.len();
-        self.engine.meter.phase(work, || {
+        let (is_confined, limit) = self.engine.meter.phase(work, || {
             self.run(starts).is_continue() && self.examine_other_calls(old_held).is_continue()
-        })
+        });
+        Confinement { is_confined, limit }
+    }
+
+    /// Returns patterns for the roles outside the input that some credentials may assume.
+    pub(super) fn unexamined_roles(&self) -> BTreeSet<String> {
+        self.held().flat_map(|caller| self.engine.unexamined_roles(caller)).collect()
     }
 
     /// Records a limit if a call that is not a step may lead to the goal.
@@ -78,38 +109,35 @@ impl<'a> Bound<'a> {
         let held: Vec<_> = self.held().cloned().collect();
         let new: Vec<_> = self.held.iter().skip(first).flatten().cloned().collect();
         self.held.iter().enumerate().find_map(|(position, slot)| {
-            let (holder, is_new) = (slot.as_ref()?, position >= first);
-            let others = if is_new { &held } else { &new };
-            // Caution about what an administrator can do next would make every one unknown.
-            let is_cautious = self.destination.exceptions == Exceptions::Any
-                && self.destination.includes(holder.entity.account);
-            self.engine.unmodeled_call(holder, others, is_new, is_cautious)
+            let caller = slot.as_ref()?;
+            let scrutiny = Scrutiny {
+                is_new: position >= first,
+                // Caution about what an administrator can do next would make every one unknown.
+                is_cautious: self.destination.exceptions == Exceptions::Any
+                    && self.destination.includes(caller.entity.account),
+            };
+            let others = if scrutiny.is_new { &held } else { &new };
+            self.engine.unmodeled_call(caller, others, scrutiny)
         })
     }
 
     /// Recomputes the bound with the names that its credentials can change, until there are no
     /// more. Returns a limit if the goal is then within reach.
     fn renaming(&self) -> Option<Limit> {
-        let (engine, mut wider, mut actions) = (self.engine, None, BTreeSet::new());
+        let mut wider = None;
+        let mut actions = BTreeSet::new();
         loop {
             let bound: &Self = wider.as_ref().unwrap_or(self);
             let held: Vec<_> = bound.held().cloned().collect();
-            let accounts: BTreeSet<_> = held.iter().map(|holder| holder.entity.account).collect();
-            let homes = accounts.into_iter().filter_map(|id| engine.account(id));
-            let added: Vec<_> =
-                homes.flat_map(|home| engine.add_aliases(home, &held, &bound.altered)).collect();
-            let unnamed = held.iter().filter(|holder| holder.session.name.is_none());
-            let mut renamed: Vec<_> = unnamed.flat_map(|h| engine.renamed_callers(h)).collect();
-            renamed.retain(|new| {
-                let forms = bound.forms(&new.entity.arn);
-                !forms.iter().any(|(_, form)| form.session == new.session)
-            });
+            let added = bound.add_aliases(&held);
+            let renamed = bound.renamed_callers();
             if added.is_empty() && renamed.is_empty() {
                 return None;
             }
             actions.extend(added);
-            let mut next = Self::new(engine, self.destination.clone());
-            if renamed.iter().any(|user| engine.depends_on_user_name(user))
+
+            let mut next = Self::new(self.engine, self.destination.clone());
+            if renamed.iter().any(|user| self.engine.depends_on_user_name(user))
                 || next.run(&[held, renamed].concat()).is_break()
                 || next.unmodeled_call(0).is_some()
             {
@@ -123,6 +151,25 @@ impl<'a> Bound<'a> {
         }
     }
 
+    /// Adds the names that `held` can change to the engine. Returns the actions that added any.
+    fn add_aliases(&self, held: &[Rc<Identity>]) -> Vec<String> {
+        let accounts: BTreeSet<_> = held.iter().map(|caller| caller.entity.account).collect();
+        let homes = accounts.into_iter().filter_map(|id| self.engine.account(id));
+        homes.flat_map(|home| self.engine.add_aliases(home, held, &self.altered)).collect()
+    }
+
+    /// Returns the credentials of renamed users that the bound does not have yet.
+    fn renamed_callers(&self) -> Vec<Rc<Identity>> {
+        let is_held = |new: &Identity| {
+            self.forms(&new.entity.arn).iter().any(|(_, form)| form.session == new.session)
+        };
+        self.held()
+            .filter(|caller| caller.session.name.is_none())
+            .flat_map(|caller| self.engine.renamed_callers(caller))
+            .filter(|new| !is_held(new))
+            .collect()
+    }
+
     pub(super) fn held(&self) -> impl Iterator<Item = &Rc<Identity>> {
         self.held.iter().flatten()
     }
@@ -130,31 +177,36 @@ impl<'a> Bound<'a> {
     /// Alternates between hops and changes. Each round examines only the pairs of an actor and a
     /// target in which one is new.
     fn run(&mut self, starts: &[Rc<Identity>]) -> ControlFlow<()> {
-        let (mut old_held, mut old_altered) = (self.held.len(), self.altered.len());
+        let mut old = self.lengths();
         starts.iter().try_for_each(|start| self.hold(start))?;
-        while old_held < self.held.len() || old_altered < self.altered.len() {
-            self.follow_hops(old_held, old_altered)?;
-            let examined = (self.held.len(), self.altered.len());
+        while old.held < self.held.len() || old.altered < self.altered.len() {
+            self.follow_hops(old)?;
+            let examined = self.lengths();
             if !self.engine.options.roles_only {
-                self.make_changes(old_held, old_altered)?;
+                self.make_changes(old)?;
             }
-            (old_held, old_altered) = examined;
+            old = examined;
         }
         self.spend(0)
     }
 
-    fn follow_hops(&mut self, old_held: usize, old_altered: usize) -> ControlFlow<()> {
-        let (engine, altered) = (self.engine, self.altered.clone());
+    fn lengths(&self) -> Examined {
+        Examined { held: self.held.len(), altered: self.altered.len() }
+    }
+
+    fn follow_hops(&mut self, old: Examined) -> ControlFlow<()> {
+        let engine = self.engine;
+        let altered = self.altered.clone();
         let mut classes = BTreeSet::new();
+        // The list grows during the loop.
         for position in 0.. {
             let Some(slot) = self.held.get(position) else { break };
             let Some(actor) = slot.clone() else { continue };
             for &kind in engine.hop_kinds(&actor, &mut classes) {
-                for scope in scopes(&altered, old_altered, position >= old_held) {
-                    engine
-                        .hops(&actor, kind, scope)
-                        .iter()
-                        .try_for_each(|hop| self.hold(&hop.to))?;
+                for scope in scopes(&altered, old.altered, position >= old.held) {
+                    for hop in engine.hops(&actor, kind, scope).iter() {
+                        self.hold(&hop.to)?;
+                    }
                 }
             }
             self.spend(1)?;
@@ -162,34 +214,48 @@ impl<'a> Bound<'a> {
         ControlFlow::Continue(())
     }
 
-    fn make_changes(&mut self, old_held: usize, old_altered: usize) -> ControlFlow<()> {
-        let (engine, altered) = (self.engine, self.altered.clone());
-        let held = self.held.iter().enumerate().filter_map(|(n, slot)| Some((n, slot.clone()?)));
-        let held: Vec<Actor> = held.collect();
+    fn make_changes(&mut self, old: Examined) -> ControlFlow<()> {
+        let engine = self.engine;
+        let altered = self.altered.clone();
+        let slots = self.held.iter().enumerate();
+        let held: Vec<Actor> =
+            slots.filter_map(|(position, slot)| Some((position, slot.clone()?))).collect();
         self.prepare(engine.joint_service_steps(&self.world, &held))?;
-        let writers: Vec<Actor> = held.iter().filter(|(_, a)| a.may_write()).cloned().collect();
-        let actors = engine.representatives(&writers, Calls::PermissionChanges);
-        let mut has_new_demands = false;
-        if !actors.is_empty() {
-            for (_, holder) in held.iter().filter(|(position, _)| *position >= self.demanding) {
-                has_new_demands |= engine.add_demands(&mut self.demands, holder);
+
+        let mut writers = held.clone();
+        writers.retain(|(_, actor)| actor.may_write());
+        let editors = engine.representatives(&writers, Calls::PermissionChanges);
+        let has_new_demands = !editors.is_empty() && self.add_demands(&held);
+        // A new editor, or a policy that has become editable, can help the old credentials too.
+        let has_new_means = editors.last().is_some_and(|(newest, _)| *newest >= old.held)
+            || altered.iter().skip(old.altered).any(|entity| entity.kind == Kind::Policy);
+
+        for (position, subject) in &held {
+            if has_new_means || *position >= old.held {
+                self.improve(subject, &engine.improvements(&self.world, subject, &editors))?;
             }
-            self.demanding = held.last().map_or(0, |(position, _)| position + 1);
         }
-        let has_new_means = actors.last().is_some_and(|(newest, _)| *newest >= old_held)
-            || altered.iter().skip(old_altered).any(|entity| entity.kind == Kind::Policy);
-        for (_, subject) in held.iter().filter(|(n, _)| has_new_means || *n >= old_held) {
-            self.improve(subject, &engine.improvements(&self.world, subject, &actors))?;
-        }
-        for actor in &engine.representatives(&writers, Calls::All) {
-            for scope in scopes(&altered, old_altered, has_new_demands || actor.0 >= old_held) {
+        for actor @ (position, _) in &engine.representatives(&writers, Calls::All) {
+            for scope in scopes(&altered, old.altered, has_new_demands || *position >= old.held) {
                 self.prepare(engine.preparations(&self.world, actor, &self.demands, scope))?;
             }
         }
         if has_new_means || has_new_demands {
-            self.prepare(engine.creations(&self.world, &actors, &actors, &self.demands))?;
+            self.prepare(engine.creations(&self.world, &editors, &editors, &self.demands))?;
         }
         ControlFlow::Continue(())
+    }
+
+    /// Adds the demands of the credentials that are new. Returns `true` if there are more now.
+    fn add_demands(&mut self, held: &[Actor]) -> bool {
+        let mut has_new = false;
+        for (position, caller) in held {
+            if *position >= self.demanding {
+                has_new |= self.engine.add_demands(&mut self.demands, caller);
+            }
+        }
+        self.demanding = held.last().map_or(0, |(position, _)| position + 1);
+        has_new
     }
 
     /// Applies all changes that only add permissions at once. If there is none, each of the others
@@ -203,19 +269,19 @@ impl<'a> Bound<'a> {
                 break;
             }
             self.spend(1 + best.grants.len().pow(2) / 256)?;
-            let next = change.apply(&best);
+            let Some(next) = change.apply(&best) else { continue };
             // A membership can meet the goal even if it adds no permission.
-            if has_goal_group
-                && let (Change::Join(..), Some(member)) = (change, &next)
-                && self
-                    .destination
-                    .end(self.engine, &subject.with_entity(Rc::clone(member)))
-                    .is_some()
-            {
-                return ControlFlow::Break(());
+            if has_goal_group && matches!(change, Change::Join(..)) {
+                let member = subject.with_entity(Rc::clone(&next));
+                if self.destination.end(self.engine, &member).is_some() {
+                    return ControlFlow::Break(());
+                }
             }
-            best = next.filter(|n| n.dominates(&best) && !best.dominates(n)).unwrap_or(best);
+            if next.dominates(&best) && !best.dominates(&next) {
+                best = next;
+            }
         }
+
         if !Rc::ptr_eq(&best, &subject.entity) {
             return self.hold(&subject.with_entity(best));
         }
@@ -223,15 +289,16 @@ impl<'a> Bound<'a> {
         forms.try_for_each(|form| self.hold(&subject.with_entity(form)))
     }
 
+    /// Adds the credentials that `moves` obtain, and the entities that they create or prepare.
     fn prepare(&mut self, moves: Vec<Move>) -> ControlFlow<()> {
         for Move { change, target, obtains, .. } in moves {
             obtains.iter().try_for_each(|identity| self.hold(identity))?;
             let Some(target) = target.filter(|t| self.world.add_variant(t)) else { continue };
             self.spend(STORAGE_WORK)?;
-            for (_, holder) in self.forms(&target.arn) {
-                if let Some(form) = change.as_ref().and_then(|change| change.apply(&holder.entity))
+            for (_, caller) in self.forms(&target.arn) {
+                if let Some(form) = change.as_ref().and_then(|change| change.apply(&caller.entity))
                 {
-                    self.hold(&holder.with_entity(form))?;
+                    self.hold(&caller.with_entity(form))?;
                 }
             }
             self.altered.push(target);
@@ -239,11 +306,13 @@ impl<'a> Bound<'a> {
         self.spend(0)
     }
 
+    /// Returns the held credentials of one user or role.
     fn forms(&self, arn: &str) -> Vec<Actor> {
         let positions = self.by_arn.get(arn).into_iter().flatten();
         positions.filter_map(|&n| Some((n, self.held.get(n)?.clone()?))).collect()
     }
 
+    /// Adds credentials, unless they are no better than others. Drops those that they supersede.
     fn hold(&mut self, new: &Rc<Identity>) -> ControlFlow<()> {
         let mut forms = self.forms(&new.entity.arn);
         self.spend(1 + forms.len() / 16)?;
@@ -258,7 +327,9 @@ impl<'a> Bound<'a> {
             self.engine.meter.record(Limit::Unreadable(problem.clone()));
         }
         for (position, _) in forms.iter().filter(|(_, form)| new.entity.dominates(&form.entity)) {
-            self.held.get_mut(*position).map(Option::take);
+            if let Some(slot) = self.held.get_mut(*position) {
+                *slot = None;
+            }
         }
         self.by_arn.entry(Rc::clone(&new.entity.arn)).or_default().push(self.held.len());
         self.held.push(Some(Rc::clone(new)));
@@ -276,6 +347,8 @@ impl<'a> Bound<'a> {
 
 /// Returns all entities for a new actor, and those from position `old` on for another.
 fn scopes(altered: &[Rc<Entity>], old: usize, is_new: bool) -> impl Iterator<Item = Scope<'_>> {
-    let unseen = altered.get(if is_new { 0 } else { old }..).filter(|unseen| !unseen.is_empty());
-    is_new.then_some(Scope::Input).into_iter().chain(unseen.map(Scope::Altered))
+    let unseen = if is_new { altered } else { altered.get(old..).unwrap_or_default() };
+    let input = is_new.then_some(Scope::Input);
+    let altered = (!unseen.is_empty()).then_some(Scope::Altered(unseen));
+    input.into_iter().chain(altered)
 }

@@ -1,6 +1,7 @@
-//! Removes the names and values that a path took from SCPs and RCPs.
+//! Removes the names and values that a path took from SCPs and RCPs, for a caller that may not read
+//! those.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, rc::Rc};
 
 use tidegate_policy::{PolicyDocument, Statement};
 
@@ -28,25 +29,42 @@ fn names_and_values(statement: &Statement) -> impl Iterator<Item = &str> {
     principals.chain(patterns).chain(conditions).map(|text| &**text)
 }
 
+fn texts(policy: &Policy) -> impl Iterator<Item = &str> {
+    policy.document.iter().flat_map(PolicyDocument::statements).flat_map(names_and_values)
+}
+
 impl Secrets {
     pub(super) fn new(engine: &Engine<'_>) -> Self {
-        let accounts = engine.accounts.by_id.values().filter(|_| engine.options.hide_guardrails);
-        let guardrails = accounts.flat_map(|account| account.scps.iter().chain(&account.rcps));
-        let documents =
-            guardrails.take_while(|_| engine.meter.poll()).flat_map(|policy| &policy.document);
-        let statements = documents.flat_map(PolicyDocument::statements);
-        let mut secrets: BTreeSet<_> =
-            statements.flat_map(names_and_values).flat_map(words).collect();
+        let mut secrets = BTreeSet::new();
+        if engine.options.hide_guardrails {
+            let guardrails =
+                engine.accounts.by_id.values().flat_map(|account| account.guardrails());
+            for policy in guardrails.take_while(|_| engine.meter.poll()) {
+                secrets.extend(texts(policy).flat_map(words));
+            }
+        }
         if secrets.is_empty() {
             return Self(secrets);
         }
-        let mut disclose = |text: &str| words(text).for_each(|word| _ = secrets.remove(&word));
-        let mut seen = BTreeSet::<*const Policy>::new();
+
+        // A word is no secret if the caller can read it elsewhere.
+        let mut disclose = |text: &str| {
+            for word in words(text) {
+                secrets.remove(&word);
+            }
+        };
+        let mut seen = BTreeSet::new();
         for entity in engine.accounts.entities().take_while(|_| engine.meter.poll()) {
             disclose(&entity.arn);
-            entity.tags.iter().flat_map(<[_; 2]>::from).for_each(|text| disclose(text));
-            let policies = entity.policies().chain(&entity.trust);
-            policies.filter(|p| seen.insert(&raw const ***p)).for_each(|p| disclose(p.text()));
+            for (key, value) in &entity.tags {
+                disclose(key);
+                disclose(value);
+            }
+            for policy in entity.policies().chain(&entity.trust) {
+                if seen.insert(Rc::as_ptr(policy)) {
+                    texts(policy).for_each(&mut disclose);
+                }
+            }
         }
         super::goal::PROBES.into_iter().for_each(&mut disclose);
         if let Goal::Access { action, resource } = &engine.options.goal {
@@ -72,7 +90,9 @@ impl Secrets {
         }
         let mut names = Vec::new();
         for step in path.steps.iter_mut().chain([&mut *path.end]) {
-            meter.tick(256 * self.0.len()).then_some(())?;
+            if !meter.tick(256 * self.0.len()) {
+                return None;
+            }
             let before = step.clone();
             let is_chosen = matches!(
                 step.call,

@@ -27,37 +27,45 @@ const EXCEPTIONS_BYTES_MAX: usize = 256 << 10;
 const APART: &str = ", apart from ";
 
 impl Engine<'_> {
-    /// Returns the end of a path and its exceptions, if `holder` is allowed all that its policies
+    /// Returns the end of a path and its exceptions, if `caller` is allowed all that its policies
     /// do not name. It must not be a full administrator.
     pub(super) fn limited_end<'i>(
         &self,
-        holder: &'i Identity,
+        caller: &'i Identity,
     ) -> Option<&'i (Step, BTreeSet<String>)> {
-        let compute = || Some((self.permit_unlisted(holder)?, self.exceptions(holder)?));
-        self.memoize(&holder.limited_end, compute)
+        let compute = || Some((self.permit_unlisted(caller)?, self.exceptions(caller)?));
+        self.memoize(&caller.limited_end, compute)
     }
 
-    /// Finds a context in which `holder` is allowed an action and a resource that no policy names.
-    fn permit_unlisted(&self, holder: &Identity) -> Option<Step> {
-        let (home, entity) = (holder.home.as_ref()?, &holder.entity);
-        (entity.grants.iter().any(|grant| grant.policy.is_open_ended)
-            && entity.boundary.iter().all(|boundary| boundary.policy.is_open_ended))
-        .then_some(())?;
+    /// Finds a context in which `caller` is allowed an action and a resource that no policy names.
+    fn permit_unlisted(&self, caller: &Identity) -> Option<Step> {
+        let home = caller.home.as_ref()?;
+        let entity = &caller.entity;
+        if !entity.grants.iter().any(|grant| grant.policy.is_open_ended)
+            || !entity.boundary.iter().all(|boundary| boundary.policy.is_open_ended)
+        {
+            return None;
+        }
+
         let unlisted = format!("arn:{}:any:any:{}:any", home.partition, home.id);
         let probes = ["*".to_owned(), unlisted].map(|arn| (StepAction::new(UNLISTED_ACTION), arn));
         let open = home.open_actions.get_or_init(|| open_actions(home, &self.meter));
         let attempts = open.iter().map(|action| Attempt::new(action, Target::Everything(&probes)));
-        let steps = attempts.filter_map(|attempt| Some(self.permit(holder, &attempt)?.step));
+        let steps = attempts.filter_map(|attempt| Some(self.permit(caller, &attempt)?.step));
         most_certain(steps, Step::is_certain)
     }
 
-    fn exceptions(&self, holder: &Identity) -> Option<BTreeSet<String>> {
-        let bytes: usize = holder.entity.policies().map(|policy| policy.text().len()).sum();
-        self.meter.spend(1 + bytes / 128).then_some(())?;
+    /// Describes what the policies of `caller` exclude.
+    fn exceptions(&self, caller: &Identity) -> Option<BTreeSet<String>> {
+        let bytes: usize = caller.entity.policies().map(|policy| policy.text().len()).sum();
+        if !self.meter.spend(1 + bytes / 128) {
+            return None;
+        }
+
         let action = StepAction::new(UNLISTED_ACTION);
-        let request = Request::new(&holder.principal, &action.action, "*", &self.context);
+        let request = Request::new(&caller.principal, &action.action, "*", &self.context);
         // A Deny that exempts this principal is not one of its exceptions.
-        let own = Simplifier::default().resolve(&holder.policies, &request, |key| {
+        let own = Simplifier::default().resolve(&caller.policies, &request, |key| {
             matches!(key, Key::PrincipalArn | Key::PrincipalTag(_) | Key::Username)
         });
         let mut list = List { meter: &self.meter, texts: BTreeSet::new(), bytes: 0 };
@@ -109,67 +117,102 @@ impl List<'_> {
         let (allows, denies): (Vec<_>, Vec<_>) =
             statements.partition(|statement| statement.effect == StatementEffect::Allow);
         for deny in denies {
-            let (resources, condition) = (resources(deny), condition(deny, "if"));
+            let resources = resources(deny);
+            let condition = condition(deny, "if");
             for action in actions(deny) {
-                resources.iter().try_for_each(|on| self.add(format!("{action}{on}{condition}")))?;
+                for resource in &resources {
+                    self.add(format!("{action}{resource}{condition}"))?;
+                }
             }
         }
-        let broad: Vec<_> = allows.iter().filter(|allow| is_broad(allow)).collect();
-        let has_plain = broad.iter().any(|allow| limits(allow).is_empty());
-        for allow in broad.iter().filter(|allow| !has_plain || limits(allow).is_empty()) {
-            self.meter.spend_steps(256 * allows.len()).then_some(())?;
-            let others: Vec<_> =
-                allows.iter().copied().filter(|other| !core::ptr::eq(*other, **allow)).collect();
-            if let ActionBlock::NotAction(patterns) = &allow.actions {
-                patterns.iter().try_for_each(|pattern| self.add_gap(pattern, "", &others))?;
+
+        let mut broad: Vec<_> = allows.iter().copied().filter(|allow| is_broad(allow)).collect();
+        if broad.is_empty() {
+            return None;
+        }
+        // An `Allow` that applies everywhere makes the limits of the others irrelevant.
+        if broad.iter().any(|allow| limits(allow).is_empty()) {
+            broad.retain(|allow| limits(allow).is_empty());
+        }
+        for allow in broad {
+            if !self.meter.spend_steps(256 * allows.len()) {
+                return None;
             }
-            if let ResourceBlock::NotResource(arns) = &allow.resources {
-                arns.iter()
-                    .try_for_each(|arn| self.add_gap("*", &format!(" on {arn}"), &others))?;
-            }
-            if !allow.conditions.is_empty() {
-                self.add_gap("*", &condition(allow, "unless"), &others)?;
+            let mut others = allows.clone();
+            others.retain(|other| !core::ptr::eq(*other, allow));
+            self.add_omissions(allow, &others)?;
+        }
+        Some(())
+    }
+
+    /// Adds all that a broad `Allow` leaves out.
+    fn add_omissions(&mut self, allow: &Statement, others: &[&Statement]) -> Option<()> {
+        if let ActionBlock::NotAction(patterns) = &allow.actions {
+            for pattern in patterns {
+                self.add_omission(pattern, "", others)?;
             }
         }
-        (!broad.is_empty()).then_some(())
+        if let ResourceBlock::NotResource(arns) = &allow.resources {
+            for arn in arns {
+                self.add_omission("*", &format!(" on {arn}"), others)?;
+            }
+        }
+        if !allow.conditions.is_empty() {
+            self.add_omission("*", &condition(allow, "unless"), others)?;
+        }
+        Some(())
     }
 
     /// Adds actions that one `Allow` leaves out, with the parts of them that `others` allow.
-    fn add_gap(&mut self, pattern: &str, scope: &str, others: &[&Statement]) -> Option<()> {
-        let (gap, mut allowed) = (Glob::new(&pattern.to_ascii_lowercase()), BTreeSet::new());
+    fn add_omission(&mut self, pattern: &str, scope: &str, others: &[&Statement]) -> Option<()> {
+        let omitted = Glob::new(&pattern.to_ascii_lowercase());
+        let mut allowed = BTreeSet::new();
         for other in others {
-            let (listed, limits) = (other.actions.listed(), limits(other));
+            let listed = other.actions.listed();
+            let limits = limits(other);
             let bytes: usize = listed.iter().map(|action| action.len()).sum();
-            self.meter.spend_steps(bytes * pattern.len() + 16 * limits.len()).then_some(())?;
+            if !self.meter.spend_steps(bytes * pattern.len() + 16 * limits.len()) {
+                return None;
+            }
+
             let mut shared: Vec<_> = listed.iter().map(|a| a.to_ascii_lowercase()).collect();
-            shared.retain(|a| !gap.is_trivially_disjoint(a) && Glob::new(a).intersects(&gap));
-            let lists_all = shared.iter().any(|action| Glob::new(action).covers(&gap));
-            let (allows_all, allows_none, prefix) = match other.actions {
-                ActionBlock::Action(_) => (lists_all, shared.is_empty(), ""),
-                ActionBlock::NotAction(_) => (shared.is_empty(), lists_all, "all but "),
-            };
+            shared
+                .retain(|a| !omitted.is_trivially_disjoint(a) && Glob::new(a).intersects(&omitted));
+            let lists_all = shared.iter().any(|action| Glob::new(action).covers(&omitted));
+            let is_negated = matches!(other.actions, ActionBlock::NotAction(_));
+            let allows_all = if is_negated { shared.is_empty() } else { lists_all };
+
             if allows_all && limits.is_empty() {
                 return Some(());
             } else if allows_all {
                 allowed.insert(spelling(pattern) + &limits);
-            } else if prefix.is_empty() {
-                self.meter.spend(shared.len() * limits.len() / 64).then_some(())?;
+            } else if !is_negated {
+                if !self.meter.spend(shared.len() * limits.len() / 64) {
+                    return None;
+                }
                 allowed.extend(shared.iter().map(|action| spelling(action) + &limits));
-            } else if !allows_none {
+            } else if !lists_all {
                 let names = sorted(shared.iter().map(|action| spelling(action)), ", ");
-                allowed.insert(format!("{prefix}{names}{limits}"));
+                allowed.insert(format!("all but {names}{limits}"));
             }
         }
-        let but = if allowed.is_empty() { "" } else { APART };
-        self.add(format!("{}{scope}{but}{}", spelling(pattern), sorted(allowed, "; ")))
+        let separator = if allowed.is_empty() { "" } else { APART };
+        self.add(format!("{}{scope}{separator}{}", spelling(pattern), sorted(allowed, "; ")))
     }
 }
 
 /// Returns `true` if a statement covers all actions and resources that it does not name.
 fn is_broad(Statement { actions, resources, .. }: &Statement) -> bool {
     let has_all = |list: &[Box<str>]| list.iter().any(|item| matches!(&**item, "*" | "*:*"));
-    matches!(actions, ActionBlock::Action(_)) == has_all(actions.listed())
-        && matches!(resources, ResourceBlock::Resource(_)) == has_all(resources.listed())
+    let has_broad_actions = match actions {
+        ActionBlock::Action(list) => has_all(list),
+        ActionBlock::NotAction(list) => !has_all(list),
+    };
+    let has_broad_resources = match resources {
+        ResourceBlock::Resource(list) => has_all(list),
+        other => !has_all(other.listed()),
+    };
+    has_broad_actions && has_broad_resources
 }
 
 fn sorted(items: impl IntoIterator<Item = impl ToString>, separator: &str) -> String {

@@ -10,15 +10,17 @@ use std::{
     rc::Rc,
 };
 
-use tidegate_policy::iam_arn;
+mod moves;
+
+use moves::{Candidate, shortlist};
 
 use super::Destination;
 use crate::escalation::{
     Call, Goal, Limit, Path, Step,
     engine::Engine,
     report::Doubt,
-    steps::{Actor, Calls, Demands, HopKind, Move, Scope},
-    world::{Change, Entity, Identity, IdentityKey, Kind, World},
+    steps::{HopKind, Move, Scope},
+    world::{Change, Entity, Identity, IdentityKey, World},
 };
 
 /// The changes that a path can have, besides an administrator's attaching a policy to itself.
@@ -27,10 +29,7 @@ const CHANGES_MAX: usize = 2;
 const SHORTENING_WORK: usize = 20_000;
 /// The work for finding a path without a guess, once there is one with a guess. Usually there is
 /// none, so every principal with a possible path can spend all of this.
-const FIRMING_WORK: usize = 10_000;
-/// The AWS managed policies per user, group or role that are tried together with other changes,
-/// except in [`Pass::Exhaustive`]. There are over a thousand, and the most powerful come first.
-const COMBINED_POLICIES_MAX: usize = 8;
+const UNGUESSED_WORK: usize = 10_000;
 
 /// Which paths a search considers.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,6 +53,7 @@ struct Entry {
     after: Option<usize>,
 }
 
+/// Credentials that the attacker has in some state.
 #[derive(Clone)]
 struct Held {
     identity: Rc<Identity>,
@@ -65,6 +65,7 @@ struct Held {
     is_fresh: bool,
 }
 
+/// The accounts and the attacker's credentials after some moves.
 #[derive(Clone, Default)]
 struct State {
     world: World,
@@ -95,6 +96,7 @@ impl State {
     }
 }
 
+/// One pass of the search from one principal.
 pub(super) struct Shortest<'a> {
     engine: &'a Engine<'a>,
     destination: &'a Destination,
@@ -122,22 +124,29 @@ impl<'a> Shortest<'a> {
     }
 
     /// Replaces `path` with a less doubtful one of any length, if it rests on a guess.
-    pub(super) fn firmest(
+    pub(super) fn least_doubtful(
         engine: &'a Engine<'a>,
         destination: &'a Destination,
         start: &Rc<Identity>,
         mut path: Path,
     ) -> Path {
-        let limit = engine.options.work_limit;
-        for (doubt, work) in [(Doubt::Guess, limit), (Doubt::Condition, limit.min(FIRMING_WORK))] {
-            if path.doubt() > doubt {
-                let find = |pass| Self::find_within(engine, destination, start, pass, doubt);
-                // Only a path that would be reported as unknown is worth an exhaustive search.
-                let exhaustive = || (doubt == Doubt::Guess).then(|| find(Pass::Exhaustive))?;
-                let search = || find(Pass::Conditional).or_else(exhaustive);
-                let Some(firmer) = engine.meter.phase(work, search).0 else { break };
-                path = firmer;
-            }
+        let find = |pass, doubt| Self::find_within(engine, destination, start, pass, doubt);
+        let work = engine.options.work_limit;
+
+        // Only a path that would be reported as unknown is worth an exhaustive search.
+        if path.doubt() > Doubt::Guess {
+            let (listed, _) = engine.meter.phase(work, || {
+                find(Pass::Conditional, Doubt::Guess)
+                    .or_else(|| find(Pass::Exhaustive, Doubt::Guess))
+            });
+            let Some(listed) = listed else { return path };
+            path = listed;
+        }
+        if path.doubt() > Doubt::Condition {
+            let work = work.min(UNGUESSED_WORK);
+            let (unguessed, _) =
+                engine.meter.phase(work, || find(Pass::Conditional, Doubt::Condition));
+            path = unguessed.unwrap_or(path);
         }
         path
     }
@@ -189,12 +198,12 @@ impl<'a> Shortest<'a> {
         if self.pass != Pass::Exhaustive && (depth > 1 || state.changes > 0) {
             shortlist(&mut moves);
         }
-        for (subject, next) in moves {
+        for candidate in moves {
             if !self.engine.meter.spend(1) {
                 return;
             }
             let logged = self.log.len();
-            if let Some(mut state) = self.apply(state, subject, next) {
+            if let Some(mut state) = self.apply(state, candidate) {
                 self.follow_hops(&mut state);
                 self.explore(&state, depth - 1);
             }
@@ -202,88 +211,10 @@ impl<'a> Shortest<'a> {
         }
     }
 
-    /// Returns the possible moves, each with the position of the credentials that it improves.
-    fn moves(&self, state: &State) -> Vec<(Option<usize>, Move)> {
-        let (engine, world) = (self.engine, &state.world);
-        let mut held: Vec<_> = state.held.iter().enumerate().collect();
-        held.retain(|(_, held)| held.length + 1 < self.limit);
-        held.sort_by_key(|(_, held)| held.length);
-        let is_broad = self.pass == Pass::Exhaustive
-            || state.target.as_ref().is_some_and(|target| target.kind == Kind::Policy);
-        let select = |is_any: bool| -> Vec<Actor> {
-            let chosen =
-                held.iter().filter(|(_, h)| (is_any || h.is_fresh) && h.identity.may_write());
-            chosen.map(|(position, held)| (*position, Rc::clone(&held.identity))).collect()
-        };
-        let (all, fresh) = (select(true), select(is_broad));
-        let [editors, fresh_editors] =
-            [&all, &fresh].map(|actors| engine.representatives(actors, Calls::PermissionChanges));
-        let [all, fresh] = [all, fresh].map(|actors| engine.representatives(&actors, Calls::All));
-        let (mut moves, mut demands) = (Vec::new(), Demands::default());
-        for &(position, Held { identity, is_fresh, .. }) in held.iter().filter(|_| !all.is_empty())
-        {
-            let (actors, others) =
-                if *is_fresh { (&all, &editors) } else { (&fresh, &fresh_editors) };
-            // The subject comes first, because using it adds no steps.
-            let own = ((*is_fresh || is_broad) && identity.actions.has_permission_changes())
-                .then(|| (position, Rc::clone(identity)));
-            let others =
-                others.iter().filter(|(n, _)| *n != position && state.changes < CHANGES_MAX);
-            let ordered: Vec<Actor> = own.into_iter().chain(others.cloned()).collect();
-            let mut found = engine.improvements(world, identity, &ordered);
-            // Other passes assume MFA as a condition instead.
-            if self.pass == Pass::Certain {
-                found.extend(engine.enroll_mfa(identity, actors));
-            }
-            moves.extend(found.into_iter().map(|found| (Some(position), found)));
-            engine.add_demands(&mut demands, identity);
-            if !engine.meter.spend(1 + actors.len() / 16) {
-                break;
-            }
-        }
-        if self.pass == Pass::Exhaustive
-            || self.pass == Pass::Conditional && state.entries.is_empty()
-        {
-            let team: Vec<_> = held.iter().map(|(n, h)| (*n, Rc::clone(&h.identity))).collect();
-            moves.extend(engine.joint_service_steps(world, &team).into_iter().map(|m| (None, m)));
-        }
-        if state.changes < CHANGES_MAX && state.entries.len() + 2 < self.limit {
-            moves.extend(
-                self.preparations(world, &fresh, &all, &demands)
-                    .into_iter()
-                    .map(|next| (None, next)),
-            );
-        }
-        moves
-    }
-
-    /// Returns the distinct moves that create or prepare an entity, each by the nearest actor.
-    fn preparations(
-        &self,
-        world: &World,
-        fresh: &[Actor],
-        all: &[Actor],
-        demands: &Demands,
-    ) -> Vec<Move> {
-        let engine = self.engine;
-        let altered: Vec<_> = world.altered().cloned().collect();
-        let scopes = (fresh.iter().map(|actor| (actor, Scope::Input)))
-            .chain(all.iter().map(|actor| (actor, Scope::Altered(&altered))));
-        let prepared = scopes.flat_map(|(a, scope)| engine.preparations(world, a, demands, scope));
-        let mut created = engine.creations(world, fresh, all, demands);
-        created
-            .retain(|new| new.target.iter().all(|t| altered.iter().all(|e| e.name() != t.name())));
-        let mut seen = BTreeSet::new();
-        let distinct = prepared.chain(created).filter(|next| {
-            let calls: Vec<_> = next.acts.iter().map(|(_, step)| step.to_string()).collect();
-            seen.insert((calls, next.is_certain(), next.obtains.is_some()))
-        });
-        distinct.collect()
-    }
-
     /// Returns the state after a move, unless no acceptable path can include the move.
-    fn apply(&mut self, state: &State, subject: Option<usize>, next: Move) -> Option<State> {
-        let Move { acts, helpers, change, target, obtains } = next;
+    fn apply(&mut self, state: &State, candidate: Candidate) -> Option<State> {
+        let subject = candidate.subject;
+        let Move { acts, helpers, change, target, obtains } = candidate.next;
         let changes = state.changes + acts.iter().filter(|(_, step)| step.call.is_change()).count();
         let is_last_attachment = self.engine.options.goal == Goal::Administrator
             && acts.last().is_some_and(|(actor, step)| {
@@ -297,6 +228,7 @@ impl<'a> Shortest<'a> {
         {
             return None;
         }
+
         let entry_of = |position: usize| state.held.get(position)?.entry;
         let mut entries = state.entries.clone();
         entries.extend(subject.into_iter().chain(helpers).flat_map(|n| self.chain(entry_of(n))));
@@ -309,6 +241,7 @@ impl<'a> Shortest<'a> {
         if entries.len() + usize::from(target.is_some()) >= self.limit {
             return None;
         }
+
         self.engine.meter.spend(state.held.len() / 8);
         let mut state = State { entries, changes, target, ..state.clone() };
         for (position, held) in state.held.iter_mut().enumerate() {
@@ -319,8 +252,11 @@ impl<'a> Shortest<'a> {
             }
             let own = self.chain(held.entry).take_while(|entry| !state.entries.contains(entry));
             held.length = state.entries.len() + own.count();
-            self.engine.meter.spend_steps(8 * held.length).then_some(())?;
+            if !self.engine.meter.spend_steps(8 * held.length) {
+                return None;
+            }
         }
+
         if let Some(change) = &change {
             state.world.apply(change);
             if let Change::Tags(..) = change {
@@ -341,42 +277,53 @@ impl<'a> Shortest<'a> {
     /// Adds the credentials that hops reach, nearest first, and tests the goal on the fresh ones.
     fn follow_hops(&mut self, state: &mut State) {
         let engine = self.engine;
-        let (altered, target) =
-            (state.world.altered().cloned().collect::<Vec<_>>(), state.target.clone());
-        let affected =
-            state.held.iter().enumerate().filter(|(_, h)| h.is_fresh || target.is_some());
-        let mut queue: BinaryHeap<_> =
-            affected.map(|(n, held)| Reverse((held.length, n))).collect();
-        state.held.iter().filter(|held| held.is_fresh).for_each(|held| self.test(state, held));
+        for held in state.held.iter().filter(|held| held.is_fresh) {
+            self.test(state, held);
+        }
         if self.pass == Pass::Direct || state.changes > CHANGES_MAX {
             return;
         }
-        let (mut fresh_classes, mut classes) = (BTreeSet::new(), BTreeSet::new());
+
+        let altered: Vec<_> = state.world.altered().cloned().collect();
+        let target = state.target.clone();
+        let mut queue = BinaryHeap::new();
+        for (position, held) in state.held.iter().enumerate() {
+            if held.is_fresh || target.is_some() {
+                queue.push(Reverse((held.length, position)));
+            }
+        }
+
+        let mut fresh_classes = BTreeSet::new();
+        let mut old_classes = BTreeSet::new();
         while let Some(Reverse((length, position))) = queue.pop() {
             if length + 1 >= self.limit || !engine.meter.spend(1) {
                 return;
             }
-            let Some(from) = state.held.get(position).filter(|h| h.length == length).cloned()
+            // The credentials may have been queued again with a shorter path.
+            let Some(from) = state.held.get(position).filter(|held| held.length == length).cloned()
             else {
                 continue;
             };
-            let (classes, scopes): (_, &[_]) = if from.is_fresh {
-                (&mut fresh_classes, &[Scope::Input, Scope::Altered(&altered)])
+            // Old credentials have tried every entity but the one that the last move prepared.
+            let scopes: &[_] = if from.is_fresh {
+                &[Scope::Input, Scope::Altered(&altered)]
             } else {
-                (&mut classes, &[Scope::Altered(target.as_slice())])
+                &[Scope::Altered(target.as_slice())]
             };
+            let classes = if from.is_fresh { &mut fresh_classes } else { &mut old_classes };
             for &kind in engine.hop_kinds(&from.identity, classes) {
                 for &scope in scopes {
-                    let reached = self.take_hops(state, &from, kind, scope).into_iter();
-                    queue.extend(
-                        reached.filter_map(|n| Some(Reverse((state.held.get(n)?.length, n)))),
-                    );
+                    for reached in self.take_hops(state, &from, kind, scope) {
+                        if let Some(held) = state.held.get(reached) {
+                            queue.push(Reverse((held.length, reached)));
+                        }
+                    }
                 }
             }
         }
     }
 
-    /// Returns the positions of the credentials to which a hop from `from` is the shortest way.
+    /// Returns the positions of the credentials to which a hop from `from` is the shortest path.
     fn take_hops(
         &mut self,
         state: &mut State,
@@ -384,10 +331,13 @@ impl<'a> Shortest<'a> {
         kind: HopKind,
         scope: Scope<'_>,
     ) -> Vec<usize> {
-        let (hops, mut reached) = (self.engine.hops(&from.identity, kind, scope), Vec::new());
+        let hops = self.engine.hops(&from.identity, kind, scope);
         self.engine.meter.spend(hops.len() / 2);
+
+        let mut reached = Vec::new();
         for hop in hops.iter() {
-            let (length, entity) = (from.length + hop.steps.len(), &hop.to.entity);
+            let length = from.length + hop.steps.len();
+            let entity = &hop.to.entity;
             if length >= self.limit
                 || !hop.steps.iter().all(|step| self.accepts(step))
                 || state.length_of(&hop.to).is_some_and(|known| known <= length)
@@ -399,9 +349,16 @@ impl<'a> Shortest<'a> {
                 self.engine.meter.record(Limit::Unreadable(problem));
                 continue;
             }
-            let current = matches!(scope, Scope::Input).then(|| state.world.current(entity));
-            let changed = current.filter(|current| !Rc::ptr_eq(current, entity));
-            let to = changed.map_or_else(|| Rc::clone(&hop.to), |e| hop.to.with_entity(e));
+
+            // Hops are cached for the input, so they do not reflect the changes of this state.
+            let mut to = Rc::clone(&hop.to);
+            if matches!(scope, Scope::Input) {
+                let current = state.world.current(entity);
+                if !Rc::ptr_eq(&current, entity) {
+                    to = to.with_entity(current);
+                }
+            }
+
             let mut after = from.entry;
             for step in &hop.steps {
                 self.log.push(Entry { step: Rc::clone(step), credentials: from.entry, after });
@@ -431,6 +388,8 @@ impl<'a> Shortest<'a> {
         let is_full = self.engine.end(&held.identity).is_some();
         let limited = if is_full { None } else { self.engine.limited_end(&held.identity) };
         let exceptions = limited.map(|(_, exceptions)| exceptions);
+
+        // The path consists of the moves so far, and of the hops that obtain `held`.
         let entries: BTreeSet<_> = self.chain(held.entry).chain(state.entries.clone()).collect();
         let entries: Vec<usize> = entries.into_iter().collect();
         let numbered = |step: &Step, credentials: Option<usize>| Step {
@@ -447,22 +406,4 @@ impl<'a> Shortest<'a> {
         self.limit = held.length;
         self.engine.meter.cap(SHORTENING_WORK);
     }
-}
-
-/// Removes the moves beyond [`COMBINED_POLICIES_MAX`].
-fn shortlist(moves: &mut Vec<(Option<usize>, Move)>) {
-    let mut counts = BTreeMap::new();
-    moves.retain(|(subject, next)| {
-        let (grant, is_boundary) = match &next.change {
-            Some(Change::Grant(grant)) => (grant, false),
-            Some(Change::Boundary(_, Some(grant))) => (grant, true),
-            _ => return true,
-        };
-        if !iam_arn::is_aws_managed(&grant.name) {
-            return true;
-        }
-        let count = counts.entry((*subject, Rc::clone(&grant.holder), is_boundary)).or_insert(0);
-        *count += 1;
-        *count <= COMBINED_POLICIES_MAX || grant.policy.is_open_ended
-    });
 }

@@ -12,7 +12,7 @@ use tidegate_policy::{PolicyKind, iam_arn};
 use super::goal::{UNLISTED_ACTION, open_actions};
 use crate::{
     escalation::{
-        Goal, Options,
+        Goal, Options, Step,
         engine::Engine,
         services::is_read,
         surface::Rule,
@@ -129,8 +129,7 @@ fn changed_actions(old: &StoredPolicy, new: &StoredPolicy) -> Option<BTreeSet<St
 fn single_action_rules(policy: &StoredPolicy) -> Option<BTreeSet<Rule>> {
     let document = policy.compiled().ok()?.document()?;
     let mut rules = BTreeSet::new();
-    for statement in document.statements() {
-        let mut rule = Rule::new(statement, document.version());
+    for mut rule in Rule::all_of(&document) {
         let actions = core::mem::take(&mut rule.action);
         if actions.is_empty() {
             rules.insert(rule);
@@ -186,7 +185,7 @@ fn full_administrators(engine: &Engine<'_>) -> Option<BTreeSet<String>> {
     for entity in engine.accounts.entities().filter(|entity| !entity.is_disabled) {
         let Some(start) = super::start(engine, entity) else { continue };
         let (end, _) = engine.meter.phase(engine.options.work_limit, || engine.end(&start));
-        if end.is_some_and(|end| end.is_certain()) {
+        if end.is_some_and(Step::is_certain) {
             administrators.insert(entity.arn.to_string());
         }
     }

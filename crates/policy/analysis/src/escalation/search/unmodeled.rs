@@ -2,13 +2,14 @@
 
 use std::rc::Rc;
 
-use tidegate_policy::catalog;
+use tidegate_policy::{catalog, global_keys};
 
 use crate::escalation::{
     Limit, STEP_ACTIONS,
     engine::Engine,
     permit::Owner,
-    world::{Account, Identity, Kind, Policy, PolicyStatement, Reach, StepAction, UNMODELED},
+    services::resource_types,
+    world::{Account, Identity, Kind, PolicyStatement, Reach, StepAction, UNMODELED},
 };
 
 /// The roles that IAM Identity Center provisions.
@@ -16,47 +17,73 @@ const IDENTITY_CENTER_ROLES: &str = "aws-reserved/sso.amazonaws.com/*";
 /// The role that a self-managed stack set uses unless the caller passes another.
 const STACK_SET_ROLE: &str = "AWSCloudFormationStackSetAdministrationRole";
 
+/// How thoroughly one caller is examined.
+#[derive(Clone, Copy)]
+pub(super) struct Scrutiny {
+    /// False if the caller was examined before. Only the calls that help others then count.
+    pub(super) is_new: bool,
+    /// Whether the account is taken to have each function in its organization that the input
+    /// suggests but does not show, such as being the management account.
+    pub(super) is_cautious: bool,
+}
+
 impl Engine<'_> {
-    /// Returns the reason why `holder` may get further than the steps show. `held` has other
-    /// credentials of the same attacker. Unless `is_new`, only the calls that help those count.
-    /// With `is_cautious`, the account is taken to have each function in its organization that the
-    /// input suggests but does not show.
+    /// Returns the reason why `caller` may get further than the steps show. `held` has other
+    /// credentials of the same attacker.
     pub(super) fn unmodeled_call(
         &self,
-        holder: &Identity,
+        caller: &Identity,
         held: &[Rc<Identity>],
-        is_new: bool,
-        is_cautious: bool,
+        scrutiny: Scrutiny,
     ) -> Option<Limit> {
-        let home = holder.home.as_ref().filter(|_| !holder.actions.is_empty())?;
+        let home = caller.home.as_ref()?;
+        if caller.actions.is_empty() {
+            return None;
+        }
         // Only AWS acts as a service-linked role, and nobody can restrict its policy.
-        let is_cautious = is_cautious && !holder.entity.is_service_linked();
-        UNMODELED.iter().find_map(|class| {
-            (is_new || matches!(class.reach, Reach::Member | Reach::ProviderTags)).then_some(())?;
-            let proviso = match class.reach {
-                reach if has_reach(home, reach) => "",
-                reach => self.proviso(home, reach).filter(|_| is_cautious)?,
+        let is_cautious = scrutiny.is_cautious && !caller.entity.is_service_linked();
+
+        for class in UNMODELED.iter() {
+            let helps_others = matches!(class.reach, Reach::Member | Reach::ProviderTags);
+            if !scrutiny.is_new && !helps_others {
+                continue;
+            }
+            let proviso = if has_reach(home, class.reach) {
+                ""
+            } else if is_cautious && let Some(proviso) = self.proviso(home, class.reach) {
+                proviso
+            } else {
+                continue;
             };
-            let action = class.members.iter().find(|action| self.may_call(holder, action))?;
-            let mut own = held.iter().filter(|other| other.entity.account == home.id);
-            let is_useful = match class.reach {
-                Reach::Member => own.any(|other| {
-                    self.has_blocked_step(other, home) || self.has_blocked_access(other)
-                }),
-                Reach::ProviderTags => own.any(|other| self.tests_provider_tags(other)),
-                _ => true,
-            };
-            let (arn, reason) = (&holder.entity.arn, &class.reason);
-            let text = format!("the search does not follow {action} by {arn}, which {reason}");
-            is_useful.then(|| Limit::Unmodeled(text + proviso))
-        })
+            if let Some(action) = class.members.iter().find(|action| self.may_call(caller, action))
+                && self.is_useful(class.reach, home, held)
+            {
+                return Some(Limit::Unmodeled(format!(
+                    "the search does not follow {action} by {}, which {}{proviso}",
+                    caller.entity.arn, class.reason
+                )));
+            }
+        }
+        None
+    }
+
+    /// Returns `false` if a class of calls only lifts a limit that none of `held` has.
+    fn is_useful(&self, reach: Reach, home: &Account, held: &[Rc<Identity>]) -> bool {
+        let mut local = held.iter().filter(|other| other.entity.account == home.id);
+        match reach {
+            Reach::Member => local
+                .any(|other| self.has_blocked_step(other, home) || self.has_blocked_access(other)),
+            Reach::ProviderTags => local.any(|other| self.tests_provider_tags(other)),
+            _ => true,
+        }
     }
 
     /// Returns the classes of calls that may lead further than the steps do in `home`.
     pub(super) fn reaches(&self, home: &Account) -> Vec<Reach> {
-        let all = UNMODELED.iter().map(|class| class.reach);
-        all.filter(|&r| r == Reach::Names || has_reach(home, r) || self.proviso(home, r).is_some())
-            .collect()
+        let may_apply = |&reach: &Reach| {
+            reach == Reach::Names || has_reach(home, reach) || self.proviso(home, reach).is_some()
+        };
+        UNMODELED.iter().map(|class| class.reach).filter(may_apply).collect()
     }
 
     /// Returns the clause under which `reach` includes `home`, or `None` if it does not.
@@ -84,50 +111,54 @@ impl Engine<'_> {
         }
     }
 
-    /// Returns `true` if `holder` is allowed `action` on some resource of a type that it takes.
-    fn may_call(&self, holder: &Identity, action: &str) -> bool {
-        let has_type = |pattern: &str| {
-            let Some(known) = catalog::action(action) else { return true };
-            let service = catalog::service(known.service);
-            let mut types =
-                known.resource_types.iter().filter_map(|t| service?.resource_type(t.name));
-            self.meter.spend(1 + pattern.len() / 64) && types.any(|kind| kind.can_match(pattern))
+    /// Returns `true` if `caller` is allowed `action` on some resource of a type that it takes.
+    fn may_call(&self, caller: &Identity, action: &str) -> bool {
+        let fits_type = |pattern: &str| {
+            pattern == "*"
+                || catalog::action(action).is_none()
+                || self.meter.spend(1 + pattern.len() / 64)
+                    && resource_types(action).any(|(kind, _)| kind.can_match(pattern))
         };
-        let patterns = self.allowed_patterns(holder, action);
-        let mut fitting = patterns.iter().filter(|p| *p == "*" || has_type(p));
-        fitting.any(|pattern| {
-            let may = |owner| self.permit_owned(holder, action, pattern, owner).is_some();
-            may(Owner::Caller) || holder.depends_on_owner() && may(Owner::Other)
+        let patterns = self.allowed_patterns(caller, action);
+        patterns.iter().filter(|pattern| fits_type(pattern)).any(|pattern| {
+            let is_allowed = |owner| self.permit_owned(caller, action, pattern, owner).is_some();
+            is_allowed(Owner::Caller) || caller.depends_on_owner() && is_allowed(Owner::Other)
         })
     }
 
-    /// Returns `true` if the SCPs or RCPs may deny a step that a policy of `holder` allows.
-    fn has_blocked_step(&self, holder: &Identity, home: &Account) -> bool {
-        let guardrails = || home.scps.iter().chain(&home.rcps);
-        let bytes: usize = guardrails().map(|policy| policy.text().len()).sum();
-        let is_blocked = |action: &StepAction| {
-            let denies = |p: &Rc<Policy>| p.statements().any(|s| !s.is_allow() && s.covers(action));
-            let mut levels = home.service_control.iter();
-            holder.entity.grants.iter().any(|g| g.policy.allowed.contains(action) == Some(true))
-                && (guardrails().any(denies)
-                    || levels.any(|level| !level.iter().any(|p| p.may_allow(&action.on("*")))))
-        };
-        self.meter.spend(1 + bytes / 256)
-            && STEP_ACTIONS.iter().any(|name| is_blocked(&StepAction::new(name)))
+    /// Returns `true` if the SCPs or RCPs may deny a step that a policy of `caller` allows.
+    fn has_blocked_step(&self, caller: &Identity, home: &Account) -> bool {
+        let bytes: usize = home.guardrails().map(|policy| policy.text().len()).sum();
+        if !self.meter.spend(1 + bytes / 256) {
+            return false;
+        }
+        STEP_ACTIONS.iter().map(|name| StepAction::new(name)).any(|action| {
+            let mut grants = caller.entity.grants.iter();
+            grants.any(|grant| grant.policy.allowed.contains(&action) == Some(true))
+                && may_block(home, &action)
+        })
     }
 
-    /// Returns `true` if a resource tag can decide whether `holder` may change a trusted provider.
-    fn tests_provider_tags(&self, holder: &Identity) -> bool {
+    /// Returns `true` if a resource tag can decide whether `caller` may change a trusted provider.
+    fn tests_provider_tags(&self, caller: &Identity) -> bool {
         let is_test = |statement: PolicyStatement<'_>| {
-            let mut keys = statement.conditions().map(|(_, entry)| entry.key.to_ascii_lowercase());
+            let mut keys = statement.conditions().map(|(_, entry)| &entry.key);
             let mut actions = STEP_ACTIONS.iter().filter(|name| name.contains("Provider"));
-            keys.any(|key| key.starts_with("aws:resourcetag/"))
-                && actions.any(|name| holder.may(name) && statement.covers(&StepAction::new(name)))
+            keys.any(|key| global_keys::is(key, global_keys::RESOURCE_TAG))
+                && actions.any(|name| caller.may(name) && statement.covers(&StepAction::new(name)))
         };
         !self.accounts.providers.is_empty()
             && self.meter.spend(1)
-            && holder.binding_policies().flat_map(|policy| policy.statements()).any(is_test)
+            && caller.binding_policies().flat_map(|policy| policy.statements()).any(is_test)
     }
+}
+
+/// Returns `true` if an SCP or RCP has a `Deny` for `action`, or a level of SCPs lacks an `Allow`.
+fn may_block(home: &Account, action: &StepAction) -> bool {
+    let mut statements = home.guardrails().flat_map(|policy| policy.statements());
+    let mut levels = home.service_control.iter();
+    statements.any(|statement| !statement.is_allow() && statement.covers(action))
+        || levels.any(|level| !level.iter().any(|policy| policy.may_allow(&action.on("*"))))
 }
 
 /// Returns `true` if the input shows that `reach` includes `home`.

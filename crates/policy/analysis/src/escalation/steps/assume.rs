@@ -6,14 +6,18 @@ use std::{
 };
 
 use tidegate_base::AccountId;
-use tidegate_policy::{PrincipalKind, iam_arn};
+use tidegate_policy::{
+    PrincipalKind,
+    global_keys::{self, REQUEST_TAG},
+    iam_arn,
+};
 
-use super::{Hop, Scope};
+use super::{Hints, Hop, Scope};
 use crate::{
     escalation::{
         Call, ConditionKind, NEW_NAME,
         engine::Engine,
-        permit::{Attempt, Permit, REQUEST_TAG},
+        permit::{Attempt, Permit},
         world::{Entity, Identity, Origin, Session, StepAction},
     },
     glob::Glob,
@@ -68,10 +72,14 @@ impl Engine<'_> {
         if let Some(inherited) = &actor.session.source_identity {
             attempt = attempt.with("sts:SourceIdentity", Some(inherited));
         }
-        let inherited = actor.session.transitive_tags.keys();
-        inherited.fold(attempt, |attempt, key| attempt.with(&format!("{REQUEST_TAG}{key}"), None))
+        // An inherited tag cannot be set again.
+        for key in actor.session.transitive_tags.keys() {
+            attempt = attempt.with(&global_keys::tag_key(REQUEST_TAG, key), None);
+        }
+        attempt
     }
 
+    /// Returns a hop to a plain session of `role`, and to each session that may be allowed more.
     fn assume(&self, actor: &Identity, role: &Rc<Entity>) -> Vec<Hop> {
         let attempt = Self::assume_request(actor, role);
         let Some(plain) = self.permit(actor, &attempt) else { return Vec::new() };
@@ -79,27 +87,29 @@ impl Engine<'_> {
         let mut hints = self.principal_hints(&session).clone();
         let tagging = StepAction::new("sts:TagSession");
         if role.trust.iter().all(|trust| trust.allowed.contains(&tagging) == Some(false)) {
-            hints.retain_tags(false);
+            hints.remove_tags();
         }
         let permits = [plain].into_iter().chain(self.follow_hints(actor, &attempt, &hints));
-        let has_name = hints.has_session_name();
-        permits.filter_map(|permit| self.session_hop(actor, role, permit, has_name)).collect()
+        permits.filter_map(|permit| self.session_hop(actor, role, permit, &hints)).collect()
     }
 
+    /// Turns an allowed request into a hop. The session keeps its name only if `hints` ask for one.
     fn session_hop(
         &self,
         actor: &Identity,
         role: &Rc<Entity>,
         Permit { mut step, values, .. }: Permit,
-        does_name_matter: bool,
+        hints: &Hints,
     ) -> Option<Hop> {
-        let (tags, name) = (values.tags(), values.get("sts:RoleSessionName"));
-        let mut transitive = tags.clone();
-        transitive.retain(|_, _| values.get("sts:TransitiveTagKeys").is_some());
+        let tags = values.tags();
+        let name = values.get("sts:RoleSessionName");
+        let is_transitive = values.get("sts:TransitiveTagKeys").is_some();
+        let transitive = if is_transitive { tags.clone() } else { BTreeMap::new() };
+
         let inherited = || actor.session.transitive_tags.clone().into_iter();
         let mut session = Session {
             origin: Origin::Assumed,
-            name: name.filter(|name| does_name_matter && *name != NEW_NAME).cloned(),
+            name: name.filter(|name| hints.has_session_name() && *name != NEW_NAME).cloned(),
             source_identity: values.get("sts:SourceIdentity").cloned(),
             tags: inherited().chain(tags.clone()).collect(),
             transitive_tags: inherited().chain(transitive.clone()).collect(),
@@ -129,11 +139,14 @@ impl Engine<'_> {
         if !actor.may("sts:AssumeRole") || !self.meter.poll() {
             return BTreeSet::new();
         }
-        let is_outside = |pattern: &str| match AccountId::in_arn(pattern) {
-            _ if actor.home.is_none() => false,
-            Some(account) if self.account(account).is_some() => false,
-            _ if pattern == "*" || pattern.contains(":role/") => true,
-            _ => Glob::new(pattern).intersects(&Glob::new("arn:aws:iam::????????????:role/*")),
+        let is_outside = |pattern: &str| {
+            let is_read = AccountId::in_arn(pattern).is_some_and(|id| self.account(id).is_some());
+            if actor.home.is_none() || is_read {
+                return false;
+            }
+            pattern == "*"
+                || pattern.contains(":role/")
+                || Glob::new(pattern).intersects(&Glob::new("arn:aws:iam::????????????:role/*"))
         };
         let patterns = self.allowed_patterns(actor, "sts:AssumeRole").into_iter();
         let patterns = patterns.take_while(|pattern| self.meter.tick(128 * pattern.len()));

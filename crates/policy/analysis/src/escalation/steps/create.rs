@@ -15,6 +15,18 @@ use crate::escalation::{
 
 const BOUNDARY: &str = "iam:PermissionsBoundary";
 
+/// Returns the part of an ARN pattern that matches the path and name of an entity in `home`.
+fn name_pattern<'p>(pattern: &'p str, home: &Account, kind: Kind) -> Option<&'p str> {
+    if AccountId::in_arn(pattern).is_some_and(|account| account != home.id) {
+        return None;
+    }
+    match pattern.split_once(kind.infix()) {
+        Some((_, name)) => Some(name),
+        // A wildcard can also stand for the kind.
+        None => pattern.rsplit(':').next().filter(|rest| rest.starts_with('*')),
+    }
+}
+
 impl Engine<'_> {
     /// Returns the patterns for paths and names in the policies of `actors`, in trust policies and
     /// in the organization's policies.
@@ -30,47 +42,41 @@ impl Engine<'_> {
         let rename = StepAction::new(&kind.action("Update", ""));
         let has_names =
             |set: &ActionSet| set.has_iam_or_sts() || set.contains(&rename) == Some(true);
-        let mut names = BTreeSet::new();
-        let mut add = |pattern: &str| {
-            let of_any_kind = || pattern.rsplit(':').next().filter(|rest| rest.starts_with('*'));
-            let name = pattern.split_once(kind.infix()).map(|(_, name)| name).or_else(of_any_kind);
-            if AccountId::in_arn(pattern).is_none_or(|account| account == home.id) {
-                names.extend(name.map(str::to_owned));
-            }
-        };
-        self.accounts.principal_patterns.iter().for_each(|pattern| add(pattern));
+        let name_in = |pattern: &str| name_pattern(pattern, home, kind).map(str::to_owned);
+
+        let mut names: BTreeSet<_> =
+            self.accounts.principal_patterns.iter().filter_map(|p| name_in(p)).collect();
         for (_, actor) in actors.iter().take_while(|_| self.meter.spend(1)) {
             let statements = actor.binding_policies().flat_map(|policy| policy.statements());
             let templates = statements.filter(|s| has_names(s.actions)).flat_map(|statement| {
+                // Several keys can have the ARN of a policy, but only one has that of a principal.
                 let conditions = statement.compiled.conditions.iter();
                 let on_arns =
                     conditions.filter(|c| kind == Kind::Policy || c.key == Key::PrincipalArn);
                 on_arns.flat_map(Condition::templates).chain(statement.resources())
             });
-            self.patterns(actor, templates).iter().for_each(|pattern| add(pattern));
+            names.extend(self.patterns(actor, templates).iter().filter_map(|p| name_in(p)));
         }
         names
     }
 
     /// Returns blank entities with unused names, one for each way to match [`Self::name_patterns`].
     pub(super) fn new_entities(&self, home: &Account, kind: Kind, actors: &[Actor]) -> Vec<Entity> {
-        let names = self.name_patterns(home, kind, actors);
+        let patterns = self.name_patterns(home, kind, actors);
         let can_vacate = |owner: &Rc<Entity>| self.aliases.borrow().contains_key(&owner.arn);
-        let unused = |name: &String| {
-            // A longer name matches the same patterns if they end with a wildcard.
-            let mut options = ["", "-2", "-3"].into_iter().map(|suffix| {
-                Entity::new(kind, home.id, &home.arn(kind, &format!("{name}{suffix}")))
-            });
-            let is_free =
-                |e: &Entity| is_name(e.name()) && home.named(kind, e.name()).is_none_or(can_vacate);
-            if names.contains(name) {
-                options.next().filter(is_free)
-            } else {
-                options.find(is_free)
-            }
+        let is_free = |entity: &Entity| {
+            is_name(entity.name()) && home.named(kind, entity.name()).is_none_or(can_vacate)
         };
-        let samples = self.samples(&names, "*");
-        samples.iter().filter_map(unused).filter(|entity| !entity.is_protected()).collect()
+
+        let mut entities = Vec::new();
+        for name in self.samples(&patterns, "*").iter() {
+            // A longer name matches the same patterns if they end with a wildcard.
+            let suffixes: &[&str] = if patterns.contains(name) { &[""] } else { &["", "-2", "-3"] };
+            let arns = suffixes.iter().map(|suffix| home.arn(kind, &format!("{name}{suffix}")));
+            entities.extend(arns.map(|arn| Entity::new(kind, home.id, &arn)).find(is_free));
+        }
+        entities.retain(|entity| !entity.is_protected());
+        entities
     }
 
     pub(super) fn create_policy(&self, actors: &[Actor], policy: &Entity) -> Option<Act> {
@@ -122,8 +128,8 @@ impl Engine<'_> {
         demands: &Demands,
     ) -> Vec<Option<Grant>> {
         let mut grants = Vec::new();
-        if !self.call_by_any(creators, attempt, Call::Request).is_some_and(|(_, s)| s.is_certain())
-        {
+        let without_boundary = self.call_by_any(creators, attempt, Call::Request);
+        if !without_boundary.is_some_and(|(_, step)| step.is_certain()) {
             let choices = self.choose_policies(world, creators, attempt, BOUNDARY);
             grants.extend(choices.into_iter().map(|(_, grant)| grant));
         }
@@ -152,10 +158,12 @@ impl Engine<'_> {
         else {
             return Vec::new();
         };
+
         let hints = demands.tags.unmet_by(blank, &self.meter);
         let permits = [plain].into_iter().chain(self.follow_hints(actor, &attempt, &hints));
         let create = |Permit { step, values, .. }| {
-            let (boundary, tags) = (blank.boundary_arn().map(str::to_owned), values.tags());
+            let boundary = blank.boundary_arn().map(str::to_owned);
+            let tags = values.tags();
             let mut entity = Entity { tags: tags.clone(), ..blank.clone() };
             let (call, obtains) = if entity.kind == Kind::Role {
                 let (trust, obtains) = self.new_trust(actor, &entity);

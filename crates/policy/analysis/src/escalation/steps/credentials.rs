@@ -35,6 +35,7 @@ impl Engine<'_> {
         hops
     }
 
+    /// Returns the calls that create an access key, deleting another if there is no room.
     fn access_key(&self, actor: &Identity, user: &Entity) -> Option<Vec<Step>> {
         let call = |action, call| self.call(actor, &Attempt::on(action, user), call);
         let mut create = call("iam:CreateAccessKey", Call::CreateAccessKey)?;
@@ -52,17 +53,20 @@ impl Engine<'_> {
         Some(vec![create])
     }
 
+    /// Returns the calls with which `actor` sets the password of `user`, and gets past its MFA.
     fn password(&self, actor: &Identity, user: &Entity) -> Option<Vec<Step>> {
         let call = |action, call| self.call(actor, &Attempt::on(action, user), call);
         let create = || call("iam:CreateLoginProfile", Call::CreateLoginProfile);
         let update = || call("iam:UpdateLoginProfile", Call::UpdateLoginProfile);
         let Some(facts) = user.credentials else {
+            // An export does not show whether the user has a password.
             let created = create().map(|step| (step, "no password"));
             let (mut step, state) = created.or_else(|| Some((update()?, "a password")))?;
             let text = format!("{} to have {state} and no MFA device", user.arn);
             step.conditions.push(ConditionKind::Data.needs(text));
             return Some(vec![step]);
         };
+
         let mut steps = if facts.has_password {
             let delete = || call("iam:DeleteLoginProfile", Call::DeleteLoginProfile);
             let replace = core::iter::once_with(|| Some(vec![delete()?, create()?])).flatten();
@@ -71,6 +75,7 @@ impl Engine<'_> {
         } else {
             vec![create()?]
         };
+
         if facts.is_barred_from_sign_in {
             let text = format!("an exception that lets the service user {} sign in", user.arn);
             steps.last_mut()?.conditions.push(ConditionKind::Context.needs(text));
@@ -113,7 +118,9 @@ impl Engine<'_> {
 
     /// Returns the calls that give a held user an MFA device that the attacker controls.
     pub(crate) fn enroll_mfa(&self, subject: &Identity, actors: &[Actor]) -> Option<Move> {
-        matches!(subject.session.origin, Origin::AccessKey | Origin::Console).then_some(())?;
+        if !matches!(subject.session.origin, Origin::AccessKey | Origin::Console) {
+            return None;
+        }
         let attempt = Attempt::on("iam:EnableMFADevice", &subject.entity);
         let enable = self.call_by_any(actors, &attempt, Call::EnableMfaDevice)?;
         let devices = self.new_entities(subject.home.as_ref()?, Kind::Other, actors);

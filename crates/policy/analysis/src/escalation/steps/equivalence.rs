@@ -40,50 +40,57 @@ impl Engine<'_> {
     /// Returns the first actor of each class that may make one of `calls`.
     pub(crate) fn representatives(&self, actors: &[Actor], calls: Calls) -> Vec<Actor> {
         let mut seen = BTreeSet::new();
-        let able = actors.iter().filter(|(_, a)| a.home.is_some() && calls.overlap(&a.actions));
-        let able = able.take_while(|_| !self.meter.is_spent());
-        let first = able.filter(|(_, a)| actors.len() == 1 || seen.insert(self.class(a, calls)));
-        first.cloned().collect()
+        actors
+            .iter()
+            .filter(|(_, actor)| actor.home.is_some() && calls.overlap(&actor.actions))
+            .take_while(|_| !self.meter.is_spent())
+            .filter(|(_, actor)| actors.len() == 1 || seen.insert(self.class(actor, calls)))
+            .cloned()
+            .collect()
     }
 
     /// Returns a key that consists of the caller's relevant policies and of everything that they
     /// read from the caller. It is valid while the caller exists.
     pub(crate) fn class<'i>(&self, actor: &'i Identity, calls: Calls) -> &'i Rc<str> {
         let cached = match calls {
-            Calls::All => &actor.classes.0,
-            Calls::PermissionChanges => &actor.classes.1,
+            Calls::All => &actor.class,
+            Calls::PermissionChanges => &actor.editor_class,
         };
-        cached.get_or_init(|| {
-            let Identity { entity, principal, .. } = actor;
-            // Together with `iam:PassRole`, any action can matter.
-            let may_pass = matches!(calls, Calls::All) && actor.may("iam:PassRole");
-            let matters = |actions: &ActionSet| may_pass || calls.overlap(actions);
-            let is_relevant = |statement: &PolicyStatement<'_>| matters(statement.actions);
-            let has_all = entity.has_every_allow();
-            let mut own: Vec<_> = entity.grants.iter().map(|grant| &grant.policy).collect();
-            own.retain(|p| p.has_deny || !has_all && matters(&p.allowed));
-            let boundary = entity.boundary.as_ref().map(|boundary| &boundary.policy);
-            let addresses: Vec<_> = own.iter().copied().map(Rc::as_ptr).collect();
-            let fixed = (entity.account, principal.service_linked, boundary.map(Rc::as_ptr));
-            let mut parts =
-                vec![format!("{fixed:?}{has_all}{addresses:?}{}", entity.has_unknown_id)];
-            let guardrails = actor.home.iter().flat_map(|home| home.scps.iter().chain(&home.rcps));
-            let mut bytes = 0;
-            for policy in own.into_iter().chain(boundary).chain(guardrails) {
-                for statement in policy.statements().filter(is_relevant) {
-                    let known = parts.len();
-                    let is_complete = self.add_observations(&mut parts, actor, statement).is_some();
-                    bytes += parts.iter().skip(known).map(String::len).sum::<usize>();
-                    if !is_complete || bytes > CLASS_BYTES_MAX {
-                        self.meter.spend(1 + parts.len() / 8);
-                        return format!("{actor:p}").into();
-                    }
-                }
+        cached.get_or_init(|| self.compute_class(actor, calls).into())
+    }
+
+    fn compute_class(&self, actor: &Identity, calls: Calls) -> String {
+        let Identity { entity, principal, .. } = actor;
+        // Together with `iam:PassRole`, any action can matter.
+        let may_pass = matches!(calls, Calls::All) && actor.may("iam:PassRole");
+        let matters = |actions: &ActionSet| may_pass || calls.overlap(actions);
+
+        let has_all = entity.has_every_allow();
+        let mut own: Vec<_> = entity.grants.iter().map(|grant| &grant.policy).collect();
+        own.retain(|policy| policy.has_deny || !has_all && matters(&policy.allowed));
+        let boundary = entity.boundary.as_ref().map(|boundary| &boundary.policy);
+
+        // Equal documents share one allocation, so an address identifies a policy.
+        let addresses: Vec<_> = own.iter().copied().map(Rc::as_ptr).collect();
+        let fixed = (entity.account, principal.service_linked, boundary.map(Rc::as_ptr));
+        let mut parts = vec![format!("{fixed:?}{has_all}{addresses:?}{}", entity.has_unknown_id)];
+
+        let guardrails = actor.home.iter().flat_map(|home| home.guardrails());
+        let policies = own.into_iter().chain(boundary).chain(guardrails);
+        let statements = policies.flat_map(|policy| policy.statements());
+        let mut bytes = 0;
+        for statement in statements.filter(|statement| matters(statement.actions)) {
+            let known = parts.len();
+            let is_complete = self.add_observations(&mut parts, actor, statement).is_some();
+            bytes += parts.iter().skip(known).map(String::len).sum::<usize>();
+            if !is_complete || bytes > CLASS_BYTES_MAX {
+                self.meter.spend(1 + parts.len() / 8);
+                return format!("{actor:p}");
             }
-            self.meter.spend(1 + parts.len() / 8);
-            self.count_memo(bytes);
-            parts.concat().into()
-        })
+        }
+        self.meter.spend(1 + parts.len() / 8);
+        self.count_memo(bytes);
+        parts.concat()
     }
 
     /// Adds what the conditions and variables of `statement` read from `actor`, unless cut off.
@@ -100,8 +107,10 @@ impl Engine<'_> {
             let count = keys.len();
             keys.extend(variables(condition.templates()));
             match &condition.key {
+                // The key does not depend on the caller.
                 Key::Context(name) if !is_claim(name) => {}
                 Key::Context(_) | Key::Session(_) => parts.push(format!("{:?}", actor.session)),
+                // The condition has variables, which may depend on the request.
                 key if keys.len() > count => keys.push(key),
                 _ => parts.push(self.meter.evaluate(|budget| {
                     format!("{:?}", condition.evaluate(&Request { budget, ..request }))

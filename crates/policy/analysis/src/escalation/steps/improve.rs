@@ -26,6 +26,22 @@ fn inline_size_max(kind: Kind) -> usize {
     }
 }
 
+/// Returns a name for one more inline policy. If there is no room, it replaces the largest.
+fn name_for_new_policy<'g>(kind: Kind, inline: &[&'g Grant]) -> &'g str {
+    let size =
+        |grant: &&Grant| grant.policy.document.as_ref().map_or(0, PolicyDocument::counted_size);
+    let total = inline.iter().map(size).sum::<usize>() + ALLOW_ALL.len();
+    match inline.iter().copied().max_by_key(size) {
+        Some(largest) if total > inline_size_max(kind) => &largest.name,
+        _ => NEW_NAME,
+    }
+}
+
+/// Returns a request such as `iam:PutRolePolicy` on `owner`.
+fn policy_request<'e>(verb: &str, owner: &'e Entity) -> Attempt<'e> {
+    Attempt::with_boundary(&owner.kind.action(verb, "Policy"), owner)
+}
+
 impl Engine<'_> {
     /// Returns the changes that `actors` can make to the permissions of `subject`.
     pub(crate) fn improvements(
@@ -49,6 +65,7 @@ impl Engine<'_> {
             needs_allows,
             moves: Vec::new(),
         };
+
         if !entity.is_protected() {
             improver.edit_policies(entity);
             improver.replace_boundary();
@@ -70,6 +87,7 @@ impl Engine<'_> {
     }
 }
 
+/// Collects the moves that improve one user or role.
 struct Improver<'a> {
     engine: &'a Engine<'a>,
     world: &'a World,
@@ -94,45 +112,46 @@ impl Improver<'_> {
     }
 
     /// Adds, overwrites and removes the policies of the subject or of a group.
-    fn edit_policies(&mut self, holder: &Entity) {
-        let attempt = |verb| Attempt::with_boundary(&holder.kind.action(verb, "Policy"), holder);
-        let is_member = self.subject.groups.contains(&holder.arn);
-        let owner = if is_member { self.subject } else { holder };
-        let grants = owner.grants.iter().filter(|grant| grant.holder == holder.arn);
-        let (inline, attached): (Vec<&Grant>, Vec<_>) = grants.partition(|g| g.is_inline());
-        let denying = inline.iter().filter(|grant| grant.policy.has_deny);
-        let mut names: Vec<&str> = denying.clone().map(|grant| &*grant.name).collect();
-        if self.needs_allows && names.is_empty() {
-            let size =
-                |g: &&Grant| g.policy.document.as_ref().map_or(0, PolicyDocument::counted_size);
-            let total = inline.iter().map(size).sum::<usize>() + ALLOW_ALL.len();
-            let largest = inline.iter().copied().max_by_key(size);
-            let replaced = largest.filter(|_| total > inline_size_max(holder.kind));
-            names.push(replaced.map_or(NEW_NAME, |grant| &grant.name));
-        }
-        for name in names {
-            let grant = Grant::new(holder, name, Rc::clone(&self.engine.allow_all));
-            self.propose(
-                &attempt("Put"),
-                Call::PutPolicy { name: name.into() },
-                Change::Grant(grant),
-            );
-        }
-        for &grant in denying {
-            let call = Call::DeletePolicy { name: grant.name.to_string() };
-            self.propose(&attempt("Delete"), call, Change::Revoke(grant.clone()));
-        }
+    fn edit_policies(&mut self, owner: &Entity) {
+        // The subject has the current form of the policies of its own groups.
+        let current = if self.subject.groups.contains(&owner.arn) { self.subject } else { owner };
+        let grants = current.grants.iter().filter(|grant| grant.owner == owner.arn);
+        let (inline, attached): (Vec<&Grant>, Vec<_>) = grants.partition(|grant| grant.is_inline());
+        self.edit_inline_policies(owner, &inline);
+
         for &grant in attached.iter().filter(|grant| grant.policy.has_deny) {
-            let attempt = attempt("Detach").with("iam:PolicyARN", Some(&grant.name));
+            let attempt = policy_request("Detach", owner).with("iam:PolicyARN", Some(&grant.name));
             let call = Call::DetachPolicy { policy: grant.name.to_string() };
             self.propose(&attempt, call, Change::Revoke(grant.clone()));
         }
-        if !self.needs_allows {
-            return;
+        if self.needs_allows {
+            self.attach_policies(owner, &attached);
         }
+    }
+
+    /// Overwrites or deletes each inline policy that denies something, or else adds one.
+    fn edit_inline_policies(&mut self, owner: &Entity, inline: &[&Grant]) {
+        let denying = inline.iter().filter(|grant| grant.policy.has_deny);
+        let mut names: Vec<&str> = denying.clone().map(|grant| &*grant.name).collect();
+        if self.needs_allows && names.is_empty() {
+            names.push(name_for_new_policy(owner.kind, inline));
+        }
+        for name in names {
+            let grant = Grant::new(owner, name, Rc::clone(&self.engine.allow_all));
+            let call = Call::PutPolicy { name: name.into() };
+            self.propose(&policy_request("Put", owner), call, Change::Grant(grant));
+        }
+        for &grant in denying {
+            let call = Call::DeletePolicy { name: grant.name.to_string() };
+            self.propose(&policy_request("Delete", owner), call, Change::Revoke(grant.clone()));
+        }
+    }
+
+    fn attach_policies(&mut self, owner: &Entity, attached: &[&Grant]) {
         let first = self.moves.len();
+        let attempt = policy_request("Attach", owner);
         let call = |policy| Call::AttachPolicy { policy };
-        for (acts, grant) in self.policy_choices(&attempt("Attach"), "iam:PolicyARN", call) {
+        for (acts, grant) in self.policy_choices(&attempt, "iam:PolicyARN", call) {
             let is_replaced = self.engine.aliases.borrow().contains_key(&grant.name);
             if is_replaced || attached.iter().all(|own| own.name != grant.name) {
                 if grant.policy.has_deny {
@@ -143,7 +162,7 @@ impl Improver<'_> {
             }
         }
         if attached.len() >= ATTACHED_MAX {
-            self.require_room(first, &format!("room for another managed policy on {}", holder.arn));
+            self.require_room(first, &format!("room for another managed policy on {}", owner.arn));
         }
     }
 
@@ -168,10 +187,13 @@ impl Improver<'_> {
                 return choices;
             }
         }
+
         let may_create = actors.iter().any(|(_, actor)| actor.may("iam:CreatePolicy"));
-        let home = engine.account(self.subject.account).filter(|_| may_create);
-        let names = home.map(|home| engine.new_entities(home, Kind::Policy, actors));
-        let created = names.iter().flatten().filter_map(|policy| {
+        let blanks = match engine.account(self.subject.account) {
+            Some(home) if may_create => engine.new_entities(home, Kind::Policy, actors),
+            _ => return choices,
+        };
+        let created = blanks.iter().filter_map(|policy| {
             let naming = attempt.clone().with(key, Some(&policy.arn));
             let naming = engine.call_by_any(actors, &naming, call(policy.arn.to_string()))?;
             let grant = Grant::new(attempt.entity()?, &policy.arn, Rc::clone(&engine.allow_all));
@@ -191,8 +213,9 @@ impl Improver<'_> {
         let change = |boundary| Change::Boundary(Rc::clone(&subject.arn), boundary);
         let attempt = Attempt::with_boundary(&action("Delete"), subject);
         self.propose(&attempt, Call::DeleteBoundary, change(None));
-        let (attempt, call) =
-            (Attempt::on(&action("Put"), subject), |policy| Call::PutBoundary { policy });
+
+        let attempt = Attempt::on(&action("Put"), subject);
+        let call = |policy| Call::PutBoundary { policy };
         for (acts, grant) in self.policy_choices(&attempt, "iam:PermissionsBoundary", call) {
             if grant.name != current.name {
                 self.moves.push(Move::new(acts, change(Some(grant))));
@@ -200,6 +223,7 @@ impl Improver<'_> {
         }
     }
 
+    /// Edits, leaves and joins groups.
     fn edit_groups(&mut self) {
         let Self { engine, subject, world, .. } = *self;
         let user = || subject.arn.to_string();
@@ -207,31 +231,18 @@ impl Improver<'_> {
             let created = || Rc::new(Entity::new(Kind::Group, subject.account, arn));
             let group = engine.related(world, subject, arn).unwrap_or_else(created);
             self.edit_policies(&group);
-            if subject.grants.iter().any(|g| g.holder == group.arn && g.policy.has_deny) {
+            if subject.grants.iter().any(|g| g.owner == group.arn && g.policy.has_deny) {
                 let change = Change::Leave(Rc::clone(&subject.arn), Rc::clone(&group.arn));
                 let call = Call::RemoveUserFromGroup { user: user() };
                 self.propose(&Attempt::on("iam:RemoveUserFromGroup", &group), call, change);
             }
         }
-        let (action, first) = ("iam:AddUserToGroup", self.moves.len());
-        let is_useful = self.needs_allows
-            || engine.account(subject.account).is_some_and(|home| engine.has_goal_group(home));
-        let actors = self.actors.iter().filter(|_| is_useful);
-        let groups =
-            actors.flat_map(|(_, a)| engine.targets(a, &[action], Kind::Group, Scope::Input));
-        let groups: BTreeMap<_, _> = groups.map(|group| (Rc::clone(&group.arn), group)).collect();
-        for group in groups.values().filter(|group| !subject.groups.contains(&group.arn)) {
-            let group = &world.current(group);
-            if group.policies().any(|policy| policy.has_deny) {
-                // Its Deny may prevent editing it later.
-                self.edit_policies(group);
-            }
-            let change = Change::Join(Rc::clone(&subject.arn), Rc::clone(group));
-            self.propose(
-                &Attempt::on(action, group),
-                Call::AddUserToGroup { user: user() },
-                change,
-            );
+
+        let first = self.moves.len();
+        if self.needs_allows
+            || engine.account(subject.account).is_some_and(|home| engine.has_goal_group(home))
+        {
+            self.join_existing_groups();
         }
         self.join_new_groups();
         if subject.groups.len() >= GROUPS_MAX {
@@ -239,13 +250,40 @@ impl Improver<'_> {
         }
     }
 
+    fn join_existing_groups(&mut self) {
+        let Self { engine, actors, subject, world, .. } = *self;
+        let action = "iam:AddUserToGroup";
+        let mut groups = BTreeMap::new();
+        for (_, actor) in actors {
+            for group in engine.targets(actor, &[action], Kind::Group, Scope::Input) {
+                groups.insert(Rc::clone(&group.arn), group);
+            }
+        }
+
+        for group in groups.values().filter(|group| !subject.groups.contains(&group.arn)) {
+            let group = &world.current(group);
+            if group.policies().any(|policy| policy.has_deny) {
+                // Its Deny may prevent editing it later.
+                self.edit_policies(group);
+            }
+            let call = Call::AddUserToGroup { user: subject.arn.to_string() };
+            let change = Change::Join(Rc::clone(&subject.arn), Rc::clone(group));
+            self.propose(&Attempt::on(action, group), call, change);
+        }
+    }
+
     /// Creates and joins empty groups, to which later changes can add policies.
     fn join_new_groups(&mut self) {
         let Self { engine, actors, subject, .. } = *self;
-        let (create, join) = ("iam:CreateGroup", "iam:AddUserToGroup");
+        let create = "iam:CreateGroup";
+        let join = "iam:AddUserToGroup";
         let may = |action| actors.iter().any(|(_, actor)| actor.may(action));
         let is_useful = self.needs_allows && may(create) && may(join);
-        let Some(home) = engine.account(subject.account).filter(|_| is_useful) else { return };
+        if !is_useful {
+            return;
+        }
+
+        let Some(home) = engine.account(subject.account) else { return };
         for group in engine.new_entities(home, Kind::Group, actors) {
             let call =
                 |action, call| engine.call_by_any(actors, &Attempt::on(action, &group), call);
@@ -262,30 +300,36 @@ impl Improver<'_> {
 
     /// Changes the default version of a customer managed policy.
     fn edit_versions(&mut self, grant: &Grant) {
-        let Self { engine, actors, world, .. } = *self;
+        let Self { engine, world, .. } = *self;
         if grant.policy.is_unrestricted {
             return;
         }
         let current = engine.related(world, self.subject, &grant.name);
         for policy in current.iter().chain(world.variants(&grant.name)) {
             let change = |version| Change::Version(Rc::clone(&policy.arn), version);
-            let call =
-                |action, call| engine.call_by_any(actors, &Attempt::on(action, policy), call);
-            let create = call("iam:CreatePolicyVersion", Call::CreatePolicyVersion);
-            let acts = create.and_then(|create| match policy.versions.get(VERSIONS_MAX - 1) {
-                Some((version, _)) => {
-                    let delete = Call::DeletePolicyVersion { version: version.clone() };
-                    Some(vec![call("iam:DeletePolicyVersion", delete)?, create])
+            if let Some(acts) = self.create_version(policy) {
+                let new = (NEW_NAME.to_owned(), Rc::clone(&engine.allow_all));
+                self.moves.push(Move::new(acts, change(new)));
+            }
+            for version @ (id, document) in &policy.versions {
+                if !Rc::ptr_eq(document, &grant.policy) {
+                    let attempt = Attempt::on("iam:SetDefaultPolicyVersion", policy);
+                    let call = Call::SetDefaultPolicyVersion { version: id.clone() };
+                    self.propose(&attempt, call, change(version.clone()));
                 }
-                None => Some(vec![create]),
-            });
-            let new = (NEW_NAME.to_owned(), Rc::clone(&engine.allow_all));
-            self.moves.extend(acts.map(|acts| Move::new(acts, change(new))));
-            for version in policy.versions.iter().filter(|v| !Rc::ptr_eq(&v.1, &grant.policy)) {
-                let attempt = Attempt::on("iam:SetDefaultPolicyVersion", policy);
-                let call = Call::SetDefaultPolicyVersion { version: version.0.clone() };
-                self.propose(&attempt, call, change(version.clone()));
             }
         }
+    }
+
+    /// Returns the calls that add a version to `policy`, deleting another if there is no room.
+    fn create_version(&self, policy: &Entity) -> Option<Vec<Act>> {
+        let call =
+            |action, call| self.engine.call_by_any(self.actors, &Attempt::on(action, policy), call);
+        let create = call("iam:CreatePolicyVersion", Call::CreatePolicyVersion)?;
+        let Some((last, _)) = policy.versions.get(VERSIONS_MAX - 1) else {
+            return Some(vec![create]);
+        };
+        let delete = Call::DeletePolicyVersion { version: last.clone() };
+        Some(vec![call("iam:DeletePolicyVersion", delete)?, create])
     }
 }

@@ -31,24 +31,29 @@ impl Engine<'_> {
     ) -> Vec<(Act, Grant)> {
         let may = |(_, actor): &&Actor| actor.actions.contains(&attempt.action) == Some(true);
         let actors: Vec<Actor> = actors.iter().filter(may).cloned().collect();
-        let Some(holder) = attempt.entity().filter(|_| !actors.is_empty()) else {
+        if actors.is_empty() {
             return Vec::new();
-        };
-        let Some(home) = self.account(holder.account) else { return Vec::new() };
+        }
+        let Some(owner) = attempt.entity() else { return Vec::new() };
+        let Some(home) = self.account(owner.account) else { return Vec::new() };
+
+        // Conditions treat all policies of a class alike, so one request decides for all.
         let choose = |class: &[String]| {
             let attempt = attempt.clone().with(key, class.first().map(String::as_str));
             let Some(act) = self.call_by_any(&actors, &attempt, Call::Request) else {
                 return Vec::new();
             };
             let class = class.iter().take_while(|_| self.meter.spend(1));
-            let grants = class.filter_map(|arn| self.managed_grant(world, holder, arn));
+            let grants = class.filter_map(|arn| self.managed_grant(world, owner, arn));
             grants.map(|grant| (act.clone(), grant)).collect()
         };
+
         let best = format!("arn:{}:iam::aws:policy/AdministratorAccess", home.partition);
         let mut choices = choose(&[best]);
         if choices.iter().any(|((_, step), _)| step.is_certain()) {
             return choices;
         }
+
         let listed = actors.iter().flat_map(|(_, actor)| self.listed_values(actor, attempt, key));
         let listed: BTreeSet<String> = listed.collect();
         if !listed.is_empty() {
@@ -60,10 +65,12 @@ impl Engine<'_> {
                 .flat_map(|class| choose(class));
             choices.extend(others.filter(|((_, step), _)| !has_best || step.is_certain()));
         }
-        choices.sort_by_key(|(_, grant)| {
-            let is_not =
-                ["/IAMFullAccess", "/PowerUserAccess"].map(|name| !grant.name.ends_with(name));
-            (!grant.policy.is_unrestricted, is_not, Reverse(grant.policy.power))
+
+        // The most powerful policies come first.
+        choices.sort_by_key(|(_, Grant { name, policy, .. })| {
+            let is_iam = name.ends_with("/IAMFullAccess");
+            let is_power_user = name.ends_with("/PowerUserAccess");
+            Reverse((policy.is_unrestricted, is_iam, is_power_user, policy.power))
         });
         choices
     }
@@ -91,9 +98,9 @@ impl Engine<'_> {
         })
     }
 
-    /// Returns the current version of the managed policy `arn`, as `holder` would have it.
-    pub(super) fn managed_grant(&self, world: &World, holder: &Entity, arn: &str) -> Option<Grant> {
-        let home = self.account(holder.account)?;
+    /// Returns the current version of the managed policy `arn`, as `owner` would have it.
+    pub(super) fn managed_grant(&self, world: &World, owner: &Entity, arn: &str) -> Option<Grant> {
+        let home = self.account(owner.account)?;
         let listed = home.entities.get(arn).map(|policy| world.current(policy));
         let policy = match listed.as_ref().and_then(|policy| policy.versions.first()) {
             Some((_, policy)) => Rc::clone(policy),
@@ -104,6 +111,6 @@ impl Engine<'_> {
                 )
             })?,
         };
-        Some(Grant::new(holder, arn, policy))
+        Some(Grant::new(owner, arn, policy))
     }
 }

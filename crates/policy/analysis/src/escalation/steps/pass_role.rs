@@ -10,8 +10,9 @@ use std::{
 };
 
 use tidegate_policy::{
-    aws_managed,
+    PolicyDocument, PolicyKind, aws_managed,
     catalog::{self, AccessLevel, CatalogAction},
+    global_keys,
 };
 
 use super::{Scope, passing::Passing};
@@ -24,16 +25,16 @@ use crate::escalation::{
 };
 
 const EC2: &str = "ec2.amazonaws.com";
-/// The condition keys whose values are service principals.
-const SERVICE_KEYS: [&str; 3] =
-    ["aws:PrincipalServiceName", "aws:PrincipalServiceNamesList", "iam:PassedToService"];
 /// The work of matching a pattern against the actions of every service.
 const CATALOG_WORK: usize = 64;
 
-/// The lowercase strings in `ReadOnlyAccess`, which has some reads that the catalog lacks.
+/// The lowercase patterns in `ReadOnlyAccess`, which has some reads that the catalog lacks.
 static READ_ONLY: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
-    let policy = aws_managed::find("arn:aws:iam::aws:policy/ReadOnlyAccess");
-    policy.iter().flat_map(|p| p.document.split('"')).map(str::to_ascii_lowercase).collect()
+    let document = aws_managed::find("arn:aws:iam::aws:policy/ReadOnlyAccess")
+        .and_then(|policy| PolicyDocument::parse(&policy.document, PolicyKind::Identity).ok());
+    let statements = document.iter().flat_map(PolicyDocument::statements);
+    let actions = statements.flat_map(|statement| statement.actions.listed());
+    actions.map(|action| action.to_ascii_lowercase()).collect()
 });
 
 /// The writes that one caller was found to be allowed, or not.
@@ -99,11 +100,15 @@ impl Engine<'_> {
         if !trust.may_trust_any_service() {
             return services;
         }
+
+        // Any service may do, so try those that conditions name, and then all.
         let policies = actor.entity.policies().chain([trust]);
         let policies = policies.take_while(|policy| self.meter.spend_steps(policy.text().len()));
         let statements = policies.flat_map(|policy| policy.statements());
         for (_, entry) in statements.flat_map(PolicyStatement::conditions) {
-            if SERVICE_KEYS.iter().any(|key| entry.key.eq_ignore_ascii_case(key)) {
+            if entry.key.eq_ignore_ascii_case("iam:PassedToService")
+                || global_keys::lookup(&entry.key).is_some_and(|key| key.names_service)
+            {
                 services.extend(entry.values.iter().map(|value| example(value)));
             }
         }
@@ -156,6 +161,7 @@ impl Engine<'_> {
                 only => self.meter.matches(prefix, only).then_some((only, name)),
             })
             .collect();
+
         let mut seen = BTreeSet::new();
         let mut actions = patterns
             .into_iter()

@@ -8,8 +8,8 @@ use tidegate_policy::{Principal, iam_arn};
 
 use super::{Actor, Move, Scope};
 use crate::escalation::{
-    Call, ConditionKind,
-    engine::Engine,
+    Call, ConditionKind, Step,
+    engine::{Engine, Meter},
     permit::Attempt,
     world::{Account, Change, Entity, Identity, Kind, Policy, World},
 };
@@ -22,23 +22,46 @@ pub(crate) struct Demands {
     pub(super) boundaries: BTreeSet<String>,
 }
 
+/// The actions on one kind of identity provider.
+struct ProviderActions {
+    create: &'static str,
+    delete: &'static str,
+    /// Each of these is enough to make the provider accept other tokens.
+    updates: &'static [&'static str],
+}
+
+const SAML: ProviderActions = ProviderActions {
+    create: "iam:CreateSAMLProvider",
+    delete: "iam:DeleteSAMLProvider",
+    updates: &["iam:UpdateSAMLProvider"],
+};
+
+const OIDC: ProviderActions = ProviderActions {
+    create: "iam:CreateOpenIDConnectProvider",
+    delete: "iam:DeleteOpenIDConnectProvider",
+    updates: &[
+        "iam:UpdateOpenIDConnectProviderThumbprint",
+        "iam:AddClientIDToOpenIDConnectProvider",
+    ],
+};
+
 impl Engine<'_> {
-    /// Adds what the policies of `holder` ask for to `demands`. Returns `true` if any of it is new.
-    pub(crate) fn add_demands(&self, demands: &mut Demands, holder: &Identity) -> bool {
+    /// Adds what the policies of `caller` ask for to `demands`. Returns `true` if any of it is new.
+    pub(crate) fn add_demands(&self, demands: &mut Demands, caller: &Identity) -> bool {
         if self.meter.is_spent() {
             return false;
         }
         let size = |demands: &Demands| demands.tags.len() + demands.boundaries.len();
         let before = size(demands);
         self.meter.spend_steps(before);
-        let statements = holder.binding_policies().flat_map(|policy| policy.statements());
-        for statement in
-            statements.filter(|s| s.actions.has_iam_or_sts()).take_while(|_| !self.meter.is_spent())
-        {
-            self.add_resource_hints(&mut demands.tags, holder, statement);
+
+        let statements = caller.binding_policies().flat_map(|policy| policy.statements());
+        let relevant = statements.filter(|statement| statement.actions.has_iam_or_sts());
+        for statement in relevant.take_while(|_| !self.meter.is_spent()) {
+            self.add_resource_hints(&mut demands.tags, caller, statement);
             for (condition, entry) in statement.conditions() {
                 if entry.key.eq_ignore_ascii_case("iam:PermissionsBoundary") {
-                    let patterns = self.patterns(holder, condition.templates());
+                    let patterns = self.patterns(caller, condition.templates());
                     demands.boundaries.extend(patterns.into_iter().map(Into::into));
                 }
             }
@@ -54,14 +77,10 @@ impl Engine<'_> {
         demands: &Demands,
         scope: Scope<'_>,
     ) -> Vec<Move> {
-        let targets = |actions: &[&str], kind| {
-            let found = self.targets(&actor.1, actions, kind, scope).into_iter();
-            found.take_while(|_| !self.meter.is_spent()).filter_map(|entity| match scope {
-                _ if entity.is_protected() => None,
-                Scope::Input => (!world.is_replaced(&entity.arn)).then(|| world.current(&entity)),
-                Scope::Altered(_) => Some(entity),
-            })
-        };
+        let (_, caller) = actor;
+        let targets =
+            |actions: &[&str], kind| self.current_targets(world, caller, actions, kind, scope);
+
         let mut moves = Vec::new();
         for role in targets(&["iam:UpdateAssumeRolePolicy"], Kind::Role) {
             let mut variants = world.variants(&role.arn).iter();
@@ -74,39 +93,78 @@ impl Engine<'_> {
         }
         for kind in [Kind::Role, Kind::User, Kind::Policy] {
             for target in targets(&[&kind.action("Tag", ""), &kind.action("Untag", "")], kind) {
-                let mut hints = demands.tags.clone();
-                for statement in target.trust.iter().flat_map(|trust| trust.statements()) {
-                    self.add_resource_hints(&mut hints, &actor.1, statement);
-                }
-                let changes = self.retag(actor, &target, &hints).into_iter();
-                moves.extend(changes.map(|change| change.preparing(&target)));
+                moves.extend(self.prepare_tags(actor, &target, demands));
             }
         }
-        let Some(home) = &actor.1.home else { return moves };
-        for kind in [Kind::Role, Kind::User].into_iter().filter(|_| !demands.boundaries.is_empty())
-        {
-            let action = kind.action("Put", "PermissionsBoundary");
-            let mut boundaries = None;
-            for target in targets(&[&action], kind) {
-                for arn in boundaries.get_or_insert_with(|| self.demanded_boundaries(home, demands))
-                {
-                    if !self.meter.spend_steps(256) {
-                        break;
-                    }
-                    moves.extend(self.set_boundary(
-                        world,
-                        actor,
-                        &Attempt::on(&action, &target),
-                        arn,
-                    ));
-                }
+
+        let Some(home) = &caller.home else { return moves };
+        if !demands.boundaries.is_empty() {
+            for kind in [Kind::Role, Kind::User] {
+                let targets = targets(&[&kind.action("Put", "PermissionsBoundary")], kind);
+                moves.extend(self.prepare_boundaries(world, actor, home, targets, demands));
             }
         }
         if matches!(scope, Scope::Input) {
-            let own =
-                self.accounts.providers.iter().filter(|p| AccountId::in_arn(p) == Some(home.id));
-            let own = own.take_while(|_| self.meter.spend_steps(256));
-            moves.extend(own.filter_map(|arn| self.change_provider(actor, home, arn)));
+            let providers = self.accounts.providers.iter();
+            let own = providers.filter(|arn| AccountId::in_arn(arn) == Some(home.id));
+            for arn in own.take_while(|_| self.meter.spend_steps(256)) {
+                moves.extend(self.change_provider(actor, home, arn));
+            }
+        }
+        moves
+    }
+
+    /// Iterates over the current forms of the [`Self::targets`] that can be modified.
+    fn current_targets<'s>(
+        &'s self,
+        world: &'s World,
+        caller: &Identity,
+        actions: &[&str],
+        kind: Kind,
+        scope: Scope<'_>,
+    ) -> impl Iterator<Item = Rc<Entity>> + use<'s> {
+        let is_input = matches!(scope, Scope::Input);
+        let meter: &Meter<'_> = &self.meter;
+        self.targets(caller, actions, kind, scope)
+            .into_iter()
+            .take_while(move |_| !meter.is_spent())
+            .filter(move |entity| {
+                !(entity.is_protected() || is_input && world.is_replaced(&entity.arn))
+            })
+            .map(move |entity| if is_input { world.current(&entity) } else { entity })
+    }
+
+    /// Returns the moves that give `target` tags which held credentials, or its own trust policy,
+    /// ask for.
+    fn prepare_tags(
+        &self,
+        actor @ (_, caller): &Actor,
+        target: &Entity,
+        demands: &Demands,
+    ) -> Vec<Move> {
+        let mut hints = demands.tags.clone();
+        for statement in target.trust.iter().flat_map(|trust| trust.statements()) {
+            self.add_resource_hints(&mut hints, caller, statement);
+        }
+        self.retag(actor, target, &hints).into_iter().map(|next| next.preparing(target)).collect()
+    }
+
+    /// Returns the moves that give one of `targets` a boundary which held credentials ask for.
+    fn prepare_boundaries(
+        &self,
+        world: &World,
+        actor: &Actor,
+        home: &Account,
+        targets: impl Iterator<Item = Rc<Entity>>,
+        demands: &Demands,
+    ) -> Vec<Move> {
+        let mut moves = Vec::new();
+        let mut boundaries = None;
+        for target in targets {
+            let arns = boundaries.get_or_insert_with(|| self.demanded_boundaries(home, demands));
+            for arn in arns.iter().take_while(|_| self.meter.spend_steps(256)) {
+                moves.extend(self.set_boundary(world, actor, &target, arn));
+            }
         }
         moves
     }
@@ -137,16 +195,19 @@ impl Engine<'_> {
     fn set_boundary(
         &self,
         world: &World,
-        actor: &Actor,
-        attempt: &Attempt<'_>,
+        (number, actor): &Actor,
+        target: &Entity,
         arn: &str,
     ) -> Option<Move> {
-        let target = attempt.entity().filter(|target| target.boundary_arn() != Some(arn))?;
-        let attempt = attempt.clone().with("iam:PermissionsBoundary", Some(arn));
-        let step = self.call(&actor.1, &attempt, Call::PutBoundary { policy: arn.to_owned() })?;
+        if target.boundary_arn() == Some(arn) {
+            return None;
+        }
+        let action = target.kind.action("Put", "PermissionsBoundary");
+        let attempt = Attempt::on(&action, target).with("iam:PermissionsBoundary", Some(arn));
+        let step = self.call(actor, &attempt, Call::PutBoundary { policy: arn.to_owned() })?;
         let grant = self.managed_grant(world, target, arn)?;
         let change = Change::Boundary(Rc::clone(&target.arn), Some(grant));
-        Some(Move::new(vec![(actor.0, step)], change).preparing(target))
+        Some(Move::new(vec![(*number, step)], change).preparing(target))
     }
 
     fn rewrite_trust(&self, (number, actor): &Actor, role: &Entity) -> Option<Move> {
@@ -179,40 +240,42 @@ impl Engine<'_> {
 
     /// Makes a provider that a role trusts accept the attacker's tokens.
     fn change_provider(&self, (number, actor): &Actor, home: &Account, arn: &str) -> Option<Move> {
-        let (create, delete, updates): (_, _, &[_]) = if iam_arn::has_type(arn, "saml-provider") {
-            ("iam:CreateSAMLProvider", "iam:DeleteSAMLProvider", &["iam:UpdateSAMLProvider"])
+        let actions = if iam_arn::has_type(arn, "saml-provider") { &SAML } else { &OIDC };
+        let blank = Entity::new(Kind::Other, home.id, arn);
+        let create =
+            || self.call(actor, &Attempt::on(actions.create, &blank), Call::ChangeProvider);
+
+        let steps = if let Some(provider) = home.entities.get(arn) {
+            self.edit_provider(actor, actions, provider, create)?
+        } else if home.is_live {
+            vec![create()?]
+        } else if let Some(steps) = self.edit_provider(actor, actions, &blank, create) {
+            // An export lists no providers, but one that a role trusts probably exists.
+            steps
         } else {
-            (
-                "iam:CreateOpenIDConnectProvider",
-                "iam:DeleteOpenIDConnectProvider",
-                &[
-                    "iam:UpdateOpenIDConnectProviderThumbprint",
-                    "iam:AddClientIDToOpenIDConnectProvider",
-                ],
-            )
-        };
-        let (existing, blank) = (home.entities.get(arn), Entity::new(Kind::Other, home.id, arn));
-        let call = |action, provider| {
-            self.call(actor, &Attempt::on(action, provider), Call::ChangeProvider)
-        };
-        let edit = |provider| {
-            let update = updates.iter().find_map(|action| call(*action, provider));
-            let replace = || Some(vec![call(delete, provider)?, call(create, &blank)?]);
-            update.map(|step| vec![step]).or_else(replace)
-        };
-        let steps = match existing {
-            Some(provider) => edit(&**provider)?,
-            None if home.is_live => vec![call(create, &blank)?],
-            None => edit(&blank).or_else(|| {
-                let mut step = call(create, &blank)?;
-                step.conditions.push(ConditionKind::Data.needs(format!("{arn} not to exist yet")));
-                Some(vec![step])
-            })?,
+            let mut step = create()?;
+            step.conditions.push(ConditionKind::Data.needs(format!("{arn} not to exist yet")));
+            vec![step]
         };
         Some(Move {
             acts: steps.into_iter().map(|step| (*number, step)).collect(),
             obtains: Some(Identity::external(blank, Principal::federated(arn))),
             ..Move::default()
         })
+    }
+
+    /// Returns the calls that update an existing provider, or else delete it and `create` another.
+    fn edit_provider(
+        &self,
+        actor: &Identity,
+        actions: &ProviderActions,
+        provider: &Entity,
+        create: impl Fn() -> Option<Step>,
+    ) -> Option<Vec<Step>> {
+        let call = |action| self.call(actor, &Attempt::on(action, provider), Call::ChangeProvider);
+        match actions.updates.iter().copied().find_map(call) {
+            Some(update) => Some(vec![update]),
+            None => Some(vec![call(actions.delete)?, create()?]),
+        }
     }
 }

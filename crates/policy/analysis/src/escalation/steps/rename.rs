@@ -26,50 +26,65 @@ impl Engine<'_> {
         held: &[Rc<Identity>],
         altered: &[Rc<Entity>],
     ) -> Vec<String> {
-        let own = held.iter().filter(|h| h.entity.account == home.id && !h.actions.is_empty());
-        let own: Vec<Actor> = own.cloned().enumerate().collect();
-        let may = |action: &str| own.iter().any(|(_, actor)| actor.may(action));
+        let local = held.iter().filter(|h| h.entity.account == home.id && !h.actions.is_empty());
+        let local: Vec<Actor> = local.cloned().enumerate().collect();
+        let may = |action: &str| local.iter().any(|(_, actor)| actor.may(action));
+
         let mut used = Vec::new();
         for kind in [Kind::Group, Kind::User, Kind::Role, Kind::Policy] {
-            let [update, delete, create] =
-                ["Update", "Delete", "Create"].map(|v| kind.action(v, ""));
+            let update = kind.action("Update", "");
+            let delete = kind.action("Delete", "");
             let may_rename = matches!(kind, Kind::Group | Kind::User) && may(&update);
-            if !(may_rename || may(&delete) && may(&create)) {
+            let may_replace = may(&delete) && may(&kind.action("Create", ""));
+            if !may_rename && !may_replace {
                 continue;
             }
-            let actors = self.representatives(&own, Calls::All);
+
+            let actors = self.representatives(&local, Calls::All);
             // Policy variables would derive ever more names from those of renamed users.
             let mut authors = actors.clone();
             authors.retain(|(_, a)| a.entity.kind != Kind::User || a.session.name.is_none());
-            for name in self.samples(self.name_patterns(home, kind, &authors), "*").iter() {
-                let name = name.rsplit('/').next().filter(|name| is_name(name));
-                let Some(owner) = name.and_then(|name| home.named(kind, name)) else { continue };
-                let is_allowed = |action: &&String| {
-                    let attempt = Attempt::with_boundary(action, owner);
-                    actors.iter().any(|(_, actor)| self.permit(actor, &attempt).is_some())
-                };
-                if !owner.is_protected()
-                    && !self.aliases.borrow().contains_key(&owner.arn)
-                    && let Some(action) =
-                        may_rename.then_some(&update).into_iter().chain([&delete]).find(is_allowed)
+
+            let vacating: &[&str] = if may_rename { &[&update, &delete] } else { &[&delete] };
+            for sample in self.samples(self.name_patterns(home, kind, &authors), "*").iter() {
+                if let Some(name) = sample.rsplit('/').next().filter(|name| is_name(name))
+                    && let Some(entity) = home.named(kind, name)
                 {
-                    self.aliases.borrow_mut().entry(Rc::clone(&owner.arn)).or_default();
-                    used.push(action.clone());
+                    used.extend(self.vacate(&actors, vacating, entity));
                 }
             }
             if !may_rename {
                 continue;
             }
+
             let names = self.new_entities(home, kind, &authors);
             for (_, actor) in &actors {
-                let scopes = [Scope::Input, Scope::Altered(altered)].into_iter();
-                let targets = scopes.flat_map(|scope| self.targets(actor, &[&update], kind, scope));
-                if targets.filter(|target| self.rename(actor, target, &names)).count() > 0 {
+                let mut has_new_alias = false;
+                for scope in [Scope::Input, Scope::Altered(altered)] {
+                    for target in self.targets(actor, &[&update], kind, scope) {
+                        has_new_alias |= self.rename(actor, &target, &names);
+                    }
+                }
+                if has_new_alias {
                     used.push(update.clone());
                 }
             }
         }
         used
+    }
+
+    /// Records that `entity` can lose its name, if one of `actors` is allowed one of `actions` on
+    /// it. Returns that action, unless this was known.
+    fn vacate(&self, actors: &[Actor], actions: &[&str], entity: &Entity) -> Option<String> {
+        if entity.is_protected() || self.aliases.borrow().contains_key(&entity.arn) {
+            return None;
+        }
+        let action = actions.iter().copied().find(|action| {
+            let attempt = Attempt::with_boundary(action, entity);
+            actors.iter().any(|(_, actor)| self.permit(actor, &attempt).is_some())
+        })?;
+        self.aliases.borrow_mut().entry(Rc::clone(&entity.arn)).or_default();
+        Some(action.to_owned())
     }
 
     /// Adds the `names` that `actor` can give to `target`. Returns `true` if one is new.
@@ -92,13 +107,13 @@ impl Engine<'_> {
     }
 
     /// Returns the credentials of a user under each of its other names.
-    pub(crate) fn renamed_callers(&self, holder: &Identity) -> Vec<Rc<Identity>> {
+    pub(crate) fn renamed_callers(&self, caller: &Identity) -> Vec<Rc<Identity>> {
         let rename = |arn: &Rc<str>| {
             let session =
-                Session { name: Some(arn.to_string()), ..Session::clone(&holder.session) };
-            self.identity(&holder.entity, session)
+                Session { name: Some(arn.to_string()), ..Session::clone(&caller.session) };
+            self.identity(&caller.entity, session)
         };
-        let aliases = self.aliases_of(&holder.entity);
+        let aliases = self.aliases_of(&caller.entity);
         aliases.iter().take_while(|_| self.meter.spend(STORAGE_WORK)).filter_map(rename).collect()
     }
 
@@ -106,6 +121,7 @@ impl Engine<'_> {
     /// The aliases do not cover all values that can matter then.
     pub(crate) fn depends_on_user_name(&self, user: &Identity) -> bool {
         let has_name = |templates: &[Template]| variables(templates).any(|k| *k == Key::Username);
+        // The user's own ARN and that of its MFA device follow its name.
         let is_other = |resource: &Template| {
             let is_own =
                 |p: &str| p.contains(Kind::User.infix()) || p.contains(Kind::Other.infix());
@@ -116,6 +132,7 @@ impl Engine<'_> {
             s.resources().iter().any(is_other)
                 || s.conditions().any(|(c, _)| c.key == Key::Username || has_name(c.templates()))
         };
+
         let statements = user.binding_policies().flat_map(|policy| policy.statements());
         let roles = self.assumable_roles(user).into_iter().take_while(|_| self.meter.spend(1));
         let trusts = roles.filter_map(|role| role.trust.as_ref()?.compiled.as_ref());

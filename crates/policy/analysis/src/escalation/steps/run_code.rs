@@ -6,7 +6,7 @@ use std::{
     rc::Rc,
 };
 
-use tidegate_policy::{Organization, Principal};
+use tidegate_policy::{Organization, Principal, global_keys};
 
 use super::{
     Hop, Scope,
@@ -123,7 +123,7 @@ impl Engine<'_> {
     ) -> Option<Vec<Step>> {
         let lacks_profile = row.instance_profile && !role.has_instance_profile;
         if !row.pass_role {
-            // An instance that is known to have the role has a profile, whether or not it is listed.
+            // An instance that is known to have the role has a profile, even an unlisted one.
             let is_usable = !lacks_profile || self.linked_workloads(row, role).next().is_some();
             return is_usable.then(Vec::new);
         }
@@ -160,12 +160,13 @@ impl Engine<'_> {
         role: &Entity,
         source: Option<&str>,
     ) -> Option<Step> {
-        let (home, service) = (self.account(role.account)?, service_identity(service, role));
+        let home = self.account(role.account)?;
+        let service = service_identity(service, role);
         let mut attempt = Self::assume_request(&service, role)
-            .with("aws:SourceAccount", Some(home.id.as_str()))
-            .with("aws:SourceOrgID", home.organization.as_deref().map(Organization::id));
+            .with(global_keys::SOURCE_ACCOUNT, Some(home.id.as_str()))
+            .with(global_keys::SOURCE_ORG_ID, home.organization.as_deref().map(Organization::id));
         if source.is_some() {
-            attempt = attempt.with("aws:SourceArn", source);
+            attempt = attempt.with(global_keys::SOURCE_ARN, source);
         }
         Some(self.permit(&service, &attempt)?.step)
     }
@@ -263,7 +264,7 @@ fn source_patterns(engine: &Engine<'_>, service: &str, role: &Entity) -> Vec<Str
         return Vec::new();
     }
     let service = service_identity(service, role);
-    engine.listed_values(&service, &Engine::assume_request(&service, role), "aws:SourceArn")
+    engine.listed_values(&service, &Engine::assume_request(&service, role), global_keys::SOURCE_ARN)
 }
 
 fn service_identity(service: &str, role: &Entity) -> Rc<Identity> {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use tidegate_policy::{
-    ActionBlock, PrincipalBlock, ResourceBlock, Statement, StatementEffect, Version,
-    wildcard_matches,
+    ActionBlock, PolicyDocument, PrincipalBlock, ResourceBlock, Statement, StatementEffect,
+    Version, wildcard_matches,
 };
 
 use crate::escalation::services::is_federated;
@@ -67,6 +67,12 @@ impl Rule {
         rule
     }
 
+    /// Converts each statement of a policy.
+    pub(crate) fn all_of(document: &PolicyDocument) -> Vec<Self> {
+        let statements = document.statements().iter();
+        statements.map(|statement| Self::new(statement, document.version())).collect()
+    }
+
     pub(crate) fn allow_all() -> Self {
         let all = || Names::from(["*".to_owned()]);
         Self { effect: "Allow".to_owned(), action: all(), resource: all(), ..Self::default() }
@@ -79,8 +85,9 @@ impl Rule {
     /// Returns `true` if the statement applies to a lowercase action.
     pub(crate) fn covers(&self, action: &str) -> bool {
         let mut patterns = self.action.iter().chain(&self.not_action);
-        patterns.any(|pattern| wildcard_matches(&pattern.to_ascii_lowercase(), action))
-            != self.action.is_empty()
+        let is_listed =
+            patterns.any(|pattern| wildcard_matches(&pattern.to_ascii_lowercase(), action));
+        if self.action.is_empty() { !is_listed } else { is_listed }
     }
 
     /// Iterates over the principals of a trust statement, with `*` for `NotPrincipal`.
@@ -120,7 +127,8 @@ impl Rule {
     /// Removes the actions or the resources of a statement that differs only in that element,
     /// unless none would remain.
     pub(crate) fn without(self, other: &Self) -> Self {
-        let (action, resource) = (&self.action - &other.action, &self.resource - &other.resource);
+        let action = &self.action - &other.action;
+        let resource = &self.resource - &other.resource;
         let aligned =
             Self { action: other.action.clone(), resource: other.resource.clone(), ..self.clone() };
         match (action.is_empty(), resource.is_empty()) {

@@ -9,7 +9,7 @@ use crate::escalation::{UnchangedPaths, unchanged_paths};
 const ACCOUNT: &str = "\
 role/app: trust lambda.amazonaws.com; allow s3:GetObject on arn:aws:s3:::a; deny kms:Sign
 role/admin: allow *; trust root
-role/careful: allow * if aws:SourceVpc StringEquals vpc-1; allow sns:Publish
+role/careful: allow * if aws:SourceVpc StringEquals vpc-1; allow sns:Publish; trust root
 user/eve: in staff; allow iam:AddUserToGroup,sqs:SendMessage; attach policy/own
 user/power: in readers; allow !glacier:*
 group/staff: allow ecr:GetAuthorizationToken

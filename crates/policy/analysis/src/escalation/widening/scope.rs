@@ -9,7 +9,7 @@ use crate::escalation::{
     STEP_ACTIONS, ServiceStep, service_steps,
     services::{is_read, passing_actions, resource_types},
     steps::pass_role::{is_modeled, split, write_actions},
-    surface::{AttackSurface, Privileged, Rule, Standing},
+    surface::{AttackSurface, PathStatus, PrivilegedIdentity, Rule},
     world::UNMODELED,
 };
 
@@ -22,43 +22,75 @@ pub(super) const SESSION_ACTIONS: [&str; 5] = [
     "sts:TagSession",
 ];
 
-/// The endings of the actions that only give access to their resource, and so are harmless unless
-/// the resource is privileged.
-const ENTERING: [&str; 9] = [
-    "AccessKey",
-    "AddUserToGroup",
-    "LoginProfile",
-    "PassRole",
-    "TagRole",
-    "TagUser",
-    "UntagRole",
-    "UntagUser",
-    "UpdateAssumeRolePolicy",
-];
+/// The steps that concern users and groups, or those that concern roles.
+struct StepTable {
+    /// They only give access to their resource, and so are harmless unless it is privileged.
+    entering: &'static [&'static str],
+    /// They change the policies or the boundary of the user or role that is their resource.
+    editing: &'static [&'static str],
+    /// They change its permissions through a group.
+    editing_groups: &'static [&'static str],
+    /// They make a user or role available, so that its permissions matter.
+    obtaining: &'static [&'static str],
+}
 
-/// The actions that make a user or role available, so that its permissions matter.
-const OBTAINING: [(&str, &[&str]); 2] = [
-    (
-        "Role",
-        &[
-            "iam:CreateRole",
-            "iam:PassRole",
-            "iam:TagRole",
-            "iam:UntagRole",
-            "iam:UpdateAssumeRolePolicy",
-            "sts:AssumeRole",
-        ],
-    ),
-    (
-        "User",
-        &[
-            "iam:CreateAccessKey",
-            "iam:CreateLoginProfile",
-            "iam:UpdateLoginProfile",
-            "iam:UpdateUser",
-        ],
-    ),
-];
+const ROLE_STEPS: StepTable = StepTable {
+    entering: &["iam:PassRole", "iam:TagRole", "iam:UntagRole", "iam:UpdateAssumeRolePolicy"],
+    editing: &[
+        "iam:AttachRolePolicy",
+        "iam:DeleteRolePermissionsBoundary",
+        "iam:DeleteRolePolicy",
+        "iam:DetachRolePolicy",
+        "iam:PutRolePermissionsBoundary",
+        "iam:PutRolePolicy",
+    ],
+    editing_groups: &[],
+    obtaining: &[
+        "iam:CreateRole",
+        "iam:PassRole",
+        "iam:TagRole",
+        "iam:UntagRole",
+        "iam:UpdateAssumeRolePolicy",
+        "sts:AssumeRole",
+    ],
+};
+
+const USER_STEPS: StepTable = StepTable {
+    entering: &[
+        "iam:AddUserToGroup",
+        "iam:CreateAccessKey",
+        "iam:CreateLoginProfile",
+        "iam:DeleteAccessKey",
+        "iam:DeleteLoginProfile",
+        "iam:TagUser",
+        "iam:UntagUser",
+        "iam:UpdateLoginProfile",
+    ],
+    editing: &[
+        "iam:AttachUserPolicy",
+        "iam:DeleteUserPermissionsBoundary",
+        "iam:DeleteUserPolicy",
+        "iam:DetachUserPolicy",
+        "iam:PutUserPermissionsBoundary",
+        "iam:PutUserPolicy",
+    ],
+    editing_groups: &[
+        "iam:AttachGroupPolicy",
+        "iam:DeleteGroupPolicy",
+        "iam:DetachGroupPolicy",
+        "iam:PutGroupPolicy",
+    ],
+    obtaining: &[
+        "iam:CreateAccessKey",
+        "iam:CreateLoginProfile",
+        "iam:UpdateLoginProfile",
+        "iam:UpdateUser",
+    ],
+};
+
+/// The steps that change a managed policy, which any user or role can have.
+const VERSION_STEPS: [&str; 3] =
+    ["iam:CreatePolicyVersion", "iam:DeletePolicyVersion", "iam:SetDefaultPolicyVersion"];
 
 /// The requests that match one of the action patterns and one of the resource patterns.
 pub(super) struct Requests {
@@ -78,100 +110,143 @@ impl Requests {
     }
 }
 
-/// Returns patterns for the resources on which `one` may be allowed `action`.
-fn allowed(one: &Privileged, action: &str) -> Vec<String> {
+/// Returns patterns for the resources on which `identity` may be allowed `action`.
+fn allowed(identity: &PrivilegedIdentity, action: &str) -> Vec<String> {
     let action = action.to_ascii_lowercase();
-    let allows = one.permissions.iter().filter(|rule| rule.is_allow());
+    let allows = identity.permissions.iter().filter(|rule| rule.is_allow());
     allows.filter(|rule| rule.covers(&action)).flat_map(Rule::resource_bounds).collect()
 }
 
-fn neighbors<'a>(surface: &'a AttackSurface, arn: &str) -> Vec<(&'a String, &'a Privileged)> {
+/// Returns the privileged identities in the account of `arn`.
+fn neighbors<'a>(
+    surface: &'a AttackSurface,
+    arn: &str,
+) -> Vec<(&'a String, &'a PrivilegedIdentity)> {
     let account = AccountId::in_arn(arn);
     surface.identities.iter().filter(|(other, _)| AccountId::in_arn(other) == account).collect()
 }
 
-/// Returns the steps of `one`, apart from assuming a privileged role.
-pub(super) fn steps(surface: &AttackSurface, arn: &str, one: &Privileged) -> Vec<Requests> {
-    let actions = STEP_ACTIONS.iter().copied().filter(|action| !SESSION_ACTIONS.contains(action));
-    let (entering, mut changing): (Vec<_>, Vec<_>) =
-        actions.partition(|action| ENTERING.iter().any(|end| action.ends_with(end)));
-    // An entity is as good as privileged for a principal that can change its permissions.
-    let editable = |kinds: &[&str]| -> Vec<String> {
-        let edits = changing.iter().filter(|a| a.contains("Policy") || a.contains("Boundary"));
-        let edits = edits.filter(|a| a.contains("Version") || kinds.iter().any(|k| a.contains(k)));
-        let patterns = edits.flat_map(|action| allowed(one, action));
-        patterns.map(|p| if p.contains(":policy/") { "*".to_owned() } else { p }).collect()
-    };
-    let (roles, others) = (editable(&["Role"]), editable(&["User", "Group"]));
+/// Returns patterns for the entities whose permissions `identity` may change. Such an entity is as
+/// good as privileged.
+fn editable(identity: &PrivilegedIdentity, table: &StepTable) -> Vec<String> {
+    let actions = table.editing.iter().chain(table.editing_groups).chain(&VERSION_STEPS);
+    let patterns = actions.flat_map(|action| allowed(identity, action));
+    // Any entity may have a managed policy.
+    patterns
+        .map(|pattern| if pattern.contains(":policy/") { "*".to_owned() } else { pattern })
+        .collect()
+}
+
+/// Returns the steps of `identity`, apart from assuming a privileged role.
+pub(super) fn steps(
+    surface: &AttackSurface,
+    arn: &str,
+    identity: &PrivilegedIdentity,
+) -> Vec<Requests> {
     let neighbors = neighbors(surface, arn);
-    let targets = |is_role: bool| {
-        let all = neighbors.iter().map(|(arn, _)| *arn);
-        all.filter(move |arn| iam_arn::has_type(arn, "role") == is_role)
-    };
-    let (on_roles, on_others): (Vec<_>, Vec<_>) =
-        entering.into_iter().partition(|a| a.contains("Role"));
+    let arns = neighbors.iter().map(|(arn, _)| *arn);
+    let (roles, others): (Vec<_>, Vec<_>) = arns.partition(|arn| iam_arn::has_type(arn, "role"));
+    let editable_roles = editable(identity, &ROLE_STEPS);
+    let editable_others = editable(identity, &USER_STEPS);
+
     let mut services: BTreeSet<_> = neighbors.iter().flat_map(|(_, role)| role.trusted()).collect();
-    services.extend((!roles.is_empty()).then_some("*"));
-    let mut requests = vec![
-        Requests::new(service_actions(one, &services), ["*"]),
-        Requests::new(on_roles, targets(true).chain(&roles)),
-        Requests::new(on_others, targets(false).chain(&others)),
-        Requests::new(SESSION_ACTIONS, &roles),
-    ];
-    // The attacker's other credentials are known only for an identity that starts a path.
-    if one.access != Standing::Indirect {
-        let start = [arn.to_owned()];
-        let others =
-            reachable(surface, &start).into_iter().filter_map(|a| surface.identities.get(a));
-        let held: Vec<_> = others.filter(|other| !other.already).chain([one]).collect();
-        for (kind, obtaining) in OBTAINING {
-            let ends = [format!("{kind}Policy"), format!("{kind}PermissionsBoundary")];
-            let edits = changing.extract_if(.., |a| ends.iter().any(|end| a.ends_with(end)));
-            let open = held.iter().flat_map(|one| obtaining.iter().flat_map(|a| allowed(one, a)));
-            requests.push(Requests::new(edits, targets(kind == "Role").cloned().chain(open)));
-        }
+    if !editable_roles.is_empty() {
+        services.insert("*");
     }
-    requests.push(Requests::new(changing, ["*"]));
+    let mut requests = vec![
+        Requests::new(service_actions(identity, &services), ["*"]),
+        Requests::new(ROLE_STEPS.entering, roles.iter().copied().chain(&editable_roles)),
+        Requests::new(USER_STEPS.entering, others.iter().copied().chain(&editable_others)),
+        Requests::new(SESSION_ACTIONS, &editable_roles),
+    ];
+    let mut covered = [&SESSION_ACTIONS, ROLE_STEPS.entering, USER_STEPS.entering].concat();
+
+    // Editing a user or role matters only if it is privileged or can be obtained. The attacker's
+    // other credentials are known only for an identity that starts a path.
+    if identity.access != PathStatus::Indirect {
+        let start = [arn.to_owned()];
+        let usable = reachable(surface, &start).into_iter();
+        let usable = usable.filter_map(|arn| surface.identities.get(arn));
+        let held: Vec<_> = usable.filter(|other| !other.already).chain([identity]).collect();
+        requests.push(editing_requests(&ROLE_STEPS, &roles, &held));
+        requests.push(editing_requests(&USER_STEPS, &others, &held));
+        covered.extend(ROLE_STEPS.editing.iter().chain(USER_STEPS.editing));
+    }
+
+    // Every other step counts on any resource.
+    let rest = STEP_ACTIONS.iter().filter(|action| !covered.contains(action));
+    requests.push(Requests::new(rest, ["*"]));
     requests
 }
 
-/// Returns the calls of `one` that would make its result unknown if it had no path. There can be
-/// thousands, so one action stands for all that the same `rules` cover.
+/// Returns the requests that edit a `privileged` entity, or one that `held` may obtain.
+fn editing_requests(
+    table: &StepTable,
+    privileged: &[&String],
+    held: &[&PrivilegedIdentity],
+) -> Requests {
+    let mut requests = Requests::new(table.editing, privileged.iter().copied());
+    for identity in held {
+        for action in table.obtaining {
+            requests.resources.extend(allowed(identity, action));
+        }
+    }
+    requests
+}
+
+/// Returns the calls of `identity` that would make its result unknown if it had no path. There can
+/// be thousands, so one action stands for all that the same `rules` cover.
 pub(super) fn other_calls(
     surface: &AttackSurface,
     arn: &str,
-    one: &Privileged,
+    identity: &PrivilegedIdentity,
     rules: &BTreeSet<&Rule>,
 ) -> Requests {
     let reaches = AccountId::digits_in_arn(arn).and_then(|id| surface.other_calls.get(id));
-    let classes = UNMODELED.iter().filter(|c| reaches.is_none_or(|all| all.contains(&c.reach)));
-    let has_resource = |action: &&String| {
-        let fits =
-            |p: &String| p == "*" || resource_types(action).any(|(kind, _)| kind.can_match(p));
-        allowed(one, action).iter().any(fits)
+    let has_resource = |action: &str| {
+        allowed(identity, action).iter().any(|pattern| {
+            pattern == "*" || resource_types(action).any(|(kind, _)| kind.can_match(pattern))
+        })
     };
-    let unmodeled = classes.flat_map(|class| &class.members).filter(has_resource).cloned();
-    let (passable, mut roles) = (allowed(one, "iam:PassRole"), neighbors(surface, arn));
-    roles.retain(|(role, _)| passable.iter().any(|pattern| wildcard_matches(pattern, role)));
-    let trust = roles.iter().flat_map(|(_, role)| &role.trust).filter(|rule| rule.is_allow());
-    let services: BTreeSet<_> = trust.flat_map(Rule::services).collect();
-    let writes = services.into_iter().flat_map(|service| service_writes(one, service));
-    let (mut requests, mut seen) = (Requests::new(unmodeled.chain(writes), ["*"]), BTreeSet::new());
-    let class = |action: &str| rules.iter().map(|rule| rule.covers(action)).collect::<Vec<_>>();
-    requests.actions.retain(|action| seen.insert(class(action)));
+    let mut actions = Vec::new();
+    for class in UNMODELED.iter() {
+        if reaches.is_none_or(|reaches| reaches.contains(&class.reach)) {
+            actions.extend(class.members.iter().filter(|action| has_resource(action)).cloned());
+        }
+    }
+
+    let passable = allowed(identity, "iam:PassRole");
+    let mut services = BTreeSet::new();
+    for (arn, role) in neighbors(surface, arn) {
+        if passable.iter().any(|pattern| wildcard_matches(pattern, arn)) {
+            services
+                .extend(role.trust.iter().filter(|rule| rule.is_allow()).flat_map(Rule::services));
+        }
+    }
+    actions.extend(services.into_iter().flat_map(|service| service_writes(identity, service)));
+
+    let mut requests = Requests::new(actions, ["*"]);
+    let mut seen = BTreeSet::<Vec<bool>>::new();
+    requests
+        .actions
+        .retain(|action| seen.insert(rules.iter().map(|rule| rule.covers(action)).collect()));
     requests
 }
 
-/// Returns the writes with which `one` may hand a role to `service`.
-fn service_writes(one: &Privileged, service: &str) -> Vec<String> {
-    let allows = one.permissions.iter().filter(|rule| rule.is_allow());
-    let patterns = allows.flat_map(|rule| {
-        rule.action.iter().map(String::as_str).chain(rule.action.is_empty().then_some("*"))
-    });
-    let patterns: BTreeSet<_> = patterns.map(str::to_ascii_lowercase).collect();
+/// Returns the writes with which `identity` may hand a role to `service`.
+fn service_writes(identity: &PrivilegedIdentity, service: &str) -> Vec<String> {
+    let mut patterns = BTreeSet::new();
+    for rule in identity.permissions.iter().filter(|rule| rule.is_allow()) {
+        patterns.extend(rule.action.iter().map(|pattern| pattern.to_ascii_lowercase()));
+        if rule.action.is_empty() {
+            patterns.insert("*".to_owned());
+        }
+    }
+    patterns.retain(|pattern| !is_read(split(pattern).1));
+
     let mut all = Vec::new();
     for within in passing_actions(service) {
-        for (prefix, name) in patterns.iter().map(|p| split(p)).filter(|(_, name)| !is_read(name)) {
+        for (prefix, name) in patterns.iter().map(|pattern| split(pattern)) {
             let writes = match split(&within).0 {
                 "*" => write_actions(prefix, name),
                 only if wildcard_matches(prefix, only) => write_actions(only, name),
@@ -186,9 +261,9 @@ fn service_writes(one: &Privileged, service: &str) -> Vec<String> {
     all
 }
 
-/// Returns the actions with which `one` may run code as a role that trusts one of `services`.
-fn service_actions(one: &Privileged, services: &BTreeSet<&str>) -> Vec<String> {
-    let may = |action: &str| !allowed(one, action).is_empty();
+/// Returns the actions with which `identity` may run code as a role that trusts one of `services`.
+fn service_actions(identity: &PrivilegedIdentity, services: &BTreeSet<&str>) -> Vec<String> {
+    let may = |action: &str| !allowed(identity, action).is_empty();
     let may_pass = may("iam:PassRole");
     // Other credentials of the same attacker can make the calls after the first.
     let is_possible = |step: &&ServiceStep| {
@@ -199,12 +274,12 @@ fn service_actions(one: &Privileged, services: &BTreeSet<&str>) -> Vec<String> {
     service_steps().iter().filter(is_possible).flat_map(|step| step.actions.clone()).collect()
 }
 
-/// Returns the requests with which `one` may start to run code in an existing workload.
-pub(super) fn entering(one: &Privileged, workload: &str) -> Option<Requests> {
+/// Returns the requests with which `identity` may start to run code in an existing workload.
+pub(super) fn entering(identity: &PrivilegedIdentity, workload: &str) -> Option<Requests> {
     let mut actions = BTreeSet::new();
     for row in service_steps().iter().filter(|row| !row.pass_role) {
         if let Some(first) = row.actions.first()
-            && !allowed(one, first).is_empty()
+            && !allowed(identity, first).is_empty()
             && row.resource_types.iter().any(|kind| kind.can_match(workload))
         {
             actions.insert(first);
@@ -220,29 +295,41 @@ pub(super) fn reachable<'a>(surface: &'a AttackSurface, starts: &'a [String]) ->
     let mut pending: Vec<&str> = starts.iter().map(String::as_str).collect();
     let mut reached: BTreeSet<_> = pending.iter().copied().collect();
     while let Some(arn) = pending.pop() {
-        let (one, account) = (surface.identities.get(arn), AccountId::digits_in_arn(arn));
-        let patterns =
-            one.into_iter().flat_map(|one| STEP_ACTIONS.iter().flat_map(|a| allowed(one, a)));
-        let patterns: BTreeSet<_> = patterns.collect();
-        for (target, other) in &surface.identities {
-            let is_local = AccountId::digits_in_arn(target) == account;
-            let names = |name: &str| {
-                let home = AccountId::digits_in_arn(name).unwrap_or(name);
-                let is_session = name.split('/').nth(1) == Some(iam_arn::name(arn));
-                name == "*" || name == arn || Some(home) == account && (is_session || !is_local)
+        let caller = surface.identities.get(arn);
+        let mut patterns = BTreeSet::new();
+        if let Some(caller) = caller {
+            patterns.extend(STEP_ACTIONS.iter().flat_map(|action| allowed(caller, action)));
+        }
+
+        for (target_arn, target) in &surface.identities {
+            if reached.contains(&**target_arn) {
+                continue;
+            }
+            let is_local = AccountId::digits_in_arn(target_arn) == AccountId::digits_in_arn(arn);
+            let may_use = |caller| {
+                iam_arn::has_type(target_arn, "policy")
+                    || patterns.iter().any(|pattern| wildcard_matches(pattern, target_arn))
+                    || !service_actions(caller, &target.trusted().collect()).is_empty()
             };
-            let uses = |one| {
-                iam_arn::has_type(target, "policy")
-                    || patterns.iter().any(|pattern| wildcard_matches(pattern, target))
-                    || !service_actions(one, &other.trusted().collect()).is_empty()
-            };
-            if !reached.contains(&**target)
-                && (other.trusted().any(names) || is_local && one.is_some_and(uses))
+            if target.trusted().any(|name| may_admit(name, target_arn, arn))
+                || is_local && caller.is_some_and(may_use)
             {
-                reached.insert(target);
-                pending.push(target);
+                reached.insert(target_arn);
+                pending.push(target_arn);
             }
         }
     }
     reached
+}
+
+/// Returns `true` if the principal `name` in the trust policy of `role` may stand for `caller`.
+/// Trust in the role's own account does not count, because the caller then needs a permission.
+fn may_admit(name: &str, role: &str, caller: &str) -> bool {
+    if name == "*" || name == caller {
+        return true;
+    }
+    let account = AccountId::digits_in_arn(caller);
+    let names_account = Some(AccountId::digits_in_arn(name).unwrap_or(name)) == account;
+    let names_session = name.split('/').nth(1) == Some(iam_arn::name(caller));
+    names_account && (names_session || AccountId::digits_in_arn(role) != account)
 }

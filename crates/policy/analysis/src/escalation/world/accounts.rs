@@ -9,7 +9,7 @@ use std::{
 
 use tidegate_base::AccountId;
 use tidegate_policy::{
-    Organization, Principal, iam_arn,
+    Organization, Principal, global_keys, iam_arn,
     internals::{Key, literal_head},
 };
 
@@ -50,6 +50,11 @@ impl Account {
     /// Returns the ARN for a path and name, such as `team/ada`.
     pub(crate) fn arn(&self, kind: Kind, name: &str) -> String {
         format!("arn:{}:iam::{}{}{name}", self.partition, self.id, kind.infix())
+    }
+
+    /// Iterates over the SCPs and RCPs.
+    pub(crate) fn guardrails(&self) -> impl Iterator<Item = &Rc<Policy>> {
+        self.scps.iter().chain(&self.rcps)
     }
 
     pub(crate) fn named(&self, kind: Kind, name: &str) -> Option<&Rc<Entity>> {
@@ -107,11 +112,16 @@ pub(crate) struct Accounts {
 impl Accounts {
     /// Compiles the input. Once `should_continue` returns `false`, policies are left unreadable.
     pub(crate) fn new(input: &Snapshot, should_continue: &dyn Fn() -> bool) -> Self {
-        let (mut all, mut loader) = (Self::default(), Loader::new(should_continue));
+        let mut all = Self::default();
+        let mut loader = Loader::new(should_continue);
         for account in input.accounts.values().filter(|a| !input.unread.contains_key(&a.id)) {
             let account = loader.account(account);
-            account.entities.values().for_each(|role| all.index_trust(role));
-            account.scps.iter().chain(&account.rcps).for_each(|p| all.index_patterns(p));
+            for entity in account.entities.values() {
+                all.index_trust(entity);
+            }
+            for policy in account.guardrails() {
+                all.index_patterns(policy);
+            }
             for (key, value) in account.entities.values().flat_map(|entity| &entity.tags) {
                 all.tag_values.entry(key.to_ascii_lowercase()).or_default().insert(value.clone());
             }
@@ -121,15 +131,22 @@ impl Accounts {
     }
 
     fn index_trust(&mut self, role: &Rc<Entity>) {
-        let Some(trust) = role.trust.as_ref().filter(|_| !role.is_service_linked()) else { return };
+        let Some(trust) = &role.trust else { return };
+        if role.is_service_linked() {
+            return;
+        }
+
         let entries = principal_entries(&trust.document);
         let providers = entries.iter().filter(|(kind, _)| &**kind == "Federated");
         self.providers.extend(providers.map(|(_, name)| name.to_string()));
         for pattern in trust.services().flat_map(passing_actions) {
             self.passing_prefixes.extend(pattern.split(':').next().map(str::to_owned));
         }
+
         let mut keys: BTreeSet<String> = entries.iter().map(|(_, name)| trust_key(name)).collect();
-        keys.extend(trust.document.iter().any(has_not_principal).then(|| "*".to_owned()));
+        if trust.document.iter().any(has_not_principal) {
+            keys.insert("*".to_owned());
+        }
         if trust.may_trust_any_service() {
             let services: BTreeSet<_> = service_steps().iter().map(|step| &step.service).collect();
             keys.extend(services.into_iter().filter(|name| !is_federated(name)).cloned());
@@ -138,8 +155,9 @@ impl Accounts {
         for key in keys {
             self.trusting.entry(key).or_default().push(Rc::clone(role));
         }
+
         let is_chosen = |key: &Key| match key {
-            Key::Session(name) => &**name == "aws:sourceidentity",
+            Key::Session(name) => global_keys::is(name, global_keys::SOURCE_IDENTITY),
             key => matches!(key, Key::PrincipalTag(_) | Key::UserId),
         };
         if trust.compiled.iter().flat_map(used_keys::keys).any(is_chosen) {
@@ -168,7 +186,8 @@ impl Accounts {
 
     /// Returns the accounts to which a chain of trust policies leads from `start`.
     pub(crate) fn reachable_from(&self, start: AccountId) -> BTreeSet<AccountId> {
-        let (mut reached, mut pending) = (BTreeSet::from([start]), vec![start]);
+        let mut reached = BTreeSet::from([start]);
+        let mut pending = vec![start];
         while let Some(account) = pending.pop().and_then(|id| self.by_id.get(&id)) {
             let id = account.id.as_str();
             let named = self.trusting.range(id.to_owned()..);

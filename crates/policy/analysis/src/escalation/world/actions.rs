@@ -132,6 +132,7 @@ impl Default for ActionSet {
 impl ActionSet {
     /// Returns the actions that `statement` covers.
     pub(crate) fn covered_by(statement: &CompiledStatement) -> Self {
+        // Only the actions that start with the literal head of some pattern need to be matched.
         let patterns = statement.actions.patterns.iter();
         let mut heads: Vec<&str> = patterns.filter_map(|p| p.split(['*', '?']).next()).collect();
         if statement.actions.negated {
@@ -139,6 +140,7 @@ impl ActionSet {
         }
         heads.sort_unstable();
         heads.dedup_by(|longer, shorter| longer.starts_with(*shorter));
+
         let mut set = Self::default();
         for head in heads {
             let rest = BY_LOWERCASE_NAME.range::<str, _>((Bound::Included(head), Bound::Unbounded));
@@ -181,6 +183,7 @@ impl ActionSet {
     /// Returns `true` if one of the actions modifies IAM, other than a user's credentials.
     pub(crate) fn has_permission_changes(&self) -> bool {
         static INDEXES: LazyLock<Vec<usize>> = LazyLock::new(|| {
+            // Parts of the names of the other actions.
             let others = ["sts:", "PassRole", "AccessKey", "Profile", "MFADevice"];
             let names = STEP_ACTIONS.iter().enumerate();
             names

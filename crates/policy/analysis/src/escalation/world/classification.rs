@@ -40,9 +40,10 @@ pub(crate) struct ActionClass {
     pub(crate) reach: Reach,
     /// A verb phrase that can follow "which".
     pub(crate) reason: String,
-    /// Names and patterns, separated by white space.
+    /// Names and patterns.
     #[serde(rename = "actions")]
-    patterns: String,
+    patterns: Vec<String>,
+    /// The actions that match `patterns` and no earlier class.
     #[serde(skip)]
     pub(crate) members: Vec<String>,
 }
@@ -57,7 +58,7 @@ pub(super) fn classify(is_step: impl Fn(&str) -> bool) -> Vec<ActionClass> {
     let writes = all.filter(|a| !matches!(a.access_level, AccessLevel::List | AccessLevel::Read));
     let mut rest: Vec<_> = writes.map(ToString::to_string).filter(|name| !is_step(name)).collect();
     for ActionClass { patterns, members, .. } in &mut classes {
-        for pattern in patterns.split_whitespace() {
+        for pattern in patterns.iter().map(String::as_str) {
             if pattern.contains('*') {
                 members.extend(rest.extract_if(.., |name| wildcard_matches(pattern, name)));
             } else {
@@ -70,7 +71,7 @@ pub(super) fn classify(is_step: impl Fn(&str) -> bool) -> Vec<ActionClass> {
     classes.push(ActionClass {
         reach: Reach::Everywhere,
         reason: "may change permissions".to_owned(),
-        patterns: String::new(),
+        patterns: Vec::new(),
         members: rest,
     });
     classes

@@ -40,15 +40,15 @@ impl Kind {
 #[derive(Clone)]
 pub(crate) struct Grant {
     /// The ARN of the entity, or of its group that has the policy.
-    pub(crate) holder: Rc<str>,
+    pub(crate) owner: Rc<str>,
     /// The name of an inline policy, or the ARN of a managed one.
     pub(crate) name: Rc<str>,
     pub(crate) policy: Rc<Policy>,
 }
 
 impl Grant {
-    pub(crate) fn new(holder: &Entity, name: &str, policy: Rc<Policy>) -> Self {
-        Self { holder: Rc::clone(&holder.arn), name: name.into(), policy }
+    pub(crate) fn new(owner: &Entity, name: &str, policy: Rc<Policy>) -> Self {
+        Self { owner: Rc::clone(&owner.arn), name: name.into(), policy }
     }
 
     pub(crate) fn is_inline(&self) -> bool {
@@ -56,7 +56,7 @@ impl Grant {
     }
 
     fn is_same_slot(&self, other: &Self) -> bool {
-        self.holder == other.holder && self.name == other.name
+        self.owner == other.owner && self.name == other.name
     }
 }
 
@@ -151,9 +151,9 @@ impl Entity {
 
     /// Returns `true` if another `Allow` cannot help, even after leaving the groups that deny.
     pub(crate) fn has_every_allow(&self) -> bool {
-        let denies = |holder| self.grants.iter().any(|g| g.policy.has_deny && g.holder == holder);
+        let denies = |owner| self.grants.iter().any(|g| g.policy.has_deny && g.owner == owner);
         let mut unrestricted = self.grants.iter().filter(|grant| grant.policy.is_unrestricted);
-        unrestricted.any(|grant| grant.holder == self.arn || !denies(Rc::clone(&grant.holder)))
+        unrestricted.any(|grant| grant.owner == self.arn || !denies(Rc::clone(&grant.owner)))
     }
 
     /// Returns `true` if conditions cannot distinguish two forms of an entity.
@@ -167,17 +167,25 @@ impl Entity {
         let has = |entity: &Self, grant: &Grant| {
             entity.grants.iter().any(|own| is_same(own, grant) && own.is_same_slot(grant))
         };
-        let boundaries = self.boundary.as_ref().zip(other.boundary.as_ref());
-        self.has_same_attributes(other)
-            && boundaries.is_none_or(|(own, its)| own.policy.is_unrestricted || is_same(own, its))
-            && self.grants.iter().all(|grant| !grant.policy.has_deny || has(other, grant))
-            && (self.has_every_allow()
+        let has_as_wide_boundary = || match (&self.boundary, &other.boundary) {
+            (Some(own), Some(its)) => own.policy.is_unrestricted || is_same(own, its),
+            _ => true,
+        };
+        let denies_no_more =
+            || self.grants.iter().all(|grant| !grant.policy.has_deny || has(other, grant));
+        let allows_no_less = || {
+            self.has_every_allow()
                 || other.grants.iter().all(|grant| has(self, grant))
-                    && other.groups.iter().all(|group| self.groups.contains(group)))
+                    && other.groups.iter().all(|group| self.groups.contains(group))
+        };
+        self.has_same_attributes(other)
+            && has_as_wide_boundary()
+            && denies_no_more()
+            && allows_no_less()
     }
 }
 
-/// A modification of the entity with the given ARN, or of the holder of the grant.
+/// A modification of the entity with the given ARN, or of the owner of the grant.
 #[derive(Clone)]
 pub(crate) enum Change {
     Grant(Grant),
@@ -196,8 +204,8 @@ pub(crate) enum Change {
 impl Change {
     fn affects(&self, entity: &Entity) -> bool {
         match self {
-            Self::Grant(Grant { holder, .. }) | Self::Revoke(Grant { holder, .. }) => {
-                entity.arn == *holder || entity.groups.contains(holder)
+            Self::Grant(Grant { owner, .. }) | Self::Revoke(Grant { owner, .. }) => {
+                entity.arn == *owner || entity.groups.contains(owner)
             }
             Self::Version(arn, _) => {
                 let mut grants = entity.grants.iter().chain(&entity.boundary);
@@ -214,7 +222,10 @@ impl Change {
 
     /// Returns `entity` after the change, or `None` if the change does not affect it.
     pub(crate) fn apply(&self, entity: &Entity) -> Option<Rc<Entity>> {
-        let mut entity = self.affects(entity).then(|| entity.clone())?;
+        if !self.affects(entity) {
+            return None;
+        }
+        let mut entity = entity.clone();
         entity.is_original = false;
         match self {
             Self::Grant(grant) => {
@@ -228,7 +239,9 @@ impl Change {
             }
             Self::Version(arn, (_, policy)) => {
                 let grants = entity.grants.iter_mut().chain(&mut entity.boundary);
-                grants.filter(|g| g.name == *arn).for_each(|g| g.policy = Rc::clone(policy));
+                for grant in grants.filter(|grant| grant.name == *arn) {
+                    grant.policy = Rc::clone(policy);
+                }
             }
             Self::Join(_, group) => {
                 entity.groups.push(Rc::clone(&group.arn));
@@ -236,7 +249,7 @@ impl Change {
             }
             Self::Leave(_, group) => {
                 entity.groups.retain(|own| own != group);
-                entity.grants.retain(|own| own.holder != *group);
+                entity.grants.retain(|own| own.owner != *group);
             }
             Self::Boundary(_, boundary) => entity.boundary.clone_from(boundary),
             Self::Tags(_, tags) => entity.tags.clone_from(tags),

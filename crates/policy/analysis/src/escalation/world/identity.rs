@@ -66,8 +66,10 @@ pub(crate) struct Identity {
     pub(crate) limited_end: Memo<(Step, BTreeSet<String>)>,
     /// The cached attributes that would help the caller.
     pub(crate) hints: OnceCell<Hints>,
-    /// The cached equivalence classes: for all calls, and for changes to permissions.
-    pub(crate) classes: (OnceCell<Rc<str>>, OnceCell<Rc<str>>),
+    /// The cached equivalence class for all calls.
+    pub(crate) class: OnceCell<Rc<str>>,
+    /// The cached equivalence class for changes to permissions.
+    pub(crate) editor_class: OnceCell<Rc<str>>,
 }
 
 impl Identity {
@@ -78,16 +80,20 @@ impl Identity {
         session: Rc<Session>,
         now: UnixMillis,
     ) -> Self {
-        let new_arn = session.name.as_ref().filter(|_| entity.kind == Kind::User);
-        let renamed = new_arn.map(|arn| entity.renamed(arn));
+        let renamed = match &session.name {
+            Some(arn) if entity.kind == Kind::User => Some(entity.renamed(arn)),
+            _ => None,
+        };
         let named = renamed.as_ref().unwrap_or(&entity);
-        let (path, name, id) = (named.path(), named.name(), &entity.unique_id);
-        let session_name = session.name.as_deref().unwrap_or(NEW_NAME);
-        let mut principal = match entity.kind {
-            Kind::Role => Principal::role_session(home.id, path, name, id, session_name),
-            _ => Principal::user(home.id, path, name, id),
+        let id = &entity.unique_id;
+        let mut principal = if entity.kind == Kind::Role {
+            let session_name = session.name.as_deref().unwrap_or(NEW_NAME);
+            Principal::role_session(home.id, named.path(), named.name(), id, session_name)
+        } else {
+            Principal::user(home.id, named.path(), named.name(), id)
         };
         principal.organization.clone_from(&home.organization);
+
         if session.origin != Origin::AccessKey {
             let mut keys = SessionContext::new(now);
             if session.origin == Origin::Mfa {
@@ -108,8 +114,8 @@ impl Identity {
 
     /// Returns the same credentials after their entity has changed.
     pub(crate) fn with_entity(&self, entity: Rc<Entity>) -> Rc<Self> {
-        let (session, principal) = (Rc::clone(&self.session), self.principal.clone());
-        Rc::new(Self::build(entity, session, principal, self.home.clone()))
+        let session = Rc::clone(&self.session);
+        Rc::new(Self::build(entity, session, self.principal.clone(), self.home.clone()))
     }
 
     fn build(
@@ -123,7 +129,9 @@ impl Identity {
             set_tag(&mut tags, key, Some(value));
         }
         let principal = principal.with_tags(tags.iter().map(|(k, v)| (k.as_str(), v.as_str())));
-        let (mut actions, mut policies) = (ActionSet::default(), PolicySet::default());
+
+        let mut actions = ActionSet::default();
+        let mut policies = PolicySet::default();
         for grant in &entity.grants {
             actions.add(&grant.policy.allowed);
             policies.identity.extend(grant.policy.compiled.clone());
@@ -132,9 +140,15 @@ impl Identity {
             actions.retain(&boundary.policy.allowed);
             policies.boundary.clone_from(&boundary.policy.compiled);
         }
-        let guardrails = home.iter().filter(|_| !principal.service_linked).flat_map(|h| &h.scps);
-        entity.policies().chain(guardrails).for_each(|policy| actions.remove(&policy.denied));
-        let (end, limited_end, hints, classes) = Default::default();
+        // SCPs do not apply to service-linked roles.
+        let scps: &[_] = match &home {
+            Some(home) if !principal.service_linked => &home.scps,
+            _ => &[],
+        };
+        for policy in entity.policies().chain(scps) {
+            actions.remove(&policy.denied);
+        }
+
         Self {
             entity,
             session,
@@ -142,10 +156,11 @@ impl Identity {
             policies,
             home,
             actions,
-            end,
-            limited_end,
-            hints,
-            classes,
+            end: OnceCell::new(),
+            limited_end: OnceCell::new(),
+            hints: OnceCell::new(),
+            class: OnceCell::new(),
+            editor_class: OnceCell::new(),
         }
     }
 

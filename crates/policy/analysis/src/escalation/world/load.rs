@@ -11,6 +11,7 @@ use crate::{
     snapshot::{self, Attachment, Member, PolicyLevels, StoredPolicy, Unknown},
 };
 
+/// Converts accounts. Policies with the same text are summarized once, and then shared.
 pub(super) struct Loader<'a> {
     by_text: BTreeMap<(PolicyKind, Option<&'a str>), Rc<Policy>>,
     should_continue: &'a dyn Fn() -> bool,
@@ -114,11 +115,11 @@ impl<'a> Loader<'a> {
     fn grants(
         &mut self,
         input: &snapshot::Account,
-        holder: &Rc<str>,
+        owner: &Rc<str>,
         attachments: &'a [Attachment],
     ) -> Vec<Grant> {
         let grants = attachments.iter().map(|Attachment { name, policy }| Grant {
-            holder: Rc::clone(holder),
+            owner: Rc::clone(owner),
             name: Rc::from(&**name),
             policy: self.policy(input, policy, PolicyKind::Identity),
         });
@@ -155,17 +156,21 @@ fn summarize(policy: Result<&Arc<CompiledPolicy>, Unknown>) -> Rc<Policy> {
     })
 }
 
+/// Completes an entity with the facts about it, and adds it to the account.
 fn insert(mut entity: Entity, input: &snapshot::Account, account: &mut Account) {
-    let (facts, arn) = (input.facts.as_ref(), Rc::clone(&entity.arn));
+    let facts = input.facts.as_ref();
+    let arn = Rc::clone(&entity.arn);
     let tags = facts.and_then(|facts| facts.tags.get(&*arn)).into_iter().flatten();
     entity.tags.extend(tags.map(|tag| (tag.key.clone(), tag.value.clone())));
     entity.credentials = facts.map(|facts| facts.users.get(&*arn).copied().unwrap_or_default());
     entity.is_disabled = facts.is_some_and(|facts| facts.disabled.contains(&*arn));
     entity.is_original = true;
+
     // Ties between paths must not depend on the order of the input.
-    entity.grants.sort_by(|a, b| (&b.holder, &a.name).cmp(&(&a.holder, &b.name)));
+    entity.grants.sort_by(|a, b| (&b.owner, &a.name).cmp(&(&a.owner, &b.name)));
     entity.groups.sort();
     entity.versions.get_mut(1..).unwrap_or_default().sort_by(|a, b| a.0.cmp(&b.0));
+
     let entity = Rc::new(entity);
     if !iam_arn::is_aws_managed(&arn) {
         let name = entity.name().to_ascii_lowercase();

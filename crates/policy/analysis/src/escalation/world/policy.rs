@@ -109,17 +109,20 @@ impl Policy {
 
     /// Returns `true` if a trust policy may admit services that its principals do not name.
     pub(crate) fn may_trust_any_service(&self) -> bool {
+        // A service has no account or organization.
         let needs_account = |(condition, entry): (&Condition, &ConditionEntry)| {
-            let Operator { negated, if_exists, qualifier, .. } = entry.operator;
             matches!(
                 condition.key,
                 Key::PrincipalAccount | Key::PrincipalOrgId | Key::PrincipalOrgPaths
-            ) && !(negated || if_exists || qualifier == Qualifier::ForAllValues)
-                && entry.operator.to_string().contains("String")
+            ) && requires_match(entry.operator)
+                && entry.operator.comparison.is_string()
         };
-        let mut allows = self.statements().filter(|statement| statement.is_allow());
-        allows.any(|s| s.aws_principals().contains(&"*") && !s.conditions().any(needs_account))
-            || self.services().any(|name| name == "*")
+        let admits_any = |statement: PolicyStatement<'_>| {
+            statement.is_allow()
+                && statement.aws_principals().contains(&"*")
+                && !statement.conditions().any(needs_account)
+        };
+        self.statements().any(admits_any) || self.services().any(|name| name == "*")
     }
 
     pub(crate) fn statements(&self) -> impl Iterator<Item = PolicyStatement<'_>> {
@@ -132,6 +135,11 @@ impl Policy {
             PolicyStatement { compiled, source, actions, is_guardrail }
         })
     }
+}
+
+/// Returns `true` if a condition holds only for a key that is present and has a listed value.
+pub(crate) fn requires_match(operator: Operator) -> bool {
+    !operator.negated && !operator.if_exists && operator.qualifier != Qualifier::ForAllValues
 }
 
 /// A statement in compiled and source form.
