@@ -1,6 +1,6 @@
 //! Finds new administrators, and new or wider escalation paths to administrator access.
 
-use std::{cell::Cell, collections::BTreeSet, hash::Hasher};
+use std::{cell::Cell, collections::BTreeSet};
 
 use tidegate_base::AccountId;
 use tidegate_policy::PolicyKind;
@@ -13,7 +13,8 @@ use super::{
 };
 use crate::{
     escalation::{
-        Finding, Goal, Limit, Options, Outcome, Path, Report, search_with_progress, widenings,
+        Finding, Goal, Limit, Options, Outcome, Path, Report, search_with_progress,
+        unchanged_paths, widenings,
     },
     snapshot::{Account, Snapshot},
 };
@@ -47,10 +48,18 @@ impl Escalations {
 
 /// Searches both snapshots for paths to administrator access, and compares the results.
 pub(super) fn examine(snapshots: Versions<&Snapshot>, review: super::Options<'_>) -> Escalations {
-    // A search that reaches its limits must not fail a plan that changes none of its input.
-    if !snapshots.accounts().any(|accounts| accounts.map(SearchInput::of).is_changed()) {
-        return Escalations::default();
+    // Besides saving time, this keeps a search that reaches its limits from failing such a plan.
+    let keep_checking = || {
+        (review.on_progress)(format_args!("checking whether escalation paths can change"));
+        true
+    };
+    if let Some(unchanged) =
+        unchanged_paths(snapshots.before, snapshots.after, review.now, &keep_checking)
+    {
+        let existing_administrators = unchanged.administrators;
+        return Escalations { existing_administrators, ..Escalations::default() };
     }
+
     let options =
         Options { include_surface: true, ..Options::new(Goal::Administrator, review.now) };
     let mut reports = snapshots.map(|snapshot| search(snapshot, &options, review));
@@ -111,28 +120,6 @@ fn add_unfinished_searches(
             let detail = format!("it may have a path to administrator: {limit}");
             findings.push(finding_for(Kind::Unknown, principal, snapshots).with_detail(detail));
         }
-    }
-}
-
-/// Everything that a search reads from an account. Unlike a hash, it has no collisions.
-#[derive(Default, PartialEq)]
-struct SearchInput(Vec<u8>);
-
-impl SearchInput {
-    fn of(account: &Account) -> Self {
-        let mut input = Self::default();
-        account.fingerprint(&mut input);
-        input
-    }
-}
-
-impl Hasher for SearchInput {
-    fn write(&mut self, bytes: &[u8]) {
-        self.0.extend_from_slice(bytes);
-    }
-
-    fn finish(&self) -> u64 {
-        0
     }
 }
 

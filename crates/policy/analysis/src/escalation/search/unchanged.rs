@@ -28,7 +28,8 @@ type Policies = BTreeMap<Slot, Vec<StoredPolicy>>;
 /// The result of [`unchanged_paths`].
 #[derive(Debug, Default)]
 pub struct UnchangedPaths {
-    /// The ARNs of the users and roles that are full administrators, without any condition.
+    /// The ARNs of the users and roles that are full administrators, without any condition. It is
+    /// left empty if the snapshots are equal.
     pub administrators: BTreeSet<String>,
 }
 
@@ -40,6 +41,9 @@ pub fn unchanged_paths(
     now: UnixMillis,
     should_continue: &dyn Fn() -> bool,
 ) -> Option<UnchangedPaths> {
+    if Structure::of(old) == Structure::of(new) {
+        return Some(UnchangedPaths::default());
+    }
     let (old_structure, old_policies) = separate(old);
     let (new_structure, new_policies) = separate(new);
     if old_structure != new_structure || old.unread != new.unread {
@@ -80,6 +84,16 @@ pub fn unchanged_paths(
 #[derive(Default, PartialEq)]
 struct Structure(Vec<u8>);
 
+impl Structure {
+    fn of(snapshot: &Snapshot) -> Self {
+        let mut structure = Self::default();
+        for account in snapshot.accounts.values() {
+            account.fingerprint(&mut structure);
+        }
+        structure
+    }
+}
+
 impl Hasher for Structure {
     fn write(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(bytes);
@@ -93,7 +107,7 @@ impl Hasher for Structure {
 /// Separates the documents of the identity policies from the rest of a search's input.
 fn separate(snapshot: &Snapshot) -> (Structure, Policies) {
     let mut policies = Policies::new();
-    let rest = snapshot.map_policies(&mut |slot, policy| {
+    let mut rest = snapshot.map_policies(&mut |slot, policy| {
         if !matches!(slot.kind, PolicyKind::Identity | PolicyKind::Boundary) {
             return None;
         }
@@ -101,13 +115,11 @@ fn separate(snapshot: &Snapshot) -> (Structure, Policies) {
         policy.with_text("", slot.kind)
     });
 
-    let mut structure = Structure::default();
-    for mut account in rest.accounts.into_values() {
+    for account in rest.accounts.values_mut() {
         // A search reads no resource policy other than a trust policy.
         account.resource_policies.retain(|arn, _| iam_arn::has_type(arn, "role"));
-        account.fingerprint(&mut structure);
     }
-    (structure, policies)
+    (Structure::of(&rest), policies)
 }
 
 /// Returns lowercase patterns for the actions that two policies allow differently. Returns `None`
