@@ -14,6 +14,7 @@ use crate::{
 /// 2026-01-01T00:00:00Z.
 pub(super) const NOW: UnixMillis = UnixMillis(1_767_225_600_000);
 
+#[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 pub(super) struct Scenario {
     accounts: BTreeMap<&'static str, Account>,
     options: Options,
