@@ -7,6 +7,8 @@
 //! 3. `transition` computes the states before and after the plan.
 //! 4. `partial_input` and `unexamined` report the changes that those states do not express.
 //! 5. Each state becomes a [`Snapshot`], in which unknown values are rendered as placeholders.
+//! 6. `workloads` adds the roles that resources run as, and `public_access` lists the Block Public
+//!    Access settings that are switched off.
 
 use std::collections::BTreeSet;
 
@@ -34,10 +36,12 @@ mod details;
 mod iam;
 mod organization;
 mod partial_input;
+mod public_access;
 mod resource_policies;
 mod state;
 mod transition;
 mod unexamined;
+mod workloads;
 
 /// Returns the accounts before and after the plan.
 ///
@@ -52,6 +56,10 @@ pub fn apply(resources: Resources, base: Base) -> Result<Change, ApplyError> {
     let LoadedBase { mut snapshot, state, hierarchy, exported, imported } =
         base.load(&mut instances)?;
     let mut change = Change { exported, placeholders, sensitive, assumptions, ..Change::default() };
+
+    for resource in &instances {
+        change.fingerprints.insert(resource.address.clone(), resource.fingerprint.clone());
+    }
 
     let resources = instances.iter().map(|resource| translate(resource, &instances)).collect();
     let mut transition = Transition::new(state, resources, &mut change);
@@ -78,6 +86,8 @@ pub fn apply(resources: Resources, base: Base) -> Result<Change, ApplyError> {
     change.before = builder.build(&transition.before, &mut change);
     change.after = builder.build(&transition.after, &mut change);
 
+    workloads::fill(&transition, &instances, &mut change);
+    change.disabled_public_access_blocks = public_access::disabled_blocks(&instances);
     organization::report(&hierarchy, &transition, &mut change);
     add_assumptions(&planned, &imported, &mut change.assumptions);
     change.origins.sort();
@@ -149,8 +159,9 @@ fn add_assumptions(
         );
     }
     assumptions.push(
-        "resource policies outside the plan, Block Public Access, network rules, the code that \
-         runs as a role, and permissions within databases and clusters are not examined"
+        "resource policies, workloads and Block Public Access settings outside the plan are not \
+         examined, nor are network rules, the code that runs as a role, and permissions within \
+         databases and clusters"
             .into(),
     );
 }

@@ -6,7 +6,7 @@
 //! # Invariants
 //!
 //! - A value that is not known is an [`Unknown`]. It is never omitted or guessed.
-//! - A changed attribute that holds a policy is either in the snapshots or reported as a gap.
+//! - A changed attribute that holds a policy is either in the snapshots or listed as unexamined.
 
 mod accounts;
 mod plan;

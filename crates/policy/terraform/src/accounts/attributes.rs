@@ -3,14 +3,33 @@
 use serde::Deserialize;
 use tidegate_policy::wildcard_matches;
 
+pub(super) use self::path::AttributePath;
 use crate::{
     resource::Resource,
     value::{Text, Value},
 };
 
 pub(super) mod json;
+mod path;
 pub(super) mod policy;
 pub(super) mod text;
+
+/// The time at which attributes are read, relative to the plan.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    Before,
+    After,
+}
+
+impl Phase {
+    /// Returns the attributes of a resource, if it exists at this time.
+    pub(super) fn attributes(self, resource: &Resource) -> Option<&Value> {
+        match self {
+            Self::Before => resource.before.as_ref(),
+            Self::After => resource.after.as_ref(),
+        }
+    }
+}
 
 /// Names of types or attributes in a data file, in which `*` matches any text.
 #[derive(Deserialize)]

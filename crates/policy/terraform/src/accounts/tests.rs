@@ -58,6 +58,28 @@ struct Outcome {
     partial: Vec<String>,
     /// The targets of the unplaced policies.
     unplaced: Vec<String>,
+    removed_links: BTreeSet<Link>,
+    added_links: BTreeSet<Link>,
+    kept_links: BTreeSet<Link>,
+    /// The addresses of the origins whose subject is a workload.
+    link_origins: BTreeSet<String>,
+    /// The disabled public access blocks, in the order of their addresses.
+    disabled: Vec<Disabled>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Link {
+    workload: String,
+    service: String,
+    role: String,
+}
+
+#[derive(Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Disabled {
+    target: String,
+    settings: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -140,6 +162,8 @@ impl CaseResource {
         if let (Some(Value::Object(fields)), Some(update)) = (&mut after, &self.update) {
             fields.extend(to_value(update).as_object().unwrap().clone());
         }
+        let names = after.iter().filter_map(Value::as_object).flat_map(|fields| fields.keys());
+        let configured = names.filter(|name| *name != "arn").cloned().collect();
         Resource {
             address: self.r#type.clone(),
             kind: self.r#type.clone(),
@@ -151,22 +175,24 @@ impl CaseResource {
             region: "us-east-1".into(),
             before,
             after,
-            configured: BTreeSet::new(),
+            configured,
             fingerprint: format!("digest of {}", self.r#type),
         }
     }
 }
 
 fn run(resources: &[CaseResource]) -> Result<Change, ApplyError> {
+    let arn = |resource: &str| format!("arn:aws:iam::{ACCOUNT}:{resource}");
     let export = json!({
         "RoleDetailList": [{
-            "Arn": format!("arn:aws:iam::{ACCOUNT}:role/App"),
+            "Arn": arn("role/App"),
             "AssumeRolePolicyDocument": Policy::Open.example(),
+            "InstanceProfileList": [{"Arn": arn("instance-profile/exported")}],
             "RolePolicyList": [{"PolicyName": "guard", "PolicyDocument": Policy::Deny.example()}],
         }],
-        "UserDetailList": [{"Arn": format!("arn:aws:iam::{ACCOUNT}:user/ann"), "GroupList": ["ops"]}],
+        "UserDetailList": [{"Arn": arn("user/ann"), "GroupList": ["ops"]}],
         "GroupDetailList": [{
-            "Arn": format!("arn:aws:iam::{ACCOUNT}:group/ops"),
+            "Arn": arn("group/ops"),
             "GroupPolicyList": [{"PolicyName": "all", "PolicyDocument": Policy::Allow.example()}],
         }],
     });
@@ -182,11 +208,11 @@ fn run(resources: &[CaseResource]) -> Result<Change, ApplyError> {
     apply(resources, Base::Account { details, context })
 }
 
-fn applied_policies(snapshot: &Snapshot) -> BTreeSet<AppliedPolicy> {
+fn applied_policies(snapshot: &Snapshot, placeholders: &Placeholders) -> BTreeSet<AppliedPolicy> {
     let account = snapshot.accounts.values().next().unwrap();
     let mut applied = BTreeSet::new();
     let mut add = |arn: &str, policy: &CompiledPolicy| {
-        let subject = arn.rsplit([':', '/']).next().unwrap().to_owned();
+        let subject = placeholders.display(arn.rsplit([':', '/']).next().unwrap());
         applied.insert(AppliedPolicy { subject, policy: Policy::classify(policy) });
     };
     for policy in account.service_control.iter().flatten() {
@@ -203,11 +229,37 @@ fn applied_policies(snapshot: &Snapshot) -> BTreeSet<AppliedPolicy> {
     applied
 }
 
+fn links(snapshot: &Snapshot, placeholders: &Placeholders) -> BTreeSet<Link> {
+    let mut links = BTreeSet::new();
+    for (arn, workload) in snapshot.accounts.values().flat_map(|account| &account.workloads) {
+        links.extend(workload.roles.iter().map(|role| Link {
+            workload: placeholders.display(arn),
+            service: workload.service.clone(),
+            role: placeholders.display(role),
+        }));
+    }
+    links
+}
+
 fn summarize(change: &Change) -> Outcome {
-    let before = applied_policies(&change.before);
-    let after = applied_policies(&change.after);
+    let before = applied_policies(&change.before, &change.placeholders);
+    let after = applied_policies(&change.after, &change.placeholders);
     assert!(before == after || !change.origins.is_empty(), "a change has no origin");
 
+    let old_links = links(&change.before, &change.placeholders);
+    let new_links = links(&change.after, &change.placeholders);
+    let mut link_origins = BTreeSet::new();
+    for origin in &change.origins {
+        let subject = change.placeholders.display(&origin.subject);
+        if old_links.union(&new_links).any(|link| link.workload == subject) {
+            link_origins.insert(origin.address.clone());
+        }
+    }
+
+    let disabled = change
+        .disabled_public_access_blocks
+        .iter()
+        .map(|block| Disabled { target: block.resource.clone(), settings: block.settings.clone() });
     let unexamined = change.unexamined.iter().map(|unexamined| match unexamined.content {
         Some(_) => Content::Known,
         None => Content::Undetermined,
@@ -219,6 +271,11 @@ fn summarize(change: &Change) -> Outcome {
         unexamined: unexamined.collect(),
         partial: partial.collect(),
         unplaced: change.unplaced.iter().map(|policy| policy.target.clone()).collect(),
+        removed_links: &old_links - &new_links,
+        added_links: &new_links - &old_links,
+        kept_links: &old_links & &new_links,
+        link_origins,
+        disabled: disabled.collect(),
     }
 }
 
@@ -237,6 +294,22 @@ fn check(cases: &str) {
 #[test]
 fn applies_policies() {
     check(include_str!("../../testdata/accounts/policies.yaml"));
+}
+
+#[test]
+fn links_workloads_to_roles() {
+    check(include_str!("../../testdata/accounts/workloads.yaml"));
+}
+
+#[test]
+fn lists_disabled_public_access_blocks() {
+    check(include_str!("../../testdata/accounts/public-access.yaml"));
+}
+
+#[test]
+fn passes_on_fingerprints() {
+    let resources = [serde_yaml_ng::from_str("{type: aws_vpc, create: {}}").unwrap()];
+    assert_eq!(run(&resources).unwrap().fingerprints["aws_vpc"], "digest of aws_vpc");
 }
 
 #[test]

@@ -23,6 +23,11 @@ aws_apigatewayv2_stage:
     arn: arn:{partition}:apigateway:{region}::/apis/{api_id}/stages/{name}
     execution_arn: arn:{partition}:execute-api:{region}:{account}:{api_id}/{name}
     id: "{name}"
+aws_apprunner_service:
+  name_attribute: service_name
+  formats:
+    arn: arn:{partition}:apprunner:{region}:{account}:service/{service_name}/{generated}
+    id: "{arn}"
 aws_appsync_graphql_api:
   formats:
     arn: arn:{partition}:appsync:{region}:{account}:apis/{id}
@@ -34,6 +39,13 @@ aws_backup_vault:
   formats:
     arn: arn:{partition}:backup:{region}:{account}:backup-vault:{name}
     id: "{name}"
+aws_batch_job_definition:
+  formats:
+    arn: arn:{partition}:batch:{region}:{account}:job-definition/{name}:{generated}
+    id: "{arn}"
+aws_cloudformation_stack:
+  formats:
+    id: arn:{partition}:cloudformation:{region}:{account}:stack/{name}/{generated}
 aws_cloudfront_distribution:
   formats:
     arn: arn:{partition}:cloudfront::{account}:distribution/{id}
@@ -129,6 +141,15 @@ aws_eks_cluster:
   formats:
     arn: arn:{partition}:eks:{region}:{account}:cluster/{name}
     id: "{name}"
+aws_eks_node_group:
+  name_attribute: node_group_name
+  formats:
+    arn:
+      arn:{partition}:eks:{region}:{account}:nodegroup/{cluster_name}/{node_group_name}/{generated}
+aws_eks_pod_identity_association:
+  formats:
+    association_arn:
+      arn:{partition}:eks:{region}:{account}:podidentityassociation/{cluster_name}/{association_id}
 aws_elasticsearch_domain:
   name_attribute: domain_name
   formats:
@@ -137,6 +158,14 @@ aws_elasticsearch_domain:
 aws_glue_catalog_database:
   formats:
     arn: arn:{partition}:glue:{region}:{account}:database/{name}
+aws_glue_crawler:
+  formats:
+    arn: arn:{partition}:glue:{region}:{account}:crawler/{name}
+    id: "{name}"
+aws_glue_dev_endpoint:
+  formats:
+    arn: arn:{partition}:glue:{region}:{account}:devEndpoint/{name}
+    id: "{name}"
 aws_glue_job:
   formats:
     arn: arn:{partition}:glue:{region}:{account}:job/{name}
@@ -225,10 +254,22 @@ aws_lambda_layer_version:
     arn: "{layer_arn}:{generated}"
     id: "{arn}"
     layer_arn: arn:{partition}:lambda:{region}:{account}:layer:{layer_name}
+aws_launch_configuration:
+  formats:
+    arn: arn:{partition}:autoscaling:{region}:{account}:launchConfiguration:{generated}
+    id: "{name}"
+aws_launch_template:
+  formats:
+    arn: arn:{partition}:ec2:{region}:{account}:launch-template/{id}
+    id: lt-{generated}
 aws_lb_target_group:
   formats:
     arn: arn:{partition}:elasticloadbalancing:{region}:{account}:targetgroup/{name}/{generated}
     id: "{arn}"
+aws_mwaa_environment:
+  formats:
+    arn: arn:{partition}:airflow:{region}:{account}:environment/{name}
+    id: "{name}"
 aws_opensearch_domain:
   name_attribute: domain_name
   formats:
@@ -281,6 +322,10 @@ aws_s3_directory_bucket:
   formats:
     arn: arn:{partition}:s3express:{region}:{account}:bucket/{bucket}
     id: "{bucket}"
+aws_sagemaker_notebook_instance:
+  formats:
+    arn: arn:{partition}:sagemaker:{region}:{account}:notebook-instance/{name}
+    id: "{name}"
 aws_scheduler_schedule:
   formats:
     arn: arn:{partition}:scheduler:{region}:{account}:schedule/{group_name}/{name}

@@ -95,7 +95,7 @@ fn default_attribute(argument: &str, extent: Extent) -> Option<&'static str> {
         | ("arns", Extent::Items(_))
         | ("identifiers" | "values", Extent::Items(1)) => Some("arn"),
         (
-            "id" | "url" | "name" | "role" | "user" | "group" | "bucket" | "repository",
+            "id" | "url" | "name" | "role" | "profile" | "user" | "group" | "bucket" | "repository",
             Extent::Whole,
         )
         | ("roles" | "users" | "groups", Extent::Items(_)) => Some("id"),

@@ -36,6 +36,7 @@ fn has_effect(policy: &Text, wanted: &str) -> bool {
 /// not known can be that of any tag.
 pub(crate) fn reads_tag(policy: &Text, tag_key: &Text) -> bool {
     statements(policy).iter().flat_map(context_keys).any(|context_key| {
+        // Services have tag keys of their own, such as `iam:ResourceTag/team`.
         let context_key = context_key.to_lowercase();
         let Some((family, key)) = context_key.split_once('/') else { return false };
         family.ends_with("tag") && tag_key.known().is_none_or(|known| known.to_lowercase() == key)

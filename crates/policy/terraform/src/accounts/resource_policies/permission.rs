@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use tidegate_policy::global_keys;
+
 use crate::{
     accounts::attributes::{first_string, json, string, text},
     resource::Resource,
@@ -16,16 +18,20 @@ struct ConditionAttribute {
 }
 
 const CONDITION_ATTRIBUTES: [ConditionAttribute; 7] = [
-    ConditionAttribute { attribute: "source_arn", operator: "ArnLike", key: "aws:SourceArn" },
+    ConditionAttribute {
+        attribute: "source_arn",
+        operator: "ArnLike",
+        key: global_keys::SOURCE_ARN,
+    },
     ConditionAttribute {
         attribute: "source_account",
         operator: "StringEquals",
-        key: "aws:SourceAccount",
+        key: global_keys::SOURCE_ACCOUNT,
     },
     ConditionAttribute {
         attribute: "principal_org_id",
         operator: "StringEquals",
-        key: "aws:PrincipalOrgID",
+        key: global_keys::PRINCIPAL_ORG_ID,
     },
     ConditionAttribute {
         attribute: "event_source_token",
@@ -114,7 +120,7 @@ fn conditions(attributes: &Value) -> Option<Value> {
     for block in attributes.get("condition").items() {
         // These defaults are the only operator and key that EventBridge accepts.
         let operator = block.get("type").known_str().unwrap_or("StringEquals");
-        let key = block.get("key").known_str().unwrap_or("aws:PrincipalOrgID");
+        let key = block.get("key").known_str().unwrap_or(global_keys::PRINCIPAL_ORG_ID);
         by_operator.entry(operator).or_default().push((key, string(block, "value").into()));
     }
 
