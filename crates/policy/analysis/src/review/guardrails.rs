@@ -49,7 +49,7 @@ pub(super) fn examine(
         }
     }
 
-    let mut all = losses(snapshots, &findings, assumptions);
+    let mut all = losses(snapshots, &findings, context, assumptions);
     all.extend(findings);
     all.extend(context.change.unplaced.iter().flat_map(examine_unplaced));
     all.extend(context.change.disabled_public_access_blocks.iter().map(disabled_block));
@@ -197,6 +197,7 @@ fn compile(policy: &UnplacedPolicy) -> Result<Versions<Option<Arc<CompiledPolicy
 fn losses(
     snapshots: Versions<&Snapshot>,
     findings: &[RawFinding],
+    context: &Context<'_>,
     assumptions: &mut Vec<String>,
 ) -> Vec<RawFinding> {
     let tightened: Vec<_> = findings.iter().filter(|finding| finding.kind == Kind::Lost).collect();
@@ -216,7 +217,13 @@ fn losses(
 
     let after = with_only_new_guardrails(snapshots);
     let services = ServiceDefinitions::default();
-    let comparison = compare_organizations([snapshots.before, &after], None, &services, &|_, _| {});
+    let on_progress = |done: usize, total: usize| {
+        (context.options.on_progress)(format_args!(
+            "listed the losses of {done} of {total} principals"
+        ));
+    };
+    let comparison =
+        compare_organizations([snapshots.before, &after], None, &services, &on_progress);
     assumptions.extend(comparison.assumptions.iter().map(ToString::to_string));
 
     let mut losses = Vec::new();
