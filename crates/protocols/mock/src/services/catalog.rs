@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::OnceLock};
 
 use serde::Deserialize;
 use tidegate_gateway_protocol::Error;
+use tidegate_policy::global_keys::{self, REQUEST_TAG, TAG_KEYS};
 
 use super::{invalid, quote};
 use Wire::{Ec2, Json, Query, Rest, Xml};
@@ -226,7 +227,8 @@ impl Operation {
         let mut names: Vec<String> = keys.map(|(name, _)| name.clone()).collect();
         // Operations with and without tags share these actions.
         if rule.action.starts_with("apigateway:") && !self.opaque {
-            names.extend(["aws:RequestTag/*", "aws:TagKeys"].map(str::to_owned));
+            names.push(global_keys::tag_key(REQUEST_TAG, "*"));
+            names.push(TAG_KEYS.to_owned());
         }
         names
     }

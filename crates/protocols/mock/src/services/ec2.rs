@@ -12,7 +12,7 @@ mod properties;
 mod resources;
 
 use tidegate_gateway_protocol::{Error, Permission};
-use tidegate_policy::catalog;
+use tidegate_policy::{catalog, global_keys};
 
 pub(crate) use self::properties::Property;
 use self::resources::{resource_id, resource_type};
@@ -239,7 +239,7 @@ impl Evaluator<'_> {
         let is_launch = self.request.operation() == "RunInstances";
         let id = resource_id(&permission.resource).to_owned();
         if !is_new {
-            permission.set_unknown("aws:ResourceTag/*");
+            permission.set_unknown(&global_keys::tag_key(global_keys::RESOURCE_TAG, "*"));
             permission.set_unknown("ec2:ResourceTag/*");
         }
 

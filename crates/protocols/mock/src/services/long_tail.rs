@@ -6,7 +6,10 @@
 use std::collections::BTreeSet;
 
 use tidegate_gateway_protocol::{Error, Permission, Scope};
-use tidegate_policy::catalog::{self, ValueType};
+use tidegate_policy::{
+    catalog::{self, ValueType},
+    global_keys::{self, REQUEST_TAG, TAG_KEYS},
+};
 
 use super::{
     accounts::is_account_id,
@@ -48,8 +51,8 @@ impl Evaluator<'_> {
                 None => format!("{service}:{}", operation.name),
             };
             for mut permission in self.on_any_resource(&action) {
-                permission.set_unknown("aws:RequestTag/*");
-                permission.set_unknown("aws:TagKeys");
+                permission.set_unknown(&global_keys::tag_key(REQUEST_TAG, "*"));
+                permission.set_unknown(TAG_KEYS);
                 permission.set_unknown(&format!("{service}:*"));
                 permissions.insert(0, permission);
             }

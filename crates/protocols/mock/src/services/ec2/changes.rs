@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tidegate_gateway_protocol::{Error, Permission};
+use tidegate_policy::global_keys::{self, REQUEST_TAG, TAG_KEYS};
 
 use super::{Key, set_key};
 use crate::services::{
@@ -195,13 +196,13 @@ pub(in crate::services) fn tag_keys(parent: &Value) -> Result<Context, Error> {
         if names.len() == TAGS_MAX {
             return Err(Error::service(400, "TagLimitExceeded", "A resource can have 50 tags"));
         }
-        context.insert(format!("aws:RequestTag/{name}"), vec![value.to_owned()]);
+        context.insert(global_keys::tag_key(REQUEST_TAG, name), vec![value.to_owned()]);
         names.push(name.to_owned());
     }
 
     require_distinct(names.iter().map(String::as_str))?;
     if !names.is_empty() {
-        context.insert("aws:TagKeys".to_owned(), names);
+        context.insert(TAG_KEYS.to_owned(), names);
     }
     Ok(context)
 }

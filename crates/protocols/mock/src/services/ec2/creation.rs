@@ -1,6 +1,7 @@
 //! The condition keys and tags of the resources that an EC2 request creates.
 
 use tidegate_gateway_protocol::{Error, Permission, Scope};
+use tidegate_policy::global_keys::{self, REQUEST_TAG, TAG_KEYS};
 
 use super::{
     Key, arn,
@@ -160,8 +161,8 @@ impl Evaluator<'_> {
 
         for permission in permissions.iter_mut() {
             if permission.action.starts_with("ec2:") {
-                permission.set_unknown("aws:RequestTag/*");
-                permission.set_unknown("aws:TagKeys");
+                permission.set_unknown(&global_keys::tag_key(REQUEST_TAG, "*"));
+                permission.set_unknown(TAG_KEYS);
             }
         }
         for TagSpecification { resource_type, keys } in specifications {
