@@ -164,7 +164,7 @@ impl Service {
     /// Returns whether an operation can be checked by action only.
     pub(super) fn is_long_tail(self, operation: &Operation) -> bool {
         // EC2's common operations have been reviewed, unlike those of the other services here.
-        let is_reviewed = self.name == "ec2" && operation.confidence == "hand";
+        let is_reviewed = self.name == "ec2" && operation.confidence == Confidence::Hand;
         LONG_TAIL.contains(&self.name) && !is_reviewed
     }
 
@@ -192,9 +192,8 @@ pub(super) struct Operation {
     /// The name and location on the wire of each member that is not simply in the body.
     #[serde(rename = "in", default)]
     pub locations: BTreeMap<String, String>,
-    /// How the resources in the rules were derived.
     #[serde(rename = "sure")]
-    pub confidence: String,
+    pub confidence: Confidence,
     /// The method and path of a REST operation.
     #[serde(default)]
     pub http: String,
@@ -232,6 +231,22 @@ impl Operation {
         }
         names
     }
+}
+
+/// How the resources in an operation's rules were derived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Confidence {
+    /// The rules were written or reviewed by hand.
+    Hand,
+    /// Members were matched to the fields of the ARN automatically. The data distinguishes how
+    /// closely they matched, but the gateway does not.
+    #[serde(rename = "name", alias = "near", alias = "look")]
+    Matched,
+    /// A wildcard can stand for a resource for which no member was found.
+    Any,
+    /// The service authorization reference does not list the operation.
+    Guess,
 }
 
 /// An action that an operation needs, with its resources and condition keys.
@@ -349,7 +364,7 @@ impl Services {
             let name = operation.name.as_str();
             for rule in &operation.rules {
                 let action = rule.action.as_str();
-                if rule.service() == "ec2" && operation.confidence == "hand" {
+                if rule.service() == "ec2" && operation.confidence == Confidence::Hand {
                     // These permissions declare their own unknown keys, which depend on the
                     // resource.
                     determined.push((name, "ec2:CreateTags", vec!["*".to_owned()]));

@@ -13,7 +13,7 @@ use tidegate_policy::{
 
 use super::{
     accounts::is_account_id,
-    catalog::Rule,
+    catalog::{Confidence, Rule},
     convert::Evaluator,
     invalid,
     lookup::Stop,
@@ -43,7 +43,7 @@ impl Evaluator<'_> {
             }
         }
 
-        // If no rule has given one of the service's own actions, nothing is known about the request.
+        // Without one of the service's own actions, nothing is known about the request.
         let service = self.request.service.signing_name;
         if !permissions.iter().any(|permission| service_prefix(&permission.action) == service) {
             let action = match operation.rules.first() {
@@ -100,7 +100,7 @@ impl Evaluator<'_> {
         let may_have_resource =
             catalog::action(action).is_none_or(|known| !known.resource_types.is_empty());
         // In these rows, a wildcard stands for a resource that the mapping did not find.
-        let is_undetermined = self.request.operation.confidence == "any"
+        let is_undetermined = self.request.operation.confidence == Confidence::Any
             && template.contains('*')
             && may_have_resource;
         let is_iam = rule.service() == "iam";

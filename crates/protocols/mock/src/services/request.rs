@@ -10,7 +10,7 @@ use http::header::CONTENT_TYPE;
 use tidegate_gateway_protocol::{Error, Permission};
 
 use super::{
-    catalog::{Operation, Service, Wire},
+    catalog::{Confidence, Operation, Service, Wire},
     cbor,
     form::{self, Pairs},
     invalid,
@@ -92,7 +92,7 @@ impl Request {
         self.is_long_tail()
             && (self.service() == "ec2"
                 || self.service.is_xml()
-                || self.operation.confidence == "guess"
+                || self.operation.confidence == Confidence::Guess
                 || permissions.iter().any(Permission::has_unknown_resource))
     }
 

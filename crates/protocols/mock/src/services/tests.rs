@@ -11,7 +11,7 @@ use tidegate_gateway_protocol::{Error, ErrorKind, Permission, Scope};
 
 use super::{
     ErrorFormat, Failure, Plan, Services, Step,
-    catalog::{DEVELOPMENT, Service},
+    catalog::{Confidence, DEVELOPMENT, Service},
     dynamodb::canonical_number,
     form,
     template::{Reference, pieces},
@@ -178,7 +178,7 @@ fn templates_of_the_default_services_are_understood() {
     let (services, mut unsupported) = (Services::default(), Vec::new());
     let is_default = |name| services.enabled().contains(&name) && !DEVELOPMENT.contains(&name);
     for service in Service::all().filter(|service| is_default(service.name)) {
-        for operation in service.operations().iter().filter(|o| o.confidence != "guess") {
+        for operation in service.operations().iter().filter(|o| o.confidence != Confidence::Guess) {
             assert!(!operation.rules.is_empty(), "{}", operation.name);
             let rules = operation.rules.iter();
             let policy = operation.policy.iter().flat_map(|policy| &policy.resource);

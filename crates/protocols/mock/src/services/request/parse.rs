@@ -11,7 +11,7 @@ use tidegate_gateway_protocol::{Error, ErrorKind, syntax::single};
 
 use super::{BODY_BYTES_MAX, Encoding, QUERY_MODE, Request};
 use crate::services::{
-    catalog::{Operation, Service, Services, Wire},
+    catalog::{Confidence, Operation, Service, Services, Wire},
     cbor,
     form::{self, Pairs},
     invalid, quote, rest, unmapped,
@@ -138,7 +138,7 @@ pub(in crate::services) fn require_mapping(
     service: Service,
     operation: &Operation,
 ) -> Result<&Operation, Error> {
-    if operation.confidence == "guess" && !service.is_long_tail(operation) {
+    if operation.confidence == Confidence::Guess && !service.is_long_tail(operation) {
         let name = &operation.name;
         return Err(unmapped(format!("{name} is not in the service authorization reference")));
     }

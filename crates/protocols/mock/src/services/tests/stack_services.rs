@@ -2,7 +2,7 @@
 
 use tidegate_policy::catalog;
 
-use super::{DEVELOPMENT, Reference, Service, pieces};
+use super::{Confidence, DEVELOPMENT, Reference, Service, pieces};
 
 #[test]
 fn actions_are_in_the_reference_and_templates_are_understood() {
@@ -10,7 +10,7 @@ fn actions_are_in_the_reference_and_templates_are_understood() {
     let is_selected = |s: &Service| DEVELOPMENT.contains(&s.name) && s.name != "cloudformation";
     // EC2's other operations are checked by action only.
     let reviewed = |s: Service| {
-        s.operations().iter().filter(move |o| s.name != "ec2" || o.confidence == "hand")
+        s.operations().iter().filter(move |o| s.name != "ec2" || o.confidence == Confidence::Hand)
     };
     for operation in Service::all().filter(is_selected).flat_map(reviewed) {
         let rules = operation.rules.iter();
