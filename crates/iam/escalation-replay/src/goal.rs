@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tidegate_model::record::Tag;
 use tidegate_policy::{
     Action, ActionBlock, Context, PolicySet, Principal, Request, ResourceBlock, StatementEffect,
-    WorkLimit, aws_managed, wildcard_matches,
+    WorkLimit, aws_managed, global_keys, wildcard_matches,
 };
 use tidegate_policy_analysis::escalation::{Goal, Path, Step};
 use tidegate_service::{AssumeRole, Caller, ServiceError, guardrails, predict};
@@ -54,7 +54,10 @@ fn is_allowed(
     if action.eq_ignore_ascii_case("sts:AssumeRole") && resource != "*" {
         let value = |key: &str| caller.context.get(key)?.as_slice().first().cloned();
         let tag = |key: &str| {
-            Some(Tag { key: key.strip_prefix("aws:requesttag/")?.to_owned(), value: value(key)? })
+            Some(Tag {
+                key: global_keys::tag_name(key, global_keys::REQUEST_TAG)?.to_owned(),
+                value: value(key)?,
+            })
         };
         let request = AssumeRole {
             role_arn: resource.to_owned(),
@@ -110,10 +113,10 @@ pub(crate) fn is_administrator(
     Ok(allows_any)
 }
 
-/// Returns `true` if a lowercase condition key describes the arguments or the resource of a call.
+/// Returns `true` if a condition key describes the arguments or the resource of a call.
 pub(crate) fn is_call_key(key: &str) -> bool {
-    let prefixes = ["aws:requesttag/", "aws:resourcetag/", "aws:tagkeys"];
-    !key.starts_with("aws:") || prefixes.iter().any(|prefix| key.starts_with(prefix))
+    !global_keys::has_aws_prefix(key)
+        || global_keys::lookup(key).is_some_and(|global| global.is_per_action)
 }
 
 /// Returns a value that matches `pattern` when `principal` is the caller.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tidegate_base::AccountId;
 use tidegate_model::{ACCESS_KEYS_MAX, AccountState, CallerRef, Command, command::ResourceChange};
-use tidegate_policy::Context;
+use tidegate_policy::{Context, global_keys};
 use tidegate_policy_analysis::escalation::{Call, ConditionKind, Options, Path, Step};
 use tidegate_service::{AssumeRole, Caller, Reason, ServiceError};
 
@@ -14,10 +14,6 @@ use crate::{
     outcome::{Outcome, Replay},
     sandbox::{Sandbox, delete_access_key, invalid, missing},
 };
-
-/// The global condition keys whose values any caller can choose, in lower case.
-const CHOSEN_KEYS: [&str; 4] =
-    ["aws:referer", "aws:requestedregion", "aws:securetransport", "aws:useragent"];
 
 impl Sandbox {
     /// Replays a path that a search with `options` found for the principal `start`.
@@ -79,7 +75,8 @@ fn context(step: &Step, options: &Options) -> Context {
             // IAM and STS derive these keys from the call.
             step.call == Call::Request
         } else {
-            CHOSEN_KEYS.contains(&key.as_str()) || !step.conditions.is_empty()
+            global_keys::source(key) == Some(global_keys::Source::Client)
+                || !step.conditions.is_empty()
         };
         match value {
             Some(value) if applies => context.insert(key, value.as_str()),

@@ -9,7 +9,7 @@ mod target;
 
 use tidegate_policy::{
     Action, Budget, Context, Organization, Principal, PrincipalKind, Request, Value, WorkLimit,
-    authorize,
+    authorize, global_keys,
 };
 
 pub use self::{
@@ -19,7 +19,8 @@ pub use self::{
 use crate::{Rejection, RejectionKind, ResolvedCaller, record::Tag};
 
 /// Condition keys that identify the organization of the caller's account.
-const ORGANIZATION_KEYS: [&str; 2] = ["aws:PrincipalOrgID", "aws:PrincipalOrgPaths"];
+const ORGANIZATION_KEYS: [&str; 2] =
+    [global_keys::PRINCIPAL_ORG_ID, global_keys::PRINCIPAL_ORG_PATHS];
 
 /// The work that authorizing one command may do when it is applied: five times the serving node's
 /// limit. Only a caller whose policies changed after that node checked them can reach it.
@@ -58,9 +59,9 @@ fn uses_own_boundary(action: &str) -> bool {
 
 /// Returns `true` if the condition key `key` refers to a tag of the resource.
 pub fn is_resource_tag(key: &str) -> bool {
-    key.split_once('/').is_some_and(|(prefix, _)| {
-        ["aws:ResourceTag", "iam:ResourceTag"].iter().any(|tag| tag.eq_ignore_ascii_case(prefix))
-    })
+    [global_keys::RESOURCE_TAG, "iam:ResourceTag/"]
+        .iter()
+        .any(|prefix| global_keys::is(key, prefix))
 }
 
 /// A permission that an operation requires.
@@ -107,9 +108,12 @@ impl RequiredPermission {
         let keys: Vec<String> =
             tags.iter().map(|t| &t.key).chain(removed).map(ToOwned::to_owned).collect();
         for tag in tags {
-            self = self.with(&format!("aws:RequestTag/{}", tag.key), tag.value.as_str());
+            self = self.with(
+                &global_keys::tag_key(global_keys::REQUEST_TAG, &tag.key),
+                tag.value.as_str(),
+            );
         }
-        if keys.is_empty() { self } else { self.with("aws:TagKeys", keys) }
+        if keys.is_empty() { self } else { self.with(global_keys::TAG_KEYS, keys) }
     }
 
     /// Returns the action, including its service prefix.
@@ -138,7 +142,10 @@ impl RequiredPermission {
             self.target.tag_key_case()
         });
         for tag in self.target.tags() {
-            context.add(&format!("aws:ResourceTag/{}", tag.key), tag.value.as_str());
+            context.add(
+                &global_keys::tag_key(global_keys::RESOURCE_TAG, &tag.key),
+                tag.value.as_str(),
+            );
             if self.target.has_iam_tags() {
                 context.insert(&format!("iam:ResourceTag/{}", tag.key), tag.value.as_str());
             }

@@ -15,7 +15,7 @@ use tidegate_model::{
     AccountState, CallerRef, Membership, RequiredPermission, ResolvedCaller, TargetResource,
     command::caller_kind, record::Tag,
 };
-use tidegate_policy::{Budget, Context, Request, WorkLimit};
+use tidegate_policy::{Budget, Context, Request, WorkLimit, global_keys};
 use tidegate_replica::GroupId;
 
 use self::bearer_validity::BearerValidity;
@@ -320,12 +320,13 @@ impl Caller {
     /// Updates the time condition keys. Returns true if they changed.
     fn update_time(&mut self, now: UnixMillis) -> bool {
         let seconds = now.0 / 1000;
-        let previous = self.context.get("aws:EpochTime").and_then(|value| value.as_slice().first());
+        let previous =
+            self.context.get(global_keys::EPOCH_TIME).and_then(|value| value.as_slice().first());
         if previous.is_none_or(|previous| previous.parse() == Ok(seconds)) {
             return false;
         }
-        self.context.insert("aws:EpochTime", seconds.to_string());
-        self.context.insert("aws:CurrentTime", now.to_string());
+        self.context.insert(global_keys::EPOCH_TIME, seconds.to_string());
+        self.context.insert(global_keys::CURRENT_TIME, now.to_string());
         true
     }
 
@@ -457,7 +458,8 @@ pub(crate) fn principal_permission(action: &str, resolved: &ResolvedCaller) -> R
         TargetResource::from_trusted_arn(&resolved.principal.principal_arn),
     );
     for (key, value) in resolved.principal.tags.iter() {
-        permission = permission.with(&format!("aws:ResourceTag/{key}"), &**value);
+        permission =
+            permission.with(&global_keys::tag_key(global_keys::RESOURCE_TAG, key), &**value);
         permission = permission.with(&format!("iam:ResourceTag/{key}"), &**value);
     }
     permission

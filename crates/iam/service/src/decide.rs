@@ -23,7 +23,7 @@ use tidegate_model::{
     node_local::{Quarantine, QuarantineSubject},
 };
 use tidegate_policy::{
-    Action, ActionError, Budget, Context, Decision, Effect, Explanation, Request,
+    Action, ActionError, Budget, Context, Decision, Effect, Explanation, Request, global_keys,
 };
 use tidegate_replica::GroupId;
 
@@ -134,10 +134,13 @@ impl AuthorizationRequest<'_> {
             })
         };
         let field = Some(self.resource_owner).filter(|text| !text.is_empty()).map(parse);
-        let key = self.context.get("aws:ResourceAccount").map(|value| match value.as_slice() {
-            [text] => parse(text),
-            _ => Err(invalid("the condition key aws:ResourceAccount takes one value".to_owned())),
-        });
+        let key =
+            self.context.get(global_keys::RESOURCE_ACCOUNT).map(|value| match value.as_slice() {
+                [text] => parse(text),
+                _ => {
+                    Err(invalid("the condition key aws:ResourceAccount takes one value".to_owned()))
+                }
+            });
         match (field.transpose()?, key.transpose()?) {
             (Some(field), Some(key)) if field != key => Err(invalid(format!(
                 "the resource owner is {field}, but aws:ResourceAccount is {key}"
@@ -277,9 +280,9 @@ impl AuthorizationResponse {
 pub fn default_context_keys(now: UnixMillis) -> Context {
     let seconds = now.0 / 1000;
     Context::default()
-        .with("aws:CurrentTime", UnixMillis(seconds * 1000).to_string())
-        .with("aws:EpochTime", seconds.to_string())
-        .with("aws:ViaAWSService", false)
+        .with(global_keys::CURRENT_TIME, UnixMillis(seconds * 1000).to_string())
+        .with(global_keys::EPOCH_TIME, seconds.to_string())
+        .with(global_keys::VIA_AWS_SERVICE, false)
 }
 
 /// Decides one request. A deny is a result, not an error. The request's context must include

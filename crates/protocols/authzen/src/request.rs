@@ -3,7 +3,7 @@
 use serde_json::Value;
 use tidegate_base::{AccountId, Arn};
 use tidegate_model::{AccountState, EntityKind};
-use tidegate_policy::Action;
+use tidegate_policy::{Action, global_keys};
 use tidegate_service::{BATCH_REQUESTS_MAX, Reason, ServiceError};
 
 use crate::{
@@ -16,15 +16,16 @@ use crate::{
 /// The global condition keys that a context may set. They describe the request or the resource's
 /// owner, if its ARN has no account. Keys that describe the principal are excluded.
 const GLOBAL_KEYS: [&str; 7] = [
+    // The table has it in lowercase, but error messages show this list.
     "aws:Referer",
-    "aws:RequestedRegion",
-    "aws:ResourceAccount",
-    "aws:SecureTransport",
-    "aws:SourceIp",
-    "aws:TagKeys",
-    "aws:UserAgent",
+    global_keys::REQUESTED_REGION,
+    global_keys::RESOURCE_ACCOUNT,
+    global_keys::SECURE_TRANSPORT,
+    global_keys::SOURCE_IP,
+    global_keys::TAG_KEYS,
+    global_keys::USER_AGENT,
 ];
-const REQUEST_TAG_PREFIX: &str = "aws:RequestTag/";
+const REQUEST_TAG_PREFIX: &str = global_keys::REQUEST_TAG;
 /// Follows the service prefix in the condition key of an action's property.
 const ACTION_PREFIX: &str = "action/";
 /// Follows the service prefix in the condition key of a resource's array property.
@@ -196,7 +197,7 @@ impl Mapper<'_> {
         for (name, value) in self.properties(&resource)? {
             // A tag has only one value.
             let key = match value {
-                Property::Scalar(_) => format!("aws:ResourceTag/{name}"),
+                Property::Scalar(_) => global_keys::tag_key(global_keys::RESOURCE_TAG, &name),
                 Property::List(_) => service_key(service, RESOURCE_PREFIX, &name)?,
             };
             context.push((key, value.into_values()));

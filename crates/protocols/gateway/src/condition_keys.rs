@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, sync::OnceLock};
 
 use tidegate_authn::sigv4::SignatureKind;
 use tidegate_base::UnixMillis;
-use tidegate_policy::{UnknownKeys, catalog};
+use tidegate_policy::{UnknownKeys, catalog, global_keys};
 
 use crate::{Permission, s3, signature::Signature};
 
@@ -83,7 +83,8 @@ impl Permission {
     pub fn on_unknown_resource(action: &str, prefix: &str) -> Self {
         let mut permission = Self::new(action, format!("{prefix}*"));
         let own_tags = format!("{}:resourcetag/*", action.split(':').next().unwrap_or_default());
-        for key in [UnknownKeys::RESOURCE, "aws:resourcetag/*", own_tags.as_str()] {
+        let tags = global_keys::tag_key(global_keys::RESOURCE_TAG, "*");
+        for key in [UnknownKeys::RESOURCE, tags.as_str(), own_tags.as_str()] {
             permission.set_unknown(key);
         }
         permission
@@ -111,10 +112,11 @@ fn undetermined(action: &str, determined: &[String]) -> Vec<String> {
     }
     let prefix = action.split(':').next().unwrap_or_default();
     let Some((service, action)) = catalog::service(prefix).zip(catalog::action(action)) else {
-        return vec!["aws:resourcetag/*".to_owned(), format!("{prefix}:*")];
+        let tags = global_keys::tag_key(global_keys::RESOURCE_TAG, "*").to_ascii_lowercase();
+        return vec![tags, format!("{prefix}:*")];
     };
     let is_set = |key: &&catalog::ConditionKey| {
-        if key.name.starts_with("aws:RequestTag/") || key.name == "aws:TagKeys" {
+        if global_keys::source(key.name) == Some(global_keys::Source::Parameter) {
             // The reference also lists these for some resource types.
             return action.condition_keys.contains(&key.name);
         }

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use arc_swap::ArcSwapOption;
 use http::request::Parts;
 use tidegate_cluster::{Cluster, ClusterHandle};
-use tidegate_policy::Context;
+use tidegate_policy::{Context, global_keys};
 use tidegate_service::{Caller, default_context_keys};
 
 use crate::request::Source;
 
 /// Condition keys and the headers that supply them.
 pub(crate) const HEADER_KEYS: [(&str, &str); 2] =
-    [("aws:UserAgent", "user-agent"), ("aws:Referer", "referer")];
+    [(global_keys::USER_AGENT, "user-agent"), (global_keys::REFERER, "referer")];
 
 /// Returns the caller's `aws:RequestedRegion`. For an AWS request to a regional service, this is
 /// the region that it is signed for.
 pub(crate) fn requested_region(caller: &Caller) -> Option<&str> {
-    caller.context.get("aws:RequestedRegion")?.as_slice().first().map(String::as_str)
+    caller.context.get(global_keys::REQUESTED_REGION)?.as_slice().first().map(String::as_str)
 }
 
 /// Caches the condition keys that change once per second.
@@ -40,8 +40,8 @@ impl GlobalKeys {
         }
         let decisions = Arc::new(default_context_keys(now));
         let requests = Context::default()
-            .with("aws:SecureTransport", cluster.platform.tls())
-            .with("aws:RequestedRegion", cluster.region.as_str())
+            .with(global_keys::SECURE_TRANSPORT, cluster.platform.tls())
+            .with(global_keys::REQUESTED_REGION, cluster.region.as_str())
             .with_fallback(Arc::clone(&decisions));
         let keys = Arc::new(Keys { second, decisions, requests: Arc::new(requests) });
         self.0.store(Some(Arc::clone(&keys)));
@@ -64,14 +64,14 @@ impl GlobalKeys {
         let mut context =
             Context::default().with_fallback(Arc::clone(&self.current(cluster).requests));
         if region != cluster.region.as_str() {
-            context.insert("aws:RequestedRegion", region);
+            context.insert(global_keys::REQUESTED_REGION, region);
         }
         // A forwarding node may fail to report the client's address.
         if !source.address.is_unspecified() {
-            context.insert("aws:SourceIp", source.address.to_string());
+            context.insert(global_keys::SOURCE_IP, source.address.to_string());
         }
         if source.is_plaintext {
-            context.insert("aws:SecureTransport", false);
+            context.insert(global_keys::SECURE_TRANSPORT, false);
         }
         for (key, name) in HEADER_KEYS {
             // A header that is not ASCII must not look absent, or it would evade a `Deny`.

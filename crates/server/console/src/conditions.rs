@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use tidegate_base::parse_date;
 use tidegate_policy::{
-    ConditionEntry, Operator,
+    ConditionEntry, Operator, global_keys,
     internals::{Comparison, Network, Order, Qualifier},
 };
 use tidegate_policy_analysis::{
@@ -18,7 +18,7 @@ use tidegate_policy_analysis::{
     reachability::{Formula, Predicate},
 };
 
-pub(crate) const TLS_KEY: &str = "aws:SecureTransport";
+pub(crate) const TLS_KEY: &str = global_keys::SECURE_TRANSPORT;
 
 /// Describes a formula. A test that has no plain wording keeps its operator and key.
 pub(crate) fn describe(formula: &Formula) -> String {
@@ -99,10 +99,14 @@ pub(crate) fn requirement(condition: &Condition) -> String {
         return condition.text.clone();
     };
     let name = subject(key).unwrap_or_else(|| quote_key(key));
-    match (key.to_ascii_lowercase().as_str(), value) {
-        ("aws:sourceip", Some(value)) => format!("an allowed IP address, such as {value:?}"),
-        ("aws:sourceip", None) => "a request with no source IP address".to_owned(),
-        ("aws:currenttime", Some(value)) => format!("an allowed time, such as {value:?}"),
+    match (global_keys::canonical_name(key), value) {
+        (Some(global_keys::SOURCE_IP), Some(value)) => {
+            format!("an allowed IP address, such as {value:?}")
+        }
+        (Some(global_keys::SOURCE_IP), None) => "a request with no source IP address".to_owned(),
+        (Some(global_keys::CURRENT_TIME), Some(value)) => {
+            format!("an allowed time, such as {value:?}")
+        }
         (_, Some(value)) => format!("{name} to have a value such as {value:?}"),
         (_, None) => format!("{name} not to be set"),
     }
@@ -110,16 +114,23 @@ pub(crate) fn requirement(condition: &Condition) -> String {
 
 /// Returns the plain name of a key whose values are text.
 fn subject(key: &str) -> Option<String> {
-    let (name, tag) = key.split_once('/').map_or((key, None), |(name, tag)| (name, Some(tag)));
-    Some(match (name.to_ascii_lowercase().as_str(), tag) {
-        ("aws:requestedregion", None) => "the region".to_owned(),
-        ("aws:principalorgid", None) => "the caller’s organization".to_owned(),
-        ("aws:resourceorgid", None) => "the resource’s organization".to_owned(),
-        ("aws:principaltag", Some(tag)) => format!("the caller’s tag {tag:?}"),
-        ("aws:resourcetag", Some(tag)) => format!("the resource’s tag {tag:?}"),
-        ("aws:requesttag", Some(tag)) => format!("the request’s tag {tag:?}"),
+    let tag_owners = [
+        (global_keys::PRINCIPAL_TAG, "caller"),
+        (global_keys::RESOURCE_TAG, "resource"),
+        (global_keys::REQUEST_TAG, "request"),
+    ];
+    for (prefix, owner) in tag_owners {
+        if let Some(tag) = global_keys::tag_name(key, prefix) {
+            return Some(format!("the {owner}’s tag {tag:?}"));
+        }
+    }
+    let name = match global_keys::canonical_name(key)? {
+        global_keys::REQUESTED_REGION => "the region",
+        global_keys::PRINCIPAL_ORG_ID => "the caller’s organization",
+        global_keys::RESOURCE_ORG_ID => "the resource’s organization",
         _ => return None,
-    })
+    };
+    Some(name.to_owned())
 }
 
 /// Describes the requests for which a condition evaluates to `outcome`. Returns `None` if no
@@ -143,14 +154,14 @@ pub(crate) fn phrase(
         must_match: operator.negated != outcome,
         passes_if_absent: (operator.if_exists || operator.negated) == outcome,
     };
-    match key.to_ascii_lowercase().as_str() {
-        "aws:securetransport" => {
+    match global_keys::canonical_name(key) {
+        Some(global_keys::SECURE_TRANSPORT) => {
             Some(if test.flag(Comparison::Bool)? { "over TLS" } else { "without TLS" }.to_owned())
         }
-        "aws:multifactorauthpresent" => test.mfa().map(str::to_owned),
-        "aws:multifactorauthage" => test.mfa_age(),
-        "aws:sourceip" => test.source_ip(),
-        "aws:currenttime" => test.time(),
+        Some(global_keys::MULTI_FACTOR_AUTH_PRESENT) => test.mfa().map(str::to_owned),
+        Some(global_keys::MULTI_FACTOR_AUTH_AGE) => test.mfa_age(),
+        Some(global_keys::SOURCE_IP) => test.source_ip(),
+        Some(global_keys::CURRENT_TIME) => test.time(),
         _ => test.text(&subject(key)?),
     }
 }

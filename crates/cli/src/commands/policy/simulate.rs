@@ -10,6 +10,7 @@ use tidegate_base::text::escape;
 use tidegate_policy::{
     Action, Value,
     catalog::{self, ServiceDefinitions},
+    global_keys,
     simulate::{
         self, BoundaryDetail, ContextEntry, EvalDecision, EvaluationResult, MatchedStatement,
         SimulationRequest, SimulationResponse, SimulationSource,
@@ -116,7 +117,9 @@ fn simulate_args(args: &SimulateArgs) -> Result<SimulationResponse, BoxError> {
         check_owner(resource, situation.resource_account)?;
     }
     let tags = situation.resource_facts.iter().flat_map(|facts| &facts.tags);
-    let tags = tags.map(|(key, value)| (format!("aws:ResourceTag/{key}"), Value::from(&**value)));
+    let tags = tags.map(|(key, value)| {
+        (global_keys::tag_key(global_keys::RESOURCE_TAG, key), Value::from(&**value))
+    });
     let context_keys = situation.context.iter().map(|(key, value)| (key.to_owned(), value.clone()));
     let mut request = SimulationRequest {
         action_names: args.action.clone(),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use tidegate_policy::{
     Action, Context, Guardrails, PolicySet, Principal, Request, catalog::ServiceDefinitions,
+    global_keys,
 };
 
 use crate::{
@@ -75,8 +76,8 @@ pub fn trusts_service(
     let Ok(action) = Action::parse("sts:AssumeRole") else { return false };
     let policies = PolicySet { resource: Some(trust), ..PolicySet::default() };
     let context = request_context
-        .with("aws:SourceAccount", account.id().to_string())
-        .with("aws:SourceArn", source);
+        .with(global_keys::SOURCE_ACCOUNT, account.id().to_string())
+        .with(global_keys::SOURCE_ARN, source);
     let principal = Principal::service(service);
     let arn = account.arn(EntityKind::Role, &role.path, &role.name);
     guardrails.authorize(&policies, &Request::new(&principal, &action, &arn, &context)).is_allowed()

@@ -11,14 +11,18 @@ use tidegate_base::AccountId;
 use tidegate_model::{
     Membership, RequiredPermission, TargetResource, record::Role, service_linked,
 };
-use tidegate_policy::{Budget, Context, Decision, Guardrails, Request, WorkLimit};
+use tidegate_policy::{Budget, Context, Decision, Guardrails, Request, WorkLimit, global_keys};
 
 use super::ENFORCEMENT_STEPS;
 use crate::{Caller, ServiceError, View};
 
 /// The organization keys that the policy engine can read from a request's context.
-const CONTEXT_KEYS: [&str; 4] =
-    ["aws:resourceorgid", "aws:resourceorgpaths", "aws:sourceorgid", "aws:sourceorgpaths"];
+const CONTEXT_KEYS: [&str; 4] = [
+    global_keys::RESOURCE_ORG_ID,
+    global_keys::RESOURCE_ORG_PATHS,
+    global_keys::SOURCE_ORG_ID,
+    global_keys::SOURCE_ORG_PATHS,
+];
 
 /// Returns the guardrails of a request, given the memberships of the principal's account and of the
 /// resource's. The owner of a resource that has none, such as `*`, is the principal's account.
@@ -125,8 +129,8 @@ impl View {
     pub fn with_resource_organization(&self, permission: RequiredPermission) -> RequiredPermission {
         match AccountId::in_arn(permission.resource()).and_then(|owner| self.membership(owner)) {
             Some(owner) => permission
-                .with("aws:ResourceOrgID", owner.organization.id())
-                .with("aws:ResourceOrgPaths", owner.organization.paths().to_vec()),
+                .with(global_keys::RESOURCE_ORG_ID, owner.organization.id())
+                .with(global_keys::RESOURCE_ORG_PATHS, owner.organization.paths().to_vec()),
             None => permission,
         }
     }
@@ -134,17 +138,18 @@ impl View {
     /// Adds the `aws:SourceOrg*` keys of a service that acts for a resource of `account`.
     pub(crate) fn add_source_organization(&self, account: AccountId, context: &mut Context) {
         if let Some(source) = self.membership(account) {
-            context.insert("aws:SourceOrgID", source.organization.id());
-            context.insert("aws:SourceOrgPaths", source.organization.paths().to_vec());
+            context.insert(global_keys::SOURCE_ORG_ID, source.organization.id());
+            context.insert(global_keys::SOURCE_ORG_PATHS, source.organization.paths().to_vec());
         }
     }
 }
 
 /// Returns a client's context without the keys that only the directory can supply.
 pub(crate) fn without_organization_keys(context: &Context) -> Cow<'_, Context> {
+    let is_listed = |key: &str| CONTEXT_KEYS.iter().any(|listed| listed.eq_ignore_ascii_case(key));
     let mut context = Cow::Borrowed(context);
-    if context.keys().any(|key| CONTEXT_KEYS.contains(&key)) {
-        context.to_mut().retain(|key| !CONTEXT_KEYS.contains(&key));
+    if context.keys().any(is_listed) {
+        context.to_mut().retain(|key| !is_listed(key));
     }
     context
 }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use tidegate_base::{AccountId, ArnRef, UnixMillis};
 use tidegate_model::{AccountState, CallerRef, EntityKind, ResolvedCaller};
-use tidegate_policy::{Budget, Context, Decision, Effect, PolicySet, Principal, UnknownKeys};
+use tidegate_policy::{
+    Budget, Context, Decision, Effect, PolicySet, Principal, UnknownKeys, global_keys,
+};
 
 use super::{
     AuthorizationRequest, GatewayDecision, decide_for_gateway, default_context_keys,
@@ -69,11 +71,11 @@ impl Actor {
             }
         };
         resolved.charge_compilation(budget);
-        request.context.insert("aws:SecureTransport", true);
+        request.context.insert(global_keys::SECURE_TRANSPORT, true);
         if let Some(ArnRef { region, .. }) = ArnRef::parse(request.resource)
             && !region.is_empty()
         {
-            request.context.insert("aws:RequestedRegion", region);
+            request.context.insert(global_keys::REQUESTED_REGION, region);
         }
         let caller = Caller {
             reference: CallerRef::default(),
@@ -93,8 +95,8 @@ impl Actor {
         if self.source_arn.is_empty() {
             return;
         }
-        context.insert("aws:SourceArn", self.source_arn.as_str());
-        context.insert("aws:SourceAccount", self.account.as_str());
+        context.insert(global_keys::SOURCE_ARN, self.source_arn.as_str());
+        context.insert(global_keys::SOURCE_ACCOUNT, self.account.as_str());
         view.add_source_organization(self.account, context);
     }
 
@@ -110,7 +112,7 @@ impl Actor {
         let found = state.find_entity_by_arn(arn).filter(|(kind, _)| *kind == EntityKind::Role);
         let role = &found.and_then(|(_, name)| state.role(name)).ok_or_else(missing)?.value;
         let context = default_context_keys(now)
-            .with("aws:SecureTransport", true)
+            .with(global_keys::SECURE_TRANSPORT, true)
             .with("sts:RoleSessionName", session_name.as_str());
         if !service_can_assume(view, state, role, service, source_arn, context)
             .map_err(|error| error.message)?

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tidegate_base::UnixMillis;
 use tidegate_model::{AccountState, ResolvedCaller, ResourceKind, record::Tag};
-use tidegate_policy::{Budget, Context, Principal, PrincipalKind, SessionContext};
+use tidegate_policy::{Budget, Context, Principal, PrincipalKind, SessionContext, global_keys};
 
 use super::{AuthorizationRequest, invalid};
 use crate::{
@@ -22,8 +22,11 @@ const ATTRIBUTES_MAX: usize = 50;
 const ATTRIBUTE_STEPS: usize = 2_000;
 
 /// The session keys that say who the principal is, rather than how it authenticated.
-const IDENTITY_KEYS: [&str; 3] =
-    ["aws:federatedprovider", "aws:sourceidentity", "identitystore:userid"];
+const IDENTITY_KEYS: [&str; 3] = [
+    global_keys::FEDERATED_PROVIDER,
+    global_keys::SOURCE_IDENTITY,
+    global_keys::IDENTITY_STORE_USER_ID,
+];
 
 /// A user of an application who is not an IAM user.
 #[derive(Clone, Debug, Default)]
@@ -64,8 +67,10 @@ fn identity_key<'r>(
 ) -> Option<&'r str> {
     // An actual session ignores the context's session keys.
     let has_session = resolved.principal.session.is_some() || request.web_identity.is_some();
+    let is_identity =
+        |key: &str| IDENTITY_KEYS.iter().any(|listed| listed.eq_ignore_ascii_case(key));
     (request.context.keys())
-        .find(|key| (!has_session && IDENTITY_KEYS.contains(key)) || is_provider_claim(state, key))
+        .find(|key| (!has_session && is_identity(key)) || is_provider_claim(state, key))
 }
 
 /// Returns `true` if the lowercase `key` is a claim of one of the account's identity providers.
@@ -76,7 +81,7 @@ pub(super) fn is_provider_claim(state: &AccountState, key: &str) -> bool {
             rest.starts_with(':') && prefix.eq_ignore_ascii_case(provider)
         })
     };
-    is_claim("saml") || (!key.starts_with("aws:") && providers().any(is_claim))
+    is_claim("saml") || (!global_keys::has_aws_prefix(key) && providers().any(is_claim))
 }
 
 /// Requires `tidegate:AssertSubject` on the principal if the request asserts anything about its

@@ -37,7 +37,6 @@ const NEW_BUCKET_ACTIONS: [&str; 4] = [
 /// The actions that a bucket policy cannot deny to the owner's root user.
 const BUCKET_POLICY_ACTIONS: [&str; 3] =
     ["s3:getbucketpolicy", "s3:putbucketpolicy", "s3:deletebucketpolicy"];
-const RESOURCE_TAG_PREFIX: &str = "aws:resourcetag/";
 /// The most missing keys that a decision names.
 const MISSING_KEYS_MAX: usize = 8;
 /// The length at which the name of a missing key is cut off.
@@ -63,9 +62,9 @@ pub struct GatewayDecision {
 /// `ValidationError`.
 pub fn check_gateway_key(name: &str) -> Result<(), ServiceError> {
     let key = name.to_ascii_lowercase();
-    let is_tag = key == "aws:tagkeys"
-        || key.starts_with("aws:requesttag/")
-        || key.starts_with(RESOURCE_TAG_PREFIX);
+    let is_tag = [global_keys::TAG_KEYS, global_keys::REQUEST_TAG, global_keys::RESOURCE_TAG]
+        .iter()
+        .any(|listed| global_keys::is(&key, listed));
     let is_service_key = || {
         let service = key.split_once(':').map_or("", |(service, _)| service);
         !matches!(service, "aws" | "sts")
@@ -274,9 +273,9 @@ pub(super) fn set_account_keys(
     }
     let via = context.get("kms:viaservice").filter(|_| action.service() == "kms");
     if let Some((service, _)) = via.and_then(|via| via.as_slice().first()?.split_once('.')) {
-        context.insert("aws:CalledVia", vec![format!("{service}.amazonaws.com")]);
-        context.insert("aws:ViaAWSService", true);
-        context.insert("aws:SecureTransport", true);
+        context.insert(global_keys::CALLED_VIA, vec![format!("{service}.amazonaws.com")]);
+        context.insert(global_keys::VIA_AWS_SERVICE, true);
+        context.insert(global_keys::SECURE_TRANSPORT, true);
     }
 }
 
@@ -284,7 +283,7 @@ pub(super) fn resource_tags(context: &Context) -> Vec<(Arc<str>, Arc<str>)> {
     let mut tags = Vec::new();
     for (key, value) in context.iter() {
         if let Some((key, value)) =
-            key.strip_prefix(RESOURCE_TAG_PREFIX).zip(value.as_slice().first())
+            global_keys::tag_name(key, global_keys::RESOURCE_TAG).zip(value.as_slice().first())
         {
             tags.push((key.into(), value.as_str().into()));
         }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use tidegate_base::{ArnRef, UnixMillis};
 use tidegate_model::registered_resource::ResourceArn;
 use tidegate_policy::{
-    Action, Budget, Request,
+    Action, Budget, Request, global_keys,
     plan::{self, Filter, PlanError},
 };
 
@@ -133,7 +133,7 @@ fn check_request(
              BatchAuthorize",
         );
     }
-    match request.context.iter().find(|(key, _)| key.starts_with("aws:resourcetag/")) {
+    match request.context.iter().find(|(key, _)| global_keys::is(key, global_keys::RESOURCE_TAG)) {
         Some((key, _)) => Err(invalid(format!(
             "the context of a plan cannot contain {key:.200}: the filter tests each resource's tags"
         ))),

@@ -13,6 +13,7 @@ use tidegate_model::{
 use tidegate_policy::{
     Action, Context, Effect, PolicyType, Principal, Request, WorkLimit,
     explain::{Check, CheckOutcome, Exemption},
+    global_keys,
 };
 
 use super::evaluate::{Evaluation, Verdict, first_value, implicit_deny};
@@ -28,13 +29,12 @@ use crate::{
     },
 };
 
-const REQUEST_TAG: &str = "aws:requesttag/";
-
-/// The condition keys, besides request tags, that a caller of `AssumeRole` controls.
-const PARAMETERS: [&str; 7] = [
-    "aws:multifactorauthage",
-    "aws:multifactorauthpresent",
-    "aws:tagkeys",
+/// The condition keys that a caller of `AssumeRole` controls.
+const PARAMETERS: [&str; 8] = [
+    global_keys::MULTI_FACTOR_AUTH_AGE,
+    global_keys::MULTI_FACTOR_AUTH_PRESENT,
+    global_keys::REQUEST_TAG,
+    global_keys::TAG_KEYS,
     "sts:externalid",
     "sts:rolesessionname",
     "sts:sourceidentity",
@@ -112,7 +112,7 @@ impl Evaluation<'_> {
         // those keys come from the caller's actual request.
         let mut context = self.caller.context.clone();
         for (key, value) in self.context.iter() {
-            if PARAMETERS.contains(&key) || key.starts_with(REQUEST_TAG) {
+            if PARAMETERS.iter().any(|parameter| global_keys::is(key, parameter)) {
                 context.insert(key, value.clone());
             }
         }
@@ -125,13 +125,17 @@ impl Evaluation<'_> {
         let tags: Vec<Tag> = context
             .iter()
             .filter_map(|(key, value)| {
-                let key = key.strip_prefix(REQUEST_TAG)?.to_owned();
+                let key = global_keys::tag_name(key, global_keys::REQUEST_TAG)?.to_owned();
                 Some(Tag { key, value: value.as_slice().first().cloned().unwrap_or_default() })
             })
             .collect();
         // `tags` replaces the context's tags below, so it must not lack any of them.
         let has_variant = |key: &str| self.context.tag_variants(key).next().is_some();
-        if self.context.keys().any(|key| key.starts_with(REQUEST_TAG) && has_variant(key)) {
+        if self
+            .context
+            .keys()
+            .any(|key| global_keys::is(key, global_keys::REQUEST_TAG) && has_variant(key))
+        {
             return Err(invalid(DUPLICATE_TAG_KEYS));
         }
         let unknown = CallerRef::default();
@@ -140,7 +144,7 @@ impl Evaluation<'_> {
         // `attributes` has limited the number of tags, and so the cost of this check.
         let has_tag = |key: &String| tags.iter().any(|tag| tag.key.eq_ignore_ascii_case(key));
         if !tags.is_empty()
-            && let Some(keys) = self.context.get("aws:TagKeys")
+            && let Some(keys) = self.context.get(global_keys::TAG_KEYS)
             && !keys.as_slice().iter().all(has_tag)
         {
             return Err(invalid("each key in aws:TagKeys needs a value in aws:RequestTag/KEY"));

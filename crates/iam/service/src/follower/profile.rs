@@ -11,7 +11,7 @@ use tidegate_model::{
     record::Cluster,
     sign_in::sign_in_session_name,
 };
-use tidegate_policy::Context;
+use tidegate_policy::{Context, global_keys};
 
 use super::membership::MembershipOutline;
 use crate::{Caller, View, is_operator};
@@ -100,7 +100,7 @@ impl Profile {
             .retain(|entry| sign_in_session_name(core::slice::from_ref(entry)).is_some());
         let mut context = Context::default();
         for (key, value) in caller.context.iter() {
-            if !matches!(key, "aws:currenttime" | "aws:epochtime") {
+            if global_keys::source(key) != Some(global_keys::Source::Clock) {
                 context.insert(key, value.clone());
             }
         }

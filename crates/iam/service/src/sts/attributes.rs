@@ -2,7 +2,7 @@
 
 use tidegate_authn::{SessionAttributes, SessionTag};
 use tidegate_model::{CallerRef, DUPLICATE_TAG_KEYS, Rejection, RejectionKind, record::Tag};
-use tidegate_policy::{Context, Value};
+use tidegate_policy::{Context, Value, global_keys};
 
 use super::invalid;
 use crate::ServiceError;
@@ -127,11 +127,12 @@ pub fn add_session_context_keys(
 ) {
     context.mark_iam_tag_keys(tidegate_policy::TagKeyCase::Ignored);
     for tag in requested {
-        context.insert(&format!("aws:RequestTag/{}", tag.key), tag.value.as_str());
+        context
+            .insert(&global_keys::tag_key(global_keys::REQUEST_TAG, &tag.key), tag.value.as_str());
     }
     if !requested.is_empty() {
         let keys: Vec<String> = requested.iter().map(|tag| tag.key.clone()).collect();
-        context.insert("aws:TagKeys", Value::Many(keys));
+        context.insert(global_keys::TAG_KEYS, Value::Many(keys));
     }
     if !transitive.is_empty() {
         context.insert("sts:TransitiveTagKeys", Value::Many(transitive.to_vec()));

@@ -9,7 +9,7 @@ use tidegate_base::{AccountId, Arn};
 use tidegate_model::{AccountState, EntityKind, record::Role, resource::trusts_service};
 use tidegate_policy::{
     Action, Budget, CompiledPolicy, Context, Decision, Guardrails, PolicySet, PolicySource,
-    Principal, Request, ResourceFacts,
+    Principal, Request, ResourceFacts, global_keys,
 };
 
 use crate::{
@@ -61,7 +61,7 @@ pub(crate) fn service_can_assume(
     mut context: Context,
 ) -> Result<bool, ServiceError> {
     for (key, value) in super::role_facts(role, &mut context).tags {
-        context.insert(&format!("aws:ResourceTag/{key}"), &*value);
+        context.insert(&global_keys::tag_key(global_keys::RESOURCE_TAG, &key), &*value);
     }
     view.add_source_organization(state.id(), &mut context);
     let membership = view.membership(state.id());

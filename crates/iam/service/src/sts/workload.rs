@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use tidegate_authn::{ClusterKey, FederationKey, SessionFederation};
 use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{AccountState, EntityKind, record::Role};
-use tidegate_policy::{Assumption, PolicyDocument, UnknownKeys};
+use tidegate_policy::{Assumption, PolicyDocument, UnknownKeys, global_keys};
 
 use super::{
     AssumedRole, check_session_name,
@@ -192,11 +192,11 @@ fn check_trust(
     now: UnixMillis,
 ) -> Result<(), ServiceError> {
     let mut context = default_context_keys(now)
-        .with("aws:SecureTransport", true)
+        .with(global_keys::SECURE_TRANSPORT, true)
         .with("sts:RoleSessionName", session_name);
     // A test has no workload, so it may stand for any. Outside an organization, its policies may
     // also name the one that they are deployed in.
-    let mut undetermined = vec!["aws:SourceArn".to_owned()];
+    let mut undetermined = vec![global_keys::SOURCE_ARN.to_owned()];
     if view.membership(state.id()).is_none() {
         undetermined.push("aws:SourceOrg*".to_owned());
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tidegate_base::{UnixMillis, parse_date};
+use tidegate_policy::global_keys;
 
 use super::{
     acl,
@@ -60,11 +61,12 @@ pub(crate) fn determined_keys(profile: Profile) -> Vec<String> {
         CONDITION_HEADERS.into_iter().chain(ACL_HEADERS).chain(OTHER_KEYS).chain(ABSENT_KEYS);
     let mut keys: Vec<String> = names.map(|name| format!("s3:{name}")).collect();
     // No tags are forwarded with `CreateBucket`.
-    keys.extend(["aws:RequestTag/*", "aws:TagKeys"].map(String::from));
+    keys.push(global_keys::tag_key(global_keys::REQUEST_TAG, "*"));
+    keys.push(global_keys::TAG_KEYS.to_owned());
     if matches!(profile, Profile::Garage | Profile::Rclone) {
         // These stores have no tags.
-        let tags = ["aws:ResourceTag/*", "s3:BucketTag/*", "s3:ExistingObjectTag/*"];
-        keys.extend(tags.map(String::from));
+        let prefixes = [global_keys::RESOURCE_TAG, "s3:BucketTag/", "s3:ExistingObjectTag/"];
+        keys.extend(prefixes.map(|prefix| global_keys::tag_key(prefix, "*")));
     }
     keys
 }

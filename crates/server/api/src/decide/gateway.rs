@@ -14,7 +14,7 @@ use tidegate_cluster::Cluster;
 use tidegate_gateway_protocol::s3::Operation;
 use tidegate_model::{RegisteredResource, registered_resource::Registration};
 use tidegate_net::{budget::source_key, fair_limiter};
-use tidegate_policy::{Budget, Context as Keys, Exhausted, UnknownKeys, WorkLimit};
+use tidegate_policy::{Budget, Context as Keys, Exhausted, UnknownKeys, WorkLimit, global_keys};
 use tidegate_replica::GroupId;
 use tidegate_service::{
     Actor, AuthenticationError, Caller, GatewayDecision, Reason, ServiceError,
@@ -389,13 +389,13 @@ impl Batch {
 impl ClientRequest {
     fn condition_keys(&self, api: &Api) -> Keys {
         let mut keys = Keys::default()
-            .with("aws:SecureTransport", self.is_secure)
+            .with(global_keys::SECURE_TRANSPORT, self.is_secure)
             .with_fallback(api.global_keys.for_decisions(&api.cluster));
         let texts = [
-            ("aws:RequestedRegion", &self.region),
-            ("aws:SourceIp", &self.address),
-            ("aws:UserAgent", &self.user_agent),
-            ("aws:Referer", &self.referer),
+            (global_keys::REQUESTED_REGION, &self.region),
+            (global_keys::SOURCE_IP, &self.address),
+            (global_keys::USER_AGENT, &self.user_agent),
+            (global_keys::REFERER, &self.referer),
         ];
         for (key, value) in texts.into_iter().filter(|(_, value)| !value.is_empty()) {
             keys.insert(key, value.as_str());

@@ -7,7 +7,9 @@ use tidegate_audit::{Event, truncate_text};
 use tidegate_base::UnixMillis;
 use tidegate_cluster::{Cluster, ClusterHandle, config::audit as config};
 use tidegate_net::{platform::random_id, telemetry::metrics::EffectLabel};
-use tidegate_policy::{Decision, Effect, SessionContext, plan::Filter, wildcard_matches};
+use tidegate_policy::{
+    Decision, Effect, SessionContext, global_keys, plan::Filter, wildcard_matches,
+};
 use tidegate_service::{
     AuthorizationResponse, Caller, PermissionCheck, Plan, ServiceError, open_caller_token,
 };
@@ -79,7 +81,7 @@ fn describe(
     };
     for (name, text) in [
         ("subject", session_key(SessionContext::SUBJECT_KEY)),
-        ("provider", session_key("aws:FederatedProvider")),
+        ("provider", session_key(global_keys::FEDERATED_PROVIDER)),
         ("resourceOwner", request.resource_owner.as_str()),
         ("resourcePolicy", request.resource_policy.as_str()),
     ] {
@@ -193,8 +195,8 @@ fn data_event(
         name: name.to_owned(),
         region: cluster.region.to_string(),
         identity: facts::identity(caller),
-        address: context("aws:SourceIp"),
-        user_agent: context("aws:UserAgent"),
+        address: context(global_keys::SOURCE_IP),
+        user_agent: context(global_keys::USER_AGENT),
         request: parameters.to_string(),
         read_only: true,
         is_data: true,

@@ -1,6 +1,7 @@
 //! The access key and password sections of a user's page.
 
 use tidegate_base::UnixMillis;
+use tidegate_policy::global_keys;
 use tidegate_proto::{audit::v1::LookupEventsRequest, iam::v1 as pb};
 
 use super::{create::password::sign_in_link, storage, user_status::MFA_ACTION};
@@ -98,7 +99,7 @@ pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
     let lacks_mfa = principal
         .session
         .as_ref()
-        .is_some_and(|session| session.get("aws:MultiFactorAuthAge").is_none());
+        .is_some_and(|session| session.get(global_keys::MULTI_FACTOR_AUTH_AGE).is_none());
     let may_need_mfa = *principal.arn == *arn && lacks_mfa && !ctx.may("iam:CreateAccessKey", arn);
     section.into_html_or(if may_need_mfa {
         "No access keys. Your policies may allow creating one after you sign in with MFA."

@@ -1,6 +1,6 @@
 //! The sections for a console user's sessions, MFA devices and lockout.
 
-use tidegate_policy::PrincipalKind;
+use tidegate_policy::{PrincipalKind, global_keys};
 use tidegate_proto::iam::v1 as pb;
 
 use super::sign_in_settings::SERVICE;
@@ -168,7 +168,7 @@ fn root_recovery(ctx: &PageContext<'_>, due: prost_types::Timestamp) -> Html {
 /// Returns a row if the session did not use MFA. Adding a device does not change that.
 fn sign_in_again_row(ctx: &PageContext<'_>) -> Option<Row> {
     let principal = &ctx.viewer.principal;
-    if principal.session.as_ref()?.get("aws:MultiFactorAuthAge").is_some() {
+    if principal.session.as_ref()?.get(global_keys::MULTI_FACTOR_AUTH_AGE).is_some() {
         return None;
     }
     let url = match principal.username.as_deref() {

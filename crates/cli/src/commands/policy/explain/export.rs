@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use tidegate_base::{AccountId, ArnRef};
-use tidegate_policy::{Principal, PrincipalKind, ResourceFacts};
+use tidegate_policy::{Principal, PrincipalKind, ResourceFacts, global_keys};
 use tidegate_policy_analysis::{
     cases::ResolvedCase,
     reachability::{Target, depends_on_resource_policy},
@@ -102,7 +102,8 @@ fn add_resource(
     facts.policy_must_allow |= is_assumed || policy_must_allow(resource);
     // The facts replace the context as the source of the resource's tags.
     for (key, value) in case.context.iter() {
-        let tag = key.strip_prefix("aws:resourcetag/").zip(value.as_slice().first());
+        let tag =
+            global_keys::tag_name(key, global_keys::RESOURCE_TAG).zip(value.as_slice().first());
         facts.tags.extend(tag.map(|(key, value)| (key.into(), value.as_str().into())));
     }
     let Some(owner) = owner else { return Ok(()) };

@@ -10,7 +10,7 @@ use std::{
 };
 
 use tidegate_policy::{
-    Action, CompiledPolicy, Context, Effect, Principal, Request, StatementEffect,
+    Action, CompiledPolicy, Context, Effect, Principal, Request, StatementEffect, global_keys,
 };
 
 use super::escalation::allows_step;
@@ -231,8 +231,8 @@ impl AccountState {
         }
         // Administrators are often required to use MFA, which is within their power.
         let context = Context::default()
-            .with("aws:MultiFactorAuthPresent", true)
-            .with("aws:SecureTransport", true);
+            .with(global_keys::MULTI_FACTOR_AUTH_PRESENT, true)
+            .with(global_keys::SECURE_TRANSPORT, true);
         GRANTING_ACTIONS.into_iter().filter_map(|name| Action::parse(name).ok()).any(|action| {
             let request = Request::new(principal, &action, &principal.arn, &context);
             resolved.authorize(&request).effect == Effect::Allow

@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
 use tidegate_net::forwarded::{self, HttpProxies, UnknownClient};
+use tidegate_policy::global_keys;
 use tidegate_service::{Caller, Reason};
 
 // Public so that they can be fuzzed.
@@ -176,8 +177,8 @@ impl ClientRequest {
     ) -> Result<Vec<(String, Vec<String>)>, UnknownClient> {
         let (address, is_secure) = self.client(proxies)?;
         let connection = [
-            ("aws:SecureTransport", Some(is_secure.to_string())),
-            ("aws:SourceIp", address.map(|address| address.to_canonical().to_string())),
+            (global_keys::SECURE_TRANSPORT, Some(is_secure.to_string())),
+            (global_keys::SOURCE_IP, address.map(|address| address.to_canonical().to_string())),
         ];
         let headers = HEADER_KEYS.map(|(key, name)| (key, self.headers.get(name).cloned()));
         let keys = connection.into_iter().chain(headers);

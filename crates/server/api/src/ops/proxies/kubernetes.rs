@@ -9,7 +9,7 @@ use http::{Request, Uri, header::HOST, request::Parts};
 use tidegate_aws_protocol::Code;
 use tidegate_base::{AccountId, percent_decode, text::trim_credential};
 use tidegate_model::EntityKind;
-use tidegate_policy::PrincipalKind;
+use tidegate_policy::{PrincipalKind, global_keys};
 use tidegate_service::{Caller, Reason, ServiceError};
 
 use super::{count_failure, count_rejection, decide};
@@ -135,7 +135,7 @@ async fn admit(
         action: ACTION.to_owned(),
         resource: cluster.arn(caller.state.partition()),
         // An API server serves only HTTPS.
-        context: vec![("aws:SecureTransport".to_owned(), vec!["true".to_owned()])],
+        context: vec![(global_keys::SECURE_TRANSPORT.to_owned(), vec!["true".to_owned()])],
         ..AuthorizationRequest::default()
     };
     let (outcome, metadata) = decide(cx, &mut caller, request, &cx.options().consistency).await?;

@@ -6,7 +6,7 @@ use tidegate_aws_protocol::{Code, Fields, Value};
 use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{AccountState, EntityKind};
 use tidegate_policy::{
-    Budget, PolicySet, WorkLimit,
+    Budget, PolicySet, WorkLimit, global_keys,
     simulate::{
         self, ContextEntry, SimulationError, SimulationRequest, SimulationResponse,
         SimulationSource, context_keys, principal_context_keys,
@@ -52,15 +52,15 @@ fn request(input: &Fields) -> Result<SimulationRequest, ApiError> {
 /// Adds the global condition keys that the request does not set, because services treat the results
 /// as decisions.
 fn add_global_keys(caller: &Caller, now: UnixMillis, request: &mut SimulationRequest) {
-    let mut global_keys = default_context_keys(now);
+    let mut defaults = default_context_keys(now);
     if let Some(organization) = caller.membership.as_ref().map(|member| &member.organization) {
-        global_keys.insert("aws:PrincipalOrgID", organization.id());
-        global_keys.insert("aws:PrincipalOrgPaths", organization.paths().to_vec());
+        defaults.insert(global_keys::PRINCIPAL_ORG_ID, organization.id());
+        defaults.insert(global_keys::PRINCIPAL_ORG_PATHS, organization.paths().to_vec());
     }
     let is_set = |entries: &[ContextEntry], key: &str| {
         entries.iter().any(|entry| entry.context_key_name.eq_ignore_ascii_case(key))
     };
-    for (key, value) in global_keys.iter() {
+    for (key, value) in defaults.iter() {
         if !is_set(&request.context_entries, key) {
             request.context_entries.push(ContextEntry {
                 context_key_name: key.to_owned(),
