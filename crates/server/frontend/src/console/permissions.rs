@@ -4,14 +4,16 @@ use tidegate_api::{Service, decide::INLINE_STEPS};
 use tidegate_aws_protocol::GLOBAL_REGION;
 use tidegate_console::node::{Permission, PermissionHint, PermissionTarget};
 use tidegate_model::{RequiredPermission, TargetResource};
-use tidegate_policy::{Action, Decision, Effect, PolicySource, PrincipalKind, Request, WorkLimit};
+use tidegate_policy::{
+    Action, Decision, Effect, PolicySource, PrincipalKind, Request, WorkLimit, global_keys,
+};
 use tidegate_service::{Caller, check_permissions, predict};
 
 use super::agent::ConsoleAgent;
 
-/// The condition keys whose values depend on the fields of a form, in lower case.
+/// The condition keys whose values depend on the fields of a form.
 const FORM_KEYS: [&str; 4] =
-    ["iam:policyarn", "iam:permissionsboundary", "aws:requesttag", "aws:tagkeys"];
+    ["iam:PolicyARN", "iam:PermissionsBoundary", global_keys::REQUEST_TAG, global_keys::TAG_KEYS];
 
 impl ConsoleAgent<'_> {
     /// Returns the caller with the condition keys of a request for `action`.
@@ -77,10 +79,10 @@ fn depends_on_form(caller: &Caller, action: &str, decision: &Decision, is_new: b
     let policies = &caller.resolved.policies;
     let scps = caller.membership.iter().flat_map(|member| &member.service_control);
     let lists = policies.session.iter().chain(scps).flatten();
-    let mut all = policies.identity.iter().chain(&policies.boundary).chain(lists);
-    let uses_form_keys = all.any(|policy| {
-        let text = policy.text().to_ascii_lowercase();
-        FORM_KEYS.iter().any(|key| text.contains(key))
+    let all = policies.identity.iter().chain(&policies.boundary).chain(lists);
+    let uses_form_keys = all.flat_map(|policy| policy.referenced_keys()).any(|key| {
+        let name = key.to_string();
+        FORM_KEYS.iter().any(|listed| global_keys::is(&name, listed))
     });
     (uses_form_keys || (is_new && decision.effect == Effect::ImplicitDeny))
         && (caller.resolved.principal.kind == PrincipalKind::Root && caller.has_scps()

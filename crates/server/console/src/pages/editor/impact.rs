@@ -9,7 +9,7 @@ use std::{
 use tidegate_model::{AccountState, EntityKind, ResolvedCaller};
 use tidegate_policy::{
     CompiledPolicy, Effect, PolicyDocument, PolicyKind, PolicySet, PolicySource, PrincipalKind,
-    authorize, iam_arn,
+    authorize, global_keys::Source, iam_arn,
 };
 use tidegate_policy_analysis::{
     reachability::{
@@ -33,8 +33,6 @@ const TIME_BUDGET_MS: u64 = 10_000;
 const COUNTED_LOSSES_MAX: usize = 40;
 /// Maximum number of gains, and of losses, shown.
 const EFFECTS_MAX: usize = 20;
-/// A policy that contains one of these strings may evaluate differently for different principals.
-const PRINCIPAL_SPECIFIC_MARKERS: [&str; 4] = ["${", "aws:principal", "aws:user", "\\u"];
 
 #[derive(Default)]
 pub(super) struct Impact {
@@ -386,9 +384,11 @@ fn classify(
     Ok(Affected { classes, total: affected.len(), scps: account.service_control, unknown })
 }
 
+/// Returns `true` if a policy may evaluate differently for different principals.
 fn is_principal_specific(policy: &CompiledPolicy) -> bool {
-    let text = policy.text().to_ascii_lowercase();
-    PRINCIPAL_SPECIFIC_MARKERS.iter().any(|marker| text.contains(marker))
+    policy
+        .referenced_keys()
+        .any(|key| key.global().is_some_and(|row| row.source == Source::Principal))
 }
 
 /// Replaces every occurrence of the edited policy with the draft, or adds the draft if it is new.
