@@ -15,6 +15,7 @@ use tidegate_policy::{
     explain,
 };
 
+/// Runs one case. A case that is marked `known` is expected to fail, and fails if it passes.
 pub(crate) fn run_case(file: &FileSpec, case: &CaseSpec, loader: Loader<'_>) -> Verdict {
     let mismatches = if case.document.is_some() {
         check_document(file, case, loader).into_iter().collect()

@@ -1,4 +1,11 @@
 //! State shared by all searches of one report: the accounts, the caches and the work meter.
+//!
+//! An *entity* is a user, role, group or policy, and an *identity* is one set of credentials for
+//! it. A [`Step`] is one API call of a path, and a [`Hop`] is the steps from one identity to the
+//! next. A [`Condition`] is something that a path needs, such as an MFA code or a running instance.
+//!
+//! The meter counts *work*, of which one unit is about one policy evaluation. Its own "steps" are
+//! the evaluator's much smaller unit of computation.
 
 use core::cell::{Cell, RefCell};
 use std::{
@@ -30,7 +37,7 @@ const EVALUATION_STEPS_MAX: u64 = 100_000_000;
 /// The work between two calls of `should_continue`.
 const POLL_INTERVAL: usize = 256;
 
-/// The context of every evaluation. The other modules add its methods.
+/// The input and the caches of a search. The other modules add its methods.
 pub(super) struct Engine<'a> {
     pub(super) input: &'a Snapshot,
     pub(super) options: &'a Options,
@@ -40,13 +47,15 @@ pub(super) struct Engine<'a> {
     pub(super) context: Arc<Context>,
     /// [`ALLOW_ALL`].
     pub(super) allow_all: Rc<Policy>,
-    /// The entities that can lose their names, with the other ARNs that each can get. It is empty
-    /// except while the upper bound examines renaming.
+    /// The other ARNs that each entity can get by being renamed. It is filled only while the search
+    /// estimates the most that a principal could reach.
     pub(super) aliases: RefCell<BTreeMap<Rc<str>, BTreeSet<Rc<str>>>>,
-    /// The conditions that no caller can meet. It is empty except during a search for a path that
-    /// avoids the conditions of existing access, which shares no identities or hops with others.
+    /// The conditions that the current search treats as impossible. If a principal is already an
+    /// administrator with MFA, for example, a second search looks for a path that needs no MFA.
+    /// Such a search bypasses the caches of identities and hops.
     pub(super) withheld: RefCell<Vec<Condition>>,
     identities: Cache<IdentityKey, Rc<Identity>>,
+    /// The hops of one kind that start at an identity.
     pub(super) hops: Cache<(IdentityKey, HopKind), Rc<[Hop]>>,
     /// The requests in which a service assumes a role, by the role's ARN and the service.
     pub(super) service_trust: Cache<(Rc<str>, String), Option<Step>>,
@@ -105,13 +114,15 @@ impl<'a> Engine<'a> {
         self.aliases.borrow().get(&entity.arn).cloned().unwrap_or_default()
     }
 
-    /// Counts text that an identity has memoized toward the caches that keep identities alive.
+    /// Counts text that an identity has memoized toward the size of the caches. Both of these can
+    /// keep the identity alive, so the text counts toward each.
     pub(super) fn count_memo(&self, bytes: usize) {
         self.identities.count_bytes(bytes);
         self.hops.count_bytes(bytes);
     }
 
-    /// Returns `true` if results for `entity` are valid in other searches.
+    /// Returns `true` if results for `entity` are valid in other searches. They are not if a path
+    /// has created or edited the entity.
     pub(super) fn is_shared(&self, entity: &Entity) -> bool {
         entity.is_original && self.withheld.borrow().is_empty()
     }
@@ -172,8 +183,8 @@ impl Meter<'_> {
     }
 
     /// Counts `steps` toward the next poll without charging them, so it also works between phases.
-    /// Returns `false` once stopped. No request is allowed and no bound holds after that, so the
-    /// caller can leave its result incomplete.
+    /// Returns `false` once stopped. Every result is reported as unknown after that, so the caller
+    /// can leave its own incomplete.
     pub(super) fn tick(&self, steps: usize) -> bool {
         let total = self.uncharged.get().saturating_add(steps);
         let is_due = total >= POLL_INTERVAL * STEPS_PER_WORK;

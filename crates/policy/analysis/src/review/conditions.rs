@@ -12,8 +12,11 @@ use crate::{
     snapshot::StoredPolicy,
 };
 
-/// Returns `true` if `grant` may allow a request that only their conditions keep the `earlier`
-/// grants from allowing. The principals of all these statements are ignored.
+/// Returns `true` if `grant` may allow a request that the `earlier` grants denied only because of
+/// their conditions.
+///
+/// The principals of all statements are ignored, so the caller passes only the earlier grants that
+/// concern the same principal, or that `grant` replaces.
 pub(super) fn is_loosened(grant: &PolicyStatement, earlier: &[&PolicyStatement]) -> bool {
     if earlier.iter().all(|statement| statement.parsed.conditions.is_empty()) {
         return false;
@@ -23,7 +26,8 @@ pub(super) fn is_loosened(grant: &PolicyStatement, earlier: &[&PolicyStatement])
 }
 
 fn compare(grant: &PolicyStatement, earlier: &[&PolicyStatement]) -> Option<bool> {
-    // A boundary intersects two policies.
+    // These policies allow the requests that `grant` allows, and that the earlier grants would
+    // allow without their conditions. A permissions boundary expresses that intersection.
     let new_within_earlier = PolicySet {
         identity: vec![as_identity_policy(&[grant], &[])?],
         boundary: Some(as_identity_policy(earlier, &["Condition"])?),
@@ -31,6 +35,7 @@ fn compare(grant: &PolicyStatement, earlier: &[&PolicyStatement]) -> Option<bool
     };
     let old =
         PolicySet { identity: vec![as_identity_policy(earlier, &[])?], ..PolicySet::default() };
+    // This caller stands for any principal of any account, so its account ID is only an example.
     let anyone = Caller::any_in_account(CallerKind::AnyAccount, "*", AccountId::from_u64(1).ok()?);
     Some(may_allow_class_more(&new_within_earlier, &old, &anyone.into()))
 }
@@ -46,6 +51,7 @@ fn as_identity_policy(
         for name in ["Principal", "NotPrincipal"].iter().chain(omitted) {
             elements.remove(*name);
         }
+        // A trust policy has no `Resource` element, but an identity policy needs one.
         if statement.parsed.resources.listed().is_empty() {
             elements.insert("Resource".to_owned(), "*".into());
         }

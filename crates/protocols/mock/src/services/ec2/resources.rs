@@ -109,7 +109,8 @@ const NETWORK_INTERFACE: Attachable = Attachable {
 
 impl Evaluator<'_> {
     /// Returns the ARNs that the value of a member stands for. `prefix` is the start of an ARN with
-    /// the expected type, or empty if an ID can have any type.
+    /// the expected type, or empty if an ID can have any type. `path` is the member's name, after
+    /// those of its parents and a dot.
     pub(in crate::services) fn ec2_resources(
         &self,
         prefix: &str,
@@ -118,7 +119,8 @@ impl Evaluator<'_> {
     ) -> Result<Vec<String>, Stop> {
         let mut kind = resource_type(prefix);
         let mut member = path.rsplit('.').next().unwrap_or(path);
-        // The ARN of a key pair has its name, so its ID needs a look-up in any member.
+        // A key pair's ARN has its name and not its ID. Whichever member contains such an ID is
+        // therefore resolved like `KeyPairId`, by looking up the name.
         if kind.is_empty() && text.starts_with("key-") {
             kind = "key-pair";
             member = "KeyPairId";
@@ -143,8 +145,8 @@ impl Evaluator<'_> {
         Ok(vec![format!("{prefix}{text}")])
     }
 
-    /// Adds the resources in a member that the action supports, but that an unreviewed mapping
-    /// omits. Most mappings have only the required resources.
+    /// Adds a permission for each ID in a member whose resource type the action supports. The
+    /// generated table of operations usually lists only the required resources.
     pub(super) fn add_named_resources(
         &self,
         member: &str,
@@ -170,7 +172,8 @@ impl Evaluator<'_> {
                 let mut permission = Permission::new(&action, arn(self.scope, kind, id));
                 let is_mapped =
                     permissions.iter().any(|other| other.resource == permission.resource);
-                if !is_mapped && listed_keys(&permission).is_some() {
+                let is_supported = listed_keys(&permission).is_some();
+                if is_supported && !is_mapped {
                     self.declare_keys(&mut permission);
                     permissions.push(permission);
                 }
@@ -221,6 +224,8 @@ impl Evaluator<'_> {
         let Some(id) = instance else { return Ok(()) };
         let subject = Subject::Ec2("DescribeInstances", vec![("InstanceId.1", id.to_owned())]);
         let state = self.look_up(subject, "reservationSet.1.instancesSet.1.instanceState.name")?;
+        // `state` is an error if the instance does not exist. The request is still authorized in
+        // full, and `fail` only keeps it from being forwarded.
         if !matches!(state, Ok("terminated")) {
             self.fail(Error::service(400, code, "The resource is attached to an instance"), ());
         }
