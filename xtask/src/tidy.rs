@@ -4,6 +4,7 @@ mod cargo;
 mod cycles;
 mod docs;
 mod file_access;
+mod global_keys;
 mod imports;
 mod layers;
 mod public_docs;
@@ -436,6 +437,7 @@ fn violations(root: &Path) -> io::Result<Vec<String>> {
     all.extend(cycles::check(&sources, cycles::EXCEPTIONS));
     all.extend(task_locals(&sources));
     all.extend(file_access::check(&sources));
+    all.extend(global_keys::check(&sources));
     all.extend(undocumented_metrics_and_settings(&sources));
     all.extend(undocumented_limits(&sources));
     all.extend(undocumented_peer_rpcs(&sources));

@@ -43,6 +43,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
             "context",
             "document",
             "error",
+            "global_keys",
             "json",
             "key",
             "parse",
@@ -54,7 +55,8 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         ],
         justification: "`PolicyDocument` has `parse` and `Display` but the parser and printer \
             are built on it; the parser reuses the evaluator's value syntax; `Context` consults \
-            the catalog, which checks values with `condition`",
+            the catalog, which checks values with `condition` and shares its types with \
+            `global_keys`",
     },
     Exception {
         directory: "crates/policy/engine",

@@ -390,7 +390,7 @@ impl Engine<'_> {
 
         let untag = |keys: &[String]| {
             let attempt = Attempt::on(&target.kind.action("Untag", ""), target);
-            let attempt = attempt.with("aws:TagKeys", Some(&keys.join("\n")));
+            let attempt = attempt.with(global_keys::TAG_KEYS, Some(&keys.join("\n")));
             let step = self.call(actor, &attempt, Call::Untag { keys: keys.to_vec() })?;
             let mut rest = target.tags.clone();
             rest.retain(|key, _| !keys.contains(key));
