@@ -33,7 +33,6 @@ mod guardrails;
 mod identities;
 mod indirect;
 mod interpretation;
-mod placeholders;
 mod proof;
 mod raw_finding;
 mod redact;
@@ -47,10 +46,11 @@ mod workloads;
 pub use acceptance::Acceptance;
 pub use change::{Change, DisabledPublicAccessBlock, Origin, UnexaminedChange, UnplacedPolicy};
 pub use finding::{Finding, Kind, ListedStatement};
-pub use placeholders::{PlaceholderKind, Placeholders, UNKNOWN_ACCOUNT};
 pub use redact::Redactor;
 pub use statements::Edit;
 pub use trusted::{Trusted, TrustedError, TrustedProvider};
+
+pub use crate::snapshot::{PlaceholderKind, Placeholders, UNKNOWN_ACCOUNT};
 
 use raw_finding::RawFinding;
 use resources::Perimeter;

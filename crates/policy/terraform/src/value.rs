@@ -112,6 +112,7 @@ impl Value {
         }
     }
 
+    /// Returns `true` for a value that is known to be null.
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
     }

@@ -9,9 +9,8 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::{
-    Context,
+    Context, Placeholders,
     finding::{Finding, Kind},
-    placeholders::Placeholders,
     raw_finding::{RawFinding, scope_entry},
 };
 

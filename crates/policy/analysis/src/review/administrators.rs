@@ -30,7 +30,7 @@ pub(super) struct Escalations {
 }
 
 impl Escalations {
-    /// Gives the finding of a workload that now runs as `role` the kind that the role's paths imply.
+    /// Raises the kind of a workload's finding if its new `role` has a path to administrator.
     pub(super) fn classify(&self, finding: &mut RawFinding, role: &str) {
         let Some(report) = &self.after else {
             finding.kind = Kind::Unknown;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidegate_base::AccountId;
 use tidegate_policy::PolicyKind;
 
-use super::placeholders::Placeholders;
+use super::Placeholders;
 use crate::snapshot::Snapshot;
 
 /// Some accounts before and after a change. Both snapshots have the same accounts.

@@ -9,10 +9,9 @@ use tidegate_policy::{
 };
 
 use super::{
-    Context,
+    Context, Placeholders,
     change::{DisabledPublicAccessBlock, UnexaminedChange, UnplacedPolicy},
     finding::Kind,
-    placeholders::Placeholders,
     proof::may_allow_more,
     raw_finding::RawFinding,
     statements::{self, Diff, Edit},

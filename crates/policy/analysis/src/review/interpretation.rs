@@ -11,10 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value};
 use tidegate_policy::{Operator, wildcard_matches};
 
-use super::{
-    placeholders::{Placeholders, UNKNOWN_ACCOUNT},
-    versions::Versions,
-};
+use super::{Placeholders, UNKNOWN_ACCOUNT, versions::Versions};
 use crate::{glob::Glob, snapshot::Snapshot};
 
 /// The prefix that makes a valid ARN of a resource that is not known at all.

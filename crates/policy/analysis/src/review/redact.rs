@@ -5,11 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use tidegate_policy::{PolicyDocument, PolicyKind};
 
-use super::{
-    change::Change,
-    interpretation::UNKNOWN_ARN,
-    placeholders::{Placeholders, UNKNOWN_ACCOUNT},
-};
+use super::{Placeholders, UNKNOWN_ACCOUNT, change::Change, interpretation::UNKNOWN_ARN};
 use crate::escalation::Rule;
 
 /// The text that replaces a sensitive value.

@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidegate_policy::{PolicyKind, PolicySet};
 
 use super::{
-    Context, conditions,
+    Context, Placeholders, conditions,
     finding::Kind,
-    placeholders::Placeholders,
     proof::may_allow_more,
     raw_finding::RawFinding,
     statements::{self, Diff, PolicyStatement, resource_policy},

@@ -124,7 +124,10 @@ fn workloads() {
 
 #[test]
 fn invalid_declarations_are_rejected() {
-    let provider = |name: &str, audience: &str, subjects: &[&str]| json!({"providers": [{"name": name, "audiences": [audience], "subjects": subjects}]});
+    let provider = |name: &str, audience: &str, subjects: &[&str]| {
+        let provider = json!({"name": name, "audiences": [audience], "subjects": subjects});
+        json!({"providers": [provider]})
+    };
     let github = "token.actions.githubusercontent.com";
     let cases = [
         (json!({"account": []}), "unknown field"),

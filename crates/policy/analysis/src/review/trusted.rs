@@ -97,6 +97,7 @@ impl Trusted {
         Ok(trusted)
     }
 
+    /// Returns `true` if nothing is declared.
     pub fn is_empty(&self) -> bool {
         self.accounts.is_empty() && self.organization.is_none() && self.providers.is_empty()
     }

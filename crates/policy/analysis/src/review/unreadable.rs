@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidegate_policy::{PolicyKind, PolicySource};
 
 use super::{
+    Placeholders,
     finding::Kind,
-    placeholders::Placeholders,
     raw_finding::RawFinding,
     statements::{self, PolicyStatement},
     versions::Versions,

@@ -8,10 +8,9 @@ use std::collections::BTreeSet;
 use tidegate_base::AccountId;
 
 use super::{
-    Context,
+    Context, Placeholders,
     administrators::Escalations,
     finding::Kind,
-    placeholders::Placeholders,
     raw_finding::RawFinding,
     statements::{self, Diff, Edit, PolicyStatement},
     versions::Versions,

@@ -18,6 +18,7 @@ pub enum Segment {
 }
 
 impl Text {
+    /// Returns the known and the unknown parts, in order.
     pub fn segments(&self) -> &[Segment] {
         &self.0
     }

@@ -45,7 +45,10 @@ pub(super) fn bucket_policy(run: &mut Run) {
 pub(super) fn guardrail(run: &mut Run) {
     let before = Policy::random(run, PolicyKind::ServiceControl);
     let after = before.edited(run);
-    let values = |policy: &Policy| json!({"id": "p-1", "name": "a", "type": "SERVICE_CONTROL_POLICY", "content": policy.text()});
+    let values = |policy: &Policy| {
+        let content = policy.text();
+        json!({"id": "p-1", "name": "a", "type": "SERVICE_CONTROL_POLICY", "content": content})
+    };
     run.write("plan.json", &plan("aws_organizations_policy", &values(&before), &values(&after)));
     let output = run.analyze(&format!("review plan.json --account-id {HOME} --fail-on guardrail"));
 

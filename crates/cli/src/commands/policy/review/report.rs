@@ -21,6 +21,8 @@ const MARKDOWN_BYTES_MAX: usize = 28_000;
 const SECTION_BYTES_MIN: usize = 1_200;
 /// The statements and addresses that are listed for a finding.
 const LISTED_MAX: usize = 8;
+/// The lines of one statement.
+const STATEMENT_LINES_MAX: usize = 50;
 /// The characters of one line. A longer one keeps its start and its end.
 const LINE_LEN_MAX: usize = 600;
 /// The length above which a statement takes several lines.
@@ -30,7 +32,7 @@ const ACCOUNTS_PER_LINE: usize = 6;
 const RESOLVE_HINT: &str = "A finding that depends on an unknown value cannot be accepted yet. Add \
                             `--resolve DIR` to fill in such values, and to accept the rest.";
 const WRITE_VALUE_HINT: &str = "A finding that depends on an unknown value cannot be accepted. \
-                                Write the value out, or apply the resource that it comes from first.";
+                                Write the value out, or first apply the resource it comes from.";
 const TRUST_HINT: &str = "If these accounts or identity providers are your own, declare them with \
                           `--trusted FILE`.";
 const ACCEPT_HINT: &str = "Correct the findings that are mistakes. To accept the others, run with \
@@ -272,21 +274,31 @@ fn trusted_lines(trusted: &Trusted) -> Vec<String> {
     lines
 }
 
-/// Returns `text` as one line of bounded length. Some renderers end a block at any fence, so it
-/// has none.
+/// Returns `text` as one line of bounded length.
 fn line(label: &str, text: &str) -> String {
-    let text = escape(text).replace("``", "`\\u0060");
-    let Some(omitted @ 1..) = text.chars().count().checked_sub(LINE_LEN_MAX) else {
-        return format!("{label}{text}");
-    };
+    format!("{label}{}", truncated(&escaped(text)))
+}
+
+/// Escapes line breaks and control characters. Some renderers end a block at any fence, so the
+/// result has none.
+fn escaped(text: &str) -> String {
+    escape(text).replace("``", "`\\u0060")
+}
+
+/// Cuts the middle out of a long line.
+fn truncated(text: &str) -> String {
+    let omitted = text.chars().count().saturating_sub(LINE_LEN_MAX);
+    if omitted == 0 {
+        return text.to_owned();
+    }
     let start: String = text.chars().take(LINE_LEN_MAX / 2).collect();
     let end: String = text.chars().skip(LINE_LEN_MAX / 2 + omitted).collect();
-    format!("{label}{start} [{omitted} more characters in `-o json`] {end}")
+    format!("{start} [{omitted} more characters in `-o json`] {end}")
 }
 
 fn finding_lines(finding: &Finding) -> Vec<String> {
     let addresses = finding.addresses.iter().map(|address| line("address    ", address));
-    let mut lines = shortened(addresses, "addresses");
+    let mut lines = shortened(addresses, LISTED_MAX, "addresses");
     if let Some(principal) = &finding.principal {
         lines.push(line("principal  ", principal));
     }
@@ -296,7 +308,7 @@ fn finding_lines(finding: &Finding) -> Vec<String> {
     lines.extend(finding.details.iter().map(|detail| line("# ", detail)));
 
     let runs = finding.statements.chunk_by(|a, b| a.change == b.change && a.policy == b.policy);
-    for statement in shortened(runs.flat_map(statement_lines), "statements") {
+    for statement in shortened(runs.flat_map(statement_lines), LISTED_MAX, "statements") {
         lines.extend(wrapped(&statement));
     }
     lines
@@ -311,12 +323,12 @@ fn wrapped(line: &str) -> Vec<String> {
             text = text.replace(word, &format!("\n{sign}  {word}"));
         }
     }
-    text.lines().map(str::to_owned).collect()
+    shortened(text.lines().map(truncated), STATEMENT_LINES_MAX, "conditions")
 }
 
-/// Returns the first lines of `all`, and one that counts the rest.
-fn shortened(mut all: impl Iterator<Item = String>, noun: &str) -> Vec<String> {
-    let mut lines: Vec<_> = all.by_ref().take(LISTED_MAX).collect();
+/// Returns the first `limit` lines of `all`, and one that counts the rest.
+fn shortened(mut all: impl Iterator<Item = String>, limit: usize, noun: &str) -> Vec<String> {
+    let mut lines: Vec<_> = all.by_ref().take(limit).collect();
     let more = all.count();
     if more > 0 {
         lines.push(format!("! {more} more {noun}; `-o json` lists them"));
@@ -341,5 +353,6 @@ fn statement_lines(statements: &[ListedStatement]) -> Vec<String> {
     }
     let is_limit = matches!(kind, "boundary" | "SCP" | "RCP");
     let label = if is_limit { format!("{sign}{kind}: ") } else { sign.to_owned() };
-    statements.iter().map(|statement| line(&label, &statement.text)).collect()
+    // A long statement is truncated only after it is wrapped, so that no condition is hidden.
+    statements.iter().map(|statement| format!("{label}{}", escaped(&statement.text))).collect()
 }

@@ -6,7 +6,10 @@ use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::iam_arn;
 
 use super::Entity;
-use crate::{escalation::ServiceStep, review::Placeholders, snapshot};
+use crate::{
+    escalation::ServiceStep,
+    snapshot::{self, Placeholders},
+};
 
 /// A workload that runs as some role.
 pub(crate) struct Link {

@@ -19,9 +19,8 @@ use crate::{
         simplify::has_deny,
     },
     review::{
-        conditions,
+        Placeholders, conditions,
         finding::Kind,
-        placeholders::Placeholders,
         proof::search,
         statements::{Diff, PolicyStatement},
         trusted::Trusted,

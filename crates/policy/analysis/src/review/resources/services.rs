@@ -14,7 +14,7 @@ use tidegate_policy::{
 };
 
 use crate::review::{
-    placeholders::Placeholders,
+    Placeholders,
     statements::{Edit, PolicyStatement},
 };
 

@@ -184,13 +184,14 @@ impl Role {
         });
         let attached = self.attached.iter().map(|arn| json!({"PolicyArn": expand(arn)}));
         let tags = self.tags.iter().map(|(key, value)| json!({"Key": key, "Value": expand(value)}));
+        let boundary = self.boundary.as_ref().map(|arn| json!({"PermissionsBoundaryArn": arn}));
         json!({
             "Arn": format!("{IAM}role/{name}"),
             "RoleId": format!("AROA{:A<17}", name.to_uppercase()),
             "AssumeRolePolicyDocument": document(&trust, PolicyKind::Trust),
             "RolePolicyList": inline.collect::<Vec<_>>(),
             "AttachedManagedPolicies": attached.collect::<Vec<_>>(),
-            "PermissionsBoundary": self.boundary.as_ref().map(|a| json!({"PermissionsBoundaryArn": a})),
+            "PermissionsBoundary": boundary,
             "Tags": tags.collect::<Vec<_>>(),
         })
     }

@@ -67,13 +67,13 @@ impl Placeholders {
     }
 
     /// Returns `true` if the key or a value of a condition can be any text.
-    pub(super) fn is_arbitrary_condition(condition: &ConditionEntry) -> bool {
+    pub(crate) fn is_arbitrary_condition(condition: &ConditionEntry) -> bool {
         Self::is_arbitrary(&condition.key)
             || condition.values.iter().any(|value| Self::is_arbitrary(value))
     }
 
     /// Returns `true` if any element of a statement has a value that can be any text.
-    pub(super) fn has_arbitrary_value(statement: &Statement) -> bool {
+    pub(crate) fn has_arbitrary_value(statement: &Statement) -> bool {
         let principals = statement.principals.listed().iter().map(|(_, name)| name);
         let mut values =
             principals.chain(statement.actions.listed()).chain(statement.resources.listed());
