@@ -42,6 +42,7 @@ supply_a_source:
   - lambda.alarms.cloudwatch
   - lex
   - lexv2
+  - logdelivery.elasticloadbalancing
   - logging.s3
   - logs
   - macie
@@ -63,17 +64,17 @@ exceptions:
   # These requests have no source, so a condition on it would break them.
   - { service: events, resources: [sns, kms] }
   # The encryption context identifies the trail or the log group.
-  - { service: cloudtrail, resources: [kms] }
-  - { service: logs, resources: [kms] }
+  - { service: cloudtrail, resources: [kms], condition_key: "kms:EncryptionContext:" }
+  - { service: logs, resources: [kms], condition_key: "kms:EncryptionContext:" }
   # The object's key starts with the account of the load balancer.
-  - { service: logdelivery.elasticloadbalancing, resources: [s3] }
+  - { service: logdelivery.elasticloadbalancing, resources: [s3], account_folder: AWSLogs }
   # The account that deploys the function needs its own access to the image or the code.
   - { service: lambda, resources: [ecr] }
   - { service: edgelambda }
   - { service: replicator.lambda }
-  # A skill is identified by `lambda:EventSourceToken`.
-  - { service: alexa-appkit }
-  - { service: alexa-connectedhome }
+  # The token identifies the skill.
+  - { service: alexa-appkit, condition_key: "lambda:EventSourceToken" }
+  - { service: alexa-connectedhome, condition_key: "lambda:EventSourceToken" }
   # These use a role or a grant of the account that they act for.
   - { service: autoscaling }
   - { service: codebuild, resources: [ecr] }

@@ -155,6 +155,7 @@ fn compare(snapshots: Versions<&Snapshot>, context: &Context<'_>) -> Vec<RawFind
         findings.extend(resources::examine(accounts, context));
         findings.extend(identities::examine(accounts, context));
     }
+    workloads::promote_code_changes(&mut findings, snapshots.after, &escalations);
     findings.extend(workloads::examine(snapshots, &escalations, context));
     indirect::promote(&mut findings, snapshots, &escalations.existing_administrators, context);
 

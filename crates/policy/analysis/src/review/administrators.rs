@@ -30,6 +30,13 @@ pub(super) struct Escalations {
 }
 
 impl Escalations {
+    /// Returns `true` if `role` is known to be an administrator, or to have a path to one.
+    pub(super) fn is_privileged(&self, role: &str) -> bool {
+        match &self.after {
+            Some(report) => best_path(report, role).is_some(),
+            None => self.existing_administrators.contains(role),
+        }
+    }
     /// Raises the kind of a workload's finding if its new `role` has a path to administrator.
     pub(super) fn classify(&self, finding: &mut RawFinding, role: &str) {
         let Some(report) = &self.after else {

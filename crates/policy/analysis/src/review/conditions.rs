@@ -3,14 +3,10 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use tidegate_base::AccountId;
 use tidegate_policy::{CompiledPolicy, PolicyKind, PolicySet, PolicySource};
 
-use super::{proof::may_allow_class_more, statements::PolicyStatement};
-use crate::{
-    reachability::{Caller, CallerKind},
-    snapshot::StoredPolicy,
-};
+use super::{proof::may_allow_more, statements::PolicyStatement};
+use crate::snapshot::StoredPolicy;
 
 /// Returns `true` if `grant` may allow a request that the `earlier` grants denied only because of
 /// their conditions.
@@ -35,9 +31,7 @@ fn compare(grant: &PolicyStatement, earlier: &[&PolicyStatement]) -> Option<bool
     };
     let old =
         PolicySet { identity: vec![as_identity_policy(earlier, &[])?], ..PolicySet::default() };
-    // This caller stands for any principal of any account, so its account ID is only an example.
-    let anyone = Caller::any_in_account(CallerKind::AnyAccount, "*", AccountId::from_u64(1).ok()?);
-    Some(may_allow_class_more(&new_within_earlier, &old, &anyone.into()))
+    Some(may_allow_more(&new_within_earlier, &old))
 }
 
 /// Compiles statements without their principals, and without the `omitted` elements.

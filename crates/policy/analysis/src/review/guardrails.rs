@@ -51,16 +51,20 @@ pub(super) fn examine(
     let mut all = losses(snapshots, &findings, context, assumptions);
     all.extend(findings);
     all.extend(context.change.unplaced.iter().flat_map(examine_unplaced));
-    all.extend(context.change.disabled_public_access_blocks.iter().map(disabled_block));
+    for block in &context.change.disabled_public_access_blocks {
+        all.push(disabled_block(block, context));
+    }
     all
 }
 
-fn disabled_block(block: &DisabledPublicAccessBlock) -> RawFinding {
+fn disabled_block(block: &DisabledPublicAccessBlock, context: &Context<'_>) -> RawFinding {
     let settings: Vec<&str> = block.settings.iter().map(String::as_str).collect();
     RawFinding {
         kind: Kind::Guardrail,
         resource: Some(block.resource.clone()),
         addresses: [block.address.clone()].into(),
+        // Some settings have more than two values, so an acceptance is bound to the resource.
+        scope: context.change.fingerprints.get(&block.address).cloned().into_iter().collect(),
         details: vec![format!("Block Public Access is switched off: {}", settings.join(", "))],
         ..RawFinding::default()
     }

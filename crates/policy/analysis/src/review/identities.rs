@@ -9,7 +9,7 @@ use super::{
     finding::Kind,
     proof::{is_possible, may_allow_class_more, policy_set},
     raw_finding::RawFinding,
-    statements::{self, Diff, PolicyStatement},
+    statements::{self, Diff, Edit, PolicyStatement},
     versions::{Direction, Versions},
 };
 use crate::{
@@ -99,14 +99,23 @@ fn compare_policies(
             }
         }
         if !listed.is_empty() {
-            let removed: Vec<_> = diff.removed_grants().collect();
             let is_loosened = direction == Direction::Gain
-                && (has_looser_limits
-                    || listed.iter().any(|grant| conditions::is_loosened(grant, &removed)));
+                && (has_looser_limits || listed.iter().any(|grant| drops_condition(grant, &diff)));
             findings.push(RawFinding { is_loosened, ..finding(direction.ordinary_kind(), listed) });
         }
     }
     findings
+}
+
+/// Returns `true` if `grant` loosens a condition of a removed grant, or of a kept one that lists
+/// the same action.
+fn drops_condition(grant: &PolicyStatement, diff: &Diff) -> bool {
+    let is_related = |old: &&PolicyStatement| {
+        old.is_grant()
+            && (old.edit == Edit::Removed || !old.rule.action.is_disjoint(&grant.shown.action))
+    };
+    let earlier: Vec<_> = diff.0.before.iter().filter(is_related).collect();
+    conditions::is_loosened(grant, &earlier)
 }
 
 /// Returns policies that allow every request which the limits in `set` do not deny.

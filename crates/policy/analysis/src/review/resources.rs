@@ -9,7 +9,7 @@ use super::{
     finding::Kind,
     proof::may_allow_more,
     raw_finding::RawFinding,
-    statements::{self, Diff, PolicyStatement, resource_policy},
+    statements::{self, Diff, Edit, PolicyStatement, resource_policy},
     versions::{Direction, Versions},
 };
 use crate::{
@@ -30,12 +30,29 @@ pub(super) fn examine(accounts: Versions<&Account>, context: &Context<'_>) -> Ve
     let mut arns: BTreeSet<_> = accounts.before.resource_policies.keys().collect();
     arns.extend(accounts.after.resource_policies.keys());
 
+    let deleted_trust = grants_of_deleted_roles(accounts);
+
     let mut findings = Vec::new();
     for arn in arns {
         (context.options.on_progress)(format_args!("comparing resource policies"));
-        findings.extend(compare(accounts, arn, context.perimeter()));
+        findings.extend(compare(accounts, arn, &deleted_trust, context.perimeter()));
     }
     findings
+}
+
+/// Returns the grants in the trust policies of the roles that the change deletes.
+fn grants_of_deleted_roles(accounts: Versions<&Account>) -> Vec<PolicyStatement> {
+    let mut grants = Vec::new();
+    for role in accounts.before.roles() {
+        if !accounts.after.resource_policies.contains_key(&**role) {
+            grants.extend(statements::of_resource(accounts.before, role));
+        }
+    }
+    grants.retain(PolicyStatement::is_grant);
+    for grant in &mut grants {
+        grant.edit = Edit::Removed;
+    }
+    grants
 }
 
 /// Returns a finding for each outsider that may be able to assume a role.
@@ -46,7 +63,7 @@ pub(super) fn outsiders(
 ) -> Vec<RawFinding> {
     let empty = Account::empty(account.id, &account.partition);
     let accounts = Versions { before: &empty, after: account };
-    let mut findings = compare(accounts, role, perimeter);
+    let mut findings = compare(accounts, role, &[], perimeter);
     findings.retain(|finding| finding.kind.is_serious());
     findings
 }
@@ -57,22 +74,30 @@ struct CallerChange {
     notes: BTreeSet<String>,
 }
 
-/// Compares the policy of one resource, together with the RCPs that apply to it.
-fn compare(accounts: Versions<&Account>, arn: &str, perimeter: Perimeter<'_>) -> Vec<RawFinding> {
+/// Compares the policy of one resource, together with the RCPs that apply to it. `deleted_trust`
+/// are the grants of the deleted roles.
+fn compare(
+    accounts: Versions<&Account>,
+    arn: &str,
+    deleted_trust: &[PolicyStatement],
+    perimeter: Perimeter<'_>,
+) -> Vec<RawFinding> {
     let sets = accounts
         .map(|account| foreign_set(resource_policy(account, arn), account, account.id, arn));
     if !sets.as_ref().map(documents_of).is_changed() {
         return Vec::new();
     }
-    let diff = Diff::new(accounts.map(|account| {
+    let mut diff = Diff::new(accounts.map(|account| {
         let mut list = statements::of_resource(account, arn);
         list.extend(statements::of_guardrails(account, PolicyKind::ResourceControl));
         list
     }));
+    if sets.before.resource.is_none() {
+        link_to_renamed_role(&mut diff, deleted_trust);
+    }
     let account = accounts.after;
     let documents = DocumentCache::new(&[&sets.before, &sets.after]);
-    let resource =
-        Resource { arn, owner: account.id, documents: &documents, sets: &sets, diff: &diff };
+    let resource = Resource { owner: account.id, documents: &documents, sets: &sets, diff: &diff };
     let callers = Callers::new(resource, perimeter);
     // The acceptance of a trust policy holds only for the permissions that the role has now.
     let permissions = statements::of_member(account.member(arn).as_ref());
@@ -109,6 +134,15 @@ fn compare(accounts: Versions<&Account>, arn: &str, perimeter: Perimeter<'_>) ->
         }
     }
     findings
+}
+
+/// Treats each grant in a new trust policy as a replacement for the deleted ones that have the same
+/// principal. Renaming a role deletes it and creates another one.
+fn link_to_renamed_role(diff: &mut Diff, deleted_trust: &[PolicyStatement]) {
+    for grant in diff.0.after.iter_mut().filter(|new| new.slot.kind == PolicyKind::Trust) {
+        let similar = deleted_trust.iter().filter(|old| old.shares_principal(grant));
+        grant.replaces = similar.cloned().collect();
+    }
 }
 
 fn documents_of(set: &PolicySet) -> Vec<&str> {

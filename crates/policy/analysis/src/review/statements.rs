@@ -70,6 +70,11 @@ impl PolicyStatement {
         actions_overlap && resources_overlap
     }
 
+    /// Returns `true` if both statements name the same principal.
+    pub(super) fn shares_principal(&self, other: &Self) -> bool {
+        self.rule.principals().any(|name| other.rule.principals().any(|theirs| theirs == name))
+    }
+
     /// Returns `true` if `predicate` holds for the lowercase key of a condition or variable.
     pub(super) fn tests_key(&self, predicate: impl Fn(&str) -> bool) -> bool {
         self.rule.keys().any(|key| predicate(&key.to_lowercase()))
@@ -208,7 +213,7 @@ impl Diff {
     }
 
     /// Iterates over the grants that only the old version has.
-    pub(super) fn removed_grants(&self) -> impl Iterator<Item = &PolicyStatement> {
+    fn removed_grants(&self) -> impl Iterator<Item = &PolicyStatement> {
         self.0.before.iter().filter(|old| old.edit == Edit::Removed && old.is_grant())
     }
 
@@ -221,13 +226,10 @@ impl Diff {
             removed.iter().copied().filter(|old| matches(old)).cloned().collect()
         };
         let sid = grant.parsed.sid.as_deref().filter(|sid| !sid.is_empty());
-        let shares_principal = |old: &PolicyStatement| {
-            old.rule.principals().any(|name| grant.rule.principals().any(|own| own == name))
-        };
 
         let mut replaced = select(&|old| sid.is_some() && old.parsed.sid.as_deref() == sid);
         if replaced.is_empty() {
-            replaced = select(&|old| old.overlaps(grant) && shares_principal(old));
+            replaced = select(&|old| old.overlaps(grant) && old.shares_principal(grant));
         }
         if replaced.is_empty() {
             replaced = select(&|old| old.overlaps(grant));

@@ -15,7 +15,10 @@ use super::{
     statements::{self, Diff, Edit, PolicyStatement},
     versions::Versions,
 };
-use crate::snapshot::{Account, Member, Snapshot};
+use crate::{
+    escalation::service_steps,
+    snapshot::{Account, Member, Snapshot, Workload},
+};
 
 /// Returns a finding for each role that a workload gains, and for each workload that only loses
 /// roles. A deleted workload has none.
@@ -41,6 +44,39 @@ pub(super) fn examine(
         }
     }
     findings
+}
+
+/// Raises the kind of the findings in which a resource policy lets a caller change the code of a
+/// privileged workload. The escalation search reads only trust policies, so it misses them.
+pub(super) fn promote_code_changes(
+    findings: &mut [RawFinding],
+    snapshot: &Snapshot,
+    escalations: &Escalations,
+) {
+    for finding in findings.iter_mut().filter(|finding| finding.kind == Kind::Access) {
+        let (Some(caller), Some(arn)) = (&finding.principal, &finding.resource) else { continue };
+        let account = AccountId::in_arn(arn).and_then(|id| snapshot.accounts.get(&id));
+        let Some(workload) = account.and_then(|account| account.workloads.get(arn)) else {
+            continue;
+        };
+        // A service runs no code of its own choice.
+        let is_service = caller.ends_with(".amazonaws.com");
+        if is_service || !finding.statements.iter().any(|grant| changes_code(grant, workload)) {
+            continue;
+        }
+        if let Some(role) = workload.roles.iter().find(|role| escalations.is_privileged(role)) {
+            finding.kind = Kind::Administrator;
+            finding.details.push(format!("it can run its own code as {role}"));
+        }
+    }
+}
+
+/// Returns `true` if a statement allows the action with which an escalation step enters `workload`.
+fn changes_code(statement: &PolicyStatement, workload: &Workload) -> bool {
+    let steps = service_steps().iter();
+    let entering = steps.filter(|step| !step.pass_role && step.service == workload.service);
+    let mut actions = entering.filter_map(|step| step.actions.first());
+    statement.is_grant() && actions.any(|action| statement.rule.covers(&action.to_lowercase()))
 }
 
 /// A workload whose roles change.

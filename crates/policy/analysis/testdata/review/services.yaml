@@ -95,12 +95,22 @@ EventBridge on a topic, where it supplies no source:
           Action: "*"
   findings: ["access events.amazonaws.com on arn:aws:sns:eu-west-1:111111111111:news"]
 
-CloudWatch Logs on a key:
+CloudWatch Logs on a key, for any log group:
   after:
     resources:
       arn:aws:kms:eu-west-1:111111111111:key/1:
         - Principal: { Service: logs.eu-west-1.amazonaws.com }
           Action: "*"
+  findings: ["external logs.eu-west-1.amazonaws.com on arn:aws:kms:eu-west-1:111111111111:key/1"]
+
+CloudWatch Logs on a key, with an encryption context:
+  after:
+    resources:
+      arn:aws:kms:eu-west-1:111111111111:key/1:
+        - Principal: { Service: logs.eu-west-1.amazonaws.com }
+          Action: "*"
+          Condition:
+            ArnLike: { kms:EncryptionContext:aws:logs:arn: "arn:aws:logs:eu-west-1:111111111111:*" }
   findings: ["access logs.eu-west-1.amazonaws.com on arn:aws:kms:eu-west-1:111111111111:key/1"]
 
 a service that is not listed:
@@ -135,3 +145,42 @@ a Deny supplies the source condition:
 a trust policy needs no source:
   after: { roles: { app: { trust: [{ Principal: { Service: s3.amazonaws.com } }] } } }
   findings: [access s3.amazonaws.com on ~role/app]
+
+the logs of the own load balancers:
+  after:
+    resources:
+      arn:aws:s3:::data:
+        - Principal: &elb { Service: logdelivery.elasticloadbalancing.amazonaws.com }
+          Action: s3:PutObject
+          Resource: arn:aws:s3:::data/web/AWSLogs/111111111111/*
+  findings: ["access logdelivery.elasticloadbalancing.amazonaws.com on arn:aws:s3:::data"]
+
+the logs of any load balancer:
+  after: { resources: { "arn:aws:s3:::data": [{ Principal: *elb, Action: s3:PutObject }] } }
+  findings: ["external logdelivery.elasticloadbalancing.amazonaws.com on arn:aws:s3:::data"]
+
+a condition names the service:
+  after:
+    resources:
+      arn:aws:s3:::data:
+        - Principal: "*"
+          Action: s3:GetObject
+          Condition: { StringEquals: { aws:PrincipalServiceName: cloudfront.amazonaws.com } }
+  findings: ["external * on arn:aws:s3:::data"]
+
+the source account is dropped beside a bucket that anyone can own:
+  before:
+    resources:
+      arn:aws:sqs:eu-west-1:111111111111:jobs:
+        - Principal: { Service: s3.amazonaws.com }
+          Action: sqs:SendMessage
+          Condition:
+            ArnLike: &bucket { aws:SourceArn: "arn:aws:s3:::other" }
+            StringEquals: { aws:SourceAccount: "111111111111" }
+  after:
+    resources:
+      arn:aws:sqs:eu-west-1:111111111111:jobs:
+        - Principal: { Service: s3.amazonaws.com }
+          Action: sqs:SendMessage
+          Condition: { ArnLike: *bucket }
+  findings: ["external s3.amazonaws.com on arn:aws:sqs:eu-west-1:111111111111:jobs"]

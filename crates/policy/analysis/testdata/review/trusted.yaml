@@ -278,3 +278,58 @@ a Deny no longer limits an own account:
         - { Effect: Deny, Principal: "*", Action: s3:DeleteObject }
   after: { resources: { "arn:aws:s3:::data": [*share] } }
   findings: ["external 222222222222 on arn:aws:s3:::data"]
+
+an external ID is dropped beside a condition that names a role:
+  trusted: *own
+  before:
+    roles:
+      app:
+        trust:
+          - Principal: { AWS: "222222222222" }
+            Condition:
+              ArnLike: &one-role { aws:PrincipalArn: "arn:aws:iam::222222222222:role/ci" }
+              StringEquals: { sts:ExternalId: abc }
+  after:
+    roles: { app: { trust: [{ Principal: { AWS: "222222222222" }, Condition: { ArnLike: *one-role } }] } }
+  findings: [external 222222222222 on ~role/app]
+
+one more action under the same condition:
+  trusted: *own
+  before: { roles: { ci: { trust: *main-branch, policy: [{ Action: s3:GetObject, Condition: *mfa }] } } }
+  after:
+    roles:
+      ci: { trust: *main-branch, policy: [{ Action: [s3:GetObject, s3:PutObject], Condition: *mfa }] }
+  findings: [access ~role/ci]
+
+an unconditional copy of a grant:
+  trusted: *own
+  before: { roles: { ci: { trust: *main-branch, policy: [{ Action: s3:GetObject, Condition: *mfa }] } } }
+  after:
+    roles:
+      ci:
+        trust: *main-branch
+        policy: [{ Action: s3:GetObject, Condition: *mfa }, { Action: s3:GetObject }]
+  findings: [indirect ~role/ci]
+
+a role is renamed:
+  trusted: *own
+  before: { roles: { old: { trust: [*with-mfa] } } }
+  after: { roles: { new: { trust: [*with-mfa] } } }
+  findings: [access 222222222222 on ~role/new, lost 222222222222 on ~role/old]
+
+a role is renamed and drops MFA:
+  trusted: *own
+  before: { roles: { old: { trust: [*with-mfa] } } }
+  after: { roles: { new: { trust: [{ Principal: { AWS: "222222222222" } }] } } }
+  findings: [external 222222222222 on ~role/new, lost 222222222222 on ~role/old]
+
+one account becomes the whole organization:
+  trusted: *own
+  before: { resources: { "arn:aws:s3:::data": [*share] } }
+  after:
+    resources:
+      arn:aws:s3:::data:
+        - Principal: "*"
+          Action: "s3:*"
+          Condition: { StringEquals: { aws:PrincipalOrgID: o-a1b2c3d4e5 } }
+  findings: ["external * on arn:aws:s3:::data", "lost 222222222222 on arn:aws:s3:::data"]

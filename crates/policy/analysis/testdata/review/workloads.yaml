@@ -69,3 +69,23 @@ a role that is not known:
   after: { functions: { worker: [<any>] } }
   findings: [unknown function/worker]
   accepted_in: { case: a role that is not known, still_holds: false }
+
+a resource policy lets a role change the code of an administrator function:
+  both:
+    roles: { admin: { policy: [{ Action: "*" }] }, dev: {} }
+    functions: { worker: [~role/admin] }
+  after:
+    resources:
+      arn:aws:lambda:eu-west-1:111111111111:function:worker:
+        - { Principal: { AWS: ~role/dev }, Action: lambda:UpdateFunctionCode }
+  findings: [administrator ~role/dev on function/worker]
+
+a resource policy lets a role invoke it:
+  both:
+    roles: { admin: { policy: [{ Action: "*" }] }, dev: {} }
+    functions: { worker: [~role/admin] }
+  after:
+    resources:
+      arn:aws:lambda:eu-west-1:111111111111:function:worker:
+        - { Principal: { AWS: ~role/dev }, Action: lambda:InvokeFunction }
+  findings: [access ~role/dev on function/worker]

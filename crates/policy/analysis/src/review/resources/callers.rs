@@ -37,7 +37,6 @@ const TRUSTED: &str = "the caller is trusted";
 
 /// A resource, and both versions of its policies.
 pub(super) struct Resource<'a> {
-    pub(super) arn: &'a str,
     pub(super) owner: AccountId,
     pub(super) documents: &'a DocumentCache,
     pub(super) sets: &'a Versions<PolicySet>,
@@ -162,8 +161,8 @@ impl<'a> Callers<'a> {
         lifts_limit: bool,
     ) -> Vec<Hypothesis> {
         let mut hypotheses = Vec::new();
-        if class.caller.principal.kind == PrincipalKind::Service && name != "*" {
-            hypotheses.extend(self.missing_source(name));
+        if class.caller.principal.kind == PrincipalKind::Service {
+            hypotheses.extend(self.missing_source(name, grant));
         }
         if !self.is_outside(grant, class, name) {
             return hypotheses;
@@ -189,8 +188,8 @@ impl<'a> Callers<'a> {
     }
 
     /// Returns the hypothesis that a service can make a request for any source.
-    fn missing_source(&self, service: &str) -> Option<Hypothesis> {
-        let (kind, note) = match services::source_condition(service, self.resource.arn) {
+    fn missing_source(&self, service: &str, grant: &PolicyStatement) -> Option<Hypothesis> {
+        let (kind, note) = match services::source_condition(service, grant) {
             SourceCondition::Required => (Kind::External, NO_SOURCE),
             SourceCondition::Unknown => (Kind::Unknown, UNLISTED_SERVICE),
             SourceCondition::NotRequired => return None,
@@ -254,7 +253,7 @@ impl<'a> Callers<'a> {
     }
 
     /// Returns `true` if `grant` gives a class what an earlier grant gave only under a stricter
-    /// condition, or only to specific principals of the same account.
+    /// condition, or only to principals that it named.
     fn is_loosened(&self, grant: &PolicyStatement, class: &CallerClass) -> bool {
         let earlier = self.resource.diff.0.before.iter().filter(|old| old.is_grant());
         let (for_class, for_others): (Vec<_>, Vec<_>) = earlier.partition(|old| admits(old, class));
@@ -270,7 +269,10 @@ impl<'a> Callers<'a> {
             old.overlaps(grant) && accounts.any(|id| Some(id) == class.caller.principal.account)
         };
         let replaced: Vec<_> = grant.replaces.iter().collect();
-        (is_whole_account && for_others.iter().any(names_same_account))
+        let becomes_wildcard =
+            !replaced.is_empty() && grant.rule.principals().any(|name| name == "*");
+        becomes_wildcard
+            || (is_whole_account && for_others.iter().any(names_same_account))
             || conditions::is_loosened(grant, &replaced)
     }
 

@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, sync::LazyLock};
 use serde::Deserialize;
 use tidegate_base::AccountId;
 use tidegate_policy::{
-    ConditionEntry,
+    ConditionEntry, PolicyKind,
     global_keys::{self, Origin},
 };
 
@@ -38,6 +38,29 @@ struct Exception {
     service: String,
     /// The services of the resources that the exception holds for. `None` stands for all.
     resources: Option<Vec<String>>,
+    /// The start of a condition key that the grant must test instead of the source.
+    condition_key: Option<String>,
+    /// A folder that each resource of the grant must have in its path, followed by an account ID.
+    account_folder: Option<String>,
+}
+
+impl Exception {
+    fn covers(&self, grant: &PolicyStatement, resource_service: &str) -> bool {
+        let lists_service = |services: &Vec<String>| services.iter().any(|s| s == resource_service);
+        let tests_key = |prefix: &String| {
+            let prefix = prefix.to_lowercase();
+            grant.tests_key(|key| key.starts_with(&prefix))
+        };
+        let names_accounts = |folder: &String| {
+            grant.rule.resource_bounds().all(|resource| {
+                let mut parts = resource.split('/').skip_while(|part| part != folder);
+                parts.nth(1).is_some_and(|id| id.parse::<AccountId>().is_ok())
+            })
+        };
+        self.resources.as_ref().is_none_or(lists_service)
+            && self.condition_key.as_ref().is_none_or(tests_key)
+            && self.account_folder.as_ref().is_none_or(names_accounts)
+    }
 }
 
 /// If the file were malformed, every service would be unknown. The unit tests read it.
@@ -54,21 +77,18 @@ pub(super) enum SourceCondition {
     Unknown,
 }
 
-/// Looks up the grants to the service `principal` in the policy of the resource `arn`.
-pub(super) fn source_condition(principal: &str, arn: &str) -> SourceCondition {
-    let resource_service = arn.split(':').nth(2).unwrap_or_default();
-    if resource_service == "iam" {
+/// Decides whether `grant` must test the source of the service `principal`, which can be `*`.
+pub(super) fn source_condition(principal: &str, grant: &PolicyStatement) -> SourceCondition {
+    if grant.slot.kind == PolicyKind::Trust {
         return SourceCondition::NotRequired;
     }
+    let resource_service = grant.slot.owner.split(':').nth(2).unwrap_or_default();
     let service = service_name(principal);
-    let is_exempt = SOURCES.exceptions.iter().any(|exception| {
-        let covers = |resources: &Vec<String>| resources.iter().any(|r| r == resource_service);
-        exception.service == service && exception.resources.as_ref().is_none_or(covers)
-    });
+    let mut exceptions = SOURCES.exceptions.iter().filter(|exception| exception.service == service);
 
-    if is_exempt {
+    if exceptions.any(|exception| exception.covers(grant, resource_service)) {
         SourceCondition::NotRequired
-    } else if SOURCES.supply_a_source.contains(&service) {
+    } else if principal == "*" || SOURCES.supply_a_source.contains(&service) {
         SourceCondition::Required
     } else {
         SourceCondition::Unknown
@@ -99,17 +119,17 @@ pub(super) fn may_act_for_outsider(
         || grant.parsed.conditions.iter().any(|condition| names_foreign_source(condition, owner))
 }
 
-/// Returns `true` if `grant` does not test the source, and replaces a grant to `service` that did.
+/// Returns `true` if `grant` replaces a grant to `service` that tested a source key which it does
+/// not test.
 fn drops_source_condition(
     service: &str,
     grant: &PolicyStatement,
     earlier: &[PolicyStatement],
 ) -> bool {
-    let tests_source =
-        |statement: &PolicyStatement| statement.tests_key(global_keys::is_service_source);
+    let is_dropped =
+        |key: &str| global_keys::is_service_source(key) && !grant.tests_key(|tested| tested == key);
     let mut removed = earlier.iter().filter(|old| old.edit == Edit::Removed && old.is_grant());
-    !tests_source(grant)
-        && removed.any(|old| tests_source(old) && old.rule.principals().any(|name| name == service))
+    removed.any(|old| old.tests_key(is_dropped) && old.rule.principals().any(|n| n == service))
 }
 
 /// Returns `true` if a condition names an organization or another account as the source.
