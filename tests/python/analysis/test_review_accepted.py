@@ -72,6 +72,12 @@ def test_wider_finding_is_not_accepted(analyze, name):
         assert report["result"] != "passed", report
 
 
+def test_report_says_that_an_acceptance_has_lapsed(analyze):
+    narrow, wide = WIDER["action"]
+    accept(analyze, narrow)
+    assert "similar finding was accepted" in analyze("review", plan({}, wide), *ACCEPTED).stdout
+
+
 def test_hidden_policy_cannot_be_accepted(analyze):
     assert accept(analyze, hidden())["result"] == "unknown"
 

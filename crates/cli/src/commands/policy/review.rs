@@ -39,6 +39,8 @@ use crate::{
 const PATHS: &str = "a path to administrator uses only the documented escalation steps, and stays \
                      within the accounts in the input";
 
+const LAPSED: &str = "a similar finding was accepted, but its statements, limits or code differ";
+
 /// Arguments of `tidegate policy review`.
 #[derive(Debug, clap::Args)]
 pub(super) struct ReviewArgs {
@@ -106,6 +108,15 @@ enum FailOn {
 }
 
 impl ReviewArgs {
+    /// Determines the effect of a finding on the result.
+    fn row(&self, mut finding: Finding, entries: &[Acceptance]) -> Row {
+        let accepted = entries.iter().any(|entry| entry.accepts(&finding));
+        let fails = self.fails_on(finding.kind) && !accepted;
+        if fails && entries.iter().any(|entry| entry.is_about(&finding)) {
+            finding.details.push(LAPSED.to_owned());
+        }
+        Row { finding, fails, accepted }
+    }
     fn fails_on(&self, kind: Kind) -> bool {
         self.fail_on.iter().any(|choice| match choice {
             FailOn::Public => kind == Kind::Public,
@@ -149,10 +160,7 @@ pub(super) async fn run(args: &ReviewArgs, format: OutputFormat) -> Result<ExitC
     if let Some(replay) = &mut replay {
         replay.redact(|text| review.redactor.prose(text));
     }
-    let rows = review.findings.into_iter().map(|finding| {
-        let accepted = accepted.iter().any(|entry| entry.accepts(&finding));
-        Row { fails: args.fails_on(finding.kind) && !accepted, accepted, finding }
-    });
+    let rows = review.findings.into_iter().map(|finding| args.row(finding, &accepted));
     let report = Report {
         rows: rows.collect(),
         assumptions: review.assumptions.into_iter().chain([PATHS.to_owned()]).collect(),

@@ -65,6 +65,14 @@ impl Acceptance {
         })
     }
 
+    /// Returns `true` if this has the kind, principal and resource of `finding`. It may have been
+    /// written for an earlier version of that finding.
+    pub fn is_about(&self, finding: &Finding) -> bool {
+        self.kind == finding.kind
+            && self.principal == finding.principal
+            && self.resource == finding.resource
+    }
+
     /// Returns `true` if this accepts `finding`.
     pub fn accepts(&self, finding: &Finding) -> bool {
         finding.acceptance == Some(Self { reason: String::new(), ..self.clone() })

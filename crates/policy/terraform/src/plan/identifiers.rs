@@ -179,6 +179,17 @@ fn generated_after(instance: &Instance, prefix: &str) -> Format {
     }
 }
 
+/// Returns the format of a field in a computed block, such as a cluster's `identity`.
+pub(super) fn nested_format(kind: &str, field: &str) -> Option<Format> {
+    // The other fields, such as `arn`, describe the block and not the resource.
+    if field == "issuer"
+        && let Some(listed) = TYPES.get(kind).and_then(|entry| entry.formats.get(field))
+    {
+        return Some(listed.clone());
+    }
+    generic_format(field)
+}
+
 /// Returns the format that an attribute has in any type.
 pub(super) fn generic_format(name: &str) -> Option<Format> {
     // Such an attribute can name another account, which is more than a part of a name.

@@ -141,6 +141,7 @@ aws_eks_cluster:
   formats:
     arn: arn:{partition}:eks:{region}:{account}:cluster/{name}
     id: "{name}"
+    issuer: https://oidc.eks.{region}.amazonaws.com/id/{generated}
 aws_eks_node_group:
   name_attribute: node_group_name
   formats:

@@ -29,8 +29,8 @@ const LINE_LEN_MAX: usize = 600;
 const WRAP_LEN: usize = 100;
 const ACCOUNTS_PER_LINE: usize = 6;
 
-const RESOLVE_HINT: &str = "A finding that depends on an unknown value cannot be accepted yet. Add \
-                            `--resolve DIR` to fill in such values, and to accept the rest.";
+const RESOLVE_HINT: &str = "A finding depends on an unknown value. Add `--resolve DIR` to fill in \
+                            such values, and to be able to accept those that remain.";
 const WRITE_VALUE_HINT: &str = "A finding that depends on an unknown value cannot be accepted. \
                                 Write the value out, or first apply the resource it comes from.";
 const TRUST_HINT: &str = "If these accounts or identity providers are your own, declare them with \
@@ -148,7 +148,7 @@ impl Report {
         }
         let is_for_outsider =
             |found: &Finding| matches!(found.kind, Kind::External | Kind::Indirect);
-        if self.trusted.is_empty() && self.failing().any(is_for_outsider) {
+        if self.failing().any(is_for_outsider) {
             hints.push(TRUST_HINT);
         }
         if self.failing().any(|finding| finding.acceptance.is_some()) {

@@ -182,7 +182,7 @@ fn nested_identifier<'a>(
     path: &[Raw],
 ) -> Option<Value> {
     let field = path.last()?.as_str()?;
-    let format = identifiers::generic_format(field)?;
+    let format = identifiers::nested_format(&instance.resource.kind, field)?;
     let label = format!("{}.{field}", instance.label(name));
 
     nest(filler.identifier(instance, &format, &label).into(), path)
