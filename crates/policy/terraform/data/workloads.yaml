@@ -7,6 +7,11 @@
 other_types:
   role_attributes: ["*role*", "*credentials", "*credentials_arn"]
   unknown_role_attributes: [role, "*_role", "*role_arn", "*role_arns", iam_roles]
+  instance_profile_attributes:
+    - "*instance_profile"
+    - "*instance_profile_arn"
+    - "*instance_profile_name"
+  task_definition_attributes: [task_definition]
   ignored_attributes:
     - tags
     - tags_all
@@ -124,6 +129,7 @@ types:
     service: events.amazonaws.com
     arn_attribute: null
     roles: [role_arn]
+    task_definitions: [ecs_target.task_definition_arn]
   aws_cloudwatch_log_subscription_filter:
     service: logs.amazonaws.com
     arn_attribute: null
@@ -240,6 +246,7 @@ types:
       - role_arn
       - target_parameters.ecs_task_parameters.overrides.task_role_arn
       - target_parameters.ecs_task_parameters.overrides.execution_role_arn
+    task_definitions: [target_parameters.ecs_task_parameters.task_definition_arn]
   aws_rds_cluster_instance:
     service: rds.amazonaws.com
     roles: [monitoring_role_arn]
@@ -259,6 +266,7 @@ types:
   aws_scheduler_schedule:
     service: scheduler.amazonaws.com
     roles: [target.role_arn]
+    task_definitions: [target.ecs_parameters.task_definition_arn]
   aws_sfn_state_machine:
     service: states.amazonaws.com
     roles: [role_arn]
@@ -281,3 +289,8 @@ types:
   aws_synthetics_canary:
     service: lambda.amazonaws.com
     roles: [execution_role_arn]
+  awscc_ec2_instance:
+    service: ec2.amazonaws.com
+    arn_attribute: null
+    instance_profiles: [iam_instance_profile]
+    launch_templates: [launch_template]

@@ -6,9 +6,9 @@ use tidegate_policy::PolicyKind;
 
 pub(super) use self::{hierarchy::Hierarchy, report::report};
 use super::{
-    attributes::{first_string, string, strings},
+    attributes::{first_string, string, strings, versions},
     state::{Entry, ObjectId, ObjectKind, Property, State},
-    transition::Declarations,
+    transition::{Declarations, Transition},
 };
 use crate::{
     resource::Resource,
@@ -30,6 +30,9 @@ const SCP: GuardrailType =
     GuardrailType { kind: PolicyKind::ServiceControl, name: "SERVICE_CONTROL_POLICY" };
 const RCP: GuardrailType =
     GuardrailType { kind: PolicyKind::ResourceControl, name: "RESOURCE_CONTROL_POLICY" };
+
+/// The policy types that are known not to limit access.
+const HARMLESS_TYPES: [&str; 3] = ["TAG_POLICY", "BACKUP_POLICY", "AISERVICES_OPT_OUT_POLICY"];
 
 /// The ID of the SCP that allows everything, which AWS attaches to each new node.
 const FULL_ACCESS_ID: &str = "p-FullAWSAccess";
@@ -67,6 +70,33 @@ fn settings_node() -> ObjectId {
 
 fn policy_object(id: &Text) -> ObjectId {
     ObjectId::new(None, ObjectKind::OrganizationPolicy, id)
+}
+
+/// Returns `true` if a resource defines, attaches or disables policies that can limit access and
+/// are not guardrails, such as an `S3_POLICY`.
+pub(super) fn has_unmodeled_policy(resource: &Resource, transition: &Transition<'_>) -> bool {
+    let mut types = Vec::new();
+    for attributes in versions(resource) {
+        match resource.kind.as_str() {
+            "aws_organizations_policy" => types.extend(first_string(attributes, &["type"])),
+            "aws_organizations_policy_attachment" => {
+                let policy = policy_object(&string(attributes, "policy_id"));
+                for state in transition.states() {
+                    types.extend(state.get(&policy, Property::Exists).cloned());
+                }
+            }
+            "aws_organizations_organization" => {
+                let enabled = |version: &Value| strings(version, "enabled_policy_types");
+                let kept = resource.after.as_ref().map_or_default(enabled);
+                types.extend(enabled(attributes).into_iter().filter(|name| !kept.contains(name)));
+            }
+            _ => {}
+        }
+    }
+    types.iter().any(|name| {
+        let is_harmless = name.known().is_some_and(|name| HARMLESS_TYPES.contains(&name));
+        !is_harmless && GuardrailType::from_name(name).is_none()
+    })
 }
 
 /// Adds what one version of a resource declares. Returns `false` if it is not modeled here.

@@ -11,6 +11,7 @@ use tidegate_policy_analysis::review::{Change, UnexaminedChange};
 use self::rules::RULES;
 use super::{
     attributes::{first_string, is_created, json, policy},
+    organization::has_unmodeled_policy,
     state::{ObjectId, ObjectKind},
     transition::Transition,
 };
@@ -48,7 +49,8 @@ pub(super) fn report(transition: &Transition<'_>, change: &mut Change) {
                 "with `create_before_destroy`, destroying the old object also deletes the new one";
             change.unexamined.push(undetermined(resource, reason));
         }
-        if planned.is_modeled || is_unchanged(resource, &created, &destroyed) {
+        let is_modeled = planned.is_modeled && !has_unmodeled_policy(resource, transition);
+        if is_modeled || is_unchanged(resource, &created, &destroyed) {
             continue;
         }
 
@@ -174,6 +176,9 @@ fn reason_for_type(resource: &Resource, transition: &Transition<'_>) -> Option<&
     if RULES.grant_types.matches(kind) {
         let is_relevant = !is_harmless_grant(resource, resource.after.as_ref()?, transition);
         return is_relevant.then_some("it grants access without a policy, which is not examined");
+    }
+    if has_unmodeled_policy(resource, transition) {
+        return Some("this type of organization policy can limit access, and is not examined");
     }
     let is_control =
         RULES.access_control_types.matches(kind) && !RULES.harmless_types.matches(kind);

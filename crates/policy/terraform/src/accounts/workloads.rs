@@ -70,8 +70,11 @@ impl<'a> WorkloadChange<'a> {
         before: &RoleFinder<'a>,
         after: &RoleFinder<'a>,
     ) -> Option<Self> {
-        let before = before.roles(resource);
+        let mut before = before.roles(resource);
         let after = after.roles(resource);
+        if let (Some(before), Some(after)) = (&mut before, &after) {
+            before.remove_moved(after);
+        }
         let workload_type = TABLE.types.get(&resource.kind);
 
         let mut all_roles = before.iter().chain(&after);
@@ -157,7 +160,7 @@ impl<'a> WorkloadChange<'a> {
     /// Renders the ARNs of `roles`, with a placeholder for each role that is not in the input.
     fn render_roles(&self, roles: Option<&Roles<'_>>, change: &mut Change) -> BTreeSet<String> {
         let Some(roles) = roles else { return BTreeSet::new() };
-        let mut rendered: BTreeSet<_> = roles.arns.iter().map(Text::render).collect();
+        let mut rendered: BTreeSet<_> = roles.arns.keys().map(Text::render).collect();
 
         // The same instance profile gets the same placeholder in both snapshots. The label has a
         // number instead of the profile's name, which can be sensitive.

@@ -230,3 +230,34 @@
       existing: {name: ann}
       update: {tags: {team: !unknown value}}
   expect: {}
+
+- name: An organization policy that is not modeled changes, is detached and is disabled
+  resources:
+    - type: aws_organizations_policy
+      existing: {id: p-1, type: S3_POLICY, content: '{"@@assign": "all"}'}
+      update: {content: '{"@@assign": "none"}'}
+    - type: aws_organizations_policy_attachment
+      destroy: {policy_id: p-1, target_id: r-1}
+    - type: aws_organizations_organization
+      existing: {enabled_policy_types: [S3_POLICY]}
+      update: {enabled_policy_types: []}
+  expect:
+    unexamined: [known, known, known]
+
+- name: An organization policy of a future type is deleted
+  resources:
+    - type: aws_organizations_policy
+      destroy: {id: p-1, type: FUTURE_POLICY, content: "{}"}
+  expect:
+    unexamined: [known]
+
+- name: A tag policy changes and is detached, and a policy that is not modeled stays
+  resources:
+    - type: aws_organizations_policy
+      existing: {id: p-1, type: TAG_POLICY, content: "{}"}
+      update: {content: '{"tags": {}}'}
+    - type: aws_organizations_policy_attachment
+      destroy: {policy_id: p-1, target_id: r-1}
+    - type: aws_organizations_policy
+      existing: {id: p-2, type: DECLARATIVE_POLICY_EC2, content: "{}"}
+  expect: {}

@@ -220,3 +220,123 @@
     - type: aws_appautoscaling_target
       destroy: {role_arn: "arn:aws:iam::111122223333:role/aws-service-role/a/b"}
   expect: {}
+
+- name: The execution role becomes the task role too
+  resources:
+    - type: aws_ecs_task_definition
+      existing:
+        arn: &web arn:aws:ecs:us-east-1:111122223333:task-definition/web:7
+        task_role_arn: *app
+        execution_role_arn: *admin
+      update: {task_role_arn: *admin}
+  expect:
+    removed_links: [{workload: *web, service: *ecs, role: *app}]
+    added_links: [{workload: *web, service: *ecs, role: *admin}]
+    link_origins: [aws_ecs_task_definition]
+
+- name: A type that is not in the table swaps its roles
+  resources:
+    - type: aws_future_runner
+      existing: {arn: *runner, setup: [{role: *admin}], job: [{role: *app}]}
+      update: {setup: [{role: *app}], job: [{role: *admin}]}
+  expect:
+    added_links:
+      - {workload: *runner, service: runners.amazonaws.com, role: *admin}
+      - {workload: *runner, service: runners.amazonaws.com, role: *app}
+    link_origins: [aws_future_runner]
+
+- name: Workloads switch to a task definition, and to a revision that is not in the input
+  resources:
+    - type: aws_ecs_task_definition
+      existing: {arn: *web, task_role_arn: *admin}
+    - type: aws_ecs_service
+      existing: {task_definition: "other:1"}
+      update: {task_definition: web}
+    - type: aws_ecs_task_set
+      existing: {task_definition: *web}
+      update: {task_definition: "web:2"}
+  expect:
+    kept_links: [{workload: *web, service: *ecs, role: *admin}]
+    removed_links:
+      - {workload: aws_ecs_service, service: ecs.amazonaws.com, role: <role 1 of aws_ecs_service>}
+      - {workload: aws_ecs_task_set, service: ecs.amazonaws.com, role: *admin}
+    added_links:
+      - {workload: aws_ecs_service, service: ecs.amazonaws.com, role: *admin}
+      - {workload: aws_ecs_task_set, service: ecs.amazonaws.com, role: <role 1 of aws_ecs_task_set>}
+    link_origins: [aws_ecs_service, aws_ecs_task_set]
+
+- name: A deployment registers a revision with the same roles
+  resources:
+    - type: aws_ecs_task_definition
+      existing: {arn: *web, task_role_arn: *app}
+      update:
+        arn: &revision
+          !join ["arn:aws:ecs:us-east-1:111122223333:task-definition/web:", !generated revision]
+      replace: true
+    - type: aws_cloudwatch_event_target
+      existing: {ecs_target: [{task_definition_arn: *web}]}
+      update: {ecs_target: [{task_definition_arn: *revision}]}
+    - type: aws_ecs_service
+      existing: {task_definition: "web:7"}
+      update: {task_definition: !unknown definition}
+    - type: aws_ecs_task_set
+      existing: {task_definition: *web}
+  expect:
+    kept_links:
+      - {workload: *task, service: *ecs, role: *app}
+      - {workload: aws_cloudwatch_event_target, service: events.amazonaws.com, role: *app}
+      - {workload: aws_ecs_service, service: ecs.amazonaws.com, role: *app}
+      - {workload: aws_ecs_task_set, service: ecs.amazonaws.com, role: *app}
+
+- name: Workloads use older versions of a launch template
+  resources:
+    - type: aws_launch_template
+      existing: &versioned
+        id: lt-1
+        arn: *template
+        default_version: 1
+        latest_version: 5
+        iam_instance_profile: [{name: exported}]
+    - type: aws_autoscaling_group
+      existing: {arn: *group, launch_template: [{id: lt-1, version: "4"}]}
+      update: {launch_template: [{id: lt-1, version: "1"}]}
+    - type: aws_instance
+      existing: {arn: *instance, launch_template: [{id: lt-1, version: $Default}]}
+  expect:
+    kept_links:
+      - {workload: *template, service: *ec2, role: *app}
+      - {workload: *instance, service: *ec2, role: <role 1 of aws_instance>}
+    removed_links: [{workload: *group, service: *ec2, role: <role 2 of aws_autoscaling_group>}]
+    added_links: [{workload: *group, service: *ec2, role: <role 1 of aws_autoscaling_group>}]
+    link_origins: [aws_autoscaling_group]
+
+- name: A launch template gets a version with the same role
+  resources:
+    - type: aws_launch_template
+      existing: *versioned
+      update: {latest_version: null}
+    - type: aws_autoscaling_group
+      existing: {arn: *group, launch_template: [{id: lt-1, version: "5"}]}
+      update: {launch_template: [{id: lt-1, version: !unknown latest_version}]}
+    - type: aws_instance
+      existing: {arn: *instance, launch_template: [{id: lt-1, version: "5"}]}
+    - type: aws_spot_instance_request
+      existing: {launch_template: [{id: lt-1, version: $Latest}]}
+  expect:
+    kept_links:
+      - {workload: *template, service: *ec2, role: *app}
+      - {workload: *group, service: *ec2, role: *app}
+      - {workload: *instance, service: *ec2, role: *app}
+      - {workload: aws_spot_instance_request, service: *ec2, role: *app}
+
+- name: Types of the Cloud Control provider have instance profiles
+  resources:
+    - type: awscc_ec2_instance
+      create: {iam_instance_profile: exported}
+    - type: awscc_ec2_launch_template
+      create: {launch_template_data: {iam_instance_profile: {name: exported}}}
+  expect:
+    added_links:
+      - {workload: awscc_ec2_instance, service: *ec2, role: *app}
+      - {workload: awscc_ec2_launch_template, service: *ec2, role: *app}
+    link_origins: [awscc_ec2_instance, awscc_ec2_launch_template]

@@ -147,7 +147,7 @@ fn check_entry(
     let is_in_input = states.iter().any(|state| state.exists(&policy_object(id)));
     let versions: Vec<_> = states.iter().filter_map(|state| Guardrail::find(state, id)).collect();
 
-    // Other types, such as tag policies, do not limit access.
+    // `unexamined` reports the other types, if they can limit access.
     let is_other_type = is_in_input && versions.is_empty() && *property != Property::Exists;
     // A new account or unit has no principals yet, and only an empty unit can be deleted.
     let is_deleted_unit = new.is_none() && object.name.known_prefix().starts_with("ou-");

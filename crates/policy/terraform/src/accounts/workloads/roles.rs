@@ -1,6 +1,7 @@
-//! Finds the roles of a resource, following its instance profiles and launch templates.
+//! Finds the roles of a resource, following its instance profiles, launch templates and task
+//! definitions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_base::AccountId;
 use tidegate_policy::iam_arn;
@@ -8,7 +9,7 @@ use tidegate_policy::iam_arn;
 use super::table::{TABLE, WorkloadType};
 use crate::{
     accounts::{
-        attributes::{AttributePath, Phase, first_string, string, text},
+        attributes::{AttributePath, Phase, first_string, is_created, string, text},
         iam::entity_arn,
         state::{ObjectId, ObjectKind, Property, State},
     },
@@ -17,6 +18,7 @@ use crate::{
 };
 
 pub(super) const INSTANCE_PROFILE: &str = "aws_iam_instance_profile";
+const TASK_DEFINITION: &str = "aws_ecs_task_definition";
 const LAUNCH_TEMPLATES: [&str; 2] = ["aws_launch_template", "aws_launch_configuration"];
 
 /// The attributes by which a block refers to a launch template.
@@ -26,20 +28,36 @@ const TEMPLATE_IDENTIFIERS: [&str; 4] =
 /// The roles of one resource, before or after the plan.
 #[derive(Default)]
 pub(super) struct Roles<'a> {
-    pub(super) arns: BTreeSet<Text>,
-    /// The identifiers of the instance profiles and launch templates that are not in the input.
-    /// Each stands for an unknown role.
+    /// The ARN of each role, with keys for the attributes that pass it.
+    pub(super) arns: BTreeMap<Text, BTreeSet<String>>,
+    /// The identifiers of the instance profiles, launch template versions and task definitions
+    /// that are not in the input. Each stands for an unknown role.
     pub(super) unresolved: BTreeSet<Text>,
-    /// The instance profiles and launch templates in the plan that lead to the roles.
+    /// The other resources in the plan that lead to the roles.
     pub(super) through: Vec<&'a Resource>,
 }
 
-/// The roles, instance profiles and launch templates that exist before or after the plan.
+impl Roles<'_> {
+    fn add(&mut self, attribute: &str, arns: impl IntoIterator<Item = Text>) {
+        for arn in arns {
+            self.arns.entry(arn).or_default().insert(attribute.to_owned());
+        }
+    }
+
+    /// Removes the roles that `new` passes in another attribute, so that they count as new links.
+    /// For example, a task's code can use its task role, but not its execution role.
+    pub(super) fn remove_moved(&mut self, new: &Self) {
+        self.arns.retain(|arn, old| new.arns.get(arn).is_none_or(|new| new.is_subset(old)));
+    }
+}
+
+/// The roles, and the resources that lead to them, that exist before or after the plan.
 pub(super) struct RoleFinder<'a> {
     phase: Phase,
     state: &'a State,
     profiles: Vec<&'a Resource>,
     templates: Vec<&'a Resource>,
+    definitions: Vec<&'a Resource>,
 }
 
 impl<'a> RoleFinder<'a> {
@@ -49,7 +67,8 @@ impl<'a> RoleFinder<'a> {
         };
         let profiles = of_types(&[INSTANCE_PROFILE]);
         let templates = of_types(&LAUNCH_TEMPLATES);
-        Self { phase, state, profiles, templates }
+        let definitions = of_types(&[TASK_DEFINITION]);
+        Self { phase, state, profiles, templates, definitions }
     }
 
     /// Returns the roles of a resource, or `None` if it does not exist in this phase.
@@ -61,7 +80,7 @@ impl<'a> RoleFinder<'a> {
         } else if !TABLE.other_types.ignored_types.matches(&resource.kind) {
             for (name, value) in attributes.as_object().into_iter().flatten() {
                 if !is_left_to_provider(resource, name, value) {
-                    self.add_unlisted(resource, name, value, &mut roles);
+                    self.add_unlisted(resource, &[name], value, &mut roles);
                 }
             }
         }
@@ -87,9 +106,17 @@ impl<'a> RoleFinder<'a> {
         attributes: &Value,
         roles: &mut Roles<'a>,
     ) {
-        let mut names = select_strings(&workload_type.roles, resource, attributes);
-        names.extend(setting_values(&workload_type.role_settings, attributes));
-        roles.arns.extend(names.iter().map(|name| self.role_arn(resource, name)));
+        let to_arn = |name: Text| self.role_arn(resource, &name);
+        for (index, path) in workload_type.roles.iter().enumerate() {
+            let names = select_strings(std::slice::from_ref(path), resource, attributes);
+            roles.add(&format!("{} {index}", resource.kind), names.into_iter().map(to_arn));
+        }
+        let names = setting_values(&workload_type.role_settings, attributes);
+        roles.add("setting", names.into_iter().map(to_arn));
+
+        for reference in select_strings(&workload_type.task_definitions, resource, attributes) {
+            self.add_definition(resource, &reference, roles);
+        }
 
         let mut profiles = select_strings(&workload_type.instance_profiles, resource, attributes);
         profiles.extend(setting_values(&workload_type.instance_profile_settings, attributes));
@@ -107,17 +134,38 @@ impl<'a> RoleFinder<'a> {
     }
 
     /// Adds the roles that are nested in one attribute of a type that is not in the table.
-    fn add_unlisted(&self, resource: &Resource, name: &str, value: &Value, roles: &mut Roles<'a>) {
+    /// `path` has the names of the enclosing blocks and of the attribute.
+    fn add_unlisted(
+        &self,
+        resource: &Resource,
+        path: &[&str],
+        value: &Value,
+        roles: &mut Roles<'a>,
+    ) {
         let rules = &TABLE.other_types;
-        let name = name.to_ascii_lowercase();
+        let name = path.last().copied().unwrap_or_default().to_ascii_lowercase();
         if rules.ignored_attributes.matches(&name) {
             return;
         }
 
         for item in value.items() {
             for (nested_name, nested) in item.as_object().into_iter().flatten() {
-                self.add_unlisted(resource, nested_name, nested, roles);
+                self.add_unlisted(
+                    resource,
+                    &[path, &[nested_name.as_str()]].concat(),
+                    nested,
+                    roles,
+                );
             }
+            let reference = item.text().or_else(|| first_string(item, &["arn", "name"]));
+            if let Some(reference) = reference.filter(|reference| !reference.is_empty()) {
+                if rules.instance_profile_attributes.matches(&name) {
+                    self.add_profile(resource, &reference, roles);
+                } else if rules.task_definition_attributes.matches(&name) {
+                    self.add_definition(resource, &reference, roles);
+                }
+            }
+
             let Some(role) = item.text() else { continue };
             let is_role = if iam_arn::has_type(role.known_prefix(), "role") {
                 // Only its own service can use a service-linked role, and AWS fills it in itself.
@@ -127,7 +175,7 @@ impl<'a> RoleFinder<'a> {
                 role.known().is_none() && rules.unknown_role_attributes.matches(&name)
             };
             if is_role {
-                roles.arns.insert(self.role_arn(resource, &role));
+                roles.add(&path.join("."), [self.role_arn(resource, &role)]);
             }
         }
     }
@@ -138,7 +186,7 @@ impl<'a> RoleFinder<'a> {
             let Some(attributes) = self.attributes(profile) else { continue };
             if text::eq_ignore_case(&string(attributes, "name"), &name) {
                 let role = first_string(attributes, &["role", "role_arn"]);
-                roles.arns.extend(role.map(|role| self.role_arn(resource, &role)));
+                roles.add(INSTANCE_PROFILE, role.map(|role| self.role_arn(resource, &role)));
                 roles.through.push(profile);
                 return;
             }
@@ -151,20 +199,21 @@ impl<'a> RoleFinder<'a> {
             .references(Property::InstanceProfiles, &profile)
             .find_map(|entry| self.state.get(&entry.object, Property::Exists));
         if let Some(arn) = exported {
-            roles.arns.insert(arn.clone());
+            roles.add(INSTANCE_PROFILE, [arn.clone()]);
         } else if name_or_arn.is_arbitrary() {
-            roles.arns.insert(name_or_arn.clone());
+            roles.add(INSTANCE_PROFILE, [name_or_arn.clone()]);
         } else {
             roles.unresolved.insert(text::lowercase(&name));
         }
     }
 
-    /// Adds the roles of the latest version of a launch template, or of a launch configuration.
+    /// Adds the roles of one version of a launch template, or of a launch configuration.
     fn add_template(&self, resource: &Resource, reference: &Value, roles: &mut Roles<'a>) {
         let mut identifiers = Vec::from_iter(reference.text());
         identifiers.extend(TEMPLATE_IDENTIFIERS.map(|name| string(reference, name)));
         identifiers.retain(|identifier| !identifier.is_empty());
         let Some(first_identifier) = identifiers.first() else { return };
+        let mut version = version_text(reference, "version").unwrap_or_else(|| "$Default".into());
 
         for template in &self.templates {
             let Some(attributes) = self.attributes(template) else { continue };
@@ -173,13 +222,53 @@ impl<'a> RoleFinder<'a> {
                 && ["id", "name"]
                     .iter()
                     .any(|name| identifiers.contains(&string(attributes, name)));
-            if is_match && let Some(template_type) = TABLE.types.get(&template.kind) {
-                self.add_listed(template_type, template, attributes, roles);
-                roles.through.push(template);
+            if !is_match {
+                continue;
+            }
+            if version.known() == Some("$Default") {
+                version =
+                    version_text(attributes, "default_version").unwrap_or_else(|| "$Latest".into());
+            }
+            if let Some(attributes) = template_version(template, attributes, &version) {
+                self.add_through(template, attributes, roles);
                 return;
             }
         }
-        roles.unresolved.insert(first_identifier.clone());
+        roles.unresolved.insert(text::join(&[first_identifier, &version], ":"));
+    }
+
+    /// Adds the roles of the task definition with this ARN, family, or `family:revision`.
+    fn add_definition(&self, resource: &Resource, reference: &Text, roles: &mut Roles<'a>) {
+        let name = text::base_name(reference);
+        let mut is_found = false;
+        for definition in &self.definitions {
+            if definition.account != resource.account || definition.region != resource.region {
+                continue;
+            }
+            let current = self.attributes(definition).filter(|attributes| {
+                let own_name = definition_name(attributes);
+                name == own_name
+                    || name == family(&own_name)
+                    || (name.is_arbitrary() && is_redeployed(resource, definition, &own_name))
+            });
+            // A workload can stay on the revision that the plan replaces.
+            let replaced = definition.before.as_ref().filter(|old| name == definition_name(old));
+            if let Some(attributes) = current.or(replaced) {
+                self.add_through(definition, attributes, roles);
+                is_found = true;
+            }
+        }
+        if !is_found {
+            roles.unresolved.insert(name);
+        }
+    }
+
+    /// Adds the roles of a launch template or task definition that a workload uses.
+    fn add_through(&self, used: &'a Resource, attributes: &Value, roles: &mut Roles<'a>) {
+        if let Some(workload_type) = TABLE.types.get(&used.kind) {
+            self.add_listed(workload_type, used, attributes, roles);
+            roles.through.push(used);
+        }
     }
 
     /// Returns the ARN of a role as the snapshot spells it, which can differ in path and case.
@@ -201,6 +290,47 @@ impl<'a> RoleFinder<'a> {
             entity_arn(resource, ObjectKind::Role, &Text::default(), name_or_arn)
         }
     }
+}
+
+/// Returns an attribute with a version, which can be a number or a string.
+fn version_text(attributes: &Value, name: &str) -> Option<Text> {
+    match attributes.get(name) {
+        Value::Number(number) => Some(number.to_string().as_str().into()),
+        _ => first_string(attributes, &[name]),
+    }
+}
+
+/// Returns the attributes of one version of a launch template. A plan shows only the latest one,
+/// which is `current`, and the one that it updates.
+fn template_version<'a>(
+    template: &'a Resource,
+    current: &'a Value,
+    version: &Text,
+) -> Option<&'a Value> {
+    // An unknown version of a template that changes is taken to be its new `latest_version`.
+    let is_new = version.known().is_none() && template.before != template.after;
+    if is_new || version.known() == Some("$Latest") {
+        return Some(current);
+    }
+    let mut shown = [current].into_iter().chain(&template.before);
+    shown.find(|attributes| version_text(attributes, "latest_version").as_ref() == Some(version))
+}
+
+/// Returns the `family:revision` of a task definition.
+fn definition_name(attributes: &Value) -> Text {
+    text::base_name(&string(attributes, "arn"))
+}
+
+fn family(name: &Text) -> Text {
+    name.split(':').into_iter().next().unwrap_or_default()
+}
+
+/// Returns `true` if the plan creates `definition`, whose new name is `name`, in the family that
+/// `workload` used. An unknown reference, such as `"${family}:${revision}"`, is taken to be to it.
+fn is_redeployed(workload: &Resource, definition: &Resource, name: &Text) -> bool {
+    let old_references = workload.before.iter().map(|old| string(old, "task_definition"));
+    let mut old_families = old_references.map(|reference| family(&text::base_name(&reference)));
+    is_created(definition) && old_families.any(|old| old == family(name))
 }
 
 /// Returns `true` for a predicted value of an optional attribute that the configuration does not

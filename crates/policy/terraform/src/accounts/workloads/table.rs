@@ -33,6 +33,9 @@ pub(super) struct WorkloadType {
     /// configuration. They count only if the resource has no instance profile of its own.
     #[serde(default)]
     pub(super) launch_templates: Vec<AttributePath>,
+    /// The attributes that refer to an ECS task definition.
+    #[serde(default)]
+    pub(super) task_definitions: Vec<AttributePath>,
     /// The names of the `setting` blocks whose `value` is a role, as in Elastic Beanstalk.
     #[serde(default)]
     pub(super) role_settings: Vec<String>,
@@ -50,6 +53,10 @@ pub(super) struct OtherTypes {
     pub(super) role_attributes: Patterns,
     /// The attributes that are taken to pass a role even if their value is unknown.
     pub(super) unknown_role_attributes: Patterns,
+    /// The attributes with an instance profile, or the blocks with its `arn` or `name`.
+    pub(super) instance_profile_attributes: Patterns,
+    /// The attributes that refer to an ECS task definition.
+    pub(super) task_definition_attributes: Patterns,
     /// The maps and blocks that are skipped, because they mention roles without passing them.
     pub(super) ignored_attributes: Patterns,
     /// The types that are skipped for the same reason.
