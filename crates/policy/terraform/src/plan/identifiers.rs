@@ -191,7 +191,7 @@ pub(super) fn nested_format(kind: &str, field: &str) -> Option<Format> {
 }
 
 /// Returns the format that an attribute has in any type.
-pub(super) fn generic_format(name: &str) -> Option<Format> {
+fn generic_format(name: &str) -> Option<Format> {
     // Such an attribute can name another account, which is more than a part of a name.
     if name.contains("account") || name.contains("owner") {
         return None;
