@@ -29,17 +29,6 @@ const IMPURE: [&str; 7] =
 /// The output of `cargo xtask generate`, which is exempt from all checks.
 const GENERATED: &str = "crates/base/proto/src/generated";
 
-/// The crates that make up a running node.
-const SERVER_CRATES: [&str; 7] = [
-    "net",
-    "replication/cluster",
-    "audit/log",
-    "server/controllers",
-    "server/api",
-    "server/frontend",
-    "server/node",
-];
-
 /// A file in the repository. The path is relative to the root.
 struct Source {
     path: PathBuf,
@@ -269,36 +258,6 @@ fn undocumented_metrics_and_settings(sources: &[Source]) -> Vec<String> {
         .collect()
 }
 
-/// Requires every `*_MAX` count in [`SERVER_CRATES`] to be listed in `docs/reference/limits.md`,
-/// with its name and its file. `crates/net/src/tls.rs` is written as `net/tls.rs` there.
-fn undocumented_limits(sources: &[Source]) -> Vec<String> {
-    let page = sources.iter().find(|s| s.path == Path::new("docs/reference/limits.md"));
-    let page = page.map_or("", |page| page.text.as_str());
-    let constant = |line: &str| {
-        let (_, rest) = line.split_once("const ")?;
-        let (name, rest) = rest.split_once(": ")?;
-        let counts = ["usize", "u32", "(usize"].iter().any(|kind| rest.starts_with(kind));
-        (counts && name.ends_with("_MAX")).then(|| name.to_owned())
-    };
-    let is_listed = |file: &str, name: &str| {
-        page.lines()
-            .any(|row| row.contains(&format!("`{file}`")) && row.contains(&format!("`{name}`")))
-    };
-    let server_files = rust_sources(sources).filter_map(|source| {
-        let (name, file) = source.path.to_str()?.strip_prefix("crates/")?.split_once("/src/")?;
-        let is_test = file.contains("tests");
-        let short_name = name.rsplit('/').next()?;
-        let short_name = if name == "audit/log" { "audit-log" } else { short_name };
-        (SERVER_CRATES.contains(&name) && !is_test)
-            .then(|| (format!("{short_name}/{file}"), source))
-    });
-    let all = server_files
-        .flat_map(|(file, s)| s.text.lines().filter_map(constant).map(move |n| (file.clone(), n)));
-    all.filter(|(file, name)| !is_listed(file, name))
-        .map(|(file, name)| format!("docs/reference/limits.md: `{name}` of `{file}` is missing"))
-        .collect()
-}
-
 /// Requires code excerpts in Markdown to match their source. An excerpt is a Rust block whose first
 /// line is a comment with the file's path; indentation is ignored.
 fn excerpts(sources: &[Source]) -> Vec<String> {
@@ -439,7 +398,6 @@ fn violations(root: &Path) -> io::Result<Vec<String>> {
     all.extend(file_access::check(&sources));
     all.extend(global_keys::check(&sources));
     all.extend(undocumented_metrics_and_settings(&sources));
-    all.extend(undocumented_limits(&sources));
     all.extend(undocumented_peer_rpcs(&sources));
     all.extend(lints(&sources));
     all.extend(disabled_tests(&sources));

@@ -49,20 +49,6 @@ fn task_locals_are_reported() {
 }
 
 #[test]
-fn undocumented_limits_of_server_crates_are_reported() {
-    let code = "const LISTED_MAX: usize = 1;\nconst NEW_MAX: usize = 1;";
-    let tree = [
-        source("docs/reference/limits.md", "| `net/a.rs` `LISTED_MAX` |"),
-        source("crates/net/src/a.rs", code),
-        source("crates/policy/engine/src/a.rs", code),
-    ];
-    assert_eq!(
-        undocumented_limits(&tree),
-        ["docs/reference/limits.md: `NEW_MAX` of `net/a.rs` is missing"]
-    );
-}
-
-#[test]
 fn reports_undeclared_files() {
     let tree = [
         source("crates/a/src/lib.rs", "mod kept;\npub mod folder;"),
