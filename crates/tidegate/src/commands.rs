@@ -81,9 +81,8 @@ enum Command {
     Check(check::CheckArgs),
     #[command(flatten)]
     Admin(cli::AdminCommand),
-    /// Run the deterministic fault simulator
-    ///
-    /// Simulates clusters under faults and checks every guarantee, for one seed or thousands.
+    /// Deprecated: run `cargo xtask sim` in the source tree
+    #[command(hide = true)]
     Sim(sim::SimArgs),
     #[command(flatten)]
     Client(client::ClientCommand),

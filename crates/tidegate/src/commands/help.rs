@@ -6,12 +6,39 @@ use std::fmt::Write as _;
 
 use clap::{Arg, Command, builder::StyledStr};
 
-/// Headings of the top-level help, each with its commands in display order.
+/// Headings of the top-level help, each with its commands in display order. The first three are the
+/// main uses of Tidegate. A name with a space is a subcommand that is worth listing on its own.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Get started", &["demo", "dev", "serve", "init", "login", "whoami", "env"]),
+    (
+        "Run a cluster",
+        &[
+            "demo",
+            "dev",
+            "init",
+            "node",
+            "bootstrap",
+            "join",
+            "invite",
+            "cluster",
+            "status",
+            "health",
+            "doctor",
+            "backup",
+            "restore",
+        ],
+    ),
+    (
+        "Request decisions",
+        &["authorize", "can-i", "explain", "plan", "wait", "propagation", "agent", "protocol"],
+    ),
+    ("Test under faults", &["dev races", "check"]),
+    ("Stores, mocks and policy review", &["serve", "gateway", "dev run", "policy", "service"]),
     (
         "Identities and credentials",
         &[
+            "login",
+            "whoami",
+            "env",
             "account",
             "user",
             "group",
@@ -20,30 +47,12 @@ const GROUPS: &[(&str, &[&str])] = &[
             "sign-in",
             "hardware-token",
             "instance",
+            "metadata",
             "resource",
         ],
     ),
-    ("Policies and authorization", &["policy", "service", "authorize", "can-i", "explain", "plan"]),
-    ("Propagation", &["status", "wait", "propagation"]),
     ("Audit and incident response", &["audit", "sink", "compliance", "quarantine", "recover-root"]),
-    (
-        "Operations",
-        &[
-            "node",
-            "bootstrap",
-            "join",
-            "invite",
-            "gateway",
-            "agent",
-            "cluster",
-            "health",
-            "doctor",
-            "backup",
-            "restore",
-            "metadata",
-        ],
-    ),
-    ("Testing and tools", &["check", "sim", "protocol", "completions"]),
+    ("Shell", &["completions"]),
 ];
 
 /// Shown in a command's help in place of the global options.
@@ -59,8 +68,8 @@ pub(super) fn layout(root: Command) -> Command {
     let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
     for (title, names) in GROUPS {
         let _ = writeln!(template, "\n{heading}{title}:{heading:#}");
-        for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
-            let name = command.get_name();
+        for name in *names {
+            let Some(command) = find(&root, name) else { continue };
             let about = command.get_about().map_or_default(StyledStr::to_string);
             let _ = writeln!(template, "  {literal}{name:width$}{literal:#}  {about}");
         }
@@ -68,6 +77,11 @@ pub(super) fn layout(root: Command) -> Command {
     let _ = write!(template, "\n{}{{after-help}}", global_options(&root).ansi());
 
     root.help_template(template).mut_args(hide_if_global).mut_subcommands(add_hint)
+}
+
+/// Returns the command at a path such as `dev races`.
+fn find<'a>(root: &'a Command, path: &str) -> Option<&'a Command> {
+    path.split(' ').try_fold(root, |parent, name| parent.find_subcommand(name))
 }
 
 /// Renders the global options. They are hidden in the command tree, because clap would otherwise
@@ -104,10 +118,13 @@ mod tests {
     }
 
     #[test]
-    fn every_command_is_in_exactly_one_group() {
+    fn every_visible_command_is_in_exactly_one_group() {
         let root = command();
-        let mut defined: Vec<&str> = root.get_subcommands().map(Command::get_name).collect();
+        let visible = root.get_subcommands().filter(|command| !command.is_hide_set());
+        let mut defined: Vec<&str> = visible.map(Command::get_name).collect();
         let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
+        assert!(grouped.iter().all(|path| find(&root, path).is_some()), "{grouped:?}");
+        grouped.retain(|path| !path.contains(' '));
         defined.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(grouped, defined);

@@ -1,5 +1,7 @@
 //! `tidegate sim`: launches the simulator. It is a separate binary because it replaces the
 //! process's clock and random source, which the production binary must not be able to do.
+//!
+//! The command is deprecated, because no package contains that binary.
 
 use std::{
     ffi::OsString,
@@ -53,6 +55,10 @@ fn cargo_build_args(exe: &Path, source_tree: &Path) -> Option<Vec<OsString>> {
 /// Runs the simulator and returns its exit code. Builds it on first use, since building `tidegate`
 /// alone does not.
 pub(crate) async fn run(args: SimArgs) -> Result<ExitCode, BoxError> {
+    eprintln!(
+        "warning: `tidegate sim` is deprecated; use `cargo xtask sim` in the source tree, or \
+         `tidegate check --local 5` to test real nodes under faults"
+    );
     let exe = std::env::current_exe()?;
     let simulator = simulator_path(&exe);
     if !simulator.is_file() {

@@ -83,6 +83,7 @@ fn write_reference(
     }
     let names: Vec<String> = command
         .get_subcommands()
+        .filter(|c| !c.is_hide_set())
         .map(|c| c.get_name().to_owned())
         .filter(|n| n != "help")
         .collect();
