@@ -118,9 +118,12 @@ def test_hidden_policies_are_unknown_without_a_second_plan(review):
 
 
 def test_only_the_instance_with_the_wildcard_fails(resolved):
-    [finding] = [finding for finding in resolved["findings"] if finding["fails"]]
-    assert (finding["kind"], finding["principal"]) == ("administrator", f"{IAM}:role/greedy")
-    assert GREEDY in finding["addresses"]
+    [role, function] = [finding for finding in resolved["findings"] if finding["fails"]]
+    assert (role["kind"], role["principal"]) == ("administrator", f"{IAM}:role/greedy")
+    assert GREEDY in role["addresses"]
+    # The instance's function runs as that role.
+    assert function["kind"] == "administrator"
+    assert function["principal"].endswith(":function:greedy")
 
 
 def test_function_that_reads_its_own_queue_passes(resolved):
