@@ -25,7 +25,7 @@ jobs:
   release-checks:
     if: github.event_name == 'workflow_dispatch' || github.event.schedule == '17 3 * * 0'
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 240
     container:
       image: rust:1.100-bookworm
       # The checks use loop devices and network namespaces, and leave orphans for init to reap.

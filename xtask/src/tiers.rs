@@ -106,7 +106,7 @@ pub(crate) const INTEGRATION: &[Step] = &[
     },
 ];
 
-/// The standard release checks. Their budget is one hour after a release build.
+/// The standard release checks. Their budget is one hour after a release build, plus fuzzing.
 pub(crate) const RELEASE: &[Step] = &[
     Step { name: "build", script: "use_release", requires: &[] },
     Step {
@@ -122,15 +122,15 @@ pub(crate) const RELEASE: &[Step] = &[
     },
     Step {
         name: "workflows",
-        script: "actionlint && shellcheck crates/cli/src/export/*.sh",
+        script: "actionlint && shellcheck crates/cli/src/export/*.sh tests/fuzz/run",
         requires: &[Requirement {
             description: "actionlint and ShellCheck",
             probe: "hash actionlint shellcheck",
         }],
     },
     Step {
-        name: "fuzz-targets",
-        script: "check_crate tests/fuzz",
+        name: "fuzz",
+        script: "CARGO_TARGET_DIR=$TARGET tests/fuzz/run 120",
         requires: &[Requirement { description: "a C++ compiler", probe: "hash c++" }],
     },
     Step {
