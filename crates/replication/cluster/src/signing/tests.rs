@@ -361,6 +361,24 @@ fn local_records_can_be_relayed_but_not_altered() {
 }
 
 #[test]
+fn a_relay_cannot_pad_the_proof_of_a_local_record() {
+    let victim = attestation(VICTIM, &ALL);
+    let mut records = vec![local_record(VOTER, 1, "q")];
+    attestation(VOTER, &ALL).sign_local_records(&mut records);
+    let (payload, signed) = proof::split_proof(records[0].value.as_ref().unwrap());
+    let mut padded = signed.unwrap().encode_to_vec();
+    prost::encoding::bytes::encode(99, &vec![0_u8; 7_000], &mut padded);
+    let mut value = payload.to_vec();
+    prost::encoding::bytes::encode(1_000, &padded, &mut value);
+    records[0].value = Some(value.into());
+
+    let mut message = page(local_frame(records));
+    assert_eq!(rejection(&victim, message.clone()).unwrap().reason, None);
+    // A later version may add a field to its own proofs.
+    assert_eq!(victim.check(NodeId(VOTER), &mut message), Ok(()));
+}
+
+#[test]
 fn record_from_before_key_registration_can_be_relayed() {
     let mut records = vec![local_record(VOTER, 1, "q")];
     attestation(VOTER, &[VICTIM]).sign_local_records(&mut records);

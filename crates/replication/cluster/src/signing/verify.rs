@@ -296,6 +296,11 @@ impl Attestation {
                 Err(None) if is_trusted => {}
                 checked => checked?,
             }
+            // The signature does not cover the proof's encoding, so a relay could pad it to use up
+            // the writer's quota here. It is not accused, because the writer may have done that.
+            if !is_trusted && *value != proof::append_proof(&payload, &proof) {
+                return Err(None);
+            }
         }
         Ok(())
     }
