@@ -132,7 +132,8 @@ fn directory() -> Log {
         log.records.extend(output.records);
     }
     for (account, group) in [(HONEST_ACCOUNT, 1), (ATTACKER_ACCOUNT, 2)] {
-        let value = AccountPlacement { group, ..AccountPlacement::default() }.encode_to_vec();
+        let placement = AccountPlacement { account, group, active: true, ..Default::default() };
+        let value = placement.encode_to_vec();
         let key = Key::AccountPlacement(account).encode();
         log.records.push(record(DIRECTORY, log.end() + 1, key, Some(value)));
     }
