@@ -64,7 +64,11 @@ enum DamageKind {
     Zero(u8),
     Overwrite(Vec<u8>),
     /// A misdirected write: the bytes come from elsewhere on the disk.
-    Copy { file: u8, offset: u16, length: u8 },
+    Copy {
+        file: u8,
+        offset: u16,
+        length: u8,
+    },
     Remove,
 }
 

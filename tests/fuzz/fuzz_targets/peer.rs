@@ -162,7 +162,9 @@ impl Victim {
                 self.receive(HISTORY.log(range.log).writer, push(range.frame(&[]))).await;
             }
             Step::Raw(bytes) => self.receive(ATTACKER, Bytes::copy_from_slice(bytes)).await,
-            Step::Wait(time) => tokio::time::sleep(Duration::from_millis(10) * (*time).into()).await,
+            Step::Wait(time) => {
+                tokio::time::sleep(Duration::from_millis(10) * (*time).into()).await
+            }
         }
     }
 
