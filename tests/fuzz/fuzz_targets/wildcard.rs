@@ -9,12 +9,14 @@ use tidegate_policy::wildcard_matches;
 
 /// Longer inputs make the naive matcher slow without finding more bugs.
 const LENGTH_MAX: usize = 64;
+const STAR: u16 = b'*' as u16;
+const QUESTION_MARK: u16 = b'?' as u16;
 
 /// Returns `true` if `pattern[p..]` matches `text[t..]`. Memoized, since repeated `*` would
 /// otherwise take exponential time.
 fn naive(
-    pattern: &[char],
-    text: &[char],
+    pattern: &[u16],
+    text: &[u16],
     p: usize,
     t: usize,
     memo: &mut HashMap<(usize, usize), bool>,
@@ -24,13 +26,14 @@ fn naive(
     }
     let matches = match (pattern.get(p), text.get(t)) {
         (None, rest) => rest.is_none(),
-        (Some('*'), None) => naive(pattern, text, p + 1, t, memo),
-        (Some('*'), Some(_)) => {
+        (Some(&STAR), None) => naive(pattern, text, p + 1, t, memo),
+        (Some(&STAR), Some(_)) => {
             naive(pattern, text, p + 1, t, memo) || naive(pattern, text, p, t + 1, memo)
         }
         (Some(_), None) => false,
         (Some(expected), Some(actual)) => {
-            (*expected == '?' || expected == actual) && naive(pattern, text, p + 1, t + 1, memo)
+            (*expected == QUESTION_MARK || expected == actual)
+                && naive(pattern, text, p + 1, t + 1, memo)
         }
     };
     memo.insert((p, t), matches);
@@ -57,7 +60,9 @@ fn split(data: &[u8]) -> Option<(String, String)> {
 
 fuzz_target!(|data: &[u8]| {
     let Some((pattern, text)) = split(data) else { return };
-    let (p, t): (Vec<char>, Vec<char>) = (pattern.chars().collect(), text.chars().collect());
+    // As in AWS, `?` matches one UTF-16 code unit.
+    let p: Vec<u16> = pattern.encode_utf16().collect();
+    let t: Vec<u16> = text.encode_utf16().collect();
     if p.len() > LENGTH_MAX || t.len() > LENGTH_MAX {
         return;
     }
