@@ -175,7 +175,7 @@ pub(crate) const RELEASE: &[Step] = &[
     },
     Step {
         name: "upgrade",
-        script: "use_release; cd tests/python; pytest -s release/test_upgrade.py",
+        script: "use_release; cd tests/python; pytest -s release -m upgrade",
         requires: &[TEST_TOOLS],
     },
     Step {

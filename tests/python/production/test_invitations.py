@@ -10,6 +10,7 @@ import tomllib
 
 import pytest
 
+from support.members import add, invite, machine_key, roles
 from support.production import ONE_VOTER, THREE_VOTERS, production_cluster
 from support.wait import wait_until
 
@@ -20,30 +21,6 @@ HOME = "eu-central-1"
 def cluster(tidegate):
     with production_cluster(tidegate, ONE_VOTER) as cluster:
         yield cluster
-
-
-def machine_key(cluster, directory) -> str:
-    return cluster.tidegate("join", directory).stdout.strip()
-
-
-def invite(cluster, key: str, *args) -> tuple[int, str]:
-    """Returns the node's ID and its invitation."""
-    file = cluster.folder / f"{key[-12:]}.invitation"
-    result = json.loads(cluster.tidegate("invite", key, *args, "--to", file, "-o", "json").stdout)
-    return result["node"], result["file"]
-
-
-def add(cluster, node: int, *args) -> None:
-    found, file = invite(cluster, machine_key(cluster, cluster.node_dir(node)), *args)
-    assert found == node
-    cluster.start(node, args=["--join", file], wait=False)
-    wait_until(cluster.config_path(node).exists, "the node's settings")
-    cluster.wait_ready(node)
-
-
-def roles(cluster) -> dict[int, str]:
-    nodes = json.loads(cluster.tidegate("cluster", "members", "-o", "json").stdout)["nodes"]
-    return {node["id"]: node["role"] for node in nodes}
 
 
 def problems(cluster) -> set[tuple[str, str]]:

@@ -10,44 +10,13 @@ import time
 import tomllib
 
 from support.audit import sink_settings
+from support.backups import back_up, lose_all_but_the_safe, start_restored
+from support.members import voters
 from support.production import ONE_VOTER, THREE_REGIONS, THREE_VOTERS, production_cluster
 from support.wait import wait_until
 
 RELEASED = pathlib.Path(__file__).parents[2] / "compatibility/0.1/cluster"
 LONG_TIMEOUT = "--timeout=2m"
-
-
-def back_up(cluster, folder) -> None:
-    def is_complete():
-        result = cluster.tidegate("backup", "create", "--to", folder, "-o", "json", code=None)
-        return result.returncode == 0 and json.loads(result.stdout)["complete"]
-
-    wait_until(is_complete, "a complete backup")
-
-
-def lose_all_but_the_safe(cluster) -> pathlib.Path:
-    cluster.kill()
-    safe = cluster.safe.rename(cluster.folder / "safe")
-    shutil.rmtree(cluster.dir)
-    return safe
-
-
-def start_restored(cluster) -> None:
-    """Waits until `doctor` reports only the paused sinks."""
-    # This reads the new profile, and shows that `init` accepts the directory.
-    cluster.init("--renew")
-    cluster.start()
-
-    def is_clean():
-        report = cluster.tidegate("doctor", code=None).stdout
-        return " 1 warnings, 0 failed" in report and "paused since" in report
-
-    wait_until(is_clean, "a clean report")
-
-
-def voters(cluster) -> set[tuple[int, ...]]:
-    described = json.loads(cluster.tidegate("cluster", "groups", "-o", "json").stdout)
-    return {tuple(map(int, group["voters"])) for group in described["groups"]}
 
 
 def test_cluster_returns_with_its_nodes_and_settings(tidegate, tmp_path):

@@ -13,7 +13,14 @@ from support.gateway_fixtures import (  # noqa: F401
     stores,
     tenant,
 )
+from support.upgrade import build_previous
 
 
 def pytest_collectstart(collector):
     collector.add_marker(pytest.mark.replicated(timeout_factor=1))
+
+
+@pytest.fixture(scope="session")
+def previous(tidegate) -> str:
+    """The path of the previous release's binary. Only tests that are marked `upgrade` use it."""
+    return build_previous(tidegate)

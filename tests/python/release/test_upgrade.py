@@ -1,280 +1,25 @@
 """A rolling upgrade from the real previous release, with the steps of docs/guides/upgrade.md.
 
-`tidegate check` from each version verifies the consistency guarantees throughout. After every
-step, `Application` verifies that all sessions and tokens issued so far still work everywhere.
+`tidegate check` from each version verifies the consistency guarantees throughout. The upgraded
+cluster then uses the features that the previous release lacks. After every step, `Application`
+verifies that all sessions and tokens issued so far still work everywhere.
 """
 
 import contextlib
-import dataclasses
-import filecmp
-import json
-import pathlib
-import re
-import subprocess
 
-import pytest
-from botocore.exceptions import ClientError
-from tidegate import AtLeast, Client
-
-from support.agent import PERMISSIONS, Agent, running_agent, write_profile
 from support.checker import running_checker
-from support.clients import token_of
-from support.gateway import Gateway, Identity, Tenant, policy, running, running_store, unique
-from support.production import ProductionCluster, production_cluster
-from support.tools import REPOSITORY
+from support.gateway import Identity
+from support.members import roles, voters
+from support.upgrade import MARKS, REPLICA, SNAPSHOT_EVERY, STANDBY, Operator, previous_cluster
+from support.upgrade_application import Application, running_application
 from support.wait import wait_until
 
-# The limit does not include the first build of the previous release.
-pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(1800, func_only=True)]
+pytestmark = MARKS
 
-PREVIOUS_RELEASE = "0.1"
-PREVIOUS_APPLY_VERSION = 1
-
-# Nodes 1 to 3 are the voters.
-STANDBY = 4
-REPLICA = 5
-# The voter that holds the apply version back until everything has been upgraded.
-HOLDER = 3
-# Low enough that a killed voter needs a snapshot when it returns.
-SNAPSHOT_EVERY = 50
-
-
-@pytest.fixture(scope="module")
-def previous(tidegate) -> str:
-    """The path of the previous release's binary."""
-    command = [REPOSITORY / "tests/compatibility/build-release", PREVIOUS_RELEASE]
-    path = subprocess.check_output(command, text=True).strip()
-    assert not filecmp.cmp(path, tidegate, shallow=False), "both versions are the same binary"
-    return path
-
-
-def current_apply_version() -> int:
-    source = (REPOSITORY / "crates/iam/model/src/record/version.rs").read_text()
-    return int(re.search(r"pub const APPLY_VERSION: u32 = (\d+);", source)[1])
-
-
-class Operator:
-    """Restarts the nodes of a cluster, and knows which version each one runs."""
-
-    def __init__(self, cluster: ProductionCluster, previous: str, current: str):
-        self.cluster = cluster
-        self.previous = previous
-        self.current = current
-        self.upgraded: set[int] = set()
-        self.holds_apply_version = True
-
-    def start(self, node: int) -> None:
-        """Starts a node with its version, and does not wait for it."""
-        args = ["--set", f"raft.snapshot_every={SNAPSHOT_EVERY}"]
-        if node == HOLDER and self.holds_apply_version:
-            args += ["--set", f"raft.apply_version_max={PREVIOUS_APPLY_VERSION}"]
-        program = self.current if node in self.upgraded else self.previous
-        self.cluster.start(node, args=args, program=program, wait=False)
-
-    def wait_for(self, node: int, check: str) -> None:
-        address = self.cluster.address(node, "metrics")
-        self.cluster.tidegate("health", address, "--check", check, "--wait", "2m")
-
-    def upgrade(self, node: int) -> None:
-        """Stops a node, and starts the current version on its data."""
-        self.wait_for(node, "safe-to-stop")
-        process = self.cluster.processes[node]
-        self.cluster.stop(node)
-        assert process.returncode == 0, f"n{node} did not stop cleanly"
-        self.upgraded.add(node)
-        self.start(node)
-        self.wait_for(node, "voter")
-
-    def groups(self, node: int) -> list[dict]:
-        result = self.cluster.tidegate("--at", f"n{node}", "status", "--output", "json")
-        return json.loads(result.stdout)["groups"]
-
-    def lead_from(self, node: int) -> None:
-        """Makes a voter the leader of all Raft groups."""
-        self.cluster.tidegate("cluster", "transfer-leader", node)
-        wait_until(
-            lambda: {group["leader"] for group in self.groups(node)} == {f"n{node}"},
-            f"n{node} to lead",
-        )
-
-    def wait_for_writes(self, node: int, count: int) -> None:
-        """Waits until the workload has advanced a Raft group by `count` positions on a node."""
-
-        def position() -> int:
-            return max(int(group["published"]) for group in self.groups(node))
-
-        goal = position() + count
-        wait_until(lambda: position() >= goal, f"{count} writes to reach n{node}")
-
-    def kill_leader(self, leader: int, successor: int) -> None:
-        """Kills a leader, and lets it catch up from a snapshot that `successor` sends."""
-        self.lead_from(leader)
-        self.wait_for_writes(leader, SNAPSHOT_EVERY)
-        self.cluster.kill(leader)
-        self.wait_for_writes(successor, 3 * SNAPSHOT_EVERY)
-        self.lead_from(successor)
-        self.start(leader)
-        self.wait_for(leader, "voter")
-
-    def apply_versions(self, node: int) -> set[int]:
-        result = self.cluster.tidegate("--at", f"n{node}", "cluster", "groups", "--output", "json")
-        return {group["apply_version"] for group in json.loads(result.stdout)["groups"]}
-
-    def raise_apply_version(self) -> None:
-        assert self.apply_versions(HOLDER) == {PREVIOUS_APPLY_VERSION}
-        self.holds_apply_version = False
-        self.upgrade(HOLDER)
-        for node in self.cluster.nodes:
-            wait_until(
-                lambda node=node: self.apply_versions(node) == {current_apply_version()},
-                f"n{node} to use the current apply version",
-            )
-
-
-@dataclasses.dataclass
-class Grant:
-    """A user who was allowed to read the object, and the consistency token of that change."""
-
-    name: str
-    arn: str
-    token: str
-
-
-class Application:
-    """A tenant that keeps using the credentials and tokens that it received from each version."""
-
-    def __init__(self, tenant: Tenant, gateway: Gateway, agent: Agent, folder: pathlib.Path):
-        self.cluster = tenant.cluster
-        self.tenant = tenant
-        self.gateway = gateway
-        self.agent = agent
-        self.profile = folder / "tenant.toml"
-        write_profile(self.cluster, tenant.root.keys, self.profile)
-
-        bucket = gateway.create_bucket(tenant.root)
-        self.object_path = f"/{bucket}/object"
-        self.object_arn = f"arn:aws:s3:::{bucket}/object"
-        assert gateway.request(tenant.root, "PUT", self.object_path, body=b"data").status == 200
-        self.may_read = {"Action": "s3:GetObject", "Resource": self.object_arn}
-        self.role = tenant.role(self.may_read)
-        self.assumer = tenant.user({"Action": "sts:AssumeRole"})
-
-        self.sessions: list[Identity] = []
-        self.revoked: list[Identity] = []
-        self.grants: list[Grant] = []
-
-    def tidegate(self, *args: str) -> subprocess.CompletedProcess:
-        """Runs the CLI as the tenant's root user."""
-        return self.cluster.tidegate("--profile", self.profile, *args)
-
-    def assume(self, role: str, node: int) -> Identity:
-        sts = self.cluster.client("sts", node, path="/strong", keys=self.assumer.keys)
-        session = sts.assume_role(RoleArn=role, RoleSessionName=unique(f"n{node}"))
-        return Identity.of(session["Credentials"], session["AssumedRoleUser"]["Arn"])
-
-    def grant(self, node: int) -> Grant:
-        iam = self.cluster.client("iam", node, keys=self.tenant.root.keys)
-        name = unique("user")
-        arn = iam.create_user(UserName=name)["User"]["Arn"]
-        document = policy(self.may_read)
-        response = iam.put_user_policy(UserName=name, PolicyName="Read", PolicyDocument=document)
-        return Grant(name, arn, token_of(response))
-
-    def issue(self) -> None:
-        """Gets a session and a token from every node, and revokes a key and another session."""
-        for node in self.cluster.nodes:
-            self.sessions.append(self.assume(self.role, node))
-            self.grants.append(self.grant(node))
-
-        user = self.tenant.user(self.may_read)
-        self.tenant.iam.delete_access_key(UserName=user.name, AccessKeyId=user.key_id)
-        self.add_revoked(user)
-
-        role = self.tenant.role(self.may_read)
-        session = self.assume(role, node=1)
-        self.tidegate("--at", "n1", "quarantine", "revoke-sessions", role)
-        self.add_revoked(session)
-
-    def add_revoked(self, who: Identity) -> None:
-        """Waits until every node rejects revoked credentials. They must never work again."""
-        self.tidegate("--at", "n1", "user", "create", unique("marker"), "--wait=all")
-        for node in self.cluster.nodes:
-            wait_until(
-                lambda node=node: self.is_rejected(who, node), f"n{node} to reject {who.arn}"
-            )
-        self.revoked.append(who)
-
-    def is_rejected(self, who: Identity, node: int) -> bool:
-        return self.identify(who, node) == ("ExpiredToken" if who.token else "InvalidClientTokenId")
-
-    def identify(self, who: Identity, node: int) -> str:
-        """Returns the caller's ARN, or the error code."""
-        sts = self.cluster.client("sts", node, keys=who.keys, token=who.token)
-        try:
-            return sts.get_caller_identity()["Arn"]
-        except ClientError as error:
-            return error.response["Error"]["Code"]
-
-    def verify_tokens(self, client: Client) -> None:
-        for grant in self.grants:
-            options = {"principal": grant.arn, "consistency": AtLeast(grant.token)}
-            assert client.check("s3:GetObject", self.object_arn, **options), grant
-            assert not client.check("s3:PutObject", self.object_arn, **options), grant
-
-    def verify_node(self, node: int) -> None:
-        for session in self.sessions:
-            assert self.identify(session, node) == session.arn, f"on n{node}"
-        for who in self.revoked:
-            assert self.is_rejected(who, node), f"{who.arn} on n{node}"
-        with Client(
-            self.cluster.endpoint(node)["address"],
-            credentials=self.tenant.root.credentials(),
-            ca_bundle=self.cluster.profile["ca"],
-            timeout=60,
-        ) as client:
-            self.verify_tokens(client)
-
-    def verify_gateway(self) -> None:
-        for session in self.sessions:
-            response = self.gateway.request(session, "GET", self.object_path)
-            assert (response.status, response.body) == (200, b"data"), session.arn
-        for who in self.revoked:
-            code = self.gateway.request(who, "GET", self.object_path).code
-            assert code == ("AccessDenied" if who.token else "InvalidAccessKeyId"), who.arn
-
-    def verify_agent(self) -> None:
-        def allows_locally() -> bool:
-            """An agent that no longer follows would still respond, by forwarding the request."""
-            forwarded = self.agent.metric("forwarded_decisions_total")
-            with Client(agent=self.agent.address, timeout=60) as client:
-                newest = self.grants[-1].arn
-                decision = client.check("s3:GetObject", self.object_arn, principal=newest)
-            return decision.allowed and self.agent.metric("forwarded_decisions_total") == forwarded
-
-        wait_until(allows_locally, "the agent to decide with the newest grant")
-        with Client(agent=self.agent.address, timeout=60) as client:
-            self.verify_tokens(client)
-
-    def verify(self, step: str) -> None:
-        """Issues more sessions and tokens, and then uses all of them everywhere."""
-        print(f"verifying after this step: {step}")
-        self.issue()
-        for node in self.cluster.nodes:
-            self.verify_node(node)
-        self.verify_gateway()
-        self.verify_agent()
-
-    def verify_audit_log(self, node: int) -> None:
-        """Waits until a node's audit log has the changes that both versions recorded."""
-
-        def has_all_grants() -> bool:
-            search = ["audit", "search", "--event", "PutUserPolicy", "--limit", "1000"]
-            result = self.tidegate("--at", f"n{node}", *search, "--output", "json")
-            records = json.loads(result.stdout)["Records"]
-            recorded = {record["requestParameters"]["userName"] for record in records}
-            return recorded >= {grant.name for grant in self.grants}
-
-        wait_until(has_all_grants, f"the audit log of n{node} to be complete")
+HOME = "eu-central-1"
+# The nodes that join after the upgrade.
+SPARE = 6
+INVITED_VOTER = 7
 
 
 def print_report(name: str, report: dict) -> None:
@@ -284,22 +29,62 @@ def print_report(name: str, report: dict) -> None:
     print(f"{name}: {checks} checks passed; {succeeded} requests succeeded and {failed} failed")
 
 
+def replace_a_voter_with_a_spare(operator: Operator, application: Application) -> None:
+    cluster = operator.cluster
+    operator.invite(SPARE, "--spare", HOME)
+    assert roles(cluster)[SPARE] == "spare"
+    application.verify("invite a spare")
+
+    cluster.tidegate("cluster", "set-spare", SPARE, "--after", "5s")
+    operator.lead_from(3)
+    cluster.kill(3)
+    wait_until(lambda: 3 not in roles(cluster), "the eviction of n3")
+    assert voters(cluster) == {(1, 2, SPARE)}
+    application.verify("let the spare replace a killed leader")
+
+    operator.start(3)
+    wait_until(lambda: roles(cluster).get(3) == "replica", "n3 to return as a read replica")
+    operator.wait_for(3, "ready")
+    application.verify("start the replaced voter")
+
+
+def span_regions(operator: Operator, application: Application) -> None:
+    cluster = operator.cluster
+    operator.invite(INVITED_VOTER, "--voter", "ap-southeast-2")
+    application.verify("invite a voter in another region")
+
+    spanning = (1, STANDBY, INVITED_VOTER)
+    cluster.tidegate("cluster", "change-voters", ",".join(map(str, spanning)), "--timeout", "2m")
+    assert voters(cluster) == {spanning}
+    application.verify("spread the voters across three regions")
+
+
+def lose_the_home_region(operator: Operator, application: Application) -> None:
+    cluster = operator.cluster
+    lost = [node for node in cluster.nodes if cluster.endpoint(node)["region"] == HOME]
+    operator.wait_for(1, "safe-to-stop")
+    cluster.kill(*lost)
+    for node in (STANDBY, INVITED_VOTER):
+        operator.wait_for_leaders(node, among=(STANDBY, INVITED_VOTER))
+        application.sessions.append(application.assume(application.role, node))
+        application.grants.append(application.grant(node))
+    application.verify_issued()
+
+    for node in lost:
+        operator.start(node)
+    for node in lost:
+        operator.wait_for(node, "voter")
+    operator.wait_for_leaders(1, among=(1,))
+    application.verify("lose the home region, and start it again")
+
+
 def test_rolling_upgrade(tidegate, previous, tmp_path):
     with contextlib.ExitStack() as stack:
-        cluster = stack.enter_context(production_cluster(previous, start=False))
-        operator = Operator(cluster, previous, tidegate)
-        for node in cluster.nodes:
-            operator.start(node)
-        cluster.wait_ready()
-        cluster.wait_healthy()
-
-        store = stack.enter_context(running_store("moto"))
-        gateway = stack.enter_context(running(Gateway, cluster, store, at=None))
-        tenant = Tenant(cluster)
-        agent = stack.enter_context(
-            running_agent(cluster, tenant.user({"Action": PERMISSIONS}).keys)
-        )
-        application = Application(tenant, gateway, agent, tmp_path)
+        operator = stack.enter_context(previous_cluster(previous, tidegate))
+        cluster = operator.cluster
+        application = stack.enter_context(running_application(cluster))
+        gateway = application.gateway
+        agent = application.agent
 
         # The followers of 0.1's checker decide only if its account owns this bucket.
         root = Identity(*cluster.keys)
@@ -351,8 +136,13 @@ def test_rolling_upgrade(tidegate, previous, tmp_path):
         with running_checker(tidegate, cluster, tmp_path / "final") as final_checker:
             operator.wait_for_writes(1, 10 * SNAPSHOT_EVERY)
             print_report("current checker with followers", final_checker.finish())
-
         application.verify_audit_log(node=1)
+
+        replace_a_voter_with_a_spare(operator, application)
+        span_regions(operator, application)
+        lose_the_home_region(operator, application)
+
+        application.verify_audit_log(node=INVITED_VOTER)
         cluster.wait_ready()
         cluster.wait_healthy()
         counts = len(application.sessions), len(application.grants), len(application.revoked)
