@@ -27,7 +27,7 @@ class Workload:
 
         may_read = {"Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{self.bucket}/*"}
         self.reader = self.create_user(may_read)
-        self.stranger = self.create_user()
+        self.outsider = self.create_user()
         self.revoked = self.create_user(may_read)
         self.iam.delete_access_key(UserName=self.revoked.name, AccessKeyId=self.revoked.key_id)
 
@@ -55,7 +55,7 @@ class Workload:
     def verify(self) -> None:
         for who in (self.root, self.reader, self.guest):
             assert self.read(who) == b"data", who.arn
-        assert self.read(self.stranger) == "AccessDenied"
+        assert self.read(self.outsider) == "AccessDenied"
         assert self.read(self.revoked) == "InvalidAccessKeyId"
         assert self.serve.request(self.reader, "PUT", self.path).code == "AccessDenied"
         listed = self.serve.client("s3", self.root).list_buckets()["Buckets"]
