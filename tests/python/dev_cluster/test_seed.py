@@ -13,6 +13,7 @@ from moto.server import ThreadedMotoServer
 from tidegate import Client, TidegateError
 
 from support.aws import assert_error
+from support.callers import Connection
 from support.cluster import NODES
 from support.seeded import ADA, CHINA_ROOT, seeded_cluster
 from support.wait import wait_until
@@ -57,6 +58,17 @@ def test_reset_restores_the_seeded_state(cluster):
         organizations = cluster.client("organizations")
         assert_error("AWSOrganizationsNotInUseException", 400, organizations.describe_organization)
         organizations.create_organization()
+
+
+def test_groups_have_the_current_apply_version_before_their_accounts_exist(cluster):
+    for _ in range(3):
+        cluster.reset()
+        node = Connection(cluster)
+        with node.channel:
+            groups = node.operator.call_ok("ClusterService/DescribeCluster")["groups"]
+            accounts = node.operator.call_ok("AccountService/ListAccounts")["accounts"]
+        versions = {group.get("id", 0): group["apply_version"] for group in groups}
+        assert {versions[account["group"]] for account in accounts} == {versions[0]}
 
 
 def test_reset_ends_decision_streams(fresh):

@@ -84,7 +84,6 @@ def entities(*content: str, attributes="") -> str:
 
 
 def test_metadata_can_be_wrapped_with_service_providers(cluster, iam, anonymous, provider):
-    cluster.wait_for_apply_version()
     other = SamlProvider()
     service = other.metadata.replace("IDPSSODescriptor", "SPSSODescriptor")
 

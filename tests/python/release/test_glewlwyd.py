@@ -106,7 +106,6 @@ def configure(api: str, redirect: str) -> None:
 def test_sign_in_with_groups(tidegate, tmp_path):
     require("glewlwyd")
     with dev_cluster(tidegate, nodes=1, cls=ConsoleCluster) as cluster, glewlwyd(tmp_path) as api:
-        cluster.wait_for_apply_version()
         configure(api, f"{cluster.console_url()}/signin/oidc/{ACCOUNT}/glewlwyd")
         wait_for_discovery(f"{api}/oidc")
         ada = session(api, "ada", PASSWORD)

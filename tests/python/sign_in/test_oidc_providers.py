@@ -30,7 +30,6 @@ BASIC, POST = "client_secret_basic", "client_secret_post"
 @pytest.fixture(scope="module")
 def cluster(tidegate):
     with dev_cluster(tidegate, nodes=1, cls=ConsoleCluster) as cluster:
-        cluster.wait_for_apply_version()
         yield cluster
         records = cluster.tidegate_json("audit", "search", "--limit", "1000")
         logged = json.dumps(records) + cluster.log.read_text()

@@ -156,18 +156,6 @@ class Cluster(Profile):
         for node in self.node_names:
             wait_until(lambda: has_bound(node), f"{node} has a staleness bound")
 
-    def wait_for_apply_version(self) -> None:
-        """Waits until all groups have the directory's apply version, up to a second after a start.
-
-        Until then, an account's group rejects the commands that need that version.
-        """
-
-        def is_uniform() -> bool:
-            groups = json.loads(self.tidegate("cluster", "groups", "-o", "json").stdout)["groups"]
-            return len(groups) > 1 and len({group["apply_version"] for group in groups}) == 1
-
-        wait_until(is_uniform, "all groups to have the same apply version")
-
     def log_tail(self, lines: int = 60) -> str:
         text = self.log.read_text(errors="replace") if self.log.exists() else ""
         return "\n".join(text.splitlines()[-lines:])

@@ -21,6 +21,7 @@ use tidegate_replica::GroupId;
 use crate::{
     error::ControllerError,
     runner::{Controller, Requeue},
+    upgrade,
 };
 
 /// The longest wait for a view change.
@@ -75,10 +76,12 @@ async fn step(cluster: &Cluster) {
         let raised = cluster.propose(GroupId::DIRECTORY, &raise, STEP_TIMEOUT.get()).await;
         return log_failure("failed to raise the apply version", raised);
     }
-    // Nothing is acknowledged to a client while only the first voter has the directory.
-    if !has_accounts
-        && view.directory.placement(GroupId::DIRECTORY).is_some_and(Placement::is_changing)
-    {
+    // Nothing is acknowledged to a client while only the first voter has the directory. The
+    // operator's group has the same voters, and needs their announcements to raise its version.
+    let is_forming = |placement: &Placement| {
+        placement.is_changing() || !upgrade::voters_have_announced(&view.directory, placement)
+    };
+    if !has_accounts && view.directory.placement(GroupId::DIRECTORY).is_some_and(is_forming) {
         return;
     }
     drop(view);
@@ -132,18 +135,21 @@ fn log_failure<T>(message: &str, result: Result<T, tidegate_service::ServiceErro
 
 /// Runs the second and third step of account creation. Both are idempotent.
 async fn complete_account(cluster: &Cluster, account: &AccountPlacement) {
+    let view = cluster.views.load();
+    if let Err(error) = upgrade::raise_if_due(cluster, &view, GroupId(account.group)).await {
+        tracing::debug!(%error, group = account.group, "failed to raise apply version; will retry");
+        return;
+    }
+    let control_minimum = view.directory.cluster().and_then(|c| c.control_minimum.clone());
+    drop(view);
+
     let init = InitAccount {
         name: account.name.clone(),
         email: account.email.clone(),
         root_key: account.root_key.clone(),
         access_role: account.access_role.clone(),
         partition: account.partition.clone(),
-        control_minimum: cluster
-            .views
-            .load()
-            .directory
-            .cluster()
-            .and_then(|c| c.control_minimum.clone()),
+        control_minimum,
     };
     let envelope = Envelope {
         request_id: format!("init-{:012}-{}", account.account, account.created),

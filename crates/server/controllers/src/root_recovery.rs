@@ -115,7 +115,7 @@ async fn apply(cluster: &Cluster, audit_log: &AuditLog, contents: &[u8]) -> Resu
     if request.step.requested_at <= latest {
         return Err(Failure::Used);
     }
-    // A new group, like one from 0.1, gets the directory's version a few seconds late. Its only
+    // A group from version 0.1 gets the directory's version a few seconds late. Its only
     // voter supports that version, or it would not have started.
     if view.apply_version(group) < FIRST_VERSION && view.directory.version() >= FIRST_VERSION {
         let raise = Command::RaiseVersion(RaiseVersion { version: FIRST_VERSION });

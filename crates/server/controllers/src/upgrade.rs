@@ -24,8 +24,11 @@ use crate::{
 
 /// The delay between passes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The poll interval until the directory lists this node, so that it announces itself promptly.
-const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The schedule until the directory lists this node. A new cluster waits for its announcement.
+const STARTUP_REQUEUE: Requeue = Requeue::OnViewChange {
+    max_wait: Duration::from_millis(100),
+    debounce: Duration::from_millis(1),
+};
 /// The timeout of one proposal.
 const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 
@@ -47,6 +50,11 @@ fn voters_support(directory: &DirectoryState, placement: &Placement, version: u3
     placement.members().all(supports)
 }
 
+/// Returns true if every voter of a group has announced an apply version.
+pub(crate) fn voters_have_announced(directory: &DirectoryState, placement: &Placement) -> bool {
+    voters_support(directory, placement, 1)
+}
+
 /// Announces this node's apply version, and raises that of the Raft groups it leads.
 pub(crate) struct Upgrade;
 
@@ -58,7 +66,7 @@ impl Controller for Upgrade {
         let view = cluster.views.load();
         step(cluster, &view).await?;
         let is_listed = view.directory.node(cluster.me.0).is_some();
-        Ok(Requeue::Every(if is_listed { POLL_INTERVAL } else { STARTUP_POLL_INTERVAL }))
+        Ok(if is_listed { Requeue::Every(POLL_INTERVAL) } else { STARTUP_REQUEUE })
     }
 
     fn log_error(&self, error: &ControllerError) {
@@ -81,8 +89,7 @@ async fn propose(
 }
 
 async fn step(cluster: &Cluster, view: &View) -> Result<(), ServiceError> {
-    let max =
-        supported_version(cluster.config.raft.apply_version_max, Cluster::is_development(view));
+    let max = own_version_max(cluster, view);
     let keys = || cluster.cluster_key().sealing_keys();
     let standby_proof = sealing::standby_proof(view, cluster.cluster_key(), cluster.me.0)
         .filter(|_| cluster.config.standby);
@@ -105,20 +112,44 @@ async fn step(cluster: &Cluster, view: &View) -> Result<(), ServiceError> {
         propose(cluster, GroupId::DIRECTORY, caller_kind::NODE, Command::AnnounceNode(announce))
             .await?;
     }
-    for placement in view.directory.placements() {
-        let group = GroupId(placement.group);
-        if !cluster.leads(group) {
-            continue;
-        }
-        let next = view.apply_version(group) + 1;
-        let is_due = group == GroupId::DIRECTORY || next <= view.directory.version();
-        if is_due && next <= max && voters_support(&view.directory, placement, next) {
-            let raise = Command::RaiseVersion(RaiseVersion { version: next });
-            propose(cluster, group, caller_kind::SYSTEM, raise).await?;
-            tracing::info!(%group, version = next, "raised apply version");
+    for group in view.directory.placements().map(|placement| GroupId(placement.group)) {
+        if cluster.leads(group) {
+            raise_if_due(cluster, view, group).await?;
         }
     }
     Ok(())
+}
+
+/// Raises a group's apply version by one, if this node and all of the group's voters support that.
+/// A group for accounts never goes ahead of the directory.
+///
+/// A new group starts at version 1. Call this before creating an account in it, so that the
+/// account's first commands are not rejected as too new.
+///
+/// # Errors
+///
+/// Fails if the group does not commit the change in time.
+pub async fn raise_if_due(
+    cluster: &Cluster,
+    view: &View,
+    group: GroupId,
+) -> Result<(), ServiceError> {
+    let Some(placement) = view.directory.placement(group) else { return Ok(()) };
+    let next = view.apply_version(group) + 1;
+    let is_due = group == GroupId::DIRECTORY || next <= view.directory.version();
+    if is_due
+        && next <= own_version_max(cluster, view)
+        && voters_support(&view.directory, placement, next)
+    {
+        let raise = Command::RaiseVersion(RaiseVersion { version: next });
+        propose(cluster, group, caller_kind::SYSTEM, raise).await?;
+        tracing::info!(%group, version = next, "raised apply version");
+    }
+    Ok(())
+}
+
+fn own_version_max(cluster: &Cluster, view: &View) -> u32 {
+    supported_version(cluster.config.raft.apply_version_max, Cluster::is_development(view))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use futures::future::try_join_all;
 use tidegate_authn::{hash_password, normalize_password};
 use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
-use tidegate_controllers::bootstrap::system_envelope;
+use tidegate_controllers::{bootstrap::system_envelope, upgrade};
 use tidegate_model::{
     Command, Envelope,
     command::{
@@ -169,7 +169,10 @@ pub(crate) async fn accounts(
             || ServiceError::new(Reason::NotReady, "the cluster has no Raft group for accounts");
         let group = group.ok_or_else(no_group)?;
         let commands = group_commands(cluster, account)?;
-        tasks.push(async move { propose(cluster, group, number, &commands).await });
+        tasks.push(async move {
+            upgrade::raise_if_due(cluster, &cluster.views.load(), group).await?;
+            propose(cluster, group, number, &commands).await
+        });
     }
     let mut positions = Clock::default();
     while !tasks.is_empty() {
