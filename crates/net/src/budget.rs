@@ -24,7 +24,7 @@ const SLACK_FRACTION: usize = 64;
 /// A limited number of units, such as connections or bytes.
 #[derive(Debug)]
 pub struct Budget {
-    /// What the units are, for the log.
+    /// The name of the resource, for the log.
     resource: &'static str,
     capacity: usize,
     state: Mutex<State>,

@@ -1,4 +1,4 @@
-//! What a request holds of a server's memory, and whom it is charged to.
+//! Accounting of the server memory that a request holds.
 
 use std::{
     net::IpAddr,

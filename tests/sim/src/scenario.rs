@@ -51,7 +51,7 @@ pub enum Script {
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Scenario {
-    /// What the scenario tests.
+    /// The purpose of the scenario.
     pub description: String,
     /// Can be overridden with `--world`.
     pub world: Option<WorldKind>,

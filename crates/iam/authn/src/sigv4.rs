@@ -111,7 +111,7 @@ pub enum NotCurrent {
 /// A request's parsed signature, not yet verified.
 #[derive(Clone, PartialEq, Eq)]
 pub struct RequestSignature {
-    /// What was signed, and with which algorithm.
+    /// The signed content and the algorithm.
     pub kind: SignatureKind,
     /// The access key id.
     pub access_key_id: String,

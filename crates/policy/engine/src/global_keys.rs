@@ -46,7 +46,7 @@ pub struct GlobalKey {
     pub multivalued: bool,
     pub presence: Presence,
     pub source: Source,
-    /// What the value identifies, if it reliably tells where a request comes from. A condition that
+    /// The kind of origin, if the value reliably tells where a request comes from. A condition that
     /// requires a fixed value of such a key makes a grant to everyone non-public.
     pub origin: Option<Origin>,
     /// Whether the key tells the users and roles of one account apart.

@@ -31,7 +31,7 @@ pub enum Value {
 /// Two unknowns with the same label and kind stand for the same value.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Unknown {
-    /// What it stands for, such as `aws_kms_key.main.key_id`.
+    /// The source of the value, such as `aws_kms_key.main.key_id`.
     pub label: String,
     pub kind: UnknownKind,
 }

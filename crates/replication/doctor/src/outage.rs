@@ -12,7 +12,7 @@ use super::{Sample, serving_voters, voters::Responses};
 pub struct Outage {
     /// Which nodes are missing, and the consequence.
     pub cause: String,
-    /// What to do next.
+    /// The recommended next step.
     pub advice: &'static str,
     /// The command that previews a recovery, if a voter or standby can run one.
     pub command: Option<String>,

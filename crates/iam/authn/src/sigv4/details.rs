@@ -11,7 +11,7 @@ const CANONICAL_REQUEST_BYTES_MAX: usize = 16 << 10;
 /// read it from the error, such as the console's cookie, which every port of its host receives.
 const HIDDEN_HEADERS: [&str; 2] = ["cookie", "proxy-authorization"];
 
-/// What a signature should have covered. It can contain a session token or an encryption key, so it
+/// The expected input of a signature. It can contain a session token or an encryption key, so it
 /// belongs only in the response to the client that sent it, and never in a log.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SignatureDetails {

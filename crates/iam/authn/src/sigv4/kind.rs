@@ -11,7 +11,7 @@ use tidegate_base::{UnixMillis, parse_date};
 /// Maximum length of a policy, or of the string to sign of a Version 2 URL.
 const TEXT_BYTES_MAX: usize = 64 << 10;
 
-/// What a client signed, and with which algorithm.
+/// The signed content and the algorithm of a signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SignatureKind {
     /// A request with Signature Version 4, in a header or a presigned URL.

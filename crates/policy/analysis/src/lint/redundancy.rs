@@ -74,7 +74,7 @@ fn check_list(
 
     for (index, (candidate, original)) in normalized.iter().zip(values).enumerate() {
         let is_covered_by = |other_index: usize, other: &str| {
-            // What a variable stands for is unknown, so only the same text covers it.
+            // A variable's value is unknown, so only the same text covers it.
             if other_index == index || (candidate.contains("${") && candidate != other) {
                 return false;
             }

@@ -28,7 +28,7 @@ use crate::{
     used_keys,
 };
 
-/// What one snapshot decides about a caller and an action, for any resource and context.
+/// One snapshot's decision for a caller and an action, for any resource and context.
 #[derive(Debug)]
 pub(super) struct SymbolicDecision {
     /// The condition under which the action is allowed.

@@ -46,7 +46,7 @@ enum Input {
     },
 }
 
-/// What a plan shows about an [`Input`].
+/// The parts of an [`Input`] that are visible in a plan.
 struct Description {
     digest: String,
     inputs: BTreeSet<Input>,

@@ -48,7 +48,7 @@ const PARTITIONS: [Partition; 4] = [
     Partition { name: "aws", region_prefix: "", dns_suffix: "amazonaws.com" },
 ];
 
-/// What a plan reveals about the providers that have the same credentials.
+/// The known properties of the providers that have the same credentials.
 struct Group {
     account: Option<AccountId>,
     partition: Option<String>,

@@ -1,4 +1,4 @@
-//! What a Terraform resource declares about the state of AWS objects.
+//! The state of AWS objects, as a Terraform resource declares it.
 
 use std::collections::BTreeSet;
 

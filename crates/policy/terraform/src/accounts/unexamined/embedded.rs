@@ -14,7 +14,7 @@ use crate::{
     value::{Text, Value},
 };
 
-/// What one attribute can grant, before or after the plan.
+/// The access that one attribute can grant, before or after the plan.
 #[derive(Default)]
 struct Grants {
     /// Policies and templates, in canonical form.

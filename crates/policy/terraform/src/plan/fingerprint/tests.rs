@@ -14,7 +14,7 @@ fn fingerprint(plan: &Plan) -> String {
 
 struct Case {
     name: &'static str,
-    /// What the hidden policy refers to.
+    /// The expression that the hidden policy refers to.
     reference: &'static str,
     edit: fn(&mut Plan),
     lapses: bool,

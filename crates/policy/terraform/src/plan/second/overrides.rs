@@ -25,7 +25,7 @@ pub(super) struct Override<'a> {
     pub(super) values: Value,
 }
 
-/// What to do about one attribute.
+/// The treatment of one attribute.
 enum Choice {
     Set(Value),
     /// Leave the attribute to its expression, or let Terraform generate a value.

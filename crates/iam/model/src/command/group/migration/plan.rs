@@ -12,7 +12,7 @@ use crate::{
     record::{AccountPlacement, Fence},
 };
 
-/// What the leader of a migration's source does next.
+/// The next step for the leader of a migration's source group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MigrationAction {
     /// Stop the account's writes in the source.

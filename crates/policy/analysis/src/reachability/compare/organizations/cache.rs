@@ -138,7 +138,7 @@ impl ComparisonCache {
             Rc::new(Comparer::with_detail(Detail::AllActions).compare(sets.as_ref(), scope))
         }));
 
-        // What could not be evaluated in advance was compared with only the new attributes.
+        // Conditions that could not be evaluated in advance saw only the new attributes.
         if key.attributes.differ() {
             Rc::make_mut(&mut result).merge(Comparison::unknown(SearchLimit::Position));
         }
