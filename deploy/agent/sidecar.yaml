@@ -24,7 +24,7 @@ spec:
         - name: agent
           # Makes this a sidecar: it is ready before the application starts, and stops after it.
           restartPolicy: Always
-          image: registry.example.com/tidegate:0.1.0
+          image: registry.example.com/tidegate:0.2.0
           args:
             - agent
             - --profile=/etc/tidegate/profile.toml

@@ -5,7 +5,7 @@
 # 2. Write the settings:
 #
 #      (umask 077; cat >.env) <<END
-#      TIDEGATE_IMAGE=registry.example.org/tidegate:0.1.0
+#      TIDEGATE_IMAGE=registry.example.org/tidegate:0.2.0
 #      S3_HOST=s3.example.org
 #      BACKUP_DIR=/mnt/backups/tidegate
 #      RPC_SECRET=$(openssl rand -hex 32)
