@@ -30,6 +30,7 @@ from support.sign_in import PASSWORD, Browser, policy
 from support.wait import wait_until
 
 ARN = f"arn:aws:iam::{ACCOUNT}"
+SAML_METADATA = "urn:oasis:names:tc:SAML:2.0:metadata"
 TAGS = [{"Key": "team", "Value": "tides"}]
 AUDIT_SETTINGS = """
 [audit]
@@ -128,6 +129,7 @@ def write_federation(cluster: Cluster, iam, provider: SamlProvider) -> None:
         Url="https://id.invalid", ClientIDList=["shop"], ThumbprintList=["ab" * 20]
     )
     metadata = provider.metadata.replace("HTTP-POST", "HTTP-Redirect")
+    metadata = f'<EntitiesDescriptor xmlns="{SAML_METADATA}">{metadata}</EntitiesDescriptor>'
     arn = iam.create_saml_provider(Name="corp", SAMLMetadataDocument=metadata)["SAMLProviderArn"]
     trust = federated_trust(arn, "sts:AssumeRoleWithSAML", {"StringEquals": {"saml:sub": "ada"}})
     role = iam.create_role(RoleName="Staff", AssumeRolePolicyDocument=trust)["Role"]["Arn"]
@@ -195,7 +197,7 @@ def write_organization(cluster: Cluster) -> None:
 
 
 def write_topology(cluster: Cluster) -> None:
-    """Removes a node, and migrates an account, which adds an epoch to the keys of its records."""
+    """Removes a node, names a spare, and migrates an account, which adds an epoch to its keys."""
     account, keys = cluster.create_account("migrated")
     iam = cluster.client("iam", keys=keys)
     iam.create_user(UserName="Grace")
@@ -206,7 +208,19 @@ def write_topology(cluster: Cluster) -> None:
     cluster.run(f"cluster migrate-account {account} {group}")
     wait_until(lambda: not cluster.run("cluster migrations").get("migrations"), "the migration")
     cluster.run("cluster register-node 2 us-east-1 127.0.0.1:1 127.0.0.1:2")
-    cluster.run("cluster remove-node 2")
+    cluster.run("cluster decommission 2")
+    cluster.run("cluster register-node 3 eu-central-1 127.0.0.1:3 127.0.0.1:4")
+    cluster.run("cluster set-spare 3 --after 1h")
+
+
+def recover_root(cluster: Cluster) -> None:
+    """Replaces the operator's password and access key while the node is stopped."""
+    cluster.stop()
+    options = f"--offline {cluster.config_path(1)} --save-profile {cluster.profile_path}"
+    cluster.run(f"recover-root {ACCOUNT} --recovery-key {cluster.safe}/recovery.pem {options}")
+    cluster.read_profile()
+    cluster.start()
+    cluster.wait_healthy()
 
 
 def write_cluster(cluster: Cluster) -> None:
@@ -216,6 +230,7 @@ def write_cluster(cluster: Cluster) -> None:
         config.write(AUDIT_SETTINGS + sink_settings("files", "folder", "../sink"))
     cluster.start()
     cluster.wait_healthy()
+    recover_root(cluster)
     iam, provider = cluster.client("iam"), SamlProvider()
     write_identities(cluster, iam)
     expected = write_credentials(cluster, iam, provider)
@@ -224,7 +239,7 @@ def write_cluster(cluster: Cluster) -> None:
     write_settings(cluster, iam)
     write_organization(cluster)
     write_topology(cluster)
-    wait_until(lambda: "RemoveNode" in str(delivered_records(sink)), "the audit log's delivery")
+    wait_until(lambda: "SetSpare" in str(delivered_records(sink)), "the audit log's delivery")
     digests = f"**/{ACCOUNT}_CloudTrail-Digest*"
     delivered = len(list(sink.glob(digests)))
     wait_until(lambda: len(list(sink.glob(digests))) > max(delivered, 1), "a chain of digests")

@@ -47,9 +47,12 @@ class ProductionCluster(Profile):
     def init(self, *args) -> subprocess.CompletedProcess:
         """Runs `tidegate init` on the cluster's directory, and reads the profile again."""
         result = self.tidegate("init", self.dir, *args)
+        self.read_profile()
+        return result
+
+    def read_profile(self) -> None:
         super().__init__(self.profile_path)
         self.profile["ca"] = str(self.profile_path.parent / self.profile["ca"])
-        return result
 
     def tidegate(self, *args, code: int | None = 0, env: dict | None = None, input=None):
         """Runs the CLI as the operator, and checks its exit code unless `code` is `None`."""

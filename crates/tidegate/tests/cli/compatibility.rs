@@ -21,8 +21,10 @@ use tidegate_store::{NodeStore, Tree, decode_row};
 use self::fixture::{ACCOUNT, Fixture, files, read_gzip, release_dir};
 
 /// Each release, with the checksum of its `cluster` directory. Never change an existing entry.
-const RELEASES: &[(&str, &str)] =
-    &[("0.1", "e477e75c9c8c8ec4ec4d2f00464f8f0d1b8db4b3c607cf130f442085c7d0daae")];
+const RELEASES: &[(&str, &str)] = &[
+    ("0.1", "e477e75c9c8c8ec4ec4d2f00464f8f0d1b8db4b3c607cf130f442085c7d0daae"),
+    ("0.2", "3886224d959abda73fdc2e6bf5d7017782f8ec54c10d40f6159db34f9bf7be35"),
+];
 
 fn fixtures() -> impl Iterator<Item = Fixture> {
     RELEASES.iter().map(|(release, _)| Fixture::copy(release))
@@ -195,6 +197,13 @@ fn assert_includes(actual: &Value, expected: &Value, root: &str) {
 #[test]
 fn settings_keep_their_values() {
     for fixture in fixtures() {
+        // Since 0.2, a profile also has the members that it learned from the cluster.
+        if fixture.release != "0.1" {
+            let endpoints = json!(fixture.profile())["endpoints"].take();
+            assert_eq!(endpoints[1]["node"], "n3", "{endpoints}");
+            assert_eq!(endpoints[1]["untrusted"], true, "{endpoints}");
+            fs::remove_file(fixture.path("admin/profile.toml.members")).unwrap();
+        }
         for (directory, file, parsed) in [
             ("n1/", "node.toml", json!(fixture.config())),
             ("admin/", "profile.toml", json!(fixture.profile())),

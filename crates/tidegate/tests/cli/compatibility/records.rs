@@ -14,9 +14,9 @@ use tidegate_store::NodeStore;
 
 use super::fixture::release_dir;
 
-/// Kinds that no release has written in production mode. `ApplyVersion` first appears with apply
-/// version 2, and only a development cluster imports an `AwsPolicy`.
-const UNRELEASED: &[&str] = &["ApplyVersion", "AwsPolicy"];
+/// Kinds that no release has written in production mode. Only a development cluster imports an
+/// `AwsPolicy`.
+const UNRELEASED: &[&str] = &["AwsPolicy"];
 
 /// Lists the variants of a key with the types of their values. A new variant must be added here.
 macro_rules! kinds {
