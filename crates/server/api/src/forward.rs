@@ -13,6 +13,7 @@ mod tests;
 
 use core::time::Duration;
 
+use http::{HeaderMap, HeaderValue};
 use tidegate_authn::merkle;
 use tidegate_base::Timeout;
 use tidegate_cluster::{
@@ -36,6 +37,8 @@ const ATTEMPT_TIMEOUT: Timeout = Timeout::from_secs(3);
 /// A sign-in or a gateway's call fails immediately if the node has had no contact with the nodes
 /// that could serve it for this long.
 const PARTITIONED_AFTER: Timeout = Timeout::from_secs(3);
+/// Marks a voter's error response that another voter might not give. Clients never see it.
+const VOTER_FAILURE_HEADER: &str = "x-tidegate-voter-failure";
 
 /// Where a request is forwarded to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,8 +61,24 @@ pub(crate) fn must_forward() -> ServiceError {
     )
 }
 
+/// Marks the response to a forwarded request if its error comes from this voter's own condition.
+/// The forwarding node would otherwise choose the same voter for every retry.
+pub(crate) fn mark_voter_failure(headers: &mut HeaderMap, reason: Reason) {
+    if matches!(reason, Reason::AccountFenced | Reason::DiskFull | Reason::NotReady) {
+        headers.insert(VOTER_FAILURE_HEADER, HeaderValue::from_static("true"));
+    }
+}
+
+/// Removes the mark of [`mark_voter_failure`], and returns true if the response had it.
+fn take_voter_failure(response: &mut ForwardCallResponse) -> bool {
+    let count = response.headers.len();
+    response.headers.retain(|header| header.name != VOTER_FAILURE_HEADER);
+    response.headers.len() < count
+}
+
 /// Sends a request to the target's voters in turn until one responds or `timeout` expires.
-/// Resending is safe because every voter derives the same idempotency keys from it.
+/// Resending is safe because every voter derives the same idempotency keys from it. The error of a
+/// voter that has, for example, a full disk is returned only if no other voter responds.
 ///
 /// Returns `None` if this node should respond itself: it has become a voter of the group, or the
 /// target is optional and no voter succeeded.
@@ -89,8 +108,10 @@ pub(crate) async fn send(
         if is_sign_in { 3 * ATTEMPT_TIMEOUT.get() } else { ATTEMPT_TIMEOUT.get() };
     let deadline = cluster.platform.monotonic() + timeout;
     let mut last_error = must_forward();
+    let mut may_have_committed = false;
     loop {
         let mut turns = cluster.in_turn(nodes(group));
+        let mut voter_failure = None;
         while let Some(node) = turns.next() {
             let remaining = deadline.saturating_sub(cluster.platform.monotonic());
             if remaining.is_zero() {
@@ -105,15 +126,29 @@ pub(crate) async fn send(
                 Ok(ForwardCallResponse { group: Some(other), .. }) => {
                     group = GroupId(other);
                     last_error = must_forward();
+                    voter_failure = None;
                     break;
                 }
-                Ok(response) => return Ok(Some(response)),
+                Ok(mut response) => {
+                    if !take_voter_failure(&mut response) || is_sign_in {
+                        return Ok(Some(response));
+                    }
+                    voter_failure = Some(response);
+                    continue;
+                }
                 Err(PeerCallError::Unknown(_) | PeerCallError::Connect(..)) => no_quorum(group),
                 Err(PeerCallError::Status(status)) if was_not_processed(&status) => {
                     ServiceError::new(Reason::NotReady, format!("{node}: {}", status.message()))
                 }
-                Err(_) => unknown_outcome(group),
+                Err(_) => {
+                    may_have_committed = true;
+                    unknown_outcome(group)
+                }
             };
+        }
+        // A rejection must not hide that another voter may have committed the request.
+        if voter_failure.is_some() && !may_have_committed {
+            return Ok(voter_failure);
         }
         attempt_timeout = attempt_timeout.saturating_mul(2);
         tokio::time::sleep(LEADER_RETRY).await;

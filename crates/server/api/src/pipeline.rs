@@ -316,6 +316,9 @@ async fn record<T>(api: &Api, cx: &Context, mut outcome: Outcome<T>) -> Response
     }
     if let (Outcome::Error(error), None) = (&outcome, redirect) {
         count_error(api, error);
+        if head.is_forwarded() {
+            forward::mark_voter_failure(&mut headers, error.service().reason);
+        }
     }
     Response { outcome, headers, is_authenticated: cx.caller().is_ok(), redirect }
 }

@@ -147,6 +147,9 @@ async fn fill_the_leaders_disk() -> Duration {
         eventually("a write succeeds", async || create(&client, &name).await.is_ok()).await;
     }
     let elapsed = full.elapsed();
+    // A node that does not vote forwards to n1 first, and must then try another voter.
+    let remote = cluster.client(4).await;
+    eventually("a write through n4 succeeds", async || create(&remote, "far").await.is_ok()).await;
     // The queried node may apply the last write after the client receives its acknowledgment.
     assert!(users_strong(&client).await.contains("after9"));
     drop(cluster);
