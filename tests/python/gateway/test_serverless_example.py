@@ -6,12 +6,14 @@ Terraform and the CDK take minutes, so these tests make the same calls with boto
 
 import functools
 import json
+import re
 import string
 
 import pytest
 from botocore.exceptions import ClientError
 
 from support.cluster import ACCOUNT
+from support.gateway_services import hint
 from support.serverless import MISTAKES, ROLE, Example, Mistake, dev_with_moto
 
 pytestmark = pytest.mark.slow
@@ -117,9 +119,12 @@ def test_correct_policies_pass(example, client):
 @pytest.mark.parametrize("mistake", MISTAKES.values(), ids=MISTAKES)
 def test_mistake_is_named(example, client, mistake):
     example.plant(mistake)
-    with pytest.raises((ClientError, AssertionError), match=mistake.message):
+    with pytest.raises((ClientError, AssertionError)) as caught:
         deploy(example, client)
         example.test()
+    # Where AWS has a fixed message, the explanation is in a header.
+    explanation = hint(caught) if caught.type is not AssertionError else ""
+    assert re.search(mistake.message, f"{caught.value} {explanation}")
 
 
 def test_mistake_in_the_role_of_a_stack_is_named(example, client):

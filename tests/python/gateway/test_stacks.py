@@ -601,6 +601,6 @@ def test_an_api_is_deployed_after_its_methods(account):
     assert account.findings() == account.findings("not_checked") == ""
     account.deploy("body", empty | {"Api": resource("ApiGateway::RestApi", Body={"paths": {}})})
     assert "did not create AWS::ApiGateway::Deployment" in account.findings("not_checked")
-    with fails("MockError", "cloudformation:ExecuteChangeSet"):
+    with fails("ValidationError", "The REST API doesn't contain any methods"):
         execute_change_set(account, {"R": role(), "F": function(attribute("R.Arn"))} | empty, "bad")
     assert account.findings() == ""
