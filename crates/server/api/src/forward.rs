@@ -37,7 +37,7 @@ const ATTEMPT_TIMEOUT: Timeout = Timeout::from_secs(3);
 /// A sign-in or a gateway's call fails immediately if the node has had no contact with the nodes
 /// that could serve it for this long.
 const PARTITIONED_AFTER: Timeout = Timeout::from_secs(3);
-/// Marks a voter's error response that another voter might not give. Clients never see it.
+/// Marks a voter's error response that another voter might not give. Decoding removes it.
 const VOTER_FAILURE_HEADER: &str = "x-tidegate-voter-failure";
 
 /// Where a request is forwarded to.
@@ -69,11 +69,8 @@ pub(crate) fn mark_voter_failure(headers: &mut HeaderMap, reason: Reason) {
     }
 }
 
-/// Removes the mark of [`mark_voter_failure`], and returns true if the response had it.
-fn take_voter_failure(response: &mut ForwardCallResponse) -> bool {
-    let count = response.headers.len();
-    response.headers.retain(|header| header.name != VOTER_FAILURE_HEADER);
-    response.headers.len() < count
+fn is_voter_failure(response: &ForwardCallResponse) -> bool {
+    response.headers.iter().any(|header| header.name == VOTER_FAILURE_HEADER)
 }
 
 /// Sends a request to the target's voters in turn until one responds or `timeout` expires.
@@ -108,6 +105,7 @@ pub(crate) async fn send(
         if is_sign_in { 3 * ATTEMPT_TIMEOUT.get() } else { ATTEMPT_TIMEOUT.get() };
     let deadline = cluster.platform.monotonic() + timeout;
     let mut last_error = must_forward();
+    // Once set, no later error may tell the client that nothing was changed.
     let mut may_have_committed = false;
     loop {
         let mut turns = cluster.in_turn(nodes(group));
@@ -115,7 +113,7 @@ pub(crate) async fn send(
         while let Some(node) = turns.next() {
             let remaining = deadline.saturating_sub(cluster.platform.monotonic());
             if remaining.is_zero() {
-                return Err(last_error);
+                return Err(if may_have_committed { unknown_outcome(group) } else { last_error });
             }
             let (request, wait) =
                 (address(cluster, group, request), remaining.min(attempt_timeout));
@@ -129,13 +127,11 @@ pub(crate) async fn send(
                     voter_failure = None;
                     break;
                 }
-                Ok(mut response) => {
-                    if !take_voter_failure(&mut response) || is_sign_in {
-                        return Ok(Some(response));
-                    }
+                Ok(response) if is_voter_failure(&response) && !is_sign_in => {
                     voter_failure = Some(response);
                     continue;
                 }
+                Ok(response) => return Ok(Some(response)),
                 Err(PeerCallError::Unknown(_) | PeerCallError::Connect(..)) => no_quorum(group),
                 Err(PeerCallError::Status(status)) if was_not_processed(&status) => {
                     ServiceError::new(Reason::NotReady, format!("{node}: {}", status.message()))
@@ -146,14 +142,13 @@ pub(crate) async fn send(
                 }
             };
         }
-        // A rejection must not hide that another voter may have committed the request.
         if voter_failure.is_some() && !may_have_committed {
             return Ok(voter_failure);
         }
         attempt_timeout = attempt_timeout.saturating_mul(2);
         tokio::time::sleep(LEADER_RETRY).await;
         if cluster.platform.monotonic() >= deadline {
-            return Err(last_error);
+            return Err(if may_have_committed { unknown_outcome(group) } else { last_error });
         }
         if cluster.group(group).is_some() {
             return Ok(None);

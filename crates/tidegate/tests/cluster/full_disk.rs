@@ -120,8 +120,8 @@ async fn fill_the_only_voters_disk() {
     drop(mounted);
 }
 
-/// Returns how long ten writes took after the disk filled up.
-async fn fill_the_leaders_disk() -> Duration {
+/// Fills the disk of n1 while `leader` leads. Returns how long the next ten writes took.
+async fn fill_one_voters_disk(leader: u64) -> Duration {
     let mut cluster = Cluster::configured().await;
     let image = cluster.path().join("small.img");
     let mounted = disk::create(&image, 256 * MIB, &cluster.path().join("small"), "noatime");
@@ -131,8 +131,8 @@ async fn fill_the_leaders_disk() -> Duration {
     cluster.start_all().await;
     cluster.wait_converged(&NODES).await;
     let client = cluster.client(2).await;
-    let message = TransferLeaderRequest { id: 1, groups: Vec::new() };
-    eventually("n1 leads", async || {
+    let message = TransferLeaderRequest { id: leader, groups: Vec::new() };
+    eventually("the chosen node leads", async || {
         let result: Result<TransferLeaderResponse, _> =
             call(&client, TRANSFER, message.clone()).await;
         result.is_ok()
@@ -147,6 +147,10 @@ async fn fill_the_leaders_disk() -> Duration {
         eventually("a write succeeds", async || create(&client, &name).await.is_ok()).await;
     }
     let elapsed = full.elapsed();
+    // n1 does not lead now, and must not pass on a write that it could not apply.
+    let error = create(&cluster.client(1).await, "near").await.unwrap_err();
+    assert_eq!(reason(&error), ("DISK_FULL".to_owned(), true), "{error:?}");
+    assert!(!users_strong(&client).await.contains("near"));
     // A node that does not vote forwards to n1 first, and must then try another voter.
     let remote = cluster.client(4).await;
     eventually("a write through n4 succeeds", async || create(&remote, "far").await.is_ok()).await;
@@ -166,7 +170,13 @@ mod privileged {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "integration tier"]
     async fn leader_with_full_disk_transfers_leadership() {
-        super::fill_the_leaders_disk().await;
+        super::fill_one_voters_disk(1).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "integration tier"]
+    async fn follower_with_full_disk_leaves_writes_to_other_voters() {
+        super::fill_one_voters_disk(2).await;
     }
 
     mod release {
@@ -175,7 +185,7 @@ mod privileged {
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
         #[ignore = "release check"]
         async fn leader_with_full_disk_transfers_within_ten_seconds() {
-            let elapsed = crate::full_disk::fill_the_leaders_disk().await;
+            let elapsed = crate::full_disk::fill_one_voters_disk(1).await;
             assert!(elapsed < Duration::from_secs(10), "{elapsed:?}");
         }
     }

@@ -317,6 +317,13 @@ impl Context {
         let is_system = envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
         if !is_system {
             self.forward_unless_voter(group)?;
+            // The leader could commit the change, but this node could not apply it and respond. A
+            // failed sign-in must still count towards a lockout.
+            let is_sign_in = matches!(envelope.command, Some(Command::SignIn(_)));
+            if !is_sign_in && cluster.store().engine().is_nearly_full() {
+                let message = format!("the disk of {} is full; try another node", cluster.me);
+                return Err(ServiceError::new(Reason::DiskFull, message));
+            }
         }
         let entry = if is_system { envelope.to_bytes() } else { self.audit.log_entry(envelope)? };
         let proposal =

@@ -10,7 +10,7 @@ use http_body_util::{BodyExt as _, Full, StreamBody};
 use tidegate_proto::peer::v1::{Endpoint, ForwardCallResponse, ForwardedCall, Header, IngressInfo};
 use tonic::{Status, body::Body};
 
-use super::Redirect;
+use super::{Redirect, VOTER_FAILURE_HEADER};
 use crate::request::{Forwarded, Protocol, Relayed, RequestHead, Source};
 
 /// Between nodes, the [`Relayed`] extension. A client's own header is dropped.
@@ -140,9 +140,11 @@ pub struct ForwardedResponse {
 impl ForwardedResponse {
     /// Reverses [`encode_response`]. Returns `None` if the response is malformed.
     pub fn decode(response: ForwardCallResponse) -> Option<Self> {
+        let mut headers = decode_headers(response.headers)?;
+        headers.remove(VOTER_FAILURE_HEADER);
         Some(Self {
             status: StatusCode::from_u16(u16::try_from(response.status).ok()?).ok()?,
-            headers: decode_headers(response.headers)?,
+            headers,
             body: response.body,
             trailers: decode_headers(response.trailers)?,
         })
