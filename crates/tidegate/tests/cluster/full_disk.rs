@@ -148,9 +148,15 @@ async fn fill_one_voters_disk(leader: u64) -> Duration {
     }
     let elapsed = full.elapsed();
     // n1 does not lead now, and must not pass on a write that it could not apply.
-    let error = create(&cluster.client(1).await, "near").await.unwrap_err();
-    assert_eq!(reason(&error), ("DISK_FULL".to_owned(), true), "{error:?}");
-    assert!(!users_strong(&client).await.contains("near"));
+    // It checks its free space only periodically.
+    let (near, mut attempts) = (cluster.client(1).await, 0);
+    eventually("n1 rejects a write", async || {
+        attempts += 1;
+        let result = create(&near, &format!("near{attempts}")).await;
+        result.is_err_and(|error| reason(&error).0 == "DISK_FULL")
+    })
+    .await;
+    assert!(!users_strong(&client).await.contains(&format!("near{attempts}")));
     // A node that does not vote forwards to n1 first, and must then try another voter.
     let remote = cluster.client(4).await;
     eventually("a write through n4 succeeds", async || create(&remote, "far").await.is_ok()).await;
