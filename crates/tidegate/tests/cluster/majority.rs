@@ -178,3 +178,24 @@ async fn fence_lasts_until_the_operator_chooses_a_copy() {
         eventually("the account is intact", async || has_intact_user(&profile, node).await).await;
     }
 }
+
+/// The former voter is behind, and no catch-up produces the signed state from its copy.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
+async fn former_voter_with_a_wrong_copy_is_repaired() {
+    let mut cluster = Cluster::running().await;
+    let (account, profile) = create_member_account(&cluster).await;
+    let member = profile.connect(1).await.unwrap();
+    create_user(&member, "ada").await;
+    cluster.wait_converged(&NODES).await;
+    cluster.stop(3).await;
+    corrupt(&cluster.path().join("n3/store"), account, "ada");
+    let request = ChangeVotersRequest { voters: vec![1], ..ChangeVotersRequest::default() };
+    setup(&cluster.client(1).await, &request).await;
+    create_user(&member, "bob").await;
+
+    cluster.start(3);
+    eventually("the account is intact", async || has_intact_user(&profile, 3).await).await;
+    cluster.wait_converged(&NODES).await;
+    assert_eq!(cluster.logged(3, "sent a forgery"), 0, "its peers are honest");
+}

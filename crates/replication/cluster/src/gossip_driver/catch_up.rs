@@ -158,10 +158,14 @@ impl GossipDriver {
             }
             if is_genuine && !self.replica.is_authoritative(state.from, state.origin) {
                 self.drop_unproven(&mut state, &changes)?;
-            } else if !is_genuine && !state.spilled && self.self_check(group) {
-                // The local state is corrupt, so no records can produce the signed hash and the
-                // sender is not at fault. Accept a voter, which could sign any state anyway, so
-                // that denials keep arriving. Reject any other sender.
+            } else if !is_genuine
+                && !state.spilled
+                && (self.self_check(group)
+                    || !is_empty && self.lacks_signed_hash(group, state.origin))
+            {
+                // The local state is or may be corrupt. Then no records can produce the signed
+                // hash, and the sender is not at fault. Accept a voter, which could sign any state
+                // anyway, so that denials keep arriving. Reject any other sender.
                 if !self.views.load().directory.is_trusted_voter(state.from.0, group) {
                     self.replica.check_inconclusive(now, &state);
                     return Ok(());

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use tidegate_replica::{GroupId, NodeId};
+use tidegate_replica::{GroupId, NodeId, Origin};
 
 use super::GossipDriver;
 use crate::gossip::{SelfCheck, SelfCheckVerdict};
@@ -74,14 +74,28 @@ impl GossipDriver {
         true
     }
 
-    /// Returns the signer and whether the state matches its hash. Returns `None` if this node votes
-    /// in the group or has only part of a catch-up.
-    fn compare_with_signed_hash(&self, group: GroupId) -> Option<(NodeId, bool)> {
+    /// Returns true if the state of `origin` cannot be checked only because this node has no signed
+    /// hash of it. A former voter has none until its first merge.
+    pub(super) fn lacks_signed_hash(&self, group: GroupId, origin: Origin) -> bool {
+        let view = self.views.load();
+        origin == view.origin(group)
+            && self.has_whole_replica(group)
+            && !self.attestation.is_recovering(&view, group)
+            && self.compare_with_signed_hash(group).is_none()
+    }
+
+    /// Returns false if this node votes in the group or has only part of a catch-up.
+    fn has_whole_replica(&self, group: GroupId) -> bool {
         let pending = &self.pending;
         let is_partial = pending.incomplete.contains(&group)
             || pending.replaced_groups.contains(&group)
             || pending.spilled.iter().any(|origin| origin.group() == Some(group));
-        if is_partial || self.replica.votes_in(group) {
+        !is_partial && !self.replica.votes_in(group)
+    }
+
+    /// Returns the signer and whether the state matches its hash, if there is one to compare with.
+    fn compare_with_signed_hash(&self, group: GroupId) -> Option<(NodeId, bool)> {
+        if !self.has_whole_replica(group) {
             return None;
         }
         let source = AttestedStore { store: &self.store, attestation: &self.attestation };

@@ -261,6 +261,24 @@ async fn corrupt_replica_accepts_only_voters() {
     assert_eq!((driver.replica.counters().forged, driver.metrics.alarms.get() - alarms), (1, 1));
 }
 
+/// A former voter computed its state from its log, so it has no signed hash to check it against.
+#[tokio::test(start_paused = true)]
+async fn corrupt_state_without_a_signed_hash_accepts_only_voters() {
+    let mut driver = driver_with_keys().await;
+    let (ada, bob) = (user(1, "ada", "AIDA1"), user(2, "bob", "AIDA2"));
+    let proof = signed_state(&driver, &[ada, bob.clone()], 2);
+    assert!(!accepts_from(&mut driver, HOME, vec![bob.clone()], 2, &proof).await);
+    assert_eq!(driver.replica.counters().forged, 1, "an empty state is intact");
+
+    send_push(&mut driver, user(1, "ada", "AIDA7"));
+    driver.process_outputs().await.unwrap();
+    assert!(!driver.self_check(GROUP));
+    assert!(!accepts_from_compromised(&mut driver, vec![bob.clone()], 2, &proof).await);
+    assert!(accepts_from(&mut driver, HOME, vec![bob], 2, &proof).await);
+    assert!(driver.self_check(GROUP), "the voter's hash reveals the corruption");
+    assert_eq!(driver.replica.counters().forged, 1, "no sender is blamed");
+}
+
 /// Eve is created at 2 and deleted at 3. A page without the tombstone leads from 1 to 3, but not
 /// from 2.
 #[tokio::test]
