@@ -31,13 +31,14 @@ use tonic::{Code, Status};
 pub use self::encoding::{
     ForwardedRequest, ForwardedResponse, decode_request, encode_request, encode_response,
 };
+use crate::error::ApiError;
 
 /// How long one voter gets before the next is tried. Doubled after each round, for slow links.
 const ATTEMPT_TIMEOUT: Timeout = Timeout::from_secs(3);
 /// A sign-in or a gateway's call fails immediately if the node has had no contact with the nodes
 /// that could serve it for this long.
 const PARTITIONED_AFTER: Timeout = Timeout::from_secs(3);
-/// Marks a voter's error response that another voter might not give. Decoding removes it.
+/// The number of the [`Reason`] for which a voter could not handle a request. Decoding removes it.
 const VOTER_FAILURE_HEADER: &str = "x-tidegate-voter-failure";
 
 /// Where a request is forwarded to.
@@ -61,16 +62,25 @@ pub(crate) fn must_forward() -> ServiceError {
     )
 }
 
-/// Marks the response to a forwarded request if its error comes from this voter's own condition.
-/// The forwarding node would otherwise choose the same voter for every retry.
-pub(crate) fn mark_voter_failure(headers: &mut HeaderMap, reason: Reason) {
-    if matches!(reason, Reason::AccountFenced | Reason::DiskFull | Reason::NotReady) {
-        headers.insert(VOTER_FAILURE_HEADER, HeaderValue::from_static("true"));
+/// Marks the response to a forwarded request if its error says nothing about the request. The
+/// forwarding node does not parse the bodies of responses.
+pub(crate) fn mark_voter_failure(headers: &mut HeaderMap, error: &ApiError) {
+    let reason = error.service().reason;
+    if error.is_node_failure() || reason == Reason::Overloaded {
+        headers.insert(VOTER_FAILURE_HEADER, HeaderValue::from(reason as i32));
     }
 }
 
-fn is_voter_failure(response: &ForwardCallResponse) -> bool {
-    response.headers.iter().any(|header| header.name == VOTER_FAILURE_HEADER)
+/// Returns the reason that [`mark_voter_failure`] added to a response.
+fn voter_failure(response: &ForwardCallResponse) -> Option<Reason> {
+    let header = response.headers.iter().find(|header| header.name == VOTER_FAILURE_HEADER)?;
+    Reason::from_number(str::from_utf8(&header.value).ok()?.parse().ok()?)
+}
+
+/// Returns true if the error comes from the voter's own condition, so the next one may succeed.
+fn should_try_next(response: &ForwardCallResponse) -> bool {
+    let reason = voter_failure(response);
+    matches!(reason, Some(Reason::AccountFenced | Reason::DiskFull | Reason::NotReady))
 }
 
 /// Sends a request to the target's voters in turn until one responds or `timeout` expires.
@@ -79,16 +89,38 @@ fn is_voter_failure(response: &ForwardCallResponse) -> bool {
 ///
 /// Returns `None` if this node should respond itself: it has become a voter of the group, or the
 /// target is optional and no voter succeeded.
+///
+/// # Errors
+///
+/// [`Reason::UnknownOutcome`] if a voter received the request without responding, and no other
+/// voter could handle it.
 pub(crate) async fn send(
     cluster: &Cluster,
     target: Target,
     request: &ForwardedCall,
     timeout: Duration,
 ) -> Result<Option<ForwardCallResponse>, ServiceError> {
-    let mut group = target.group;
     if target.is_optional {
-        return Ok(sessions::try_voters(cluster, group, request, timeout).await);
+        return Ok(sessions::try_voters(cluster, target.group, request, timeout).await);
     }
+    let mut in_doubt = None;
+    let result = send_in_turn(cluster, target.group, request, timeout, &mut in_doubt).await;
+    let is_handled = matches!(&result, Ok(Some(response)) if voter_failure(response).is_none());
+    match in_doubt {
+        Some(group) if !is_handled => Err(unknown_outcome(group)),
+        _ => result,
+    }
+}
+
+/// Makes the attempts of [`send`]. Sets `in_doubt` to the group in which an attempt that got no
+/// response may have committed.
+async fn send_in_turn(
+    cluster: &Cluster,
+    mut group: GroupId,
+    request: &ForwardedCall,
+    timeout: Duration,
+    in_doubt: &mut Option<GroupId>,
+) -> Result<Option<ForwardCallResponse>, ServiceError> {
     // A sign-in step consumes its code, so a slow voter must not be overtaken by the next one.
     let is_sign_in = request.endpoint() == Endpoint::SignIn;
     let is_for_gateway = is_gateway_call(request);
@@ -105,15 +137,13 @@ pub(crate) async fn send(
         if is_sign_in { 3 * ATTEMPT_TIMEOUT.get() } else { ATTEMPT_TIMEOUT.get() };
     let deadline = cluster.platform.monotonic() + timeout;
     let mut last_error = must_forward();
-    // Once set, no later error may tell the client that nothing was changed.
-    let mut may_have_committed = false;
     loop {
         let mut turns = cluster.in_turn(nodes(group));
-        let mut voter_failure = None;
+        let mut rejection = None;
         while let Some(node) = turns.next() {
             let remaining = deadline.saturating_sub(cluster.platform.monotonic());
             if remaining.is_zero() {
-                return Err(if may_have_committed { unknown_outcome(group) } else { last_error });
+                return Err(last_error);
             }
             let (request, wait) =
                 (address(cluster, group, request), remaining.min(attempt_timeout));
@@ -124,11 +154,11 @@ pub(crate) async fn send(
                 Ok(ForwardCallResponse { group: Some(other), .. }) => {
                     group = GroupId(other);
                     last_error = must_forward();
-                    voter_failure = None;
+                    rejection = None;
                     break;
                 }
-                Ok(response) if is_voter_failure(&response) && !is_sign_in => {
-                    voter_failure = Some(response);
+                Ok(response) if should_try_next(&response) && !is_sign_in => {
+                    rejection = Some(response);
                     continue;
                 }
                 Ok(response) => return Ok(Some(response)),
@@ -137,18 +167,18 @@ pub(crate) async fn send(
                     ServiceError::new(Reason::NotReady, format!("{node}: {}", status.message()))
                 }
                 Err(_) => {
-                    may_have_committed = true;
+                    *in_doubt = Some(group);
                     unknown_outcome(group)
                 }
             };
         }
-        if voter_failure.is_some() && !may_have_committed {
-            return Ok(voter_failure);
+        if rejection.is_some() && in_doubt.is_none() {
+            return Ok(rejection);
         }
         attempt_timeout = attempt_timeout.saturating_mul(2);
         tokio::time::sleep(LEADER_RETRY).await;
         if cluster.platform.monotonic() >= deadline {
-            return Err(if may_have_committed { unknown_outcome(group) } else { last_error });
+            return Err(last_error);
         }
         if cluster.group(group).is_some() {
             return Ok(None);

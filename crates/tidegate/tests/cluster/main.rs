@@ -39,6 +39,7 @@ mod doctor;
 mod flood;
 mod follower;
 mod forks;
+mod forwarding;
 mod full_disk;
 mod harness;
 mod isolated_region;
