@@ -31,7 +31,7 @@ use tonic::{Code, Status};
 pub use self::encoding::{
     ForwardedRequest, ForwardedResponse, decode_request, encode_request, encode_response,
 };
-use crate::error::ApiError;
+use crate::{error::ApiError, operation::Kind};
 
 /// How long one voter gets before the next is tried. Doubled after each round, for slow links.
 const ATTEMPT_TIMEOUT: Timeout = Timeout::from_secs(3);
@@ -39,7 +39,7 @@ const ATTEMPT_TIMEOUT: Timeout = Timeout::from_secs(3);
 /// that could serve it for this long.
 const PARTITIONED_AFTER: Timeout = Timeout::from_secs(3);
 /// The number of the [`Reason`] for which a voter could not handle a request. Decoding removes it.
-const VOTER_FAILURE_HEADER: &str = "x-tidegate-voter-failure";
+pub const VOTER_FAILURE_HEADER: &str = "x-tidegate-voter-failure";
 
 /// Where a request is forwarded to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,11 +62,22 @@ pub(crate) fn must_forward() -> ServiceError {
     )
 }
 
-/// Marks the response to a forwarded request if its error says nothing about the request. The
-/// forwarding node does not parse the bodies of responses.
-pub(crate) fn mark_voter_failure(headers: &mut HeaderMap, error: &ApiError) {
+/// Marks the response to a forwarded request if its error says nothing about the outcome of an
+/// earlier attempt. The forwarding node does not parse the bodies of responses.
+pub(crate) fn mark_voter_failure(headers: &mut HeaderMap, kind: Kind, error: &ApiError) {
     let reason = error.service().reason;
-    if error.is_node_failure() || reason == Reason::Overloaded {
+    // An earlier attempt at a write may have removed the caller's own key or permission.
+    let is_caller_rejected = matches!(
+        reason,
+        Reason::AccessDenied
+            | Reason::AccountNotFound
+            | Reason::ExpiredToken
+            | Reason::InvalidClientTokenId
+            | Reason::Quarantined
+            | Reason::SessionRevoked
+    );
+    let is_unavailable = error.is_node_failure() || reason == Reason::Overloaded;
+    if is_unavailable || (kind == Kind::Write && is_caller_rejected) {
         headers.insert(VOTER_FAILURE_HEADER, HeaderValue::from(reason as i32));
     }
 }

@@ -317,7 +317,7 @@ async fn record<T>(api: &Api, cx: &Context, mut outcome: Outcome<T>) -> Response
     if let (Outcome::Error(error), None) = (&outcome, redirect) {
         count_error(api, error);
         if head.is_forwarded() {
-            forward::mark_voter_failure(&mut headers, error);
+            forward::mark_voter_failure(&mut headers, head.operation.kind, error);
         }
     }
     Response { outcome, headers, is_authenticated: cx.caller().is_ok(), redirect }

@@ -8,7 +8,7 @@ use http::{HeaderValue, header::REFERRER_POLICY, request::Parts};
 use parking_lot::Mutex;
 use tidegate_api::{
     Api, ApiError, ClusterContext, Context,
-    forward::Redirect,
+    forward::{Redirect, VOTER_FAILURE_HEADER},
     pipeline::{self, Codec},
     request::{Payload, Protocol, RequestHead, Source, TOKEN_HEADER},
     sign_in::{self, Rendered, Reply, Step, check_host, input},
@@ -139,7 +139,12 @@ async fn handle(api: &Arc<Api>, parts: Parts, body: Bytes, source: Source) -> Re
         pipeline::Outcome::Success(reply) => reply,
         pipeline::Outcome::Error(error) => error_page.unwrap_or_else(|| {
             let region = forwarded_from.as_deref().unwrap_or(api.cluster.region.as_str());
-            sign_in::error_page(&path, region, error.service())
+            let mut page = sign_in::error_page(&path, region, error.service());
+            // Unlike a handler's own page, this one shows the error anyway.
+            if let Some(reason) = response.headers.remove(VOTER_FAILURE_HEADER) {
+                page.headers_mut().insert(VOTER_FAILURE_HEADER, reason);
+            }
+            page
         }),
     };
     for (name, value) in &cookies {

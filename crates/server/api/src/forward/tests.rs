@@ -95,3 +95,23 @@ async fn a_response_round_trips_with_its_trailers() {
     assert!(encode_response(response).await.unwrap() == encoded);
     assert!(ForwardedResponse::decode(ForwardCallResponse { status: 70_000, ..encoded }).is_none());
 }
+
+#[tokio::test]
+async fn only_errors_that_leave_an_earlier_attempt_in_doubt_are_marked() {
+    for (kind, reason, is_marked, tries_next) in [
+        (Kind::Write, Reason::DiskFull, true, true),
+        (Kind::Write, Reason::NoQuorum, true, false),
+        (Kind::Write, Reason::Overloaded, true, false),
+        (Kind::Write, Reason::InvalidClientTokenId, true, false),
+        (Kind::Write, Reason::AccessDenied, true, false),
+        (Kind::Read, Reason::AccessDenied, false, false),
+        (Kind::Write, Reason::EntityAlreadyExists, false, false),
+    ] {
+        let mut response = http::Response::new(String::new());
+        mark_voter_failure(response.headers_mut(), kind, &ServiceError::new(reason, "").into());
+        let encoded = encode_response(response).await.unwrap();
+        assert_eq!(voter_failure(&encoded), is_marked.then_some(reason));
+        assert_eq!(should_try_next(&encoded), tries_next, "{reason:?}");
+        assert!(ForwardedResponse::decode(encoded).unwrap().headers.is_empty());
+    }
+}
