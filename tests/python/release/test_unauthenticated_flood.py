@@ -11,7 +11,6 @@ import pytest
 
 from support.cluster import dev_cluster
 from support.flood import (
-    FULL_SCALE,
     expensive_requests,
     measure_latency,
     measure_peer_connect,
@@ -19,14 +18,16 @@ from support.flood import (
     process_pool,
 )
 from support.identity_providers import SamlProvider
-from support.wait import wait_until
 
 pytestmark = pytest.mark.timing
 
 IDLE_CONNECTIONS, SLOW_CONNECTIONS, EXPENSIVE_PER_SECOND = 2_000, 50, 20
 P99_MS_MAX = 100
 PEER_CONNECT_SECONDS_MAX = 2
-MEMORY_GROWTH_MAX = 1.1
+# The allocator keeps much of the memory that a flood needed, and returns the rest at irregular
+# times. The limits therefore apply to peaks: a leak raises the peak when the floods are repeated.
+FIRST_FLOODS_MIB_MAX = 100
+REPEATED_FLOODS_GROWTH_MAX = 1.1
 # Other load on the machine can skew a measurement, so the best attempt is used.
 ATTEMPTS = 3
 HEAD = "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/x-www-form-urlencoded\r\n"
@@ -120,14 +121,20 @@ def test_flood_does_not_stall_clients_or_leak_memory(cluster):
     requests = expensive_requests(provider["SAMLProviderArn"])
     listen = tomllib.loads((cluster.data / "n1.toml").read_text())["listen"]
     ports = {name: int(listen[name].rsplit(":", 1)[1]) for name in ("aws", "grpc", "peer")}
+    memory_samples = []
 
     def within_limits(phase: str, sources: list[str]) -> bool:
         flood = Flood(list(ports.values()), ports["aws"], requests, sources)
         with process_pool(2) as pool:
             latency = pool.submit(measure_latency, cluster.profile_path)
             connect = pool.submit(measure_peer_connect, cluster.data, ports["peer"])
+
+            def sample_until_done() -> bool:
+                memory_samples.append(memory_mib(cluster))
+                return latency.done()
+
             if sources:
-                asyncio.run(flood.run(latency.done))
+                asyncio.run(flood.run(sample_until_done))
                 assert flood.statuses, "the flood sent no request"
         latency, connect = latency.result(), connect.result()
         print(f"{phase}: {latency}; peer connects in {connect * 1000:.0f} ms")
@@ -138,14 +145,19 @@ def test_flood_does_not_stall_clients_or_leak_memory(cluster):
     def passes(phase: str, sources: list[str]) -> bool:
         return any(within_limits(phase, sources) for _ in range(ATTEMPTS))
 
-    passed = {phase: passes(phase, []) for phase in ("warm-up", "baseline")}
+    def peak_memory_in_floods(network: str) -> int:
+        for phase, sources in (
+            ("200 addresses", [f"{network}.{n}" for n in range(1, 201)]),
+            ("the client's own address", ["127.0.0.1"]),
+        ):
+            assert passes(phase, sources), phase
+        return max(memory_samples)
+
+    for phase in ("warm-up", "baseline"):
+        assert passes(phase, []), phase
     before = memory_mib(cluster)
-    for phase, sources in (
-        ("200 addresses", [f"127.0.1.{n}" for n in range(1, 201)]),
-        ("the client's own address", ["127.0.0.1"]),
-    ):
-        passed[phase] = passes(phase, sources)
-    # A short run ends before the memory use of a new cluster has leveled off.
-    limit = before * MEMORY_GROWTH_MAX + (0 if FULL_SCALE else 16)
-    wait_until(lambda: memory_mib(cluster) <= limit, f"memory falls to {limit:.0f} MiB", timeout=60)
-    assert all(passed.values()), passed
+    first_peak = peak_memory_in_floods("127.0.1")
+    second_peak = peak_memory_in_floods("127.0.2")
+    print(f"memory: {before} MiB before, peaks of {first_peak} and {second_peak} MiB")
+    assert first_peak <= before + FIRST_FLOODS_MIB_MAX
+    assert second_peak <= first_peak * REPEATED_FLOODS_GROWTH_MAX
