@@ -139,13 +139,15 @@ def test_flood_does_not_stall_clients_or_leak_memory(cluster):
         latency, connect = latency.result(), connect.result()
         print(f"{phase}: {latency}; peer connects in {connect * 1000:.0f} ms")
         print(f"  {memory_mib(cluster)} MiB; flood: {dict(flood.statuses)}")
-        fast = latency.p99_ms <= P99_MS_MAX and connect <= PEER_CONNECT_SECONDS_MAX
-        return fast and not latency.errors
+        # Only a slow attempt is repeated. An error fails the test.
+        assert not latency.errors, phase
+        return latency.p99_ms <= P99_MS_MAX and connect <= PEER_CONNECT_SECONDS_MAX
 
     def passes(phase: str, sources: list[str]) -> bool:
         return any(within_limits(phase, sources) for _ in range(ATTEMPTS))
 
     def peak_memory_in_floods(network: str) -> int:
+        memory_samples.clear()
         for phase, sources in (
             ("200 addresses", [f"{network}.{n}" for n in range(1, 201)]),
             ("the client's own address", ["127.0.0.1"]),
