@@ -120,7 +120,7 @@ async fn step(cluster: &Cluster, view: &View) -> Result<(), ServiceError> {
     Ok(())
 }
 
-/// Raises a group's apply version by one, if this node and all of the group's voters support that.
+/// Raises a group's apply version as far as this node and all of the group's voters support.
 /// A group for accounts never goes ahead of the directory.
 ///
 /// A new group starts at version 1. Call this before creating an account in it, so that the
@@ -135,12 +135,11 @@ pub async fn raise_if_due(
     group: GroupId,
 ) -> Result<(), ServiceError> {
     let Some(placement) = view.directory.placement(group) else { return Ok(()) };
-    let next = view.apply_version(group) + 1;
-    let is_due = group == GroupId::DIRECTORY || next <= view.directory.version();
-    if is_due
-        && next <= own_version_max(cluster, view)
-        && voters_support(&view.directory, placement, next)
-    {
+    for next in view.apply_version(group) + 1..=own_version_max(cluster, view) {
+        let is_due = group == GroupId::DIRECTORY || next <= view.directory.version();
+        if !is_due || !voters_support(&view.directory, placement, next) {
+            break;
+        }
         let raise = Command::RaiseVersion(RaiseVersion { version: next });
         propose(cluster, group, caller_kind::SYSTEM, raise).await?;
         tracing::info!(%group, version = next, "raised apply version");

@@ -5,10 +5,10 @@
 //! therefore apply each entry by the same rules, even if they run different builds. No group is
 //! raised before the directory.
 //!
-//! Tidegate 0.1 has version 1, and 0.2 has version 2. After a release, any
-//! change to a command's behavior requires a new version, and
-//! [`TEST_VERSION`] then increases by one. Each command declares the version that introduced it,
-//! and a Raft group rejects the command until it has reached that version.
+//! Tidegate 0.1 has version 1, 0.2 has version 2, and 0.3 has version 3. After a release, any
+//! change to a command's behavior requires a new version, and [`TEST_VERSION`] then increases by
+//! one. Each command declares the version that introduced it, and a Raft group rejects the command
+//! until it has reached that version.
 //!
 //! A node or follower does not serve an account that depends on a Raft group at a later version
 //! than its own, because it would ignore new restrictions. A node still stores and relays the data.
@@ -33,7 +33,7 @@ use super::{
 use crate::{Key, record};
 
 /// The highest version that a production node announces and applies.
-pub const APPLY_VERSION: u32 = 2;
+pub const APPLY_VERSION: u32 = 3;
 
 /// The version from which voters can span regions, accounts get a chosen home region, and read
 /// replicas contact only hubs.
@@ -53,6 +53,10 @@ pub const OIDC_OPTIONS_VERSION: u32 = 2;
 /// The version from which SAML metadata can be wrapped in an `EntitiesDescriptor`. Applying a
 /// command does not parse metadata, so the serving node checks this.
 pub const WRAPPED_METADATA_VERSION: u32 = 2;
+
+/// The version from which a revocation lasts until it is lifted, and commands take the safe choice
+/// where earlier versions could allow too much or lose data.
+pub const SAFE_DEFAULTS_VERSION: u32 = 3;
 
 /// A version that exists only to test upgrades. It prefixes [`record::User::created_by`] of new
 /// users with [`TEST_VERSION_PREFIX`], and is otherwise the same as [`APPLY_VERSION`].
