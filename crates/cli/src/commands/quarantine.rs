@@ -297,7 +297,8 @@ async fn lift(
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let request_id = globals.request_id_or_random();
-    let request = LiftQuarantineRequest { request_id, account_id, quarantine_ids };
+    let request =
+        LiftQuarantineRequest { request_id, account_id, quarantine_ids, ..Default::default() };
     let response = client.send(&request).await.inspect_err(|error| {
         if request.account_id.is_empty() && error.reason() == "NO_SUCH_ENTITY" {
             notice!("to lift a quarantine in another account, pass --account ID");

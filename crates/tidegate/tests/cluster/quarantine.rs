@@ -122,8 +122,8 @@ async fn quarantines(client: &Client) -> Vec<Quarantine> {
 async fn lift(client: &Client, ids: &[&str]) -> Result<LiftQuarantineResponse, Status> {
     let message = LiftQuarantineRequest {
         request_id: ids.join("-"),
-        account_id: String::new(),
         quarantine_ids: ids.iter().map(|id| (*id).to_owned()).collect(),
+        ..Default::default()
     };
     retry(async || call(client, LIFT, message.clone()).await).await
 }

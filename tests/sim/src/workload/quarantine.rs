@@ -151,8 +151,8 @@ impl Session {
         };
         let request = LiftQuarantineRequest {
             request_id: format!("lift-{}", self.next_id()),
-            account_id: String::new(),
             quarantine_ids: vec![id.clone()],
+            ..Default::default()
         };
         let start = elapsed();
         self.record_quarantine_op(start, OpKind::Lifted { id: id.clone(), acknowledged: false });

@@ -269,6 +269,6 @@ fn to_quarantine(quarantine: &Quarantine, imported: bool) -> pb::Quarantine {
         expire_date: Some(wire::timestamp(UnixMillis(quarantine.until))),
         node: format!("n{}", quarantine.node),
         imported,
-        remaining: Vec::new(),
+        ..pb::Quarantine::default()
     }
 }

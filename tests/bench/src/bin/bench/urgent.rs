@@ -351,6 +351,7 @@ impl Bench<'_> {
             request_id: format!("lift-{round}-{missed}"),
             account_id: self.account.clone(),
             quarantine_ids: ids,
+            ..Default::default()
         };
         home.send(&lift).await?;
         Ok(())
