@@ -12,6 +12,7 @@ from support.aws import (
 )
 from support.cluster import ACCOUNT, dev_cluster
 from support.identity_providers import SamlProvider, federated_trust
+from support.production import ONE_VOTER, production_cluster
 
 ROLE = f"arn:aws:iam::{ACCOUNT}:role/staff"
 PROVIDER = f"arn:aws:iam::{ACCOUNT}:saml-provider/corp"
@@ -130,6 +131,22 @@ def test_signed_response_yields_a_session(cluster, anonymous, provider):
     issued = result["Credentials"]["Expiration"].timestamp() - int(ATTRIBUTES["SessionDuration"])
     assert before <= issued <= time.time()
     assert cluster.client_for("iam", result["Credentials"]).list_roles()["Roles"]
+
+
+def test_production_accepts_only_its_own_recipient(tidegate):
+    with production_cluster(tidegate, ONE_VOTER) as cluster:
+        iam, provider = cluster.client("iam"), SamlProvider()
+        iam.create_saml_provider(Name="corp", SAMLMetadataDocument=provider.metadata)
+        actions = ["sts:AssumeRoleWithSAML", "sts:TagSession"]
+        trust = federated_trust(PROVIDER, actions, {"StringEquals": {"saml:sub": "ada"}})
+        iam.create_role(RoleName="staff", AssumeRolePolicyDocument=trust)
+        assume = cluster.client("sts", keys=("nobody", "nothing")).assume_role_with_saml
+        for_aws = provider.response(ATTRIBUTES)
+        assert_error("InvalidIdentityToken", 400, assume, **parameters(for_aws))
+        url = cluster.config(1)["federation"]["issuer_url"] + "/saml"
+        own = provider.response(ATTRIBUTES, recipient=url, audience=url)
+        own = own.replace(b"https://signin.aws.amazon.com/saml", url.encode())
+        assert assume(**parameters(own))["Audience"] == url
 
 
 INVALID_RESPONSES = {

@@ -405,8 +405,8 @@ pub struct FederationConfig {
     /// below it. Must be the same on every node. Defaults to `https://` plus this node's AWS
     /// address, which suits a single machine.
     pub issuer_url: String,
-    /// The accepted recipients and audiences of SAML responses. Defaults to AWS's values, so
-    /// providers configured for AWS work unchanged. Set your own to reject responses meant for AWS.
+    /// The accepted recipients and audiences of SAML responses. If empty, that is `/saml` below
+    /// `issuer_url`. A development cluster then also accepts those of AWS.
     pub saml_recipients: Vec<String>,
     /// Whether providers may have private or loopback addresses. If so, anyone who can register a
     /// provider can make nodes send requests to those addresses.
@@ -426,9 +426,7 @@ impl Default for FederationConfig {
     fn default() -> Self {
         Self {
             issuer_url: String::new(),
-            saml_recipients: ["https://signin.aws.amazon.com/saml", "urn:amazon:webservices"]
-                .map(str::to_owned)
-                .to_vec(),
+            saml_recipients: Vec::new(),
             private_providers: false,
             ca: None,
             keys_fresh_ms: 900_000,
@@ -489,6 +487,14 @@ pub enum ConfigError {
 }
 
 impl NodeConfig {
+    /// Returns the public URL of the AWS listeners.
+    pub fn issuer_url(&self) -> String {
+        match self.federation.issuer_url.as_str() {
+            "" => format!("https://{}", self.listen.aws),
+            url => url.to_owned(),
+        }
+    }
+
     /// Returns the path of this node's [`BOOTSTRAP_PERMIT`].
     pub fn bootstrap_permit(&self) -> PathBuf {
         self.data.join(BOOTSTRAP_PERMIT)

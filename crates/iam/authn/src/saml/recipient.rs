@@ -1,4 +1,4 @@
-//! The recipient URLs and audiences that SAML responses use for AWS in each region and partition.
+//! The recipient URLs and audiences that SAML responses use for the cluster and for AWS.
 
 /// AWS's sign-in URL and audience in each partition. The configuration uses those of the first row.
 const PARTITIONS: [(&str, &str, &str); 3] = [
@@ -9,12 +9,26 @@ const PARTITIONS: [(&str, &str, &str); 3] = [
 
 /// Returns the recipients that an account in `partition` accepts: the configured ones, plus that
 /// partition's counterpart of each standard AWS name among them.
-pub fn saml_recipients(configured: &[String], partition: &str) -> Vec<String> {
+///
+/// The default is the cluster's own URL, because a response that AWS accepts must not also open the
+/// cluster, or the reverse. A development cluster stands in for AWS, so it accepts both.
+pub fn saml_recipients(
+    configured: &[String],
+    issuer_url: &str,
+    is_development: bool,
+    partition: &str,
+) -> Vec<String> {
     let [(_, default_page, default_audience), others @ ..] = PARTITIONS;
     let mut recipients = configured.to_vec();
+    if configured.is_empty() {
+        if is_development {
+            recipients.extend([default_page, default_audience].map(str::to_owned));
+        }
+        recipients.push(format!("{issuer_url}/saml"));
+    }
     if let Some((_, page, audience)) = others.into_iter().find(|(name, ..)| *name == partition) {
         for (default, counterpart) in [(default_page, page), (default_audience, audience)] {
-            if configured.iter().any(|name| name == default) {
+            if recipients.iter().any(|name| name == default) {
                 recipients.push(counterpart.to_owned());
             }
         }

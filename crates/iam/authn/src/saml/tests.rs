@@ -564,7 +564,7 @@ fn accepts_regional_sign_in_url() {
 #[test]
 fn accepts_partition_url_only_in_that_partition() {
     let is_accepted = |configured: &str, partition, text| {
-        let all = saml_recipients(&[configured.to_owned()], partition);
+        let all = saml_recipients(&[configured.to_owned()], "https://own", false, partition);
         all.iter().any(|one| recipient::matches_recipient(one, text))
     };
     let aws = "https://signin.aws.amazon.com/saml";

@@ -180,14 +180,14 @@ impl Node for ConsoleAgent<'_> {
 
     fn endpoints(&self) -> Endpoints {
         let (config, partition) = (&self.cluster.config, self.user.caller.state.partition());
-        let recipients = &config.federation.saml_recipients;
-        Endpoints {
-            aws: match config.federation.issuer_url.as_str() {
-                "" => format!("https://{}", config.listen.aws),
-                url => url.to_owned(),
-            },
-            saml_recipients: tidegate_authn::saml_recipients(recipients, partition),
-        }
+        let aws = config.issuer_url();
+        let saml_recipients = tidegate_authn::saml_recipients(
+            &config.federation.saml_recipients,
+            &aws,
+            Cluster::is_development(&self.cluster.views.load()),
+            partition,
+        );
+        Endpoints { aws, saml_recipients }
     }
 
     fn fill_random(&self, bytes: &mut [u8]) {

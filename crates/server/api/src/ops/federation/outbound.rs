@@ -56,11 +56,7 @@ pub(crate) async fn enable(cx: &Context, _input: &Fields) -> Result<Fields, ApiE
         // Without keys the command can only succeed as a replay.
         replay_or(cx, Command::ChangeOutbound(change), error).await?
     } else {
-        let base_url = match cx.config().federation.issuer_url.as_str() {
-            "" => format!("https://{}", cx.config().listen.aws),
-            url => url.to_owned(),
-        };
-        change.issuer = published::issuer(&base_url, account.id());
+        change.issuer = published::issuer(&cx.config().issuer_url(), account.id());
         for algorithm in SIGNING_ALGORITHMS {
             change.keys.push(generate_key(cx, algorithm).await?);
         }

@@ -47,7 +47,12 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
         return Err(ApiError::new(Code::ExpiredTokenException, message));
     }
     let (assertion, account_id) = (input.required_text("SAMLAssertion"), account.to_string());
-    let recipients = saml_recipients(&cx.config().federation.saml_recipients, state.partition());
+    let recipients = saml_recipients(
+        &cx.config().federation.saml_recipients,
+        &cx.config().issuer_url(),
+        cx.is_development(),
+        state.partition(),
+    );
     let name = resource.value.name.clone();
     let verify = move || {
         let metadata = saml_metadata::parse(&provider)?;
