@@ -98,6 +98,12 @@ def test_an_old_key_is_rejected_on_every_path(cluster):
     for status in ("Inactive", "Active"):
         iam.update_access_key(UserName="old", AccessKeyId=old[0], Status=status)
     assert_error("ExpiredToken", 403, sts(old))
+    # Neither does removing the limit, until the key is activated again.
+    update = {"key_age_days_max": 0}
+    account.connection.caller(Key(*new)).call_ok("ControlService/SetControls", update=update)
+    assert_error("InvalidClientTokenId", 403, sts(old))
+    iam.update_access_key(UserName="old", AccessKeyId=old[0], Status="Active")
+    sts(old)()
 
 
 def test_a_single_factor_session_ends_with_its_exception(cluster):

@@ -39,7 +39,8 @@ def test_sign_off_applies_revocations_and_fixes_the_result(account):
     assert (user["access"]["policies"], user["access"]["administrator"]) == (["inline:own"], True)
 
 
-def test_sessions_derived_from_a_revoked_role_cannot_be_renewed(account):
+@pytest.mark.parametrize("then", ["delete", "restore"])
+def test_sessions_derived_from_a_revoked_role_stay_ended(account, then):
     root, ada = account.root, account.user("ada", "*")
     first, second = account.role("first"), account.role("second")
     derived = account.assume(account.assume(ada, first), second)
@@ -52,6 +53,19 @@ def test_sessions_derived_from_a_revoked_role_cannot_be_renewed(account):
     assert direct.call("sts AssumeRole", assume).ok
     assert not derived.call("sts AssumeRole", assume).ok
     assert derived.call("iam ListUsers").code == "InvalidClientTokenId"
+
+    root.call_ok("iam DeleteRolePolicy", RoleName="first", PolicyName="RevokedByAccessReview")
+    if then == "restore":
+        trust = account.trust_policy("root")
+        root.call_ok("iam UpdateAssumeRolePolicy", RoleName="first", PolicyDocument=trust)
+        assert account.assume(account.assume(ada, first), second).call("iam ListUsers").ok
+    else:
+        root.call_ok("iam DetachRolePolicy", RoleName="first", PolicyArn=ADMINISTRATOR)
+        root.call_ok("iam DeleteRole", RoleName="first")
+        assert derived.call("iam ListUsers").code == "InvalidClientTokenId"
+        account.role("first")
+    assert derived.call("iam ListUsers").code == "InvalidClientTokenId"
+    assert direct.call("iam ListUsers").ok
 
 
 def test_an_item_lists_a_bounded_number_of_bytes(account):

@@ -148,6 +148,24 @@ def test_requiring_mfa_stops_single_factor_sessions(account):
     assert exempt.is_signed_in() and account.begin("bob")[1].status == 303
 
 
+@pytest.mark.parametrize("relaxation", ["user", "control", "exception"])
+def test_relaxing_the_requirement_brings_no_session_back(account, relaxation):
+    browser = Browser(account.cluster).signed_in(account.create_user("ada"), account=account.id)
+    sts = LoginClient(browser).login().client("sts")
+    if relaxation == "user":
+        account.tidegate("user", "require-mfa", "ada", "--wait")
+        account.tidegate("user", "require-mfa", "ada", "--clear", "--wait")
+    elif relaxation == "control":
+        account.set_controls(require_mfa=True)
+        account.set_controls(require_mfa=False)
+    else:
+        account.set_controls(require_mfa=True)
+        account.grant_exception("mfa", "ada", days=1)
+    assert not browser.is_signed_in()
+    assert_error("InvalidClientTokenId", 403, sts.get_caller_identity)
+    assert Browser(account.cluster).signed_in("ada", account=account.id).is_signed_in()
+
+
 def test_only_an_administrator_removes_the_last_device(account):
     account.create_user("ada")
     account.set_controls(require_mfa=True)

@@ -226,11 +226,13 @@ def test_role_in_another_account_depends_on_its_user(broker, shared_broker):
     broker.tidegate("user", "set", "broker", "--type", "service", "--wait")
     assert not browser.is_signed_in()
     broker.tidegate("user", "set", "broker", "--type", "human", "--wait")
+    assert not browser.is_signed_in()
     browser = broker.signed_in(credentials)
     broker.tidegate("user", "require-mfa", "broker", "--wait")
     assert not browser.is_signed_in()
     assert "requires MFA" in broker.request_token(credentials).text
     broker.tidegate("user", "require-mfa", "broker", "--clear", "--wait")
+    assert not browser.is_signed_in()
     browser = broker.signed_in(credentials)
     added = broker.tidegate("quarantine", "add", broker.user, "--reason", "test")
     assert not browser.is_signed_in()

@@ -163,6 +163,17 @@ def test_trust_policy_and_account_can_require_mfa(cluster, target):
         assert account in identity(browser)
 
 
+def test_role_does_not_return_when_its_account_stops_requiring_mfa(cluster):
+    (name, browser), target = new_user(cluster), Target(cluster)
+    role = target.create_role()
+    switch(browser, target.id, role)
+    target.set_controls(require_mfa=True)
+    target.set_controls(require_mfa=False)
+    assert identity(browser) == user_arn(name)
+    switch(browser, target.id, role)
+    assert identity(browser) == target.session_arn(role, name)
+
+
 def test_form_runs_only_as_the_identity_that_rendered_it(cluster, target):
     role, (name, browser) = target.create_role(), new_user(cluster)
     as_user = group_form(browser, "misplaced")

@@ -154,7 +154,8 @@ messages! {
         /// The user's unique ID.
         owner_id: String = (string, tag = "1");
         /// The IDs of the user's own keys at the time of the import. The service account derives
-        /// from them as a session would, so their quarantines cover it.
+        /// from them as a session would, so their quarantines cover it. Deactivating or deleting
+        /// one of them deactivates it.
         owner_keys: Vec<String> = (string, repeated, tag = "2");
         /// A policy that must also allow each request, or empty for none.
         policy: String = (string, tag = "3");
@@ -332,6 +333,9 @@ messages! {
         trusted: Vec<TrustedPrincipal> = (message, repeated, tag = "190");
         /// The lineages of the callers who wrote the trust policy's grants. See [`crate::authors`].
         trust_authors: Vec<String> = (string, repeated, tag = "191");
+        /// Changes whenever the role is restored after an access review revoked it, and is 0 until
+        /// then. Sessions that were chained from the role in another epoch stay ended.
+        epoch: u64 = (uint64, tag = "192");
     }
     /// Cluster-wide settings.
     Cluster {
@@ -462,7 +466,7 @@ messages! {
         moved: bool = (bool, tag = "12");
         /// AWS partition, or empty for `aws`.
         partition: String = (string, tag = "120");
-        /// `true` if the account is being deleted. Its credentials are no longer accepted.
+        /// `true` if the account is closed or being deleted. Its credentials are not accepted.
         closing: bool = (bool, tag = "121");
         /// Time the deletion finished in milliseconds since the Unix epoch, or 0. The record then
         /// only prevents reuse of the account ID.
@@ -472,10 +476,18 @@ messages! {
         /// The destination of a migration that has not started, or 0. That Raft group has no part
         /// in the account yet, so the request can be canceled.
         requested_group: u32 = (uint32, tag = "210");
+        /// For an account that its organization has closed, the time until which it is kept and can
+        /// be reopened, in milliseconds since the Unix epoch. Otherwise 0. Since apply version 3.
+        reopenable_until: u64 = (uint64, tag = "211");
     }
 }
 
 impl AccountPlacement {
+    /// Returns `true` if the account is closed, but not being deleted yet.
+    pub fn is_suspended(&self) -> bool {
+        self.reopenable_until != 0
+    }
+
     /// Returns `true` if a migration has started, and the destination may lack some of the account.
     pub fn is_in_transit(&self) -> bool {
         self.previous != 0 && !self.moved

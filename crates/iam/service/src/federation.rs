@@ -311,7 +311,7 @@ fn requester_lineage(
         view.account(AccountId::from_u64(requester.account).map_err(|e| invalid(e.to_string()))?)?;
     let resolved = home.resolve(requester, now.0)?;
     check_caller_status(view, home, requester, &resolved, now)?;
-    lineage_of(&QuarantineSubject::from_caller(requester, &resolved), state.id().as_u64())
+    lineage_of(home, &QuarantineSubject::from_caller(requester, &resolved), state.id().as_u64())
 }
 
 /// Issues a session for a role in the provider's account if the role's trust policy allows it.

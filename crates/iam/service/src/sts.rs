@@ -344,15 +344,18 @@ fn checked_lineage(
     check_caller_status(view, caller_state, &caller.reference, &caller.resolved, now)?;
     let subject = QuarantineSubject::from_caller(&caller.reference, &caller.resolved);
     check_not_quarantined(view, target.state, &target.role.id, now)?;
-    lineage_of(&subject, target.state.id().as_u64())
+    lineage_of(caller_state, &subject, target.state.id().as_u64())
 }
 
-/// Returns the lineage of a session that `subject` creates in account `to`.
+/// Returns the lineage of a session that `subject`, a caller in `home`, creates in account `to`.
 pub(crate) fn lineage_of(
+    home: &AccountState,
     subject: &QuarantineSubject<'_>,
     to: u64,
 ) -> Result<Vec<String>, ServiceError> {
-    let lineage = rebase_lineage(subject.child_lineage(), subject.account, to);
+    let mut lineage = subject.child_lineage();
+    lineage.extend(home.chained_lineage_entry(subject.entity));
+    let lineage = rebase_lineage(lineage, subject.account, to);
     if lineage.len() > LINEAGE_MAX {
         return Err(ServiceError::new(
             Reason::LimitExceeded,

@@ -15,6 +15,7 @@ pub(crate) mod object_kind;
 pub(crate) mod policies;
 pub(crate) mod quarantines;
 pub(crate) mod quotas;
+pub(crate) mod relaxation;
 pub(crate) mod resources;
 pub(crate) mod reviews;
 pub(crate) mod roles;
@@ -61,6 +62,8 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) account: &'a AccountState,
     pub(crate) account_id: u64,
     pub(crate) time: u64,
+    /// The apply version of the account's Raft group.
+    pub(crate) version: u32,
     /// The caller of the command.
     pub(crate) caller: Option<&'a CallerRef>,
     /// The access key that signed the request, or empty.

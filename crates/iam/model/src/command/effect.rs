@@ -33,6 +33,8 @@ pub enum Effect<'a> {
     ChangesSink { name: &'a str, host: Option<&'a str> },
     /// Changes a setting that can weaken the account's protection.
     MayWeaken(Protection<'a>),
+    /// Changes the effective controls. Deactivates the expired keys that they would accept again.
+    ChangesControls,
     /// Writes a role's trust policy. Only a new role has a `path`.
     SetsTrustPolicy {
         role: &'a str,

@@ -173,6 +173,7 @@ impl GroupState {
             account,
             account_id: account_number,
             time,
+            version: self.version(),
             caller,
             access_key: caller.map_or("", |c| &c.access_key),
             author: self.author(envelope),
@@ -184,6 +185,7 @@ impl GroupState {
         context.prepare_sign_in(&effects);
         let reply = command.apply_to_account(&mut context)?;
         context.apply_sign_in_effects(&effects);
+        context.keep_sign_ins_ended(&effects);
         check_writes(account, &effects, &context.changes.writes)?;
         let placement = context.account.placement();
         Ok((records(origin(self.group), index, placement, context.changes.writes), reply))

@@ -13,6 +13,7 @@ mod permissions;
 mod policies;
 mod principal_cache;
 mod quotas;
+mod relaxation;
 mod root_recovery;
 mod secrets;
 mod sinks;

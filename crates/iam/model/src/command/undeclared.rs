@@ -166,6 +166,7 @@ impl Check<'_> {
             Effect::DeletesUser(user) => {
                 changes.contains(&Remove) && self.name(Owner::User(user)) == name
             }
+            Effect::ChangesControls => changes.contains(&Remove) && credential.kind == Kind::Key,
             Effect::RootRecovery => credential.owner.user(self.account) == Some(""),
             Effect::RewritesCredentials | Effect::WholeAccount => true,
             _ => false,

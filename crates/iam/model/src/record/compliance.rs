@@ -32,6 +32,10 @@ messages! {
         require_mfa: bool = (bool, tag = "7");
         /// `true` for a vendor or contractor, whom the evidence report expects to have an end date.
         is_third_party: bool = (bool, tag = "8");
+        /// Time at which `require_mfa` was last turned off, or 0. Since apply version 3.
+        mfa_required_until: u64 = (uint64, tag = "9");
+        /// Time at which `is_service` was last turned off, or 0. Since apply version 3.
+        service_until: u64 = (uint64, tag = "10");
     }
 
     /// The event that disabled a user.
@@ -75,10 +79,10 @@ messages! {
         version: u64 = (uint64, tag = "2");
     }
 
-    /// The body of a `ResourceKind::DeletedUser`, whose name is the user's unique ID.
+    /// The body of a `ResourceKind::DeletedUser`, whose name is the unique ID of a user or role.
     ///
-    /// Role sessions normally outlive the user who started them. This record keeps the deletion of
-    /// a user from reviving the sessions that their status had ended.
+    /// Role sessions normally outlive the user or role that started them. This record keeps a
+    /// deletion from reviving the sessions that a user's status or an access review had ended.
     #[derive(Copy)]
     DeletedUser {}
 }

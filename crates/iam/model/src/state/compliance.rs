@@ -54,6 +54,11 @@ impl<'a> LockoutCheck<'a> {
         Self { without: Some(id), ..self }
     }
 
+    /// Checks the account under other controls.
+    pub(crate) fn under(self, controls: Controls) -> Self {
+        Self { controls, ..self }
+    }
+
     fn is_exempt(self, control: Control, entity: &str) -> bool {
         let mut exceptions = self.account.exceptions_of(control, entity);
         exceptions.any(|e| Some(e.id.as_str()) != self.without && e.is_active(self.time))
@@ -170,6 +175,11 @@ impl AccountState {
         self.exceptions_of(control, entity_id).any(|exception| exception.is_active(now_ms))
     }
 
+    /// Like [`Self::has_exception`], for a time in the past.
+    fn was_exempt(&self, control: Control, entity_id: &str, time: u64) -> bool {
+        self.exceptions_of(control, entity_id).any(|e| (e.created..e.end()).contains(&time))
+    }
+
     /// Returns the stored settings, or `None` if no control has ever been set.
     pub fn control_settings(&self) -> Option<&ControlSettings> {
         // This runs for every request. Unlike a lookup by name, it does not build a key.
@@ -240,6 +250,26 @@ impl AccountState {
     pub fn requires_mfa(&self, entity: &str, now: u64) -> bool {
         self.controls().require_mfa && !self.has_exception(Control::Mfa, entity, now)
             || self.stored_status(entity).is_some_and(|status| status.require_mfa)
+    }
+
+    /// Returns `true` if an entity has had to use a second factor between `start` and `now`.
+    ///
+    /// This is for sessions that another account stores, which no command of this one can end.
+    pub fn has_required_mfa_since(&self, entity: &str, start: u64, now: u64) -> bool {
+        if self.requires_mfa(entity, now)
+            || self.stored_status(entity).is_some_and(|status| start < status.mfa_required_until)
+        {
+            return true;
+        }
+        let Some(settings) = self.control_settings() else { return false };
+        let was_required = |time: u64| {
+            settings.may_have_required_mfa(time) && !self.was_exempt(Control::Mfa, entity, time)
+        };
+        // The requirement begins only with a change of the controls or the end of an exception.
+        let changes = settings.history.iter().map(|change| change.time);
+        let ends = self.exceptions_of(Control::Mfa, entity).map(Exception::end);
+        let mut times = changes.chain(ends).chain([start]);
+        times.any(|time| (start..=now).contains(&time) && was_required(time))
     }
 
     /// Returns `true` if an entity must give a reason to sign in.

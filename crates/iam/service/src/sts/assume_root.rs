@@ -215,7 +215,7 @@ pub fn assume_root(
         entity: ROOT_ENTITY.to_owned(),
         name: "root".to_owned(),
         policies: Some(vec![ALLOW_ALL.to_owned(), policy.document.to_string()]),
-        lineage: lineage_of(&subject, request.target.as_u64())?,
+        lineage: lineage_of(&caller.state, &subject, request.target.as_u64())?,
         attributes: SessionAttributes {
             source_identity: caller.reference.source_identity.clone(),
             ..SessionAttributes::default()

@@ -144,6 +144,9 @@ async fn admit(
             .child_lineage(),
         ..SignInSession::default()
     };
+    if derived::was_barred(req, &credentials, now) {
+        return Err(denied("These credentials derive from a user who can no longer sign in."));
+    }
     if derived::lacks_required_mfa(req, &session, &credentials) {
         return Err(denied(
             "This sign-in requires MFA. Use credentials from an AssumeRole request with MFA, or \

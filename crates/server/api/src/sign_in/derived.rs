@@ -30,7 +30,7 @@ fn foreign_ancestors(
 }
 
 /// Returns true if `session` has no second factor, although the account of `credentials` or the
-/// user behind them requires one.
+/// user behind them has required one at any time since the credentials came into use.
 pub(super) fn lacks_required_mfa(
     req: &Request<'_>,
     session: &SignInSession,
@@ -40,11 +40,23 @@ pub(super) fn lacks_required_mfa(
         return false;
     }
     let now = req.now();
+    let issued = credentials.issued.saturating_sub(credentials.attributes.ahead);
+    let start = session.authenticated.max(issued);
+    let is_required = |state: &AccountState, id: &str| state.has_required_mfa_since(id, start, now);
     let entity = lineage_user(&credentials.lineage).unwrap_or(&session.entity);
-    req.account(credentials.account).is_some_and(|state| state.requires_mfa(entity, now))
+    req.account(credentials.account).is_some_and(|state| is_required(&state, entity))
         || foreign_ancestors(req, credentials)
             .iter()
-            .any(|(state, id)| state.user_by_id(id).is_some() && state.requires_mfa(id, now))
+            .any(|(state, id)| state.user_by_id(id).is_some() && is_required(state, id))
+}
+
+/// Returns true if `credentials` derive from a user of another account who has been deleted, or has
+/// been a service user without an exception since `start`.
+pub(super) fn was_barred(req: &Request<'_>, credentials: &Credentials, start: u64) -> bool {
+    foreign_ancestors(req, credentials).iter().any(|(state, entry)| {
+        lineage_user(core::slice::from_ref(entry))
+            .is_some_and(|user| state.may_have_been_barred_since(user, start, req.now()))
+    })
 }
 
 /// Returns true if a quarantine has covered `credentials` since `start`, even if it has been lifted

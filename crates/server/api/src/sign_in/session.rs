@@ -94,6 +94,7 @@ async fn open(req: &Request<'_>, handle: &Handle) -> Result<SignedIn, HandlerErr
     });
     let has_ended = session.is_brokered()
         && (derived::lacks_required_mfa(req, &session, &credentials)
+            || derived::was_barred(req, &credentials, session.authenticated)
             || derived::was_quarantined(req, &credentials, session.authenticated));
     match checked {
         Ok(_) if has_ended => Err(ended()),

@@ -2,7 +2,7 @@
 
 use prost::Oneof;
 
-use super::{Apply, ApplyContext, ApplyResult, kind_mismatch};
+use super::{Apply, ApplyContext, ApplyResult, kind_mismatch, relaxation::DEACTIVATIONS_MAX};
 use crate::{
     AccountState, Command, Rejection, RejectionKind, Reply, RequiredPermission, ResourceKind,
     TargetResource,
@@ -255,6 +255,16 @@ impl ApplyContext<'_> {
         if self.account.would_lock_out(new.effective(), self.time) {
             return Err(lockout("no administrator has a password or a recent enough access key"));
         }
+        let revived = self.revived_keys(new.effective());
+        if revived.len() > DEACTIVATIONS_MAX {
+            let message = format!(
+                "{} expired access keys would work again, and this change can deactivate at most \
+                 {DEACTIVATIONS_MAX}. Deactivate or delete them first.",
+                revived.len()
+            );
+            return Err(Rejection::new(RejectionKind::LimitExceeded, message));
+        }
+        self.deactivate_keys(revived);
         // Idempotency records retain the reply, so it omits the history.
         let reply = ControlSettings { history: Vec::new(), ..new.clone() };
         self.put_resource(ResourceKind::ControlSettings, new.into());
@@ -268,6 +278,18 @@ impl ApplyContext<'_> {
             return Reply::Done(true);
         }
         let new = old.changed(old.own, minimum.clone(), now, String::new());
+        let mut revived = self.revived_keys(new.effective());
+        // A weaker minimum is the only way back into an account whose keys have all expired.
+        if !revived.is_empty() && LockoutCheck::new(account, now).any_administrator().is_none() {
+            let rescued =
+                LockoutCheck::new(account, now).under(new.effective()).any_administrator();
+            revived.retain(|key| account.user_id(&key.user) != rescued);
+        }
+        self.deactivate_keys(revived.iter().copied().take(DEACTIVATIONS_MAX));
+        if revived.len() > DEACTIVATIONS_MAX {
+            // The account keeps its old minimum, so the cluster repeats the command.
+            return Reply::Done(false);
+        }
         // The operator forced the change, or the account has changed since it was checked.
         if account.would_lock_out(new.effective(), now)
             && let Some(entity) = LockoutCheck::new(account, now).any_administrator()

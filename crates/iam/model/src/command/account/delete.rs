@@ -14,6 +14,7 @@ use crate::{
         compliance::DeletedUser,
         resource::{Resource, ResourceBody},
         sign_in::DAY_MILLIS,
+        version::SAFE_DEFAULTS_VERSION,
     },
 };
 
@@ -137,6 +138,11 @@ impl ApplyContext<'_> {
         let lower = c.name.to_ascii_lowercase();
         self.check_unattached(EntityKind::Role, &lower)?;
         self.check_not_in_instance_profile(&lower)?;
+        if (role.value.is_revoked() || role.value.epoch != 0)
+            && self.version >= SAFE_DEFAULTS_VERSION
+        {
+            self.record_deletion(&role.value.id)?;
+        }
         // The sessions of other roles that derive from a sign-in end only with it.
         self.end_sessions(|session| session.entity == role.value.id);
         self.changes.delete(Key::Role(self.account_id, lower));
@@ -186,6 +192,11 @@ impl ApplyContext<'_> {
         if user.status.as_ref().is_none_or(|status| status.epoch == 0 && status.end_date == 0) {
             return Ok(());
         }
+        self.record_deletion(&user.id)
+    }
+
+    /// Ends the sessions that derive from the user or role with this unique ID.
+    fn record_deletion(&mut self, id: &str) -> Result<(), Rejection> {
         let (account, kind, now) = (self.account, ResourceKind::DeletedUser, self.time);
         let (expired, current): (Vec<_>, Vec<_>) = account
             .resources(kind)
@@ -195,8 +206,7 @@ impl ApplyContext<'_> {
             self.delete_named(kind, &old.value.name);
         }
         let body = Some(ResourceBody::DeletedUser(DeletedUser {}));
-        let tombstone =
-            Resource { name: user.id.clone(), created: now, body, ..Resource::default() };
+        let tombstone = Resource { name: id.to_owned(), created: now, body, ..Resource::default() };
         self.put_resource(kind, tombstone);
         Ok(())
     }

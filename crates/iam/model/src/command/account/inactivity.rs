@@ -152,8 +152,7 @@ impl ApplyContext<'_> {
             keeps_access || !check.is_last_administrator(user, |_| false),
             "it is the last administrator's only credential",
         )?;
-        let key = AccessKey { active: false, inactivity_warning: None, ..key.clone() };
-        self.changes.put(Key::AccessKey(self.account_id, key.id.clone()), &key);
+        self.deactivate_keys([key]);
         Ok(())
     }
 }

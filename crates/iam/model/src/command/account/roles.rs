@@ -9,7 +9,7 @@ use super::{
 use crate::{
     AccountState, EntityKind, Key, Quota, Rejection, Reply, RequiredPermission, TargetResource,
     command::content::Content,
-    record::{Role, Tag, TrustedPrincipal},
+    record::{Role, Tag, TrustedPrincipal, version::SAFE_DEFAULTS_VERSION},
     state::{
         arns::{account_of, is_entity},
         authors,
@@ -90,6 +90,7 @@ impl Apply for CreateRole {
             tags: self.tags.clone(),
             trusted,
             trust_authors: cx.account.trace_creators(cx.creators.clone()),
+            epoch: 0,
         };
         cx.changes.put(Key::Role(cx.account_id, lower), &role);
         Ok(Reply::Role(role))
@@ -142,6 +143,10 @@ impl Apply for UpdateRole {
             let trust = cx.trust_policy(&self.trust_policy)?;
             role.trusted = cx.resolve_trusted_principals(&trust, &self.principals)?;
             role.trust_policy.clone_from(&self.trust_policy);
+            if old.value.is_revoked() && cx.version >= SAFE_DEFAULTS_VERSION {
+                // Uses the time, so that an epoch that was lost in a recovery is not used again.
+                role.epoch = cx.time.max(role.epoch + 1);
+            }
             role.trust_authors = authors::after_replacement(
                 cx.account.id(),
                 (old.value.bound_trust_policy(), &old.value.trust_authors),

@@ -11,6 +11,7 @@ use crate::{
         compliance::{DISABLE_REASON_CHARS_MAX, controls::Control},
         resource::ResourceBody,
         sign_in::SignInState,
+        version::SAFE_DEFAULTS_VERSION,
     },
     state::compliance::LockoutCheck,
 };
@@ -60,6 +61,11 @@ impl Apply for ChangeUserStatus {
                 UserStatus { disabled: None, enabled: cx.time, ..old.clone() }
             }
             StatusChange::Update(update) => cx.updated_status(&old, *update)?,
+            StatusChange::RequireMfa(false)
+                if old.require_mfa && cx.version >= SAFE_DEFAULTS_VERSION =>
+            {
+                UserStatus { require_mfa: false, mfa_required_until: cx.time, ..old.clone() }
+            }
             StatusChange::RequireMfa(required) => {
                 UserStatus { require_mfa: *required, ..old.clone() }
             }
@@ -185,6 +191,9 @@ impl ApplyContext<'_> {
         }
         let mut new = old.clone();
         new.is_service = update.is_service.unwrap_or(old.is_service);
+        if old.is_service && !new.is_service && self.version >= SAFE_DEFAULTS_VERSION {
+            new.service_until = self.time;
+        }
         new.is_third_party = update.is_third_party.unwrap_or(old.is_third_party);
         if let Some(end_date) = update.end_date.filter(|end_date| *end_date != old.end_date) {
             if end_date != 0 && !(self.time + 1..=END_DATE_MAX).contains(&end_date) {

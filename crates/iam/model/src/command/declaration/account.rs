@@ -220,8 +220,10 @@ fn status_change<'a>(user: &'a str, change: &'a StatusChange) -> Declaration<'a>
 
 fn control_operation(operation: &ControlOperation) -> Declaration<'_> {
     match operation {
-        ControlOperation::Update(update) => since(1, [MayWeaken(Protection::Controls(update))]),
-        ControlOperation::CopyMinimum(_) => since(1, []),
+        ControlOperation::Update(update) => {
+            since(1, [MayWeaken(Protection::Controls(update)), Effect::ChangesControls])
+        }
+        ControlOperation::CopyMinimum(_) => since(1, [Effect::ChangesControls]),
         ControlOperation::CreateException(new) => since(1, [MayWeaken(Protection::Exception(new))]),
         ControlOperation::RevokeException(_) => since(1, []),
     }

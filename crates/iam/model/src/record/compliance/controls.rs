@@ -192,6 +192,14 @@ impl ControlSettings {
         self.own.stricter(self.minimum.controls)
     }
 
+    /// Returns `true` if the MFA control was on at `time`, or if the history no longer tells.
+    pub(crate) fn may_have_required_mfa(&self, time: u64) -> bool {
+        match self.history.iter().rfind(|change| change.time <= time) {
+            Some(change) => change.effective.require_mfa,
+            None => self.history.len() >= CONTROL_HISTORY_MAX,
+        }
+    }
+
     /// Returns the settings with new values, and records any change to the effective ones.
     pub(crate) fn changed(
         &self,

@@ -272,9 +272,11 @@ impl AccountState {
                 && self.overlapping_review(schedule.scope()).is_none()
         })
     }
+}
 
-    /// Returns `true` if `id` is a role that still has the trust policy that a revocation gave it.
-    pub(super) fn is_revoked_role(&self, id: &str) -> bool {
-        self.reviewed_role(id).is_some_and(|role| role.trust_policy == CUT_OFF_TRUST_POLICY)
+impl Role {
+    /// Returns `true` if the role still has the trust policy that a revocation gave it.
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.trust_policy == CUT_OFF_TRUST_POLICY
     }
 }

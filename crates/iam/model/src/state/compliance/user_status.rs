@@ -4,19 +4,27 @@
 //! access key carry the user's *epoch* in their lineage, and are valid only while it is unchanged.
 //! Unlike a comparison of issue times, this also ends the sessions that a lagging node issued after
 //! the user was disabled. Sign-ins need no epoch, because their records are deleted.
+//!
+//! Sessions that are chained from a role carry its epoch in the same way.
 
 use crate::{
     AccountState, CallerRef, ResourceKind,
     record::{
-        UserStatus,
+        Role, UserStatus,
         caller::caller_kind,
-        compliance::{StatusDenial, controls::Control, lineage_user},
+        compliance::{StatusDenial, controls::Control, exceptions::Exception, lineage_user},
         sign_in::sign_in_session_name,
     },
 };
 
 /// Prefix of the lineage entry that contains the epoch. It is absent for epoch 0.
 const EPOCH_PREFIX: &str = "epoch:";
+const ROLE_ID_PREFIX: &str = "AROA";
+
+/// Returns the lineage entry that contains a role's epoch. There is none for epoch 0.
+fn role_epoch_entry(role: &Role) -> Option<String> {
+    (role.epoch != 0).then(|| format!("role-epoch:{}:{}", role.id, role.epoch))
+}
 
 /// Returns `None` if the entry is malformed, so that it matches no epoch.
 fn lineage_epoch(lineage: &[String]) -> Option<u64> {
@@ -42,6 +50,21 @@ impl AccountState {
         epoch.map(|epoch| format!("{EPOCH_PREFIX}{epoch}")).into_iter().collect()
     }
 
+    /// Returns the entry that a session of the role `entity_id` adds to the lineage of the sessions
+    /// that it creates, if any.
+    pub fn chained_lineage_entry(&self, entity_id: &str) -> Option<String> {
+        role_epoch_entry(self.reviewed_role(entity_id)?)
+    }
+
+    /// Returns `true` if an access review has revoked the role `id` since `lineage` named it.
+    fn has_revoked_role(&self, id: &str, lineage: &[String]) -> bool {
+        let Some(role) = self.reviewed_role(id) else {
+            return id.starts_with(ROLE_ID_PREFIX)
+                && self.resource(ResourceKind::DeletedUser, id).is_some();
+        };
+        role.is_revoked() || role_epoch_entry(role).is_some_and(|entry| !lineage.contains(&entry))
+    }
+
     /// Rejects a user who is disabled or past their end date. Any other entity passes.
     pub fn check_user_active(&self, entity_id: &str, now: u64) -> Result<(), StatusDenial> {
         self.stored_status(entity_id).map_or(Ok(()), |status| status.check_active(now))
@@ -60,6 +83,21 @@ impl AccountState {
     pub fn is_barred_from_sign_in(&self, user_id: &str, now: u64) -> bool {
         self.stored_status(user_id).is_some_and(|status| status.is_service)
             && !self.has_exception(Control::ServiceSignIn, user_id, now)
+    }
+
+    /// Returns `true` if a user may have been barred from sign-in between `start` and `now`.
+    /// That includes a deleted user.
+    ///
+    /// This is for sessions that another account stores, which no command of this one can end.
+    pub fn may_have_been_barred_since(&self, user_id: &str, start: u64, now: u64) -> bool {
+        let Some(status) = self.stored_status(user_id) else {
+            return self.user_by_id(user_id).is_none();
+        };
+        let control = Control::ServiceSignIn;
+        let mut times = self.exceptions_of(control, user_id).map(Exception::end).chain([start]);
+        let is_gap =
+            |time| (start..=now).contains(&time) && !self.was_exempt(control, user_id, time);
+        start < status.service_until || status.is_service && times.any(is_gap)
     }
 
     /// Checks the status of this account's user behind a caller of this account. `entity_id` is the
@@ -84,7 +122,7 @@ impl AccountState {
     /// relative to this account.
     pub fn check_lineage_user(&self, lineage: &[String], now: u64) -> Result<(), StatusDenial> {
         // Roles that trust each other could otherwise renew such a session indefinitely.
-        if lineage.iter().any(|entry| self.is_revoked_role(entry)) {
+        if lineage.iter().any(|entry| self.has_revoked_role(entry, lineage)) {
             return Err(StatusDenial::RevokedRole);
         }
         let Some(user_id) = lineage_user(lineage) else { return Ok(()) };
