@@ -96,6 +96,19 @@ def test_a_renamed_owner_is_disabled_and_enabled(owner):
     assert owner.access(key) == {"GET"}
 
 
+@pytest.mark.parametrize("deactivate_first", [False, True])
+def test_service_accounts_end_with_the_owner_s_key(owner, deactivate_first):
+    key, kept = owner.service_account(READS), owner.service_account(READS)
+    parent = {"UserName": owner.name, "AccessKeyId": owner.user.key_id}
+    if deactivate_first:
+        owner.iam.update_access_key(**parent, Status="Inactive")
+        assert owner.access(key) == owner.access(kept) == set()
+        owner.iam.update_access_key(UserName=owner.name, AccessKeyId=kept.key_id, Status="Active")
+    owner.iam.delete_access_key(**parent)
+    assert owner.access(key) == set()
+    assert owner.access(kept) == ({"GET"} if deactivate_first else set())
+
+
 def test_an_owner_cannot_be_deleted_before_its_service_accounts(owner):
     owner.service_account()
     owner.iam.delete_access_key(UserName=owner.name, AccessKeyId=owner.user.key_id)
@@ -181,9 +194,9 @@ def test_the_credential_report_has_service_accounts_after_the_owner_s_keys(owner
         return row["access_key_1_active"], row["access_key_2_active"]
 
     owner.iam.generate_credential_report()
-    owner.service_account(args=("--inactive",))
-    owner.service_account()
     owner.iam.update_access_key(
         UserName=owner.name, AccessKeyId=owner.user.key_id, Status="Inactive"
     )
+    owner.service_account(args=("--inactive",))
+    owner.service_account()
     assert active() == ("false", "true")

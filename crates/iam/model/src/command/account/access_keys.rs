@@ -8,7 +8,7 @@ use crate::{
     SERVICE_ACCOUNTS_MAX, TargetResource,
     command::content::Content,
     ids,
-    record::{AccessKey, ServiceAccount},
+    record::{AccessKey, ServiceAccount, version::SAFE_DEFAULTS_VERSION},
     validate,
 };
 
@@ -150,6 +150,17 @@ impl Apply for ImportAccessKey {
     }
 }
 
+/// Returns the active service accounts that end with `parent`. One that was activated again after
+/// the parent had been deactivated outlives its deletion, so that the parent can be rotated.
+fn dependents<'a>(account: &'a AccountState, parent: &'a AccessKey) -> Vec<&'a AccessKey> {
+    let is_dependent = |key: &&AccessKey| {
+        key.service_account.as_ref().is_some_and(|found| found.owner_keys.contains(&parent.id))
+            && key.active
+            && (parent.active || key.reactivated == 0)
+    };
+    account.access_keys(&parent.user).map(|key| &**key).filter(is_dependent).collect()
+}
+
 impl Apply for UpdateAccessKey {
     fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
         let action = if self.delete { "DeleteAccessKey" } else { "UpdateAccessKey" };
@@ -162,6 +173,9 @@ impl Apply for UpdateAccessKey {
         let key = key.ok_or_else(|| {
             Rejection::not_found(format!("The Access Key with id {} cannot be found.", self.id))
         })?;
+        if (self.delete || !self.active) && cx.version >= SAFE_DEFAULTS_VERSION {
+            cx.deactivate_keys(dependents(cx.account, key));
+        }
         let record_key = Key::AccessKey(cx.account_id, self.id.clone());
         if self.delete {
             cx.changes.delete(record_key);
