@@ -219,6 +219,8 @@ commands! {
         ReserveAccessKey(ReserveAccessKey) = 120,
         CloseAccount(CloseAccount) = 121,
         ForgetAccount(ForgetAccount) = 123,
+        ReopenAccount(ReopenAccount) = 125,
+        ExpireAccount(ExpireAccount) = 126,
         AddSigningKey(AddSigningKey) = 130,
         SetIssuing(SetIssuing) = 131,
         ChangeMembership(ChangeMembership) = 140,

@@ -95,8 +95,10 @@ async fn complete_pending(cluster: &Cluster) {
     let mut busy_groups = BTreeSet::new();
     let mut running = FuturesUnordered::new();
     loop {
+        let now = cluster.platform.wall().0;
         for account in cluster.views.load().directory.accounts() {
             if (!account.active || account.closing)
+                && account.reopenable_until <= now
                 && !busy_groups.contains(&account.group)
                 && attempted.insert((account.account, account.closing))
             {
@@ -114,7 +116,9 @@ async fn complete_pending(cluster: &Cluster) {
 
 /// Tries to finish an account's creation or closure, and returns its Raft group.
 async fn complete(cluster: &Cluster, account: AccountPlacement) -> u32 {
-    if account.closing {
+    if account.is_suspended() {
+        closing::expire(cluster, &account).await;
+    } else if account.closing {
         closing::erase(cluster, &account).await;
     } else {
         complete_account(cluster, &account).await;

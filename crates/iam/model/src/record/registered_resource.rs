@@ -11,7 +11,8 @@ pub const POLICY_BYTES_MAX: usize = 2 << 20;
 /// Maximum total size of the CORS configurations of an account's buckets, in bytes.
 pub const CORS_BYTES_MAX: usize = 2 << 20;
 
-/// The state of a registration. It only moves forward, except in a restore.
+/// The state of a registration. It only moves forward, except in a restore or when
+/// its account is reopened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
 #[repr(i32)]
 pub enum ClaimState {
@@ -22,7 +23,8 @@ pub enum ClaimState {
     /// The resource exists and can be accessed.
     Active = 2,
     /// The bucket's account was closed. Nobody can access the bucket or claim its name until an
-    /// operator reassigns or deletes it.
+    /// operator reassigns or deletes it. While the account can be reopened, its other resources have
+    /// this state too.
     Orphaned = 3,
 }
 

@@ -372,12 +372,14 @@ pub(crate) async fn get(
         .filter(|found| found.owner() == caller.account || is_operator(&view, caller))
         .ok_or_else(|| wire::no_such("resource", arn.as_str()))?
         .record();
+    let mut resource = to_resource(record);
+    // An account that can be reopened keeps these settings, but they are not in effect.
+    if record.state() != ClaimState::Orphaned {
+        resource.policy = display_resource_policy(&view, record);
+        resource.cors_configuration.clone_from(&record.cors_configuration);
+    }
     Ok(pb::GetResourceResponse {
-        resource: Some(pb::Resource {
-            policy: display_resource_policy(&view, record),
-            cors_configuration: record.cors_configuration.clone(),
-            ..to_resource(record)
-        }),
+        resource: Some(resource),
         consistency_metadata: wire::read_metadata(cx)?,
     })
 }

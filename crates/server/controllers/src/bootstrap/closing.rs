@@ -3,7 +3,7 @@
 use tidegate_cluster::Cluster;
 use tidegate_model::{
     Command, Reply,
-    command::{EraseAccount, ForgetAccount},
+    command::{EraseAccount, ExpireAccount, ForgetAccount},
     record::AccountPlacement,
 };
 use tidegate_replica::GroupId;
@@ -13,6 +13,16 @@ use super::{STEP_TIMEOUT, log_failure, system_envelope};
 
 /// Records erased per log entry. They are gossiped together and must fit in a peer message.
 const RECORDS_MAX: u32 = 1_000;
+
+/// Starts the deletion of a suspended account, unless it has been reopened in the meantime.
+pub(super) async fn expire(cluster: &Cluster, account: &AccountPlacement) {
+    let expire = Command::ExpireAccount(ExpireAccount { account: account.account });
+    let expire = system_envelope(account.account, expire);
+    log_failure(
+        "failed to start deleting a closed account",
+        cluster.propose(GroupId::DIRECTORY, &expire, STEP_TIMEOUT.get()).await,
+    );
+}
 
 /// Erases a closed account. If a step fails, the next pass starts over.
 pub(super) async fn erase(cluster: &Cluster, account: &AccountPlacement) {

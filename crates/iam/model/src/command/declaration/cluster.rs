@@ -39,6 +39,8 @@ declare! {
     ActivateAccount(_) => since(1, []),
     CloseAccount(_) => since(1, []),
     ForgetAccount(_) => since(1, []),
+    ReopenAccount(_) => since(3, []),
+    ExpireAccount(_) => since(3, []),
     SetAccountLimit(_) => since(1, []),
     ReserveAlias(_) => since(1, []),
     ReleaseAlias(_) => since(1, []),

@@ -1,7 +1,7 @@
 //! Commands that reserve, activate and close accounts, and reserve their aliases.
 //!
 //! To close an account, the directory closes it, its Raft group erases it, and the directory then
-//! removes it.
+//! removes it. An account that its organization closes is first suspended, and can be reopened.
 
 use tidegate_base::AccountId;
 
@@ -9,7 +9,11 @@ use super::{ApplyToDirectory, DirectoryContext};
 use crate::{
     Key, Rejection, Reply,
     command::{NewMember, account::ApplyResult, group::Changes},
-    record::{AccountPlacement, EmailOwner},
+    record::{
+        AccountPlacement, EmailOwner,
+        registered_resource::{ClaimState, Registration},
+        sign_in::DAY_MILLIS,
+    },
     validate,
 };
 
@@ -17,6 +21,8 @@ use crate::{
 pub(super) const ACCOUNT_NAME_MAX: usize = 50;
 /// Valid AWS partitions. Empty means `aws`.
 const PARTITIONS: [&str; 4] = ["", "aws", "aws-cn", "aws-us-gov"];
+/// Time for which a closed member account can be reopened, as on AWS.
+const SUSPENSION_MILLIS: u64 = 90 * DAY_MILLIS;
 
 messages! {
     /// Reserves an account ID and email address in the directory.
@@ -55,6 +61,16 @@ messages! {
     /// Closes an account, after which its credentials are no longer accepted. Followed by
     /// `EraseAccount` and [`ForgetAccount`].
     CloseAccount {
+        account: u64 = (uint64, tag = "1");
+    }
+
+    /// Reopens a suspended account.
+    ReopenAccount {
+        account: u64 = (uint64, tag = "1");
+    }
+
+    /// Like [`CloseAccount`], but only if the account is suspended and can no longer be reopened.
+    ExpireAccount {
         account: u64 = (uint64, tag = "1");
     }
 
@@ -157,18 +173,7 @@ impl ApplyToDirectory for ReleaseAlias {
 impl ApplyToDirectory for CloseAccount {
     fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
         let account = self.account;
-        let placement = cx.directory.require_account(account)?;
-        if cx.directory.cluster().is_some_and(|cluster| cluster.operator == account) {
-            let message = "The operator account cannot be deleted, because it is required to \
-                 create accounts.";
-            return Err(Rejection::invalid(message));
-        }
-        if placement.previous != 0 || placement.requested_group != 0 {
-            return Err(Rejection::conflict("must wait until the account migration has finished"));
-        }
-        if !placement.active {
-            return Err(Rejection::conflict("must wait until the account has been created"));
-        }
+        let placement = cx.require_closable(account)?;
         // A member stays under its policies until it has been erased.
         if let Some(organization) = cx.directory.organizations.of(account)
             && organization.management_account().as_u64() == account
@@ -176,9 +181,41 @@ impl ApplyToDirectory for CloseAccount {
             cx.delete_organization(organization)?;
         }
         cx.close_resources(account);
-        let placement = AccountPlacement { closing: true, ..placement.clone() };
+        let placement =
+            AccountPlacement { closing: true, reopenable_until: 0, ..placement.clone() };
         cx.changes.put(Key::AccountPlacement(account), &placement);
         Ok(Reply::AccountPlacement(placement))
+    }
+
+    fn clear_generated(&mut self) {}
+}
+
+impl ApplyToDirectory for ReopenAccount {
+    fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
+        let placement = cx.directory.require_account(self.account)?;
+        if !placement.is_suspended() {
+            return Err(Rejection::invalid(
+                "Only an account that its organization has closed in the last 90 days can be \
+                 reopened.",
+            ));
+        }
+        cx.set_resource_states(self.account, ClaimState::Orphaned, ClaimState::Active);
+        let placement =
+            AccountPlacement { closing: false, reopenable_until: 0, ..placement.clone() };
+        cx.changes.put(Key::AccountPlacement(self.account), &placement);
+        Ok(Reply::AccountPlacement(placement))
+    }
+
+    fn clear_generated(&mut self) {}
+}
+
+impl ApplyToDirectory for ExpireAccount {
+    fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
+        let placement = cx.directory.require_account(self.account)?;
+        if !placement.is_suspended() || cx.time < placement.reopenable_until {
+            return Err(Rejection::conflict("must wait until the account cannot be reopened"));
+        }
+        CloseAccount { account: self.account }.apply(cx)
     }
 
     fn clear_generated(&mut self) {}
@@ -188,7 +225,7 @@ impl ApplyToDirectory for ForgetAccount {
     fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
         let account = self.account;
         let placement = cx.directory.require_account(account)?;
-        if !placement.closing {
+        if !placement.closing || placement.is_suspended() {
             return Err(Rejection::conflict("must close the account first"));
         }
         cx.leave_organization(account)?;
@@ -217,7 +254,45 @@ impl ApplyToDirectory for ForgetAccount {
     fn clear_generated(&mut self) {}
 }
 
-impl DirectoryContext<'_> {
+impl<'a> DirectoryContext<'a> {
+    fn require_closable(&self, account: u64) -> Result<&'a AccountPlacement, Rejection> {
+        let placement = self.directory.require_account(account)?;
+        if self.directory.cluster().is_some_and(|cluster| cluster.operator == account) {
+            let message = "The operator account cannot be deleted, because it is required to \
+                 create accounts.";
+            return Err(Rejection::invalid(message));
+        }
+        if placement.previous != 0 || placement.requested_group != 0 {
+            return Err(Rejection::conflict("must wait until the account migration has finished"));
+        }
+        if !placement.active {
+            return Err(Rejection::conflict("must wait until the account has been created"));
+        }
+        Ok(placement)
+    }
+
+    /// Closes an account, but keeps it and the policies of its resources so that it can be reopened.
+    pub(super) fn suspend_account(&mut self, account: u64) -> ApplyResult {
+        let placement = AccountPlacement {
+            closing: true,
+            reopenable_until: self.time + SUSPENSION_MILLIS,
+            ..self.require_closable(account)?.clone()
+        };
+        self.set_resource_states(account, ClaimState::Creating, ClaimState::Orphaned);
+        self.changes.put(Key::AccountPlacement(account), &placement);
+        Ok(Reply::AccountPlacement(placement))
+    }
+
+    /// Gives `state` to the owner's resources that have reached `at_least`.
+    fn set_resource_states(&mut self, owner: u64, at_least: ClaimState, state: ClaimState) {
+        for (key, resource) in self.directory.registry.by_owner.get(&owner).into_iter().flatten() {
+            if resource.record().state() >= at_least {
+                let record = Registration { state: state.into(), ..resource.record().clone() };
+                self.changes.put(Key::Registration(key.to_string()), &record);
+            }
+        }
+    }
+
     /// Validates and reserves a new account, and returns its placement.
     pub(super) fn reserve_account(
         &mut self,

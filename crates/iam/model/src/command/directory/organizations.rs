@@ -143,7 +143,7 @@ impl DirectoryContext<'_> {
 
     /// Deletes all of an organization's records. Its size limit bounds their number.
     pub(super) fn delete_organization(&mut self, organization: &OrganizationState) -> ApplyResult {
-        if organization.members.len() > 1 {
+        if organization.members().filter(|member| !self.is_suspended(member)).count() > 1 {
             return Err(Error::OrganizationNotEmpty.into());
         }
         for key in organization.sizes.keys() {

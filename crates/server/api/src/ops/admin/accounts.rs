@@ -102,7 +102,9 @@ pub(crate) async fn get(
     let id = parse_account_id(&request.account_id)?;
     authorize_read(cx, id)?;
     let view = cx.view_of(&[GroupId::DIRECTORY]).await?;
-    view.group_of(id)?;
+    if !view.directory.account(id).is_some_and(AccountPlacement::is_suspended) {
+        view.group_of(id)?;
+    }
     let placement =
         view.directory.account(id).ok_or_else(|| wire::no_such("account", &request.account_id))?;
     let unknown = pb::AuditShare { unknown: true, ..pb::AuditShare::default() };
@@ -215,11 +217,6 @@ pub(crate) async fn wait_until_created(cx: &Context, account: u64) {
     let _ = tokio::time::timeout(cx.remaining() / 2, creation(cx, account)).await;
 }
 
-/// Like [`wait_until_created`], for the deletion that the commit `closed` has started.
-pub(crate) async fn wait_until_erased(cx: &Context, id: AccountId, closed: &CommitResult) {
-    let _ = tokio::time::timeout(cx.remaining() / 2, deletion(cx, id, closed)).await;
-}
-
 async fn creation(cx: &Context, account: u64) -> Result<(), ServiceError> {
     let id = AccountId::from_u64(account).map_err(ServiceError::internal)?;
     let is_active = |view: &View| view.directory.account(id).is_some_and(|entry| entry.active);
@@ -254,6 +251,7 @@ fn describe(view: &View, placement: &AccountPlacement) -> pb::Account {
 
 fn to_account(view: &View, placement: &AccountPlacement) -> pb::Account {
     let state = match (placement.closing, placement.active) {
+        _ if placement.is_suspended() => "CLOSED",
         (true, _) => "CLOSING",
         (_, true) => "ACTIVE",
         (_, false) => "PENDING",

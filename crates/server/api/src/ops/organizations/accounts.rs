@@ -12,6 +12,7 @@ use tidegate_model::{
         new_creation_id,
     },
     record::AccountPlacement,
+    version::SAFE_DEFAULTS_VERSION,
 };
 use tidegate_service::View;
 
@@ -23,7 +24,7 @@ use crate::{
     context::Context,
     error::ApiError,
     ops::{
-        admin::accounts::{new_member, parse_account_id, wait_until_created, wait_until_erased},
+        admin::accounts::{new_member, parse_account_id, wait_until_created},
         iam::{shapes::read_tags, support::reply},
     },
 };
@@ -46,6 +47,7 @@ pub(super) fn summary(view: &View, organization: &OrganizationState, member: &Me
     let (id, placement) = (Target::Account(member).id(), placement(view, member.account));
     let (status, state) = match placement {
         None => ("SUSPENDED", "CLOSED"),
+        Some(found) if found.is_suspended() => ("SUSPENDED", "CLOSED"),
         Some(found) if found.closing => ("PENDING_CLOSURE", "PENDING_CLOSURE"),
         Some(found) if found.active => ("ACTIVE", "ACTIVE"),
         Some(_) => ("ACTIVE", "PENDING_ACTIVATION"),
@@ -165,8 +167,11 @@ pub(crate) async fn remove(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 
 pub(crate) async fn close(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let (access, id) = (Access::write(cx, input).await?, account_id(input)?);
-    let closed = access.commit(OrganizationChange::CloseAccount(id.as_u64())).await?;
-    // If this takes too long, the client sees the state `PENDING_CLOSURE`.
-    Box::pin(wait_until_erased(cx, id, &closed)).await;
+    // Earlier apply versions would delete the account at once.
+    if access.view.directory.version() < SAFE_DEFAULTS_VERSION {
+        let message = "Accounts cannot be closed until the cluster's upgrade has finished.";
+        return Err(ApiError::invalid(message));
+    }
+    access.commit(OrganizationChange::CloseAccount(id.as_u64())).await?;
     Ok(Fields::new())
 }

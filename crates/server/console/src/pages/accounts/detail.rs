@@ -36,6 +36,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         Row::new("State", "")
             .success_if(account.state == "ACTIVE", "Active")
             .warning_if(account.state == "PENDING", "Being created")
+            .warning_if(account.state == "CLOSED", "Closed")
             .warning_if(account.state == "CLOSING", "Being deleted"),
         Row::new("Root user’s email address", &*account.email),
         Row::new("Organization", organization),
@@ -46,7 +47,8 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     summary.body = Html::render(&Command::new("tidegate account get").value("", &account.id));
     let mut sections = vec![summary.into_html()];
     let is_own = account.id == ctx.viewer.account.as_str();
-    if !is_own && account.partition == ctx.viewer.partition {
+    let is_closed = account.state == "CLOSED";
+    if !is_own && !is_closed && account.partition == ctx.viewer.partition {
         let mut access = Section::new("Access");
         access.notes.push(format!(
             "You need a role in this account that trusts yours. An account has none by default, \
@@ -55,7 +57,9 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         offer_switch(ctx, &mut access, &account, ACCESS_ROLE);
         sections.push(access.into_html());
     }
-    sections.push(quotas(ctx, &account.id, &arn).await);
+    if !is_closed {
+        sections.push(quotas(ctx, &account.id, &arn).await);
+    }
     if !is_own {
         sections.push(manage(ctx, &account, &arn));
     }

@@ -81,6 +81,7 @@ impl Entry {
                 let placement = snapshot.placement(member);
                 let note = match placement {
                     _ if member.account == member.management_account => "management account",
+                    Some(account) if account.is_suspended() => "closed",
                     Some(account) if account.closing => "being closed",
                     Some(account) if !account.active => "being created",
                     _ => "",

@@ -20,6 +20,7 @@ use crate::{
             ACCOUNT_CLOSURES_MAX, ACCOUNT_CREATIONS_MAX, ACCOUNT_LIMIT_MAX, AccountCreation,
             Member, Organization,
         },
+        version::SAFE_DEFAULTS_VERSION,
     },
     state::directory::organizations::account_quota::AccountQuota,
 };
@@ -52,6 +53,11 @@ impl<'a> DirectoryContext<'a> {
             joined: self.time,
             ..Member::default()
         }
+    }
+
+    /// Returns `true` for a closed member, which keeps no unit or organization from being deleted.
+    pub(super) fn is_suspended(&self, member: &Member) -> bool {
+        self.directory.accounts.get(&member.account).is_some_and(|found| found.is_suspended())
     }
 
     pub(super) fn put_member(&mut self, member: &Member) {
@@ -186,7 +192,11 @@ impl Editor<'_, '_> {
         let max = quota.limit.max(ACCOUNT_CLOSURES_MAX) as usize;
         self.check_quota("CLOSE_ACCOUNT_QUOTA_EXCEEDED", "closed accounts in 30 days", count, max)?;
         // It fails only while the account is being created or migrated.
-        let closed = CloseAccount { account }.apply(self.cx);
+        let closed = if directory.version() >= SAFE_DEFAULTS_VERSION {
+            self.cx.suspend_account(account)
+        } else {
+            CloseAccount { account }.apply(self.cx)
+        };
         closed.map_err(|rejection| Error::ConcurrentModification.wrap("", rejection))
     }
 }

@@ -37,7 +37,7 @@ pub enum OrganizationChange {
     /// Removes a member. It still counts against the limit of the account that created it.
     #[prost(uint64, tag = "8")]
     RemoveAccount(u64),
-    /// Closes a member like `Command::CloseAccount`. Returns `Reply::AccountPlacement`.
+    /// Closes a member, which can then be reopened. Returns `Reply::AccountPlacement`.
     #[prost(uint64, tag = "9")]
     CloseAccount(u64),
     /// Creates a policy. Returns `Reply::ControlPolicy`, without the document.

@@ -48,9 +48,16 @@ impl Editor<'_, '_> {
     }
 
     pub(super) fn delete_unit(&mut self, id: &str) -> ApplyResult {
-        self.organization.require_unit(id)?;
-        if self.organization.targets().any(|target| target.parent() == Some(id)) {
+        let organization = self.organization;
+        let parent = &organization.require_unit(id)?.parent;
+        let members = || organization.members().filter(|member| member.parent == id);
+        if organization.units().any(|unit| unit.parent == id)
+            || members().any(|member| !self.cx.is_suspended(member))
+        {
             return Err(Error::OrganizationalUnitNotEmpty.into());
+        }
+        for member in members() {
+            self.cx.put_member(&Member { parent: parent.clone(), ..member.clone() });
         }
         self.cx.changes.delete(Key::OrganizationalUnit(self.manager, id.to_owned()));
         self.cx.delete_tags(self.organization, id);

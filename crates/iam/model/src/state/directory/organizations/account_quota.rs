@@ -1,6 +1,6 @@
 //! The limit on the accounts that tenants create.
 //!
-//! A created account counts against its *sponsor* until it is closed, even after it has left the
+//! A created account counts against its *sponsor* until it is deleted, even after it has left the
 //! organization. The accounts that it creates in turn have the same sponsor, unless an operator has
 //! given it a limit of its own. A tenant therefore gains nothing by removing accounts, or by
 //! creating more organizations.
@@ -25,15 +25,15 @@ pub struct AccountQuota {
     pub sponsor: u64,
     /// The maximum of `used`. It is 0 if the sponsor has been deleted.
     pub limit: u32,
-    /// The number of accounts that were created for the sponsor and are not closed.
+    /// The number of accounts that were created for the sponsor and are open or can be reopened.
     pub used: u32,
 }
 
 /// An index of the accounts that have a sponsor.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct SponsoredAccounts {
-    /// Sponsor, closing time and account. The time is 0 for an open account, and `u64::MAX` for one
-    /// that is being closed.
+    /// Sponsor, closing time and account. The time is 0 for an open or suspended account, and
+    /// `u64::MAX` for one that is being deleted.
     by_sponsor: OrdSet<(u64, u64, u64)>,
     /// Each account's entry in `by_sponsor`.
     entries: OrdMap<u64, (u64, u64, u64)>,
@@ -48,7 +48,8 @@ impl SponsoredAccounts {
             self.indirect.remove(&account);
         }
         if let Some(new) = placement.filter(|placement| placement.sponsor.is_some()) {
-            let closed = if new.closing && new.closed == 0 { u64::MAX } else { new.closed };
+            let is_being_deleted = new.closing && new.closed == 0 && !new.is_suspended();
+            let closed = if is_being_deleted { u64::MAX } else { new.closed };
             let entry = (new.sponsor(), closed, account);
             self.by_sponsor.insert(entry);
             self.entries.insert(account, entry);

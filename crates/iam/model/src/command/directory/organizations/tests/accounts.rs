@@ -1,6 +1,7 @@
 //! Tests for creating, placing and closing members.
 
 use super::*;
+use crate::command::{ExpireAccount, RaiseVersion, ReopenAccount};
 
 fn set_limit(account: u64, limit: u32) -> Command {
     Command::SetAccountLimit(SetAccountLimit { account, limit })
@@ -123,4 +124,33 @@ fn deleting_the_last_account_deletes_the_organization() {
     assert_eq!(f.run(OPERATOR, close(MANAGER)), "");
     assert_eq!(f.run(MANAGER, create(MANAGER).by(MANAGER)), "AccountAlreadyClosed");
     assert_eq!(f.directory.organizations, DirectoryState::default().organizations);
+}
+
+#[test]
+fn closed_member_can_be_reopened_until_it_expires() {
+    let reopen = || Command::ReopenAccount(ReopenAccount { account: MEMBER });
+    let expire = || Command::ExpireAccount(ExpireAccount { account: MEMBER });
+    let mut f = Fixture::new();
+    for version in [2, 3] {
+        assert_eq!(f.run(SYSTEM, Command::RaiseVersion(RaiseVersion { version })), "");
+    }
+    let open = f.directory.account(id(MEMBER)).cloned();
+    f.change([Change::CloseAccount(MEMBER)]);
+    assert_eq!(f.run(SYSTEM, expire()), "DeleteConflict");
+    assert_eq!(f.run(SYSTEM, forget(MEMBER)), "DeleteConflict");
+    assert_eq!(f.run(OPERATOR, reopen()), "");
+    assert_eq!(f.directory.account(id(MEMBER)).cloned(), open);
+    assert_eq!(f.scp_counts(MEMBER), [1, 2, 1]);
+
+    let days = |count: u64| count * 24 * 3_600_000;
+    f.time += days(90);
+    assert_eq!(f.run(SYSTEM, expire()), "DeleteConflict", "a late command deletes nothing");
+    f.change([Change::CloseAccount(MEMBER), Change::DeleteUnit("ou-a".into())]);
+    assert_eq!(f.organization().member(id(MEMBER)).unwrap().parent, ROOT);
+    f.change([Change::Delete(true)]);
+    assert_eq!(f.directory.organizations, DirectoryState::default().organizations);
+    f.time += days(90);
+    assert_eq!(f.run(SYSTEM, expire()), "");
+    assert_eq!(f.run(OPERATOR, reopen()), "ValidationError");
+    assert_eq!(f.run(SYSTEM, forget(MEMBER)), "");
 }
