@@ -13,6 +13,7 @@ from support.audit import sink_settings
 from support.backups import back_up, lose_all_but_the_safe, start_restored
 from support.members import voters
 from support.production import ONE_VOTER, THREE_REGIONS, THREE_VOTERS, production_cluster
+from support.slow_store import slow_store
 from support.wait import wait_until
 
 RELEASED = pathlib.Path(__file__).parents[2] / "compatibility/0.1/cluster"
@@ -97,6 +98,44 @@ def test_killed_restore_finishes_with_other_nodes_and_a_new_key(tidegate, tmp_pa
         alarm = f"a restore created the key {key['access_key_id']}"
         search = "audit", "search", "--event", "Alarm", "-o", "json"
         wait_until(lambda: alarm in cluster.tidegate(*search).stdout, "the alarm")
+
+
+def test_drill_neither_prunes_nor_displaces_the_original(tidegate, tmp_path):
+    backups = tmp_path / "backups"
+    create = "backup", "create", "--to", backups, "--keep=1", "-o", "json"
+    with production_cluster(tidegate, ONE_VOTER) as cluster:
+        original = pathlib.Path(json.loads(cluster.tidegate(*create).stdout)["file"])
+        safe = lose_all_but_the_safe(cluster)
+        cluster.tidegate("restore", backups, "--safe", safe, "--to", cluster.dir)
+        start_restored(cluster)
+        drill = pathlib.Path(json.loads(cluster.tidegate(*create).stdout)["file"])
+        assert set(backups.iterdir()) == {original, drill}
+
+        verify = "backup", "verify", "--safe", safe, "-o", "json"
+        restore = "restore", "--safe", safe, "--to", tmp_path / "real"
+        original_id = json.loads(cluster.tidegate(*verify, drill).stdout)["restored_from"]
+
+        def check(original: pathlib.Path, drill: pathlib.Path):
+            for command in (verify, restore):
+                error = cluster.tidegate(*command, backups, code=1).stderr
+                assert original.name in error and drill.name in error
+            chosen = cluster.tidegate(*verify, backups, "--cluster-id", original_id).stdout
+            assert json.loads(chosen)["file"] == str(original)
+
+        check(original, drill)
+        # In version 0.2, these names had no cluster ID.
+        original = original.rename(backups / "prod-2026-12-01T00-00-00Z.tidegate-backup")
+        drill = drill.rename(backups / "prod-2026-12-02T00-00-00Z.tidegate-backup")
+        check(original, drill)
+        shutil.copy(original, drill)
+        cluster.tidegate(*restore, backups)
+
+
+def test_transfers_time_out_only_without_progress(tidegate):
+    with production_cluster(tidegate, ONE_VOTER) as cluster, slow_store() as env:
+        created = cluster.tidegate("backup", "create", "--to", "s3://slow", "-o", "json", env=env)
+        verify = "backup", "verify", json.loads(created.stdout)["file"], "--safe", cluster.safe
+        assert "backup is valid" in cluster.tidegate(*verify, env=env).stdout
 
 
 def test_backup_of_version_0_1(tidegate):

@@ -2,10 +2,12 @@
 
 mod fetch;
 pub(crate) mod location;
+mod names;
 mod newest;
 mod restore;
 mod revoked;
 pub mod scheduled;
+mod transfer;
 
 use std::{
     io::BufReader,
@@ -27,6 +29,8 @@ pub(super) use self::restore::{RestoreArgs, restore};
 use self::{
     fetch::Fetcher,
     location::{BackupEntry, StorageLocation},
+    names::Creator,
+    newest::Selection,
     revoked::{LogFiles, RevokedKeys},
 };
 use super::{
@@ -52,7 +56,7 @@ pub enum BackupCommand {
         /// Destination directory (created if missing) or `s3://BUCKET/PREFIX`
         #[arg(long, value_name = "LOCATION")]
         to: StorageLocation,
-        /// Keep only this many of the cluster's newest backups [default: all]
+        /// Keep only this many of this cluster's newest backups [default: all]
         #[arg(long, value_name = "NUMBER")]
         keep: Option<NonZeroUsize>,
         /// Omit older audit events: a duration such as 30d, or a date [default: omit none]
@@ -63,9 +67,8 @@ pub enum BackupCommand {
     ///
     /// Does not need a running cluster.
     Verify {
-        /// Backup files, directories or `s3://BUCKET/PREFIX`; the newest backup is used
-        #[arg(required = true, value_name = "BACKUP")]
-        backups: Vec<String>,
+        #[command(flatten)]
+        selection: Selection,
         /// Check with the cluster key and the sealing keys in this `safe` directory
         #[arg(long, value_name = "DIR", conflicts_with_all = ["cluster_key", "sealing_key"])]
         safe: Option<PathBuf>,
@@ -92,24 +95,16 @@ fn io_error(verb: &str, path: &Path) -> impl Fn(std::io::Error) -> BoxError {
     move |error| format!("failed to {verb} `{path}`: {error}").into()
 }
 
-/// Deletes all but the newest `keep` backups of cluster `name` that end with `extension`. Returns
-/// the number deleted.
+/// Deletes all but the newest `keep` backups whose names have this [`names::extension`]. Returns the
+/// number deleted.
 async fn prune(
     location: &StorageLocation,
-    name: &str,
     extension: &str,
     keep: NonZeroUsize,
 ) -> Result<usize, BoxError> {
-    // The name is followed by a timestamp, whose only letters are `T` and `Z`.
-    let is_cluster_backup = |file: &str| {
-        let time = file.strip_prefix(name).and_then(|f| f.strip_prefix('-'));
-        let time = time.and_then(|f| f.strip_suffix(extension)).and_then(|f| f.strip_suffix('.'));
-        time.is_some_and(|t| {
-            !t.is_empty() && t.chars().all(|c| c.is_ascii_digit() || "-TZ".contains(c))
-        })
-    };
     let mut backups = location.list_backups().await?;
-    backups.retain(|backup| is_cluster_backup(&backup.name));
+    backups
+        .retain(|backup| backup.name.ends_with(extension) && names::parse(&backup.name).is_some());
     for backup in backups.iter().skip(keep.get()) {
         location.delete(&backup.name).await?;
     }
@@ -141,17 +136,6 @@ async fn download(
     Ok(Download { backup_id, bytes: out.metadata()?.len(), is_complete })
 }
 
-/// Returns the cluster's name for use in a file name. It comes from a node, so it is sanitized.
-fn sanitized_name(cluster: &DescribeClusterResponse) -> String {
-    let sanitize = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
-    cluster.name.chars().take(64).map(sanitize).collect()
-}
-
-/// Returns the file name of a new backup of cluster `name`.
-fn file_name(name: &str, extension: &str) -> String {
-    format!("{name}-{}.{extension}", clock::now().to_string().replace(':', "-"))
-}
-
 async fn create(
     location: &StorageLocation,
     keep: Option<NonZeroUsize>,
@@ -168,8 +152,8 @@ async fn create(
     let cluster = client.send(&DescribeClusterRequest {}).await?;
     let Download { backup_id, bytes, is_complete } =
         download(&profile, &cluster, audit_since, &temp_file).await?;
-    let name = sanitized_name(&cluster);
-    let file = file_name(&name, SUFFIX);
+    let extension = names::extension(&cluster.id, Creator::Command);
+    let file = names::file_name(&cluster, clock::now(), &extension);
     location.persist(temp_file, &file).await?;
     if is_complete {
         let request = RecordBackupRequest { backup_id, ..RecordBackupRequest::default() };
@@ -183,7 +167,7 @@ async fn create(
         );
     }
     let deleted = match keep.filter(|_| is_complete) {
-        Some(keep) => prune(location, &name, SUFFIX, keep).await?,
+        Some(keep) => prune(location, &extension, keep).await?,
         None => 0,
     };
     let address = location.address(&file);
@@ -216,6 +200,21 @@ fn warn_if_unconfirmed(header: &BackupHeader) {
     }
 }
 
+/// Returns the ID of the cluster that the backup's cluster was restored from, and tells the user.
+fn note_if_restored(backup: &Backup) -> Result<Option<String>, BoxError> {
+    let directory = backup.directory()?;
+    let Some(cluster) = directory.cluster().filter(|c| !c.restored_from.is_empty()) else {
+        return Ok(None);
+    };
+    notice!(
+        "this is a backup of cluster {}, which was restored from cluster {} at {}",
+        names::short_id(&cluster.id),
+        names::short_id(&cluster.restored_from),
+        format_millis(cluster.restored_at)
+    );
+    Ok(Some(cluster.restored_from.clone()))
+}
+
 fn read_keys(key: &Path, sealing_key: Option<&Path>) -> Result<ClusterKey, BoxError> {
     let text = files::read(key)?;
     let key = ClusterKey::from_hex(&text).map_err(|e| format!("`{}`: {e}", key.display()))?;
@@ -225,7 +224,7 @@ fn read_keys(key: &Path, sealing_key: Option<&Path>) -> Result<ClusterKey, BoxEr
 }
 
 async fn verify(
-    backups: &[String],
+    selection: &Selection,
     key: &Path,
     sealing_key: Option<&Path>,
     audit_log: Option<StorageLocation>,
@@ -233,7 +232,7 @@ async fn verify(
 ) -> Result<ExitCode, BoxError> {
     let key = read_keys(key, sealing_key)?;
     let log_files = LogFiles::list(audit_log).await?;
-    let file = newest::find(backups).await?;
+    let file = selection.find(&key).await?;
     let backup = Backup::read(BufReader::new(location::open(&file).await?), &key)?;
     let contents = backup.contents(&key)?;
     if let Some(path) = sealing_key.filter(|_| contents.unreadable_secrets > 0) {
@@ -252,6 +251,7 @@ async fn verify(
         notice!("this backup has no settings, so a restore uses the defaults");
     }
     warn_if_unconfirmed(backup.header());
+    let restored_from = note_if_restored(&backup)?;
     if contents.unreadable_secrets > 0 {
         notice!("{} secrets were not checked: pass --sealing-key", contents.unreadable_secrets);
     }
@@ -261,6 +261,7 @@ async fn verify(
     let head = backup.header();
     let json = serde_json::json!({
         "cluster": head.cluster_name, "cluster_id": head.cluster_id, "taken": created_at(&backup),
+        "restored_from": restored_from,
         "file": file,
         "has_settings": has_settings,
         "unconfirmed": head.unconfirmed,
@@ -330,11 +331,11 @@ pub(crate) async fn run(
         BackupCommand::Create { to, keep, audit_since } => {
             create(&to, keep, audit_since.unwrap_or(SystemTime::UNIX_EPOCH), globals).await
         }
-        BackupCommand::Verify { backups, safe, cluster_key, sealing_key, audit_log } => {
+        BackupCommand::Verify { selection, safe, cluster_key, sealing_key, audit_log } => {
             let in_safe = |name| safe.as_ref().map(|safe| safe.join(name));
             let cluster_key = cluster_key.or(in_safe("cluster.key")).ok_or("pass --safe")?;
             let sealing_key = sealing_key.or(in_safe("sealing.key"));
-            verify(&backups, &cluster_key, sealing_key.as_deref(), audit_log, globals).await
+            verify(&selection, &cluster_key, sealing_key.as_deref(), audit_log, globals).await
         }
         BackupCommand::List { location } => list(&location, globals).await,
     }
@@ -350,10 +351,12 @@ mod tests {
     async fn prunes_only_oldest_backups_of_same_cluster() {
         let dir = tempfile::tempdir().unwrap();
         let names = [
+            "dev-2026-12-01T00-00-00Z.0123456789ab.cli.tidegate-backup",
+            "dev-2026-12-02T00-00-00Z.0123456789ab.cli.tidegate-backup",
+            "dev-2026-12-03T00-00-00Z.0123456789ab.cli.tidegate-backup",
+            "dev-2026-12-01T00-00-00Z.0123456789ab.tidegate-backup",
+            "dev-2026-12-01T00-00-00Z.ba9876543210.cli.tidegate-backup",
             "dev-2026-12-01T00-00-00Z.tidegate-backup",
-            "dev-2026-12-02T00-00-00Z.tidegate-backup",
-            "dev-2026-12-03T00-00-00Z.tidegate-backup",
-            "dev-eu-2026-12-01T00-00-00Z.tidegate-backup",
             "dev-notes.txt",
         ];
         for (day, name) in names.iter().enumerate() {
@@ -363,10 +366,11 @@ mod tests {
         }
         let keep = NonZeroUsize::new(2).unwrap();
         let location = StorageLocation::Directory(dir.path().to_owned());
-        assert_eq!(prune(&location, "dev", SUFFIX, keep).await.unwrap(), 1);
+        let extension = names::extension("0123456789abcdef", Creator::Command);
+        assert_eq!(prune(&location, &extension, keep).await.unwrap(), 1);
         let exists = |name: &&&str| dir.path().join(name).exists();
-        assert_eq!(names.iter().filter(exists).count(), 4);
+        assert_eq!(names.iter().filter(exists).count(), 6);
         assert!(!dir.path().join(names[0]).exists());
-        assert_eq!(prune(&location, "dev", SUFFIX, keep).await.unwrap(), 0);
+        assert_eq!(prune(&location, &extension, keep).await.unwrap(), 0);
     }
 }

@@ -17,8 +17,10 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 3
-      # A job that hangs would block all later ones.
+      {{- if .claimName }}
+      # A volume that hangs would block all later jobs. A transfer to S3 ends when it stalls.
       activeDeadlineSeconds: 21600
+      {{- end }}
       template:
         metadata:
           labels:

@@ -7,6 +7,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use tidegate_base::{Timeout, units};
 use tidegate_client::{CallError, Client};
 use tidegate_controllers::backup::ACCOUNT_MOVED;
 use tidegate_doctor::serving_voters;
@@ -25,6 +26,8 @@ const CREATE_BACKUP_RPC: &str = "/tidegate.cluster.v1.ClusterService/CreateBacku
 /// How often the Raft groups are fetched again because an account has moved between them.
 const RETRIES: u32 = 5;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How long a node may send nothing. It can be waiting for another backup to finish.
+const IDLE_TIMEOUT: Timeout = Timeout::from_secs(600);
 
 /// An account has moved, so the parts that were fetched can lack it.
 #[derive(Debug, thiserror::Error)]
@@ -39,18 +42,27 @@ enum FetchError {
     File(io::Error),
 }
 
+/// Waits for a node's next response.
+async fn receive<T>(next: impl Future<Output = Result<T, tonic::Status>>) -> Result<T, FetchError> {
+    let Ok(result) = tokio::time::timeout(IDLE_TIMEOUT.get(), next).await else {
+        let idle = units::duration(IDLE_TIMEOUT.get());
+        return Err(FetchError::Node(format!("no progress for {idle}")));
+    };
+    result.map_err(|status| FetchError::Node(CallError::from_status(status).to_string()))
+}
+
 /// Streams one part to `out`. Returns its first message, without the data.
 async fn stream_part(
     client: &Client,
     message: CreateBackupRequest,
     out: &mut File,
 ) -> Result<CreateBackupResponse, FetchError> {
-    let failed = |status| FetchError::Node(CallError::from_status(status).to_string());
     let request =
         client.sign(CREATE_BACKUP_RPC, message).map_err(|e| FetchError::Node(e.to_string()))?;
-    let response = ClusterServiceClient::new(client.channel()).create_backup(request).await;
-    let (mut stream, mut first) = (response.map_err(failed)?.into_inner(), None);
-    while let Some(mut chunk) = stream.message().await.map_err(failed)? {
+    let response =
+        receive(ClusterServiceClient::new(client.channel()).create_backup(request)).await?;
+    let (mut stream, mut first) = (response.into_inner(), None);
+    while let Some(mut chunk) = receive(stream.message()).await? {
         out.write_all(&core::mem::take(&mut chunk.data)).map_err(FetchError::File)?;
         first.get_or_insert(chunk);
     }

@@ -12,17 +12,18 @@ use std::{
 
 use futures::StreamExt as _;
 use object_store::{
-    Attribute, Certificate, ClientConfigKey, ClientOptions, ObjectStore, ObjectStoreExt as _,
+    Attribute, ClientConfigKey, GetOptions, GetRange, ObjectStore, ObjectStoreExt as _,
     WriteMultipart,
     aws::{AmazonS3Builder, AmazonS3ConfigKey},
     path::Path as Key,
 };
+use reqwest::Certificate;
 use tempfile::NamedTempFile;
 use tidegate_audit::files::FILE_BYTES_MAX;
 use tidegate_files::{InputDir, Limits};
 use tidegate_net::{egress::ProxyConfig, platform::TokioPlatform};
 
-use super::{BoxError, SUFFIX, io_error};
+use super::{BoxError, SUFFIX, io_error, transfer::Connector};
 
 const S3_SCHEME: &str = "s3://";
 /// Minimum size of a multipart upload part.
@@ -103,24 +104,13 @@ fn builder_from_env() -> Result<AmazonS3Builder, BoxError> {
     let builder = AmazonS3Builder::from_env();
     let path = std::env::var_os("AWS_CA_BUNDLE").unwrap_or_default();
     if path.is_empty() {
-        return Ok(builder);
+        return Ok(builder.with_http_connector(Connector { cas: Vec::new() }));
     }
     let invalid = |error: String| format!("cannot use AWS_CA_BUNDLE: {error}");
     let bundle = crate::files::read(Path::new(&path)).map_err(invalid)?;
     let cas =
         Certificate::from_pem_bundle(bundle.as_bytes()).map_err(|e| invalid(e.to_string()))?;
-    let mut options =
-        cas.into_iter().fold(ClientOptions::new(), ClientOptions::with_root_certificate);
-    // These options replace the builder's, which it has no method to return.
-    for (name, _) in std::env::vars_os() {
-        if let Ok(key @ AmazonS3ConfigKey::Client(option)) =
-            name.to_string_lossy().to_ascii_lowercase().parse()
-            && let Some(value) = builder.get_config_value(&key)
-        {
-            options = options.with_config(option, value);
-        }
-    }
-    Ok(builder.with_client_options(options))
+    Ok(builder.with_http_connector(Connector { cas }))
 }
 
 /// Returns the configured endpoint, or `None` for AWS.
@@ -379,13 +369,50 @@ pub(super) async fn open(address: &str) -> Result<File, BoxError> {
         StorageLocation::Bucket { store, prefix, .. } => (store, prefix),
     };
     let to_error = |e: object_store::Error| s3_error("read", address, &e);
-    let mut chunks = store.get(&key).await.map_err(to_error)?.into_stream();
+    let mut object = store.get(&key).await.map_err(to_error)?;
+    let e_tag = object.meta.e_tag.clone();
     let mut file = tempfile::tempfile()?;
-    while let Some(chunk) = chunks.next().await {
-        file.write_all(&chunk.map_err(to_error)?)?;
+    // `object_store` resumes a download only in its first three minutes.
+    loop {
+        let start = file.stream_position()?;
+        let mut chunks = object.into_stream();
+        let error = loop {
+            match chunks.next().await {
+                Some(Ok(chunk)) => file.write_all(&chunk)?,
+                Some(Err(error)) => break error,
+                None => {
+                    file.rewind()?;
+                    return Ok(file);
+                }
+            }
+        };
+        let end = file.stream_position()?;
+        if end == start {
+            return Err(to_error(error).into());
+        }
+        let rest = GetOptions::new().with_range(Some(GetRange::Offset(end)));
+        object = store.get_opts(&key, rest.with_if_match(e_tag.clone())).await.map_err(to_error)?;
     }
-    file.rewind()?;
-    Ok(file)
+}
+
+/// Reads the first `bytes` of a backup, or all of a shorter one.
+pub(super) async fn read_start(address: &str, bytes: u64) -> Result<Vec<u8>, BoxError> {
+    let mut start = Vec::new();
+    match StorageLocation::from_str(address)? {
+        StorageLocation::Directory(path) => {
+            let read = File::open(&path).and_then(|file| file.take(bytes).read_to_end(&mut start));
+            read.map_err(io_error("read", &path))?;
+        }
+        StorageLocation::Bucket { store, prefix, .. } => {
+            let to_error = |e: object_store::Error| s3_error("read", address, &e);
+            // S3 rejects any range of an empty object.
+            let end = bytes.min(store.head(&prefix).await.map_err(to_error)?.size);
+            if end > 0 {
+                start.extend(store.get_range(&prefix, 0..end).await.map_err(to_error)?);
+            }
+        }
+    }
+    Ok(start)
 }
 
 #[cfg(test)]

@@ -1,26 +1,72 @@
-//! Chooses the newest of several backups.
+//! Chooses the newest of one cluster's backups. It never chooses between clusters.
 
-use std::{collections::BTreeSet, time::SystemTime};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, SystemTime},
+};
 
+use futures::future::try_join_all;
 use object_store::ObjectStoreExt as _;
+use tidegate_authn::ClusterKey;
 use tidegate_base::text::escape;
+use tidegate_controllers::backup::{BackupError, BackupHeader};
 
-use super::{SUFFIX, io_error, location::StorageLocation};
-use crate::{BoxError, clock, commands::output::notice};
+use super::{
+    SUFFIX, io_error,
+    location::{self, StorageLocation},
+    names::{self, short_id},
+};
+use crate::{BoxError, commands::output::notice};
+
+/// How much of a file is read for its header: enough for most, and then enough for any.
+const HEADER_BYTES: [u64; 2] = [64 << 10, 17 << 20];
+const CONCURRENT_READS: usize = 8;
+
+/// The arguments that select a backup.
+#[derive(Debug, clap::Args)]
+pub struct Selection {
+    /// Backup files, directories or `s3://BUCKET/PREFIX`; the newest backup is used
+    #[arg(required = true, value_name = "BACKUP")]
+    backups: Vec<String>,
+    /// Use only this cluster's backups; required if there are those of several clusters
+    #[arg(long, value_name = "ID")]
+    cluster_id: Option<String>,
+}
 
 /// A backup that an argument names.
 struct Candidate {
     address: String,
-    written: SystemTime,
+    time: SystemTime,
+    /// The [`short_id`] of its cluster, if that is known.
+    cluster: Option<String>,
 }
 
-/// Splits a name that `backup create` chose into the cluster's name and the backup's time.
-fn parse_name(address: &str) -> Option<(&str, SystemTime)> {
-    let (stem, _extension) = address.rsplit('/').next()?.split_once('.')?;
-    let (rest, time) = stem.rsplit_once('T')?;
-    let (cluster, date) = rest.split_at_checked(rest.len().checked_sub("2026-12-31".len())?)?;
-    let time = clock::parse_date(&format!("{date}T{}", time.replace('-', ":")))?;
-    Some((cluster.strip_suffix('-')?, time))
+impl Candidate {
+    /// Prefers the time in the name, because a copy of a file has a new modification time.
+    fn new(address: String, written: SystemTime) -> Self {
+        let name = names::parse(&address);
+        let time = name.map_or(written, |name| name.time);
+        let cluster = name.and_then(|name| name.id).map(str::to_owned);
+        Self { address, time, cluster }
+    }
+
+    /// Takes the cluster and the time from the header. They stay as they are if the file is
+    /// damaged, or `key` does not decrypt it.
+    async fn identify(&mut self, key: &ClusterKey) -> Result<(), BoxError> {
+        for bytes in HEADER_BYTES {
+            let start = location::read_start(&self.address, bytes).await?;
+            match BackupHeader::read(start.as_slice(), key) {
+                Ok(header) => {
+                    self.cluster = Some(short_id(&header.cluster_id));
+                    self.time = SystemTime::UNIX_EPOCH + Duration::from_millis(header.created_at);
+                    break;
+                }
+                Err(BackupError::Truncated) => {}
+                Err(_) => break,
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Returns the backup at `address`, or all that are in it.
@@ -41,56 +87,97 @@ async fn expand(address: &str) -> Result<Vec<Candidate>, BoxError> {
         },
     };
     if let Some(written) = written {
-        return Ok(vec![Candidate { address: address.to_owned(), written }]);
+        return Ok(vec![Candidate::new(address.to_owned(), written)]);
     }
     let found = location.list_backups().await?.into_iter();
-    Ok(found
-        .map(|b| Candidate { address: location.address(&b.name), written: b.written })
-        .collect())
+    Ok(found.map(|entry| Candidate::new(location.address(&entry.name), entry.written)).collect())
 }
 
-/// Prefers the time in a name, because a copy of a file has a new modification time.
+/// Returns the newest candidate, unless they are from several clusters.
+///
+/// One whose cluster is unknown cannot be restored with the given key, and may be from before a key
+/// rotation. It counts as another cluster's only if its name says so.
 fn choose(candidates: &[Candidate]) -> Result<Option<&Candidate>, String> {
-    let names = candidates.iter().filter_map(|candidate| parse_name(&candidate.address));
-    let clusters: BTreeSet<&str> = names.map(|(cluster, _)| cluster).collect();
-    if clusters.len() > 1 {
-        let clusters = Vec::from_iter(clusters).join(", ");
-        return Err(format!(
-            "found backups of several clusters ({}): name the files of one",
-            escape(&clusters)
-        ));
+    let identified = candidates.iter().filter(|candidate| candidate.cluster.is_some());
+    let known_names: BTreeSet<&str> = identified.filter_map(cluster_name).collect();
+    let mut newest = BTreeMap::<String, &Candidate>::new();
+    for candidate in candidates {
+        let label = match (&candidate.cluster, cluster_name(candidate)) {
+            (Some(id), _) => id.clone(),
+            (None, Some(name)) if !known_names.contains(name) => format!("unknown ID ({name})"),
+            (None, _) => continue,
+        };
+        let latest = newest.entry(label).or_insert(candidate);
+        if candidate.time > latest.time {
+            *latest = candidate;
+        }
     }
-    let time = |c: &&Candidate| parse_name(&c.address).map_or(c.written, |(_, time)| time);
-    Ok(candidates.iter().max_by_key(time))
+    if newest.len() > 1 {
+        let mut lines = vec!["found backups of several clusters. The newest of each:".to_owned()];
+        for (label, candidate) in newest {
+            let line = format!("  {label}: {}", candidate.address);
+            lines.push(escape(&line).into_owned());
+        }
+        lines.push(
+            "Pass --cluster-id, or name a file. `tidegate backup verify FILE` shows whether a \
+             cluster is a restored copy, such as a drill"
+                .to_owned(),
+        );
+        return Err(lines.join("\n"));
+    }
+    Ok(candidates.iter().max_by_key(|candidate| candidate.time))
 }
 
-/// Returns the address of the newest backup in `addresses`, which are files, directories or S3
-/// prefixes. An older one is never a substitute for one that turns out to be damaged.
-pub(super) async fn find(addresses: &[String]) -> Result<String, BoxError> {
-    let mut candidates = Vec::new();
-    for address in addresses {
-        candidates.extend(expand(address).await?);
+fn cluster_name(candidate: &Candidate) -> Option<&str> {
+    names::parse(&candidate.address).map(|name| name.cluster)
+}
+
+impl Selection {
+    /// Returns the address of the newest backup. An older one is never a substitute for one that
+    /// turns out to be damaged.
+    pub(super) async fn find(&self, key: &ClusterKey) -> Result<String, BoxError> {
+        let mut candidates = Vec::new();
+        for address in &self.backups {
+            candidates.extend(expand(address).await?);
+        }
+        if candidates.len() > 1 || self.cluster_id.is_some() {
+            let mut unknown: Vec<_> =
+                candidates.iter_mut().filter(|candidate| candidate.cluster.is_none()).collect();
+            for batch in unknown.chunks_mut(CONCURRENT_READS) {
+                try_join_all(batch.iter_mut().map(|candidate| candidate.identify(key))).await?;
+            }
+        }
+        let unknown = candidates.iter().filter(|candidate| candidate.cluster.is_none()).count();
+        if unknown > 0 && candidates.len() > 1 {
+            notice!(
+                "warning: the cluster of {unknown} backups is unknown, because they are damaged or \
+                 need another cluster key"
+            );
+        }
+        let mut subject = "backups".to_owned();
+        if let Some(id) = self.cluster_id.as_deref().map(short_id) {
+            candidates.retain(|candidate| candidate.cluster.as_ref() == Some(&id));
+            subject = format!("backups of cluster {id}");
+        }
+        let Some(Candidate { address, .. }) = choose(&candidates)? else {
+            return Err(format!("no {subject} in `{}`", escape(&self.backups.join("`, `"))).into());
+        };
+        if self.backups != [address.as_str()] {
+            notice!("using the newest backup, {}", escape(address));
+        }
+        Ok(address.clone())
     }
-    let Some(Candidate { address, .. }) = choose(&candidates)? else {
-        return Err(format!("no backups in `{}`", escape(&addresses.join("`, `"))).into());
-    };
-    if addresses != [address.as_str()] {
-        notice!("using the newest backup, {}", escape(address));
-    }
-    Ok(address.clone())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     /// Each name was written a second later than the one before.
     fn check(names: &[&str]) -> Result<String, String> {
-        let candidate = |(second, name): (u64, &&str)| Candidate {
-            address: format!("backups/{name}.{SUFFIX}"),
-            written: SystemTime::UNIX_EPOCH + Duration::from_secs(second),
+        let candidate = |(second, name): (u64, &&str)| {
+            let written = SystemTime::UNIX_EPOCH + Duration::from_secs(second);
+            Candidate::new(format!("backups/{name}.{SUFFIX}"), written)
         };
         let candidates: Vec<_> = (0..).zip(names).map(candidate).collect();
         choose(&candidates).map(|chosen| chosen.unwrap().address.clone())
@@ -98,10 +185,19 @@ mod tests {
 
     #[test]
     fn chooses_by_name_and_then_by_modification_time() {
-        let (old, new) = ("eu-T-2026-12-01T23-00-00Z", "eu-T-2026-12-02T01-00-00Z");
+        let old = "eu-T-2026-12-01T23-00-00Z.0123456789ab";
+        let new = "eu-T-2026-12-02T01-00-00Z.0123456789ab.cli";
         assert!(check(&[new, old]).unwrap().contains(new));
         assert!(check(&["renamed", "later"]).unwrap().contains("later"));
-        let mixed = check(&[old, "drill-2026-12-03T00-00-00Z"]).unwrap_err();
-        assert!(mixed.contains("(drill, eu-T)"), "{mixed}");
+        assert!(check(&[old, "eu-T-2026-11-01T00-00-00Z"]).unwrap().contains(old));
+    }
+
+    #[test]
+    fn never_chooses_between_clusters() {
+        let production = "prod-2026-12-01T00-00-00Z.0123456789ab";
+        for other in ["prod-2026-12-03T00-00-00Z.ba9876543210", "drill-2026-12-03T00-00-00Z"] {
+            let error = check(&[production, other]).unwrap_err();
+            assert!(error.contains(production) && error.contains(other), "{error}");
+        }
     }
 }

@@ -22,7 +22,8 @@ use tidegate_controllers::backup::{
 use super::{
     format_millis,
     location::{self, StorageLocation},
-    newest,
+    newest::Selection,
+    note_if_restored,
     revoked::{LogFiles, RevokedKeys},
     warn_if_unconfirmed,
 };
@@ -49,9 +50,8 @@ const PROBE_TIMEOUT: Timeout = Timeout::from_secs(1);
 /// Arguments of `tidegate restore`.
 #[derive(Debug, clap::Args)]
 pub struct RestoreArgs {
-    /// Backup files, directories or `s3://BUCKET/PREFIX`; the newest backup is used
-    #[arg(required = true, value_name = "BACKUP")]
-    backups: Vec<String>,
+    #[command(flatten)]
+    selection: Selection,
     /// The `safe` directory of the original cluster
     #[arg(long, value_name = "DIR", required_unless_present = "config")]
     safe: Option<PathBuf>,
@@ -143,6 +143,8 @@ impl Changes {
 
 /// The result of either form of the command.
 struct Restored {
+    /// The backup's path or URL.
+    address: String,
     header: BackupHeader,
     contents: BackupContents,
     /// The fields of the structured output that are specific to the form.
@@ -165,15 +167,19 @@ fn restore_error(error: RestoreError) -> BoxError {
 /// Writes the store of a node that is already configured.
 async fn restore_store(
     config: &NodeConfig,
-    address: &str,
+    selection: &Selection,
     allow_unreadable: bool,
 ) -> Result<Restored, BoxError> {
-    let mut reader = BufReader::new(location::open(address).await?);
-    let backup = Backup::read(&mut reader, &read_keys(config)?)?;
+    let key = read_keys(config)?;
+    let address = selection.find(&key).await?;
+    let mut reader = BufReader::new(location::open(&address).await?);
+    let backup = Backup::read(&mut reader, &key)?;
+    note_if_restored(&backup)?;
     let options = RestoreOptions { allow_unreadable, ..RestoreOptions::default() };
     let restored = backup::restore(config, backup, reader, &options).await;
     let (backup, contents) = restored.map_err(restore_error)?;
     Ok(Restored {
+        address,
         header: backup.header().clone(),
         contents,
         json: json!({ "data": config.data }),
@@ -241,7 +247,6 @@ fn next_steps(layout: &Layout, topology: &Topology, report: &Report) -> String {
 
 /// Writes the whole directory of a cluster.
 async fn restore_directory(
-    address: &str,
     safe: &Path,
     dir: PathBuf,
     args: RestoreArgs,
@@ -250,8 +255,10 @@ async fn restore_directory(
     let ca = args.changes.ca_cert.as_ref().zip(args.changes.ca_key.as_ref());
     let safe = Safe::read(safe, ca.map(|(cert, key)| Ca::load(cert, key)).transpose()?)?;
     let description = args.changes.describe(args.base_port)?;
-    let file = location::open(address).await?;
+    let address = args.selection.find(&safe.keys).await?;
+    let file = location::open(&address).await?;
     let backup = Backup::read(BufReader::new(&file), &safe.keys)?;
+    note_if_restored(&backup)?;
     let contents = backup.contents(&safe.keys)?;
     let allow_unreadable = args.allow_unreadable_secrets;
     if contents.unreadable_secrets > 0 && !allow_unreadable {
@@ -278,7 +285,7 @@ async fn restore_directory(
         "keys": report.keys,
         "notes": report.notes,
     });
-    Ok(Restored { header, contents, json, text: next_steps(&layout, &topology, &report) })
+    Ok(Restored { address, header, contents, json, text: next_steps(&layout, &topology, &report) })
 }
 
 /// Runs the command.
@@ -293,12 +300,11 @@ pub(crate) async fn restore(
     }
     // A wrong location fails before anything is written.
     let log_files = LogFiles::list(args.audit_log.take()).await?;
-    let address = newest::find(&args.backups).await?;
-    let Restored { header, contents, mut json, text } = if let Some(config) = &config {
-        restore_store(config, &address, args.allow_unreadable_secrets).await?
+    let Restored { address, header, contents, mut json, text } = if let Some(config) = &config {
+        restore_store(config, &args.selection, args.allow_unreadable_secrets).await?
     } else {
         let (safe, dir) = args.safe.take().zip(args.to.take()).ok_or("pass --safe and --to")?;
-        Box::pin(restore_directory(&address, &safe, dir, args)).await?
+        Box::pin(restore_directory(&safe, dir, args)).await?
     };
     warn_if_unconfirmed(&header);
     let revoked = RevokedKeys::find(log_files, &header, &contents.access_keys).await;

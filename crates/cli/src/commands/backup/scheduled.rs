@@ -10,15 +10,15 @@ use tidegate_net::egress::ProxyConfig;
 use tidegate_proto::cluster::v1::{DescribeClusterRequest, RecordBackupRequest};
 
 use super::{
-    SUFFIX, download, file_name, io_error, location::StorageLocation, prune, sanitized_name,
+    download, io_error,
+    location::StorageLocation,
+    names::{self, Creator},
+    prune,
 };
 use crate::{
-    BoxError,
+    BoxError, clock,
     profile::{self, Profile},
 };
-
-/// The characters of the cluster's ID in a file name.
-const ID_CHARS: usize = 12;
 
 /// Checks the syntax of a destination, without accessing it.
 pub fn check_destination(text: &str) -> Result<(), BoxError> {
@@ -57,8 +57,7 @@ impl Series {
         cluster_id: &str,
         keep: NonZeroUsize,
     ) -> Self {
-        let id = cluster_id.chars().filter(char::is_ascii_alphanumeric).take(ID_CHARS);
-        let extension = format!("{}.{SUFFIX}", id.collect::<String>());
+        let extension = names::extension(cluster_id, Creator::Schedule);
         Self { destination: destination.to_owned(), proxy, extension, keep }
     }
 
@@ -81,7 +80,7 @@ impl Series {
         Box::pin(async move {
             let location = StorageLocation::for_node(&self.destination, &self.proxy).await?;
             let staging = location.staging_dir()?;
-            let prefix = format!(".{}.", self.extension);
+            let prefix = format!("{}.", self.extension);
             remove_leftovers(&staging, &prefix);
             let temp_file = tempfile::Builder::new()
                 .prefix(&prefix)
@@ -95,12 +94,11 @@ impl Series {
             if !backup.is_complete {
                 return Err("no voter could confirm that the backup is complete".into());
             }
-            let name = sanitized_name(&cluster);
-            let file = file_name(&name, &self.extension);
+            let file = names::file_name(&cluster, clock::now(), &self.extension);
             location.persist(temp_file, &file).await?;
             let request = RecordBackupRequest { backup_id: backup.backup_id, ..Default::default() };
             let recorded = client.send(&request).await;
-            let pruned = prune(&location, &name, &self.extension, self.keep).await;
+            let pruned = prune(&location, &self.extension, self.keep).await;
             let problem = match (recorded, pruned) {
                 (Err(error), _) => Some(format!("failed to record the backup's time: {error}")),
                 (_, Err(error)) => Some(format!("failed to delete older backups: {error}")),

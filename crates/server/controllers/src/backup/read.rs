@@ -131,6 +131,41 @@ fn read_magic(reader: &mut impl Read, is_first: bool) -> Result<bool, BackupErro
     }
 }
 
+fn read_exact(reader: &mut impl Read, buffer: &mut [u8]) -> Result<(), BackupError> {
+    if read_exact_or_eof(reader, buffer)? { Ok(()) } else { Err(BackupError::Truncated) }
+}
+
+/// Reads and decrypts frame `number` of the part with this `id`.
+fn read_frame(
+    reader: &mut impl Read,
+    key: &ClusterKey,
+    id: &[u8],
+    number: u64,
+) -> Result<Frame, BackupError> {
+    let mut length = [0; 4];
+    read_exact(reader, &mut length)?;
+    let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
+    if length > FRAME_BYTES_MAX {
+        return Err(BackupError::Unsupported(format!("a frame of {length} bytes")));
+    }
+    let mut sealed = vec![0; length];
+    read_exact(reader, &mut sealed)?;
+    let plain = key.open(&frame_aad(id, number), &sealed).map_err(BackupError::Decrypt)?;
+    Frame::decode(Bytes::from(plain)).map_err(|e| BackupError::Unsupported(e.to_string()))
+}
+
+impl BackupHeader {
+    /// Reads the header of a backup's first part, without checking the rest of the file.
+    pub fn read(mut reader: impl Read, key: &ClusterKey) -> Result<Self, BackupError> {
+        if !read_magic(&mut reader, true)? {
+            return Err(BackupError::NotABackup);
+        }
+        let mut id = [0; ID_BYTES];
+        read_exact(&mut reader, &mut id)?;
+        read_frame(&mut reader, key, &id, 0)?.header.ok_or(BackupError::NotABackup)
+    }
+}
+
 fn open_block(encoded: Bytes) -> Result<DecodedBlock, BackupError> {
     let block = Block::decode(encoded).ok().and_then(|block| block.open().ok());
     block.ok_or_else(|| BackupError::Unsupported("an invalid audit log block".to_owned()))
@@ -181,24 +216,10 @@ impl Backup {
         visit: &mut impl FnMut(DecodedBlock) -> Result<(), E>,
     ) -> Result<Self, E> {
         let mut id = [0; ID_BYTES];
-        let mut read_exact = |buffer: &mut [u8]| {
-            read_exact_or_eof(reader, buffer)
-                .and_then(|filled| if filled { Ok(()) } else { Err(BackupError::Truncated) })
-        };
-        read_exact(&mut id)?;
+        read_exact(reader, &mut id)?;
         let mut part = Self::default();
         for number in 0.. {
-            let mut length = [0; 4];
-            read_exact(&mut length)?;
-            let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
-            if length > FRAME_BYTES_MAX {
-                return Err(BackupError::Unsupported(format!("a frame of {length} bytes")).into());
-            }
-            let mut sealed = vec![0; length];
-            read_exact(&mut sealed)?;
-            let plain = key.open(&frame_aad(&id, number), &sealed).map_err(BackupError::Decrypt)?;
-            let frame = Frame::decode(Bytes::from(plain));
-            match frame.map_err(|e| BackupError::Unsupported(e.to_string()))? {
+            match read_frame(reader, key, &id, number)? {
                 Frame { header: Some(head), .. } => part.header = head,
                 Frame { chunk: Some(chunk), .. } => {
                     let image = part.images.entry(chunk.group).or_default();

@@ -38,8 +38,8 @@ const RETRY: Duration = Duration::from_secs(2);
 const RETRY_MAX: Duration = Duration::from_mins(15);
 /// A backup is reported as stalled after this time, or after its interval if that is shorter.
 const STALL_TIME: Duration = Duration::from_hours(1);
-/// The time after which a backup is abandoned, and its session expires.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_hours(6);
+/// The lifetime of a backup's session. The upload does not need it, but recording its time does.
+const SESSION_LIFETIME: Duration = Duration::from_hours(12);
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_hours(30 * 24);
 
@@ -169,7 +169,7 @@ impl Schedule<'_> {
     }
 
     async fn back_up(&self) -> Result<Stored, BoxError> {
-        let session = self.node.backup_session(ATTEMPT_TIMEOUT)?;
+        let session = self.node.backup_session(SESSION_LIFETIME)?;
         let profile = Profile {
             access_key_id: session.access_key_id,
             secret_access_key: session.secret_access_key,
@@ -206,8 +206,7 @@ impl Schedule<'_> {
 
 fn block_on<T>(work: impl AsyncFnOnce() -> Result<T, BoxError>) -> Result<T, BoxError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let result = runtime.block_on(async { timeout(ATTEMPT_TIMEOUT, work()).await });
-    result.map_err(|_| format!("abandoned after {}", units::duration(ATTEMPT_TIMEOUT)))?
+    runtime.block_on(work())
 }
 
 /// Formats an error with its causes.
