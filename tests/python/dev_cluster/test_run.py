@@ -77,7 +77,6 @@ def dev(tidegate, *args: str, code=0, **env: str) -> subprocess.CompletedProcess
 def test_runs_as_a_role_without_the_users_settings(tidegate, folder):
     (folder / "app.py").write_text(APPLICATION)
     (folder / "moto.py").write_text("raise SystemExit")
-    (folder / "main.tf").touch()
     script = f"""
         export AWS_DEFAULT_REGION=us-east-1
         {sys.executable} app.py deploy
@@ -93,7 +92,7 @@ def test_runs_as_a_role_without_the_users_settings(tidegate, folder):
     options = "--audit-only", "--write-policies=out"
     result = dev(tidegate, "run", *options, "--", "sh", "-ec", script, code=7, **env)
     assert result.stdout == "us-east-1\n"
-    for text in ("real state", "s3:PutObject on arn:aws:s3:::photos/cat", "1 denial."):
+    for text in ("s3:PutObject on arn:aws:s3:::photos/cat", "1 denial."):
         assert text in result.stderr
     assert "\u202e" not in result.stderr
     assert "s3:PutObject" in (folder / "out/role-app.json").read_text()

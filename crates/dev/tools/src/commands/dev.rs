@@ -13,6 +13,7 @@ mod report;
 mod run;
 mod server;
 mod suite;
+mod terraform;
 
 use std::{
     path::{Path, PathBuf},
@@ -84,7 +85,8 @@ enum DevCommand {
     /// Run a command with a temporary cluster and moto, then report what was checked
     ///
     /// The command's AWS clients call the cluster as the root user, and do not see your AWS
-    /// profiles. Exits with the command's exit code. See docs/guides/application-testing.md.
+    /// profiles. Terraform gets a temporary workspace. Exits with the command's exit code. See
+    /// docs/guides/application-testing.md.
     Run(Box<run::RunArgs>),
     /// Find the calls of a script or test suite that race an IAM write
     ///
@@ -124,6 +126,9 @@ enum DevCommand {
     },
     /// Stop the cluster and wait for its process to exit
     Stop,
+    /// Run Terraform for `dev run`, unless it would use a project's real state
+    #[command(hide = true)]
+    GuardTerraform(terraform::GuardArgs),
 }
 
 impl DevCommand {
@@ -146,6 +151,10 @@ impl DevCommand {
             Self::Reset { mock_only: false } => control::reset(globals).await,
             Self::Reset { mock_only: true } => control::reset_mock(globals).await,
             Self::Stop => control::stop(globals).await,
+            Self::GuardTerraform(args) => {
+                rustix::process::umask(umask);
+                match terraform::exec(args)? {}
+            }
         }
     }
 }
@@ -206,9 +215,6 @@ pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
             return Ok(ExitCode::SUCCESS);
         }
         eprint!("{}", banner::warning(network.listen));
-        if args.cluster.gateway.mock {
-            isolation::warn_about_terraform("");
-        }
         if args.detach {
             // The log is in the data directory, which must belong to a cluster first.
             if !layout.exists() {

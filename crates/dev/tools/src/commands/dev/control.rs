@@ -21,7 +21,7 @@ use tidegate_cli::{
     profile::{self, AdminEndpoint},
 };
 
-use super::isolation;
+use super::{isolation, terraform};
 use crate::cluster::denials;
 
 const RESPONSE_TIMEOUT: Timeout = Timeout::from_secs(60);
@@ -135,6 +135,7 @@ async fn variables(
             *value = region;
         }
     }
+    variables.insert(terraform::WORKSPACE_VARIABLE.to_owned(), terraform::WORKSPACE.to_owned());
     // An AWS config file can run programs, so only a cluster on this machine may supply one.
     let is_local = matches!(admin.address.rsplit_once(':'), Some(("127.0.0.1" | "localhost", _)));
     let data = Path::new(text(&status, "data")?);

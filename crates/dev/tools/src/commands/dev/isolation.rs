@@ -3,7 +3,7 @@
 use std::{env, io, path::Path};
 
 use tidegate_cli::{commands::environment::Variables, profile::Endpoint};
-use tidegate_files::{Access, InputDir, OutputDir};
+use tidegate_files::{Access, OutputDir};
 
 const CONFIG_FILE: &str = "aws-config";
 /// The configuration without a credential process, which would precede the metadata service.
@@ -113,28 +113,4 @@ pub(super) fn s3_control_proxy(variables: &Variables) -> [(&'static str, String)
         ("http_proxy", get("http_proxy").or_else(|| get("HTTP_PROXY")).unwrap_or_default()),
         ("no_proxy", if hosts == "*" { hosts } else { hosts + ",localhost" }),
     ]
-}
-
-/// Warns if `command` mentions Terraform, or the current directory contains a configuration.
-pub(super) fn warn_about_terraform(command: &str) {
-    let here = Path::new(".");
-    if ["terraform", "terragrunt", "tofu"].iter().any(|name| command.contains(name))
-        || InputDir::open(here).is_ok_and(|input| has_terraform(&input, here, 2))
-    {
-        eprintln!(
-            "WARNING: applying a Terraform folder to the mock overwrites that folder's real state. \
-             If it manages real resources, use a copy without its state and backend."
-        );
-    }
-}
-
-fn has_terraform(input: &InputDir, dir: &Path, depth: u8) -> bool {
-    input.entries(dir).unwrap_or_default().iter().any(|entry| {
-        [".tf", ".tf.json", ".tfstate", ".tofu"].iter().any(|end| entry.name.ends_with(end))
-            || depth > 0
-                && entry.file_type.is_dir()
-                && !entry.name.starts_with('.')
-                && entry.name != "node_modules"
-                && has_terraform(input, &entry.path, depth - 1)
-    })
 }

@@ -25,6 +25,7 @@ use super::{
     run::{SIGNAL_EXIT_BASE, set_environment},
     server::{ClusterArgs, Server},
     suite::SuiteArgs,
+    terraform::Guard,
 };
 use crate::{
     cluster::layout::DevLayout,
@@ -290,6 +291,7 @@ impl Runner {
         let result = self.supervise(&path, &layout, &mut server, limit, shows_output).await;
         let duration = started.elapsed();
         server.stop().await;
+        Guard::new(&layout).clean_up();
         let status = result?;
         if let Some((file, _)) =
             self.project.state_files()?.symmetric_difference(&state_files).next()
@@ -343,7 +345,7 @@ impl Runner {
         fs::create_dir(&temporary)?;
         let workspace = self.project.copy_to(&parent)?;
         let mut arguments = self.args.command.iter().map(|argument| workspace.translate(argument));
-        let mut command = Command::new(arguments.next().ok_or("no command")?);
+        let mut command = Guard::new(layout).wrap(&arguments.next().ok_or("no command")?)?;
         command.args(arguments).current_dir(workspace.current_dir()).stdin(Stdio::null());
         for (name, value) in env::vars_os() {
             // The project can be the home directory, from which programs load their packages.

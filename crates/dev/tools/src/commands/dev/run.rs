@@ -23,6 +23,7 @@ use super::{
     report::{Report, ReportArgs},
     server::{ClusterArgs, Server},
     suite::{self, MOTO_REGION, SuiteArgs},
+    terraform::{self, Guard},
 };
 use crate::{
     cluster::{layout::DevLayout, moto, suite::Suite},
@@ -62,7 +63,6 @@ pub(super) async fn run(mut args: RunArgs, at: &str, umask: Mode) -> Result<Exit
     if network.listen.is_some() {
         eprint!("{}", banner::warning(network.listen));
     }
-    isolation::warn_about_terraform(&format!("{:?}", args.command));
     let exit_code = |code: i32| u8::try_from(code).map_or(ExitCode::FAILURE, ExitCode::from);
     let watch = args.cluster.propagation.has_delay().then(|| Watch::new(Direction::Pending, None));
     let start = Server::start(&args.cluster, &layout, &network, None, watch.clone());
@@ -73,6 +73,7 @@ pub(super) async fn run(mut args: RunArgs, at: &str, umask: Mode) -> Result<Exit
     rustix::process::umask(umask);
     let result = supervise(&args, at, &layout, &mut server, &mut signals).await;
     server.stop().await;
+    Guard::new(&layout).clean_up();
     if let Some(watch) = watch {
         output::eprint(&describe_pending(&watch.detector.lock().pairs));
     }
@@ -87,7 +88,7 @@ async fn supervise(
     signals: &mut Signals,
 ) -> Result<i32, BoxError> {
     let (program, arguments) = args.command.split_first().ok_or("no command")?;
-    let mut command = Command::new(program);
+    let mut command = Guard::new(layout).wrap(program)?;
     set_environment(command.args(arguments), at, layout, args.cluster.suite.as_deref()).await?;
     let cluster = Arc::clone(&server.cluster);
     let report = Report::start(&args.report, &*cluster.lock().await)?;
@@ -151,7 +152,9 @@ pub(super) async fn set_environment(
     OutputDir::open(&bin, Access::Private)?;
     std::os::unix::fs::symlink(env::current_exe()?, bin.join("tidegate"))?;
     let path = env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
-    command.env("PATH", env::join_paths([bin].into_iter().chain(env::split_paths(&path)))?);
+    let own = [bin, Guard::new(layout).install(&path)?];
+    command.env("PATH", env::join_paths(own.into_iter().chain(env::split_paths(&path)))?);
+    command.env(terraform::WORKSPACE_VARIABLE, terraform::WORKSPACE);
     command.env("TIDEGATE_PROFILE", profile).env("TIDEGATE_AT", at).env_remove("TIDEGATE_AGENT");
     Ok(())
 }
