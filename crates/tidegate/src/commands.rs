@@ -1,6 +1,7 @@
 //! Command-line parsing, dispatch and exit codes.
 
 mod agent;
+mod env_failure;
 mod gateway;
 mod help;
 mod join;
@@ -111,11 +112,15 @@ pub(crate) enum Outcome {
 
 /// Parses `args` and runs the command.
 pub(crate) async fn run(args: impl Iterator<Item = OsString>) -> Outcome {
-    let parsed = help::layout(command()).try_get_matches_from(args);
+    let args: Vec<_> = args.collect();
+    let parsed = help::layout(command()).try_get_matches_from(&args);
     let (matches, globals) =
         match parsed.and_then(|m| GlobalOptions::from_arg_matches(&m).map(|g| (m, g))) {
             Ok(parsed) => parsed,
             Err(error) => {
+                if error.use_stderr() && env_failure::may_be_env(command(), &args) {
+                    environment::print_failure();
+                }
                 if error.kind() == clap::error::ErrorKind::MissingRequiredArgument
                     && let Err(error) = serve_settings::restart_with_saved(command())
                 {
@@ -134,6 +139,9 @@ pub(crate) async fn run(args: impl Iterator<Item = OsString>) -> Outcome {
         stderr::flush();
         let is_canceled = restart.is_canceled();
         return if is_canceled { Outcome::Exit(ExitCode::SUCCESS) } else { Outcome::Restart };
+    }
+    if result.is_err() && env_failure::is_env(&matches) {
+        environment::print_failure();
     }
     let code = result.unwrap_or_else(|error| report::report(&error));
     stderr::flush();

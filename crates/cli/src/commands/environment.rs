@@ -1,13 +1,16 @@
 //! `tidegate dev env`: prints the environment variables that point standard AWS clients and
 //! Tidegate's client libraries at the cluster.
 
-use std::{collections::BTreeMap, path::Path, process::ExitCode};
+mod failure;
+
+use std::{collections::BTreeMap, env, path::Path, process::ExitCode};
 
 use tidegate_base::{Timeout, shell};
 use tidegate_client::Credentials;
 use tidegate_cluster::propagation_delay::PropagationModel;
 use tidegate_proto::{cluster::v1::DescribeNodeRequest, common::v1::ErrorReason};
 
+pub use self::failure::print_failure;
 use crate::{
     BoxError,
     commands::{CommandFuture, GlobalOptions, output},
@@ -16,6 +19,11 @@ use crate::{
 
 /// Timeout for querying a node's propagation model.
 const DESCRIBE_TIMEOUT: Timeout = Timeout::from_secs(5);
+/// Prefixes of the variables that AWS clients read.
+const PREFIXES: [&str; 5] = ["AMAZON_", "AWS_", "CDK_DEFAULT_", "EC2_", "TF_AWS_"];
+/// Words in the names of those variables that select an identity or an endpoint.
+const SELECTORS: [&str; 7] =
+    ["ACCESS_KEY", "CREDENTIAL", "ENDPOINT", "PROFILE", "_ROLE_", "SECRET_KEY", "TOKEN"];
 
 /// Arguments of `tidegate dev env`.
 #[derive(Debug, clap::Args)]
@@ -42,6 +50,19 @@ impl Default for EnvArgs {
 
 /// Environment variables by name. An empty value means that the variable must be unset.
 pub type Variables = BTreeMap<String, String>;
+
+/// Returns the names of the AWS clients' variables that this process inherited.
+pub fn inherited() -> impl Iterator<Item = String> {
+    env::vars_os().filter_map(|(name, _)| name.into_string().ok()).filter(|name| {
+        PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+    })
+}
+
+/// Returns those of the [`inherited`] variables that select an identity or an endpoint.
+pub fn inherited_selectors() -> impl Iterator<Item = String> {
+    inherited().filter(|name| SELECTORS.iter().any(|word| name.contains(word)))
+}
 
 /// Returns the gRPC URLs of all nodes in failover order: `first`, its region, then the rest.
 fn grpc_endpoints(profile: &Profile, first: &Endpoint) -> String {

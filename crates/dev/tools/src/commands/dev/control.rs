@@ -1,11 +1,6 @@
 //! The subcommands of `tidegate dev`: clients of the development cluster's admin endpoint.
 
-use std::{
-    io::{ErrorKind, IsTerminal as _},
-    path::Path,
-    process::ExitCode,
-    time::Duration,
-};
+use std::{io::ErrorKind, path::Path, process::ExitCode, time::Duration};
 
 use http::{Request, StatusCode, header::AUTHORIZATION};
 use serde_json::{Value, json};
@@ -95,12 +90,7 @@ fn text<'a>(object: &'a Value, name: &str) -> Result<&'a str, String> {
 
 /// Prints the environment variables, with a principal's credentials if one is specified.
 pub(super) async fn env(args: &DevEnvArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    let variables = variables(args, globals).await;
-    if variables.is_err() && !std::io::stdout().is_terminal() {
-        // A script would otherwise continue with its old credentials: the root user's, or AWS's.
-        output::print("export AWS_ACCESS_KEY_ID=invalid AWS_SECRET_ACCESS_KEY=invalid; false\n")?;
-    }
-    output::print(&environment::shell_exports(&variables?))?;
+    output::print(&environment::shell_exports(&variables(args, globals).await?))?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -2,7 +2,10 @@
 
 use std::{env, io, path::Path};
 
-use tidegate_cli::{commands::environment::Variables, profile::Endpoint};
+use tidegate_cli::{
+    commands::environment::{Variables, inherited_selectors},
+    profile::Endpoint,
+};
 use tidegate_files::{Access, OutputDir};
 
 const CONFIG_FILE: &str = "aws-config";
@@ -18,11 +21,6 @@ echo '}'
 "#;
 /// The variables that select a region.
 const REGIONS: [&str; 2] = ["AWS_DEFAULT_REGION", "AWS_REGION"];
-/// Prefixes of the variables that AWS clients read.
-const PREFIXES: [&str; 5] = ["AMAZON_", "AWS_", "CDK_DEFAULT_", "EC2_", "TF_AWS_"];
-/// Words in the names of those variables that select an identity or an endpoint.
-const SELECTORS: [&str; 7] =
-    ["ACCESS_KEY", "CREDENTIAL", "ENDPOINT", "PROFILE", "_ROLE_", "SECRET_KEY", "TOKEN"];
 
 /// Writes the files that replace those in `~/.aws`.
 pub(super) fn write_files(dir: &Path, endpoint: &Endpoint) -> io::Result<()> {
@@ -38,18 +36,10 @@ pub(super) fn write_files(dir: &Path, endpoint: &Endpoint) -> io::Result<()> {
     output.replace(CREDENTIALS_FILE, b"")
 }
 
-/// Returns the names of the AWS clients' variables that this process inherited.
-pub(super) fn inherited() -> impl Iterator<Item = String> {
-    env::vars_os().filter_map(|(name, _)| name.into_string().ok()).filter(|name| {
-        PREFIXES.iter().any(|prefix| name.starts_with(prefix))
-            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
-    })
-}
-
 /// Adds the variables that select the files in `dir`, and disable all other credentials and
 /// endpoints.
 pub(super) fn isolate(variables: &mut Variables, dir: &Path) {
-    for name in inherited().filter(|name| SELECTORS.iter().any(|word| name.contains(word))) {
+    for name in inherited_selectors() {
         variables.entry(name).or_default();
     }
     let mut set = |name: &str, value: String| variables.insert(name.to_owned(), value);

@@ -136,7 +136,7 @@ pub(super) async fn set_environment(
     if let Some(suite) = suite {
         suite::prepare(suite, layout, &mut variables)?;
     }
-    for name in isolation::inherited().filter(|name| name != "AWS_PAGER") {
+    for name in environment::inherited().filter(|name| name != "AWS_PAGER") {
         variables.entry(name).or_default();
     }
     for (name, value) in &variables {
