@@ -4,12 +4,15 @@ import contextlib
 import os
 import pathlib
 import sys
+from collections.abc import Generator
 
 import pytest
 
 from pytest_tidegate.cluster import Clock, Cluster, Network, Propagation, TidegateError
+from pytest_tidegate.isolation import away_from_aws, mentions_fixtures, refusing_requests
 
 _GATEWAY = pytest.StashKey[Cluster]()
+_COLLECTION = pytest.StashKey[contextlib.ExitStack]()
 _CREDENTIALS = {
     "AWS_ACCESS_KEY_ID": "AccessKeyId",
     "AWS_SECRET_ACCESS_KEY": "SecretAccessKey",
@@ -24,7 +27,44 @@ def pytest_addoption(parser):
     parser.addini("tidegate_audit_only", "Forward the requests that a policy denies", "bool", False)
 
 
+def _isolate_collection(config: pytest.Config) -> None:
+    """A client keeps the credentials that it finds when its module is imported."""
+    if _COLLECTION not in config.stash:
+        stack = config.stash[_COLLECTION] = contextlib.ExitStack()
+        config.add_cleanup(stack.close)
+        if mentions_fixtures(config):
+            stack.enter_context(away_from_aws())
+
+
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    _isolate_collection(early_config)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_sessionstart(session: pytest.Session) -> None:
+    """pytest-xdist's controller collects nothing, and its workers inherit its settings."""
+    if session.config.pluginmanager.has_plugin("dsession"):
+        session.config.stash[_COLLECTION].close()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtestloop(session: pytest.Session) -> Generator[None, object, object]:
+    """Gives the tests that use no fixture their own settings back."""
+    session.config.stash[_COLLECTION].close()
+    return (yield)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    """Also covers a test's other fixtures, which can run before the cluster's."""
+    uses_cluster = "_tidegate_clusters" in getattr(item, "fixturenames", ())
+    with away_from_aws() if uses_cluster else contextlib.nullcontext():
+        return (yield)
+
+
 def pytest_configure(config):
+    # The earlier hook is not called if a conftest.py loads this plugin.
+    _isolate_collection(config)
     description = "add services to this test's tidegate_gateway, or set its mode or nodes"
     config.addinivalue_line(
         "markers", f"tidegate(services=[], audit_only=None, nodes=None): {description}"
@@ -128,7 +168,14 @@ def _tidegate_clusters(pytestconfig, tmp_path_factory):
 
 
 @pytest.fixture
-def tidegate(request, monkeypatch, _tidegate_clusters) -> Cluster:
+def _tidegate_isolation() -> Generator[None, None, None]:
+    """Covers a test that requests its cluster dynamically."""
+    with refusing_requests():
+        yield
+
+
+@pytest.fixture
+def tidegate(request, monkeypatch, _tidegate_clusters, _tidegate_isolation) -> Cluster:
     """An empty cluster. The environment points AWS clients at it, as the operator."""
     if "tidegate_gateway" in request.fixturenames:
         cluster = request.node.stash[_GATEWAY] = _tidegate_clusters(*_gateway_options(request.node))
