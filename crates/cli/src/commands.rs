@@ -7,6 +7,7 @@ mod bootstrap;
 mod call;
 pub mod client;
 mod compliance;
+mod confirm;
 mod credentials;
 mod doctor;
 mod document;
@@ -267,6 +268,7 @@ pub fn run_generated<'a>(
     Some(match verbs::selected(matches) {
         Some((verb, args)) if faults::handles(verb) => Box::pin(faults::run(verb, args, globals)),
         Some((verb, args)) if recover::handles(verb) => Box::pin(recover::run(verb, args, globals)),
+        Some((verb, args)) if confirm::handles(verb) => Box::pin(confirm::run(verb, args, globals)),
         Some((verb, args)) if leave::handles(verb) => Box::pin(leave::run(verb, args, globals)),
         Some((verb, args)) if bearer_token::handles(verb) => {
             Box::pin(bearer_token::run(args, globals))

@@ -139,6 +139,13 @@ def test_review_items_are_found_by_name(cli):
     cli(f"compliance review cancel {review}")
 
 
+def test_discarding_decisions_needs_a_confirmation(cli):
+    review = json.loads(cli("compliance review start -o json"))["review"]["review_id"]
+    cli(f"compliance review revoke {review} user/eng/idle --reason unused")
+    assert "add --yes" in cli(f"compliance review cancel {review}", code=USAGE)
+    cli(f"compliance review cancel {review} --yes")
+
+
 def test_a_name_cannot_pass_for_the_id_of_another_review_item(cluster, cli):
     victim = cluster.client("iam").get_user(UserName="idle")["User"]["UserId"]
     cli("user create --wait=all", victim)

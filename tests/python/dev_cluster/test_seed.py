@@ -164,16 +164,19 @@ def test_account_is_deleted_in_one_call(tidegate, fresh):
             [tidegate, "--profile", fresh.profile_path, *args],
             capture_output=True,
             text=True,
+            stdin=subprocess.DEVNULL,
             timeout=90,
             check=False,
         )
 
-    assert run("account", "delete", "000000000001").returncode == 1
-    result = run("account", "delete", "111122223333", "--wait")
+    assert run("account", "delete", "000000000001", "--yes").returncode == 1
+    unconfirmed = run("account", "delete", "111122223333")
+    assert unconfirmed.returncode == 64 and "add --yes" in unconfirmed.stderr
+    result = run("account", "delete", "111122223333", "--yes", "--wait")
     assert result.returncode == 0, result.stderr
     assert_error("InvalidClientTokenId", 403, fresh.client("sts", keys=ADA).get_caller_identity)
     assert fresh.client("sts", keys=CHINA_ROOT).get_caller_identity()["Account"] == "444455556666"
-    assert run("account", "delete", "111122223333").returncode == 1
+    assert run("account", "delete", "111122223333", "--yes").returncode == 1
     again = run("account", "create", "again", "again@example.com", "--account-id", "111122223333")
     assert again.returncode == 1
     assert "cannot be reused" in again.stderr

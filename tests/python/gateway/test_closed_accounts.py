@@ -122,7 +122,7 @@ def test_deletion_stops_at_an_object_lock(gateway, tenant):
     s3, bucket = gateway.client("s3", tenant.root), unique("locked")
     s3.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=True)
     s3.put_object(Bucket=bucket, Key="key", Body=b"data", ObjectLockLegalHoldStatus="ON")
-    operator(gateway, "account", "delete", tenant.id)
+    operator(gateway, "account", "delete", tenant.id, "--yes")
     assert "object locks" in operator(gateway, "gateway", "delete", bucket, "--force", code=1)
     assert orphans(gateway, tenant.id) == [bucket]
 
@@ -134,7 +134,7 @@ def test_deleted_account_keeps_its_buckets_in_their_store(gateway, gateways, ten
     queue = own.create_queue(QueueName="jobs", Attributes={"Policy": shared})["QueueUrl"]
     other.send_message(QueueUrl=queue, MessageBody="before")
 
-    operator(gateway, "account", "delete", tenant.id)
+    operator(gateway, "account", "delete", tenant.id, "--yes")
     with pytest.raises(ClientError, match="AccessDenied"):
         other.send_message(QueueUrl=queue, MessageBody="after")
     assert send(elsewhere, other_tenant.root, "PUT", f"/{bucket}") == "BucketAlreadyExists"

@@ -127,7 +127,7 @@ def test_an_id_belongs_to_one_account_until_that_is_deleted(tenant, other_tenant
     assert {whoami(cluster, won, node) for node in NODES} == {won.arn}
     winner.iam.delete_access_key(UserName=won.name, AccessKeyId=key_id)
     assert_rejected(loser, lost, "belongs to another account")
-    cluster.tidegate("account", "delete", winner.id)
+    cluster.tidegate("account", "delete", winner.id, "--yes")
     assert imports(loser, lost)
     assert {whoami(cluster, lost, node) for node in NODES} == {lost.arn}
     assert {whoami(cluster, won, node) for node in NODES} == {"SignatureDoesNotMatch"}

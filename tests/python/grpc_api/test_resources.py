@@ -131,3 +131,14 @@ def test_command_line(env):
     assert resource["claim_id"] in run("resource", "list", "--service", "s3").stdout
     run("resource", "release", arn, env.account, resource["claim_id"], "--wait=all")
     assert arn not in run("resource", "list").stdout
+
+
+def test_releasing_a_policy_needs_a_confirmation(env):
+    arn, run = "arn:aws:s3:::guarded", env.cluster.tidegate
+    claim = register(env.root, "AdoptResource", arn, env.account)
+    document = policy(f"{arn}/*", Effect="Deny")
+    env.root.call_ok("ResourceService/PutResourcePolicy", policy=document, **claim)
+    release = "resource", "release", arn, env.account, claim["claim_id"]
+    assert "add --yes" in run(*release, code=64).stderr
+    run(*release, "--yes", "--wait=all")
+    assert arn not in run("resource", "list").stdout

@@ -178,7 +178,7 @@ def test_account_limit_counts_removed_accounts(cluster, manager):
     manager.api.remove_account_from_organization(AccountId=member)
     assert create_account(manager.api)["FailureReason"] == "ACCOUNT_LIMIT_EXCEEDED"
     wait_for_alarm(cluster, member, MEMBERSHIP, f"account {manager.id} removed account {member}")
-    run(cluster, "account", "delete", member)
+    run(cluster, "account", "delete", member, "--yes")
     assert create_account(manager.api)["State"] == "SUCCEEDED"
 
 

@@ -186,7 +186,7 @@ fn build_request(
                 let tags = matches.get_many::<String>(field.name).into_iter().flatten();
                 message.set_field(&tags_field, parse_tags(&tag, tags)?);
             }
-            ArgKind::LocalFile | ArgKind::LocalOption => {}
+            ArgKind::LocalFile | ArgKind::LocalOption | ArgKind::LocalFlag => {}
             ArgKind::File | ArgKind::FileOption | ArgKind::OptionalFileOption => {
                 if let Some(path) = matches.get_one::<String>(field.name) {
                     check_secret_file(field.path, path)?;

@@ -35,6 +35,8 @@ pub(crate) enum ArgKind {
     LocalFile,
     /// A `--name VALUE` that is not sent.
     LocalOption,
+    /// A `--name` that is not sent.
+    LocalFlag,
 }
 
 /// The mapping from a command-line argument to a request field.
@@ -209,7 +211,7 @@ fn argument(field: &VerbField) -> Arg {
         ArgKind::RequiredOption => arg.long(field.name).value_name("VALUE").required(true),
         ArgKind::FileOption => arg.long(field.name).value_name("FILE").required(true),
         ArgKind::NegatedFlag => arg.long(field.name).action(ArgAction::SetFalse),
-        ArgKind::Flag => arg.long(field.name).action(ArgAction::SetTrue),
+        ArgKind::Flag | ArgKind::LocalFlag => arg.long(field.name).action(ArgAction::SetTrue),
         ArgKind::RequiredFlag => arg.long(field.name).action(ArgAction::SetTrue).required(true),
         ArgKind::LocalFile | ArgKind::OptionalFileOption => arg.long(field.name).value_name("FILE"),
         ArgKind::Tags => arg.long(field.name).value_name("KEY=VALUE").action(ArgAction::Append),

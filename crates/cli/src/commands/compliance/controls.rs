@@ -1,10 +1,6 @@
 //! `tidegate compliance controls`: shows and changes controls and the cluster-wide minimum.
 
-use std::{
-    fmt::Write as _,
-    io::{self, IsTerminal as _},
-    process::ExitCode,
-};
+use std::{fmt::Write as _, process::ExitCode};
 
 use clap::Subcommand;
 use serde_json::json;
@@ -16,6 +12,7 @@ use crate::commands::{
     BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS,
     call::parse_consistency,
     compliance::to_json,
+    confirm::ask,
     connect,
     human::{format_table, new_table, render_table, whole_seconds},
     output::{OutputFormat, eprint, merge, notice, print, print_structured},
@@ -250,16 +247,7 @@ fn confirm(args: &UpdateArgs, globals: &GlobalOptions) -> Result<(), BoxError> {
     if args.yes || globals.dry_run {
         return Ok(());
     }
-    if !io::stdin().is_terminal() {
-        return Err(usage_error("nothing was changed; add --yes to confirm"));
-    }
-    eprint("Apply this change? [y/N] ");
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    match answer.trim().to_ascii_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err("canceled; nothing was changed".into()),
-    }
+    ask("Apply this change?")
 }
 
 fn render_preview(preview: &pb::ControlPreview) -> String {

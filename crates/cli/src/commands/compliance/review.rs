@@ -16,7 +16,7 @@ use self::{
 };
 use crate::{
     commands::{
-        BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS, connect,
+        BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS, confirm, connect,
         output::print,
         report::{UsageError, with_name_hint},
         rpc,
@@ -93,6 +93,9 @@ pub enum ReviewCommand {
         /// Comment for the audit log
         #[arg(long, default_value = "", hide_default_value = true)]
         comment: String,
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
     },
     /// Print the result of a signed-off review as JSON Lines
     Export {
@@ -210,7 +213,9 @@ pub(crate) async fn run(
         ReviewCommand::SignOff { review, digest, comment } => {
             sign_off(review, digest, comment, globals).await
         }
-        ReviewCommand::Cancel { review, comment } => cancel(review, comment, globals).await,
+        ReviewCommand::Cancel { review, comment, yes } => {
+            cancel(review, comment, yes, globals).await
+        }
         ReviewCommand::Export { review } => export(review, globals).await,
         ReviewCommand::Verify(args) => verify::run(args, globals).await,
     }
@@ -299,11 +304,29 @@ async fn sign_off(
     finish_write(&client, &json, &summary, response.metadata, globals).await
 }
 
+/// Asks unless the review is known to have no decisions.
+async fn confirm_cancel(client: &Client, review_id: &str) -> Result<(), BoxError> {
+    let request = pb::GetAccessReviewRequest {
+        review_id: review_id.to_owned(),
+        consistency: Some(confirm::STRONG),
+    };
+    let counts = client.send(&request).await.ok().and_then(|response| response.review?.counts);
+    if counts.is_some_and(|counts| counts.pending == counts.total) {
+        return Ok(());
+    }
+    confirm::ask(&format!("Cancel review {review_id}, and discard its decisions?"))
+}
+
 async fn cancel(
     review_id: String,
     comment: String,
+    is_confirmed: bool,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
+    let client = connect(globals).await?;
+    if !is_confirmed && !globals.dry_run {
+        confirm_cancel(&client, &review_id).await?;
+    }
     let summary = format!("canceled review {review_id}");
     let request = pb::CancelAccessReviewRequest {
         review_id,
@@ -311,7 +334,6 @@ async fn cancel(
         request_id: globals.request_id_or_random(),
         validate_only: globals.dry_run,
     };
-    let client = connect(globals).await?;
     let (response, json) = rpc::send(&client, request).await?;
     finish_write(&client, &json, &summary, response.metadata, globals).await
 }

@@ -43,6 +43,7 @@ const SERIAL: VerbField =
 const RESOURCE: VerbField =
     f("arn", "ARN", ArgKind::Required, "ARN of the resource, such as arn:aws:s3:::photos");
 const OWNER: VerbField = f("account_id", "ACCOUNT", ArgKind::Required, "12-digit ID of the owner");
+const YES: VerbField = f("", "yes", ArgKind::LocalFlag, "Do not ask for confirmation");
 
 const USERS: (&str, &[&str]) = ("users", &["user_name", "user_id", "arn", "create_date"]);
 const GROUPS: (&str, &[&str]) = ("groups", &["group_name", "group_id", "arn", "create_date"]);
@@ -66,7 +67,7 @@ verbs! {
                 "Region in which its writes are ordered [default: the directory's home region]"),
         ] NO_LIST;
     "account" "delete" "Delete an account and everything in it but its buckets (operators only)"
-        Account/DeleteAccount [ACCOUNT] NO_LIST;
+        Account/DeleteAccount [ACCOUNT, YES] NO_LIST;
     "account" "get" "Show an account"
         Account/GetAccount [ACCOUNT] NO_LIST;
     "account" "list" "List accounts (operators only)"
@@ -107,6 +108,7 @@ verbs! {
             RESOURCE,
             OWNER,
             f("claim_id", "CLAIM_ID", ArgKind::Required, "Claim ID, as shown by `resource get`"),
+            YES,
         ] NO_LIST;
 
     "user" "create" "Create a user\n\nWith --save-profile, also creates an access key."
