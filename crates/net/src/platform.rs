@@ -6,11 +6,12 @@ use std::{
     io,
     net::{IpAddr, SocketAddr},
     pin::Pin,
+    sync::LazyLock,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use rand::Rng;
-use tidegate_base::UnixMillis;
+use tidegate_base::{AgeClock, UnixMillis};
 use tidegate_replica::{NodeId, until_next_period};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -76,7 +77,8 @@ pub trait Platform: Send + Sync + fmt::Debug + 'static {
     fn real_wall(&self) -> UnixMillis {
         self.wall()
     }
-    /// Returns the monotonic time since an arbitrary start.
+    /// Returns the monotonic time since an arbitrary start. A machine's clock stops while it is
+    /// suspended, so a node wraps its platform in one that corrects this with an [`AgeClock`].
     fn monotonic(&self) -> Duration;
     /// Returns the time until the next multiple of `period` on the monotonic clock. Periodic tasks
     /// sleep for this long, so that they wake the node together.
@@ -105,6 +107,17 @@ pub fn random_id(platform: &dyn Platform) -> [u8; 16] {
     let mut bytes = [0; 16];
     platform.entropy(&mut bytes);
     bytes
+}
+
+/// Returns the monotonic time including suspensions, for the ages in a process that is not a node.
+pub fn age_clock_now() -> Duration {
+    static CLOCKS: LazyLock<(TokioPlatform, AgeClock)> = LazyLock::new(|| {
+        let platform = TokioPlatform::new();
+        let clock = AgeClock::new(platform.monotonic(), platform.wall());
+        (platform, clock)
+    });
+    let (platform, clock) = &*CLOCKS;
+    clock.now(|| platform.monotonic(), || platform.wall())
 }
 
 /// The production platform: TCP, the system clocks and the operating system's randomness.

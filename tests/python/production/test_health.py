@@ -2,6 +2,7 @@
 
 import pathlib
 import shutil
+import signal
 
 import grpc
 import pytest
@@ -109,12 +110,38 @@ def test_nodes_without_a_quorum_are_ready_until_the_hard_staleness_limit(cluster
     cluster.wait_ready(path="/readyz?voter")
 
 
-def test_node_with_a_wrong_clock_is_not_ready(cluster):
+def fake_wall_clock(**settings: str) -> dict[str, str]:
+    """Returns an environment in which libfaketime moves only the wall clock."""
     library = next(pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
     if library is None:
         pytest.skip("libfaketime is not installed")
-    env = {"LD_PRELOAD": str(library), "FAKETIME": "+60", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-    cluster.restart(3, env=env, wait=False)
+    return {"LD_PRELOAD": str(library), "FAKETIME_DONT_FAKE_MONOTONIC": "1", **settings}
+
+
+def test_staleness_includes_a_suspension_of_the_machine(cluster, tmp_path):
+    offset = tmp_path / "offset"
+    offset.write_text("+0")
+    env = fake_wall_clock(FAKETIME_TIMESTAMP_FILE=str(offset), FAKETIME_NO_CACHE="1")
+    cluster.restart(REPLICA, env=env, args=["--set", "limits.staleness_hard_ms=180000"])
+    read = ("--at", f"n{REPLICA}", "user", "list", "--consistency", "bounded:120s")
+    wait_until(lambda: cluster.tidegate(*read, code=None).returncode == 0, "a bounded read")
+
+    # To a process, a suspension is time that passes only on the wall clock.
+    cluster.kill(*VOTERS)
+    cluster.processes[REPLICA].send_signal(signal.SIGSTOP)
+    offset.write_text("+200")
+    cluster.processes[REPLICA].send_signal(signal.SIGCONT)
+    try:
+        assert "may be older than 120000 ms" in cluster.tidegate(*read, code=None).stderr
+        wait_for_failure(cluster, REPLICA, "/readyz", "exceeds the staleness limit")
+    finally:
+        cluster.kill(REPLICA)
+        cluster.start()
+        cluster.wait_ready(path="/readyz?voter")
+
+
+def test_node_with_a_wrong_clock_is_not_ready(cluster):
+    cluster.restart(3, env=fake_wall_clock(FAKETIME="+60"), wait=False)
     wait_for_unready(cluster, 3, "the clock of n3")
     wait_for_failure(cluster, 1, "/safe-to-stop", "not caught up: n3")
     assert [cluster.get(node, "/readyz")[0] for node in (1, 2, REPLICA)] == [200] * 3

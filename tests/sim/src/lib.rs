@@ -43,6 +43,7 @@ pub mod scenario;
 pub mod settings;
 pub mod shrink;
 mod spares;
+mod suspend;
 pub mod timeline;
 pub mod workload;
 pub mod world;

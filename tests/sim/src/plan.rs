@@ -95,8 +95,8 @@ pub enum Fault {
     Slow(NodeIndex, NodeIndex, Duration),
     /// A disk is full. No write becomes durable, and the node should reject new work.
     FullDisk(NodeIndex),
-    /// A node's monotonic clock jumps forward, as after a suspend, and its wall clock is stepped by
-    /// the given milliseconds.
+    /// A node's monotonic clock jumps forward, and its wall clock is stepped by the given
+    /// milliseconds.
     ClockJump(NodeIndex, Duration, i64),
     /// A node's clocks start to drift by the given parts per million.
     Drift(NodeIndex, i64),

@@ -20,7 +20,7 @@ use crate::{
     power_loss, region_loss,
     scenario::{ScenarioError, Script},
     settings::Settings,
-    spares,
+    spares, suspend,
     workload::{self, Observations, SharedObservations},
     world::{CLIENTS_HOST, KeyFiles, SimCluster},
     wrong_clocks,
@@ -100,6 +100,7 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
         Some(Script::Organizations) => return organizations::run(&mut sim, &mut cluster, seed),
         Some(Script::RegionLoss) => return Ok(region_loss::run(&mut sim, &mut cluster, seed)),
         Some(Script::Spares) => return Ok(spares::run(&mut sim, &mut cluster, seed)),
+        Some(Script::Suspend) => return Ok(suspend::run(&mut sim, &mut cluster, seed)),
         Some(Script::Membership) | None => {}
     }
     let min_writes = (WRITES_MIN * length.as_secs()).div_ceil(300);

@@ -45,6 +45,8 @@ pub enum Script {
     RegionLoss,
     /// A voter dies, and the spare in its region replaces it.
     Spares,
+    /// Each machine is suspended in turn, which stops its monotonic clock.
+    Suspend,
 }
 
 /// A parsed scenario file.

@@ -391,6 +391,13 @@ impl SimCluster {
         }
     }
 
+    /// Stops or restarts a host's monotonic clock at the real time `now`, as a suspension does.
+    pub(crate) fn set_clock_stopped(&self, node: u64, is_stopped: bool, now: Duration) {
+        if let Some(machine) = self.machines.get(&node) {
+            machine.skew.lock().set_stopped(is_stopped, now);
+        }
+    }
+
     fn others(&self, node: u64) -> Vec<u64> {
         self.machines.keys().copied().filter(|n| *n != node).collect()
     }

@@ -5,6 +5,7 @@
 //! compile, and are not rebuilt when it changes.
 
 mod account;
+mod age_clock;
 mod arn;
 mod percent;
 pub mod session_claims;
@@ -17,6 +18,7 @@ pub mod units;
 pub mod xml;
 
 pub use account::{AccountId, AccountIdError};
+pub use age_clock::AgeClock;
 pub use arn::{Arn, ArnError, ArnRef, PARTITIONS, path_and_name};
 pub use percent::{URI_RESERVED, has_valid_escapes, percent_decode};
 pub use tenancy::{Tenancy, TenantPart};

@@ -7,12 +7,13 @@ use std::{
     path::PathBuf,
     process::ExitCode,
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use clap::Subcommand;
 use parking_lot::Mutex;
 use tidegate_base::shell;
+use tidegate_net::platform::age_clock_now;
 use tokio::{net::TcpListener, sync::watch};
 
 use super::{BoxError, GlobalOptions, output, report::usage_error, shutdown_signal};
@@ -221,10 +222,9 @@ pub(crate) async fn run(
     let (sender, state) =
         watch::channel(CredentialState::Waiting("no node has responded yet".to_owned()));
     let mut ready = state.clone();
-    let start = Instant::now();
     let handler = move |request: http::HttpRequest| {
         let state = state.borrow().clone();
-        let response = endpoints.lock().handle(&request, &state, start.elapsed(), &mut random_hex);
+        let response = endpoints.lock().handle(&request, &state, age_clock_now(), &mut random_hex);
         async move { response }
     };
     print_instructions(&args, address);

@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tidegate_client::reason;
+use tidegate_net::platform::age_clock_now;
 use tidegate_proto::workload::v1::{
     GetRoleCredentialsRequest, GetRoleCredentialsResponse,
     workload_service_client::WorkloadServiceClient,
@@ -129,13 +130,13 @@ impl CredentialSource {
     /// Keeps `state` up to date forever. Credentials stay available until they expire if no node is
     /// reachable, but are withdrawn immediately if a node denies them.
     pub(crate) async fn run(mut self, state: watch::Sender<CredentialState>) {
-        let mut expires_at = tokio::time::Instant::now();
+        let mut expires_at = Duration::ZERO;
         loop {
             let pause = match self.fetch().await {
                 Ok(workload) => {
                     let lifetime = Duration::from_millis(workload.expires - workload.issued);
                     tracing::info!(key = workload.access_key_id, "refreshed role credentials");
-                    expires_at = tokio::time::Instant::now() + lifetime;
+                    expires_at = age_clock_now() + lifetime;
                     state.send_replace(CredentialState::Available(Arc::new(workload)));
                     if lifetime < self.duration {
                         self.rotate_every.min(SHORT_ROTATION)
@@ -151,7 +152,7 @@ impl CredentialSource {
                 Err(FetchError::Unreachable(reason)) => {
                     tracing::warn!(reason, "failed to fetch role credentials from any node");
                     let has_credentials = matches!(&*state.borrow(), CredentialState::Available(_));
-                    if !has_credentials || tokio::time::Instant::now() >= expires_at {
+                    if !has_credentials || age_clock_now() >= expires_at {
                         state.send_replace(CredentialState::Waiting(reason));
                     }
                     RETRY_DELAY

@@ -1,8 +1,10 @@
 //! A node's wall clock, which is compared with its peers' and can be set in development mode.
 //!
-//! It wraps the platform's wall clock, so sessions, quarantines and timestamps all follow it. The
-//! monotonic clock is unchanged: timeouts, liveness and staleness bounds measure real time.
+//! It wraps the platform's wall clock, so sessions, quarantines and timestamps all follow it.
 //! Comparisons with peers always use the machines' own clocks.
+//!
+//! Its monotonic clock is an [`AgeClock`], so staleness bounds, caches and timeouts measure real
+//! time even if the machine was suspended.
 
 mod offsets;
 
@@ -15,7 +17,7 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use parking_lot::RwLock;
-use tidegate_base::{Timeout, UnixMillis};
+use tidegate_base::{AgeClock, Timeout, UnixMillis};
 use tidegate_model::record::{Cluster, VirtualClock};
 use tidegate_replica::NodeId;
 
@@ -27,14 +29,15 @@ use self::offsets::{LocalTime, Offsets};
 /// How long a starting node waits for its first readings before it assumes that it is partitioned.
 const WARM_UP: Timeout = Timeout::from_secs(1);
 
-/// A platform whose wall clock can be set.
+/// A platform whose wall clock can be set, and whose monotonic clock counts suspensions.
 #[derive(Debug)]
 pub struct ClusterClock {
     inner: Arc<dyn Platform>,
+    ages: AgeClock,
     virtual_clock: ArcSwapOption<VirtualClock>,
     me: NodeId,
     offsets: RwLock<Offsets>,
-    /// The monotonic time at which this node started to read its peers' clocks.
+    /// The running time at which this node started to read its peers' clocks.
     measuring_since: OnceLock<Duration>,
 }
 
@@ -42,12 +45,20 @@ impl ClusterClock {
     /// Creates a clock that follows the system clock until a virtual clock is set.
     pub fn new(inner: Arc<dyn Platform>, me: NodeId) -> Self {
         Self {
+            ages: AgeClock::new(inner.monotonic(), inner.wall()),
             inner,
             virtual_clock: ArcSwapOption::empty(),
             me,
             offsets: RwLock::new(Offsets::new(me)),
             measuring_since: OnceLock::new(),
         }
+    }
+
+    /// Returns a monotonic time that ignores the wall clock, and stops while the machine is
+    /// suspended. Use it to detect steps of the wall clock, and for waits that must not end early.
+    /// Never use it for an age, or compare it with [`Platform::monotonic`].
+    pub fn running_time(&self) -> Duration {
+        self.inner.monotonic()
     }
 
     fn local_time(&self) -> LocalTime {
@@ -130,7 +141,7 @@ impl Platform for ClusterClock {
     }
 
     fn monotonic(&self) -> Duration {
-        self.inner.monotonic()
+        self.ages.now(|| self.inner.monotonic(), || self.inner.wall())
     }
 
     fn entropy(&self, buffer: &mut [u8]) {
@@ -169,7 +180,7 @@ mod tests {
         let development = Cluster { development: true, ..cluster };
         clock.follow(Some(&development));
         assert_eq!(clock.wall(), UnixMillis(42));
-        let now = clock.monotonic();
+        let now = clock.running_time();
         clock.record(NodeId(2), Reading { time: clock.real_wall(), sent: now, received: now });
         assert_eq!(clock.confirmed_wall(&[NodeId(1), NodeId(2)]), Some(UnixMillis(42)));
         assert!(clock.real_wall().0 > 42, "signatures use the system clock");

@@ -11,16 +11,16 @@ impl Cluster {
     /// Rejects a view whose state of `groups` is older than `limits.staleness_hard_ms`.
     ///
     /// `freshness` must have been loaded before the view. Until a group's home region first
-    /// responds, the age is the wall-clock time since the previous run last knew it was fresh.
+    /// responds, the age is the time since the previous run last knew it was fresh, or the uptime.
     pub fn check_staleness_ceiling(
         &self,
         freshness: &BTreeMap<GroupId, Duration>,
         groups: &[GroupId],
     ) -> Result<(), ServiceError> {
         let hard = Duration::from_millis(self.config.limits.staleness_hard_ms);
-        let since_previous_run = || self.staleness_since_previous_run();
+        let unconfirmed = || self.staleness_since_previous_run().unwrap_or_else(|| self.uptime());
         let staleness = max_staleness(freshness, self.platform.monotonic(), groups);
-        if staleness.or_else(since_previous_run).is_some_and(|age| age > hard) {
+        if staleness.unwrap_or_else(unconfirmed) > hard {
             let (node, seconds) = (self.me, hard.as_secs());
             let message = format!("the view of {node} exceeds the staleness limit of {seconds} s");
             return Err(ServiceError::new(Reason::TooStale, message).with_detail("node", node));
@@ -28,9 +28,15 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the wall-clock time since the previous run last knew that its view was fresh.
+    /// Returns the time since the previous run last knew that its view was fresh. It keeps growing
+    /// if the wall clock is set back.
     pub fn staleness_since_previous_run(&self) -> Option<Duration> {
         let at = self.fresh_before_start?;
-        Some(Duration::from_millis(self.platform.real_wall().0.saturating_sub(at.0)))
+        let by_wall = Duration::from_millis(self.platform.real_wall().0.saturating_sub(at.0));
+        Some(by_wall.max(self.uptime()))
+    }
+
+    fn uptime(&self) -> Duration {
+        self.platform.monotonic().saturating_sub(self.health.started)
     }
 }

@@ -76,7 +76,7 @@ impl<'a> Decider<'a> {
         };
         let checkpoint = shared.current().map_err(DecideError::Unavailable)?;
         let (moment, replica) = (shared.now(), &checkpoint.replica);
-        let now = replica.now(moment.unix_millis());
+        let now = replica.now(shared.wall());
         replica.check_credentials(now).map_err(DecideError::Unavailable)?;
         let limit = bound.min(shared.max_staleness).min(replica.staleness_limit());
         let staleness = match checkpoint.freshness.map(|freshness| freshness.staleness(moment)) {

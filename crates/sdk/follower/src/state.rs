@@ -10,7 +10,7 @@ use std::{
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
-use tidegate_base::UnixMillis;
+use tidegate_base::{AgeClock, UnixMillis};
 use tidegate_client::{Client, token_covers};
 use tidegate_policy::Context;
 use tidegate_service::{Caller, DetailLevel, Reason, ServiceError, follower::Replica};
@@ -18,41 +18,16 @@ use tokio::time::Instant;
 
 use crate::{decision::Source, tokens::CoveredTokens, uses::Uses};
 
-/// A reading of both clocks.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment {
-    pub(crate) monotonic: Instant,
-    pub(crate) wall: SystemTime,
-}
-
-impl Moment {
-    pub(crate) fn now(client: &Client) -> Self {
-        Self { monotonic: Instant::now(), wall: client.now() }
-    }
-
-    /// Returns the longer of the two clocks' intervals. The monotonic clock stops while the machine
-    /// is suspended, and the wall clock can be set back.
-    fn since(self, earlier: Self) -> Duration {
-        let wall = self.wall.duration_since(earlier.wall).unwrap_or_default();
-        self.monotonic.saturating_duration_since(earlier.monotonic).max(wall)
-    }
-
-    pub(crate) fn unix_millis(self) -> UnixMillis {
-        let since = self.wall.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        UnixMillis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
-    }
-}
-
-/// A node's staleness bound, and a moment before the node read it.
+/// A node's staleness bound, and a time on [`Shared::now`] before the node read it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Freshness {
     pub(crate) bound: Duration,
-    pub(crate) pinged: Moment,
+    pub(crate) pinged: Duration,
 }
 
 impl Freshness {
-    pub(crate) fn staleness(self, now: Moment) -> Duration {
-        self.bound.saturating_add(now.since(self.pinged))
+    pub(crate) fn staleness(self, now: Duration) -> Duration {
+        self.bound.saturating_add(now.saturating_sub(self.pinged))
     }
 }
 
@@ -81,6 +56,8 @@ pub(crate) struct Checkpoint {
 pub(crate) struct Shared {
     /// The client with the current credentials. It has no tokens.
     pub(crate) client: ArcSwap<Client>,
+    started: Instant,
+    ages: AgeClock,
     pub(crate) max_staleness: Duration,
     pub(crate) checkpoint: ArcSwapOption<Checkpoint>,
     /// Set while the follower has lost access, or is too old for its account.
@@ -99,10 +76,17 @@ pub(crate) fn shut_down() -> ServiceError {
     ServiceError::new(Reason::NotReady, "the follower has been shut down")
 }
 
+fn wall(client: &Client) -> UnixMillis {
+    let since = client.now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    UnixMillis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+}
+
 impl Shared {
     pub(crate) fn new(client: &Client, max_staleness: Duration) -> Self {
         Self {
             client: ArcSwap::from_pointee(client.empty_session()),
+            started: Instant::now(),
+            ages: AgeClock::new(Duration::ZERO, wall(client)),
             max_staleness,
             checkpoint: ArcSwapOption::empty(),
             revocation: ArcSwapOption::empty(),
@@ -116,8 +100,14 @@ impl Shared {
         }
     }
 
-    pub(crate) fn now(&self) -> Moment {
-        Moment::now(&self.client.load())
+    /// Returns the monotonic time, including suspensions of the machine.
+    pub(crate) fn now(&self) -> Duration {
+        self.ages.now(|| self.started.elapsed(), || self.wall())
+    }
+
+    /// Returns the time on the client's wall clock.
+    pub(crate) fn wall(&self) -> UnixMillis {
+        wall(&self.client.load())
     }
 
     /// Returns the latest checkpoint, unless the follower must not decide.
@@ -145,24 +135,5 @@ impl Shared {
     pub(crate) fn covers(&self, checkpoint: &Checkpoint, token: &str) -> bool {
         let is_confirmed = self.tokens.lock().covers(checkpoint.number, token);
         is_confirmed || (!self.is_connected() && token_covers(&checkpoint.source.token, token))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn staleness_follows_the_clock_that_advanced_more() {
-        let seconds = Duration::from_secs;
-        let start = Instant::now();
-        let at = |monotonic, wall| Moment {
-            monotonic: start + seconds(monotonic),
-            wall: SystemTime::UNIX_EPOCH + seconds(wall),
-        };
-        let freshness = Freshness { bound: seconds(1), pinged: at(0, 100) };
-        assert_eq!(freshness.staleness(at(5, 105)), seconds(6));
-        assert_eq!(freshness.staleness(at(5, 0)), seconds(6), "the wall clock was set back");
-        assert_eq!(freshness.staleness(at(5, 200)), seconds(101), "the machine was suspended");
     }
 }

@@ -9,10 +9,7 @@ use tidegate_proto::follower::v1::{self as pb, FollowRequest};
 use tidegate_service::follower::{TOKENS_PER_MESSAGE_MAX, USES_PER_MESSAGE_MAX};
 use tokio::sync::oneshot;
 
-use crate::{
-    state::Moment,
-    uses::{Use, Uses},
-};
+use crate::uses::{Use, Uses};
 
 /// Maximum number of unanswered pings whose send times are kept.
 const PINGS_MAX: usize = 64;
@@ -33,7 +30,7 @@ pub(crate) struct TokenQuery {
 #[derive(Debug)]
 pub(crate) struct Exchange {
     /// Send times, starting with the latest ping that a checkpoint has named.
-    pings: VecDeque<(u64, Moment)>,
+    pings: VecDeque<(u64, Duration)>,
     last_ping: u64,
     pub(crate) is_ping_due: bool,
     /// The checkpoint to acknowledge, or 0.
@@ -45,13 +42,13 @@ pub(crate) struct Exchange {
     /// Reported uses. The node has received them once a checkpoint names `uses_ping`.
     unconfirmed_uses: Vec<Use>,
     uses_ping: Option<u64>,
-    last_report: Option<Moment>,
+    last_report: Option<Duration>,
     has_sent_final_report: bool,
 }
 
 impl Exchange {
     /// `now` must precede the stream's first message, which counts as ping 0.
-    pub(crate) fn new(now: Moment) -> Self {
+    pub(crate) fn new(now: Duration) -> Self {
         Self {
             pings: VecDeque::from([(0, now)]),
             last_ping: 0,
@@ -76,7 +73,7 @@ impl Exchange {
         &mut self,
         uses: &mut Uses,
         flush: bool,
-        now: Moment,
+        now: Duration,
     ) -> FollowRequest {
         let count = self.unsent_tokens.len().min(TOKENS_PER_MESSAGE_MAX);
         let mut message = FollowRequest {
@@ -102,13 +99,17 @@ impl Exchange {
     }
 
     /// Continues the current report, or starts one if it is due.
-    fn add_uses(&mut self, message: &mut FollowRequest, uses: &mut Uses, flush: bool, now: Moment) {
+    fn add_uses(
+        &mut self,
+        message: &mut FollowRequest,
+        uses: &mut Uses,
+        flush: bool,
+        now: Duration,
+    ) {
         if self.unsent_uses.is_empty() {
             let is_due = flush
                 || uses.len() >= USES_PER_MESSAGE_MAX
-                || self
-                    .last_report
-                    .is_none_or(|last| now.monotonic >= last.monotonic + REPORT_INTERVAL);
+                || self.last_report.is_none_or(|last| now >= last + REPORT_INTERVAL);
             if !is_due {
                 return;
             }
@@ -140,7 +141,7 @@ impl Exchange {
     }
 
     /// Records that the node has received `ping`. Returns a moment no later than its send time.
-    pub(crate) fn confirm(&mut self, ping: u64) -> Option<Moment> {
+    pub(crate) fn confirm(&mut self, ping: u64) -> Option<Duration> {
         if self.uses_ping.take_if(|needed| ping >= *needed).is_some() {
             self.unconfirmed_uses.clear();
         }
@@ -184,36 +185,26 @@ impl Exchange {
 
 #[cfg(test)]
 mod tests {
-    use std::time::SystemTime;
-
-    use tokio::time::Instant;
-
     use super::*;
 
-    /// Returns a clock that counts seconds.
-    fn clock() -> impl Fn(u64) -> Moment {
-        let start = Instant::now();
-        move |seconds| {
-            let elapsed = Duration::from_secs(seconds);
-            Moment { monotonic: start + elapsed, wall: SystemTime::UNIX_EPOCH + elapsed }
-        }
+    fn at(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
     }
 
     #[test]
     fn a_ping_is_never_dated_later_than_it_was_sent() {
-        let at = clock();
         let mut exchange = Exchange::new(at(0));
         for second in 1..=100 {
             exchange.is_ping_due = true;
             assert_eq!(exchange.next_message(&mut Uses::default(), false, at(second)).ping, second);
         }
-        let mut sent = |ping| exchange.confirm(ping).map(|sent| sent.unix_millis().0 / 1000);
+        let mut sent = |ping| exchange.confirm(ping).map(|sent| sent.as_secs());
         assert_eq!([0, 7, 7, 90, 6].map(&mut sent), [Some(0), Some(7), Some(7), Some(63), None]);
     }
 
     #[test]
     fn uses_are_kept_until_the_node_has_received_them() {
-        let (at, mut uses) = (clock(), Uses::default());
+        let mut uses = Uses::default();
         let mut exchange = Exchange::new(at(0));
         uses.insert(("AIDA1".into(), "s3"));
         let report = exchange.next_message(&mut uses, false, at(10));
@@ -231,7 +222,7 @@ mod tests {
 
     #[test]
     fn a_report_is_complete_only_with_its_last_message() {
-        let (at, mut uses) = (clock(), Uses::default());
+        let mut uses = Uses::default();
         let mut exchange = Exchange::new(at(0));
         for number in 0..=USES_PER_MESSAGE_MAX {
             uses.insert((format!("AIDA{number}").into(), "s3"));
@@ -248,7 +239,6 @@ mod tests {
 
     #[test]
     fn callers_share_one_question_about_a_token() {
-        let at = clock();
         let mut exchange = Exchange::new(at(0));
         let answers = ["a", "a", "b", "c"].map(|token| {
             let (reply, answer) = oneshot::channel();

@@ -128,7 +128,7 @@ impl Task {
             let mut progress = Progress {
                 address: client.address(node).to_owned(),
                 exchange: Exchange::new(started),
-                opened: started.monotonic,
+                opened: Instant::now(),
                 has_checkpoint: false,
                 is_snapshot: false,
                 is_revoked: false,

@@ -224,21 +224,20 @@ impl ClockMonitor {
 
 fn spawn_read(cluster: &Cluster, peer: NodeId) -> JoinHandle<()> {
     let (peers, clock) = (Arc::clone(cluster.peers()), Arc::clone(cluster.clock()));
-    let platform = Arc::clone(&cluster.platform);
     tokio::spawn(async move {
-        let sent = platform.monotonic();
+        let sent = clock.running_time();
         let response = peers.call(peer, ROUND_TRIP_MAX, |mut client| async move {
             client.read_clock(ReadClockRequest {}).await
         });
         match response.await {
             Ok(response) => {
-                let (time, received) = (UnixMillis(response.time), platform.monotonic());
+                let (time, received) = (UnixMillis(response.time), clock.running_time());
                 clock.record(peer, Reading { time, sent, received });
                 peers.silences().record_response(peer);
             }
             Err(error) => {
                 tracing::debug!(%peer, %error, "failed to read a peer's clock");
-                peers.silences().record_failure(peer, platform.monotonic());
+                peers.silences().record_failure(peer, clock.running_time());
             }
         }
     })

@@ -31,6 +31,10 @@ pub(super) struct Skew {
     since: Duration,
     /// Milliseconds by which the wall clock is set wrong, in addition to `wall`.
     pub(super) error_ms: i64,
+    /// When the monotonic clock stopped, while the machine is suspended.
+    stopped_at: Option<Duration>,
+    /// The time that the monotonic clock has missed in earlier suspensions.
+    missed: Duration,
 }
 
 impl Skew {
@@ -58,6 +62,20 @@ impl Skew {
         let offset = Duration::from_millis(wall_ms.unsigned_abs());
         self.wall = if wall_ms < 0 { self.wall.saturating_sub(offset) } else { self.wall + offset };
         self.wall = self.wall.min(AHEAD_MAX);
+    }
+
+    /// Stops or restarts the monotonic clock. The wall clock keeps running.
+    pub(super) fn set_stopped(&mut self, is_stopped: bool, now: Duration) {
+        if let Some(stopped_at) = self.stopped_at {
+            self.missed += now.saturating_sub(stopped_at);
+        }
+        self.stopped_at = is_stopped.then_some(now);
+    }
+
+    /// Returns the monotonic clock's reading at the real time `now`.
+    fn monotonic_at(&self, now: Duration) -> Duration {
+        let now = self.stopped_at.unwrap_or(now);
+        (now + self.monotonic_ahead(now)).saturating_sub(self.missed)
     }
 
     fn monotonic_ahead(&self, now: Duration) -> Duration {
@@ -137,8 +155,7 @@ impl Platform for SimPlatform {
     }
 
     fn monotonic(&self) -> Duration {
-        let now = elapsed();
-        self.started + now + self.skew.lock().monotonic_ahead(now)
+        self.started + self.skew.lock().monotonic_at(elapsed())
     }
 
     fn entropy(&self, buffer: &mut [u8]) {

@@ -8,7 +8,7 @@ use tidegate_gateway_protocol::{
     s3::{Head, bucket},
     signature::Signature,
 };
-use tokio::time::Instant;
+use tidegate_net::platform::age_clock_now;
 
 use super::{bucket_arn, registry::is_active};
 use crate::{
@@ -30,20 +30,20 @@ pub(crate) struct UploadTarget<'a> {
     head: &'a Head,
     /// The uploader's account, or `None` if it is anonymous.
     account: Option<&'a str>,
-    started: Instant,
+    started: Duration,
     started_at: UnixMillis,
 }
 
 impl<'a> UploadTarget<'a> {
     pub(crate) fn new(cx: &'a RequestContext, head: &'a Head, decisions: &'a Decisions) -> Self {
         let account = decisions.signer.as_ref().map(|signer| signer.account_id.as_str());
-        Self { cx, head, account, started: Instant::now(), started_at: now() }
+        Self { cx, head, account, started: age_clock_now(), started_at: now() }
     }
 
     /// Fails unless the upload is still authorized, and the bucket is the uploader's own or is
     /// older than the upload.
     pub(crate) async fn check(&self, signature: Option<&Signature>) -> Result<(), Error> {
-        if self.started.elapsed() < UNCHECKED_DURATION {
+        if age_clock_now().saturating_sub(self.started) < UNCHECKED_DURATION {
             return Ok(());
         }
         Box::pin(authorize::reauthorize(self.cx, signature)).await?;

@@ -1,6 +1,6 @@
 //! Compares this node's wall clock with those of its peers.
 //!
-//! Each reading of a peer's clock is anchored to the local monotonic clock, so it yields an
+//! Each reading of a peer's clock is anchored to the local running time, so it yields an
 //! estimate of the peer's time at any later moment. A step of the local wall clock is therefore
 //! detected by the next comparison, without waiting for another reading. See
 //! `docs/adr/0026-confirm-clocks-with-a-majority-of-voters.md`.
@@ -22,9 +22,9 @@ pub const ROUND_TRIP_MAX: Duration = Duration::from_secs(5);
 pub struct Reading {
     /// The time that the peer reported.
     pub time: UnixMillis,
-    /// The local monotonic time at which the request was sent.
+    /// The local running time at which the request was sent.
     pub sent: Duration,
-    /// The local monotonic time at which the response arrived.
+    /// The local running time at which the response arrived.
     pub received: Duration,
 }
 

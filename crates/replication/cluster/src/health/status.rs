@@ -31,7 +31,8 @@ pub fn voter_status(cluster: &Cluster, caller: NodeId) -> ReadVoterStatusRespons
         node: node.0,
         millis: u64::try_from(length.as_millis()).unwrap_or(u64::MAX),
     };
-    status.silences = cluster.peers.silences().list(now).into_iter().map(to_silence).collect();
+    let silences = cluster.peers.silences().list(cluster.clock.running_time());
+    status.silences = silences.into_iter().map(to_silence).collect();
     env!("CARGO_PKG_VERSION").clone_into(&mut status.version);
     if view.directory.node(cluster.me.0).is_some_and(|node| node.spare.is_some()) {
         let limit = SPARE_STALENESS + Duration::from_millis(cluster.config.gossip.probe_ms);

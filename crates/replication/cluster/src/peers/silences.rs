@@ -11,7 +11,7 @@ use tidegate_replica::NodeId;
 /// The voters whose last request failed.
 #[derive(Debug, Default)]
 pub struct Silences {
-    /// The monotonic time of the first failure since the last response.
+    /// The running time of the first failure since the last response.
     since: Mutex<BTreeMap<NodeId, Duration>>,
 }
 
@@ -21,7 +21,7 @@ impl Silences {
         self.since.lock().remove(&peer);
     }
 
-    /// Records that a request to `peer` failed at the monotonic time `now`.
+    /// Records that a request to `peer` failed at the running time `now`.
     pub fn record_failure(&self, peer: NodeId, now: Duration) {
         self.since.lock().entry(peer).or_insert(now);
     }

@@ -44,7 +44,7 @@ struct Writer {
     usage: Arc<Usage>,
     /// The monotonic and wall-clock times of the last periodic flush.
     flushed: (Duration, u64),
-    /// The monotonic and system times of the last tick.
+    /// The running and system times of the last tick.
     ticked: (Duration, u64),
     /// Set while the buffer may contain times from a wrong clock.
     is_misdated: bool,
@@ -94,7 +94,7 @@ impl Writer {
     fn new(cluster: Arc<Cluster>, usage: Arc<Usage>) -> Self {
         let platform = &cluster.platform;
         let flushed = (platform.monotonic(), platform.wall().0);
-        let ticked = (platform.monotonic(), platform.real_wall().0);
+        let ticked = (cluster.clock().running_time(), platform.real_wall().0);
         Self {
             cluster,
             usage,
@@ -156,9 +156,9 @@ impl Writer {
     /// jumped, moves the buffered uses to `now`, which is no earlier than they really were.
     fn check_clock(&mut self, now: u64) -> bool {
         let platform = &self.cluster.platform;
-        let ticked = (platform.monotonic(), platform.real_wall().0);
-        let (monotonic, system) = core::mem::replace(&mut self.ticked, ticked);
-        let expected = Duration::from_millis(system) + ticked.0.saturating_sub(monotonic);
+        let ticked = (self.cluster.clock().running_time(), platform.real_wall().0);
+        let (running, system) = core::mem::replace(&mut self.ticked, ticked);
+        let expected = Duration::from_millis(system) + ticked.0.saturating_sub(running);
         let has_jumped = expected.abs_diff(Duration::from_millis(ticked.1)) > OFFSET_MAX;
         let groups = clock_status::compare(&self.cluster);
         let is_skewed = groups.iter().any(|group| group.agreement.is_skewed());

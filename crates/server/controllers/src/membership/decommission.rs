@@ -44,7 +44,7 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The progress of a leaving node that has no votes.
 struct Handover {
-    /// The monotonic time at which this leader first saw it without votes.
+    /// The running time at which this leader first saw it without votes.
     started: Duration,
     /// The directory's position at that time.
     position: u64,
@@ -202,7 +202,7 @@ async fn remove_departed(
     let candidates = view.directory.nodes().filter(|n| n.state == node_state::LEAVING);
     let candidates: Vec<u64> = candidates.map(|n| n.id).filter(|n| !is_member(view, *n)).collect();
     leaving.retain(|node, _| candidates.contains(node));
-    let now = cluster.platform.monotonic();
+    let now = cluster.clock().running_time();
     for node in candidates {
         let new = || Handover { started: now, position: directory, written: Clock::default() };
         let handover = leaving.entry(node).or_insert_with(new);

@@ -64,7 +64,7 @@ impl Controller for Spares {
             directory: &view.directory,
             statuses: &statuses,
             has_keys: &has_keys,
-            now: cluster.platform.monotonic(),
+            now: cluster.clock().running_time(),
         };
         let step = self.planner.next_step(&observation);
         if let Some(step) = step.filter(|_| is_in_charge(cluster, &cluster.views.load())) {

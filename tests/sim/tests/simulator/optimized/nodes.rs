@@ -246,3 +246,11 @@ fn wrong_clocks_do_not_poison_raft_groups() {
         assert!(stdout.contains(outcome), "no {outcome}:\n{stdout}");
     }
 }
+
+#[test]
+#[ignore = "integration tier"]
+fn staleness_bounds_include_suspensions() {
+    let scenario = "scenarios/suspend.toml";
+    let [output] = run_parallel([&["--shrink", "0", "--scenario", scenario, "--seed", "0"]]);
+    assert!(output.status.success(), "{}", stdout_text(&output));
+}

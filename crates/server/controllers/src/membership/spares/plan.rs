@@ -21,7 +21,7 @@ pub(super) struct Observation<'a> {
     pub(super) statuses: &'a Statuses,
     /// Returns true if a spare has proved that it has the sealing key.
     pub(super) has_keys: &'a (dyn Fn(u64) -> bool + Sync),
-    /// The monotonic time.
+    /// The running time.
     pub(super) now: Duration,
 }
 
