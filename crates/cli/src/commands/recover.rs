@@ -1,6 +1,8 @@
 //! `tidegate cluster recover`: shows the recovery plan and its possible data loss, and executes it
 //! with `--yes`.
 
+mod history;
+
 use std::{
     path::{Path, PathBuf},
     process::ExitCode,
@@ -18,10 +20,11 @@ use tidegate_proto::membership::v1::{
     RecoverClusterWithKeyRequest, RecoverClusterWithKeyResponse, RecoveryPlan,
 };
 
+use self::history::History;
 use super::{
     BoxError, GlobalOptions, call, connect,
     human::{new_table, render_table},
-    output::{print_result, proto_to_json},
+    output::{notice, print_result, proto_to_json},
     report::usage_error,
     verbs::Verb,
 };
@@ -74,6 +77,8 @@ fn to_text(response: &RecoverClusterResponse, has_recovery_key: bool) -> String 
     if !lost.is_empty() {
         let evicted = if executed { "Evicted" } else { "To be evicted" };
         text.extend([evicted, ": ", &lost.join(" "), "\n"]);
+        text += "Waits stop counting the old voters, so make sure that they are down. They count \
+                 any other of these nodes until it returns or you decommission it.\n";
     }
     text += if executed { "Possible data loss:\n" } else { "Possible permanent data loss:\n" };
     for loss in &response.losses {
@@ -150,6 +155,7 @@ async fn recover_with_key(
     profile: &Profile,
     key: &RecoveryKey,
     mut request: RecoverClusterRequest,
+    history: &History,
     globals: &GlobalOptions,
 ) -> Result<RecoverClusterResponse, BoxError> {
     // The node ignores the request's ordinary signature.
@@ -170,6 +176,7 @@ async fn recover_with_key(
     let client = profile::connect_with(profile, &endpoints, credentials, retries).await?;
     let preview = RecoverClusterRequest { execute: false, ..request.clone() };
     let plan = send_with_key(&client, key, &preview).await?;
+    history.check(&plan)?;
     if !request.execute {
         return Ok(plan);
     }
@@ -189,13 +196,27 @@ pub(crate) async fn run(
     let profile = profile::read(&globals.profile)?;
     let explicit_key = matches.get_one::<String>("recovery-key").map(PathBuf::from);
     let path = explicit_key.or_else(|| profile.recovery_key.clone());
+    let mut history = History::read(&globals.profile)?;
     // Without `--yes`, the request only returns a plan.
+    let request: RecoverClusterRequest = call::request(verb, matches, globals)?;
     let response = if let Some(path) = &path {
-        let (key, request) = (read_key(path)?, call::request(verb, matches, globals)?);
-        recover_with_key(&profile, &key, request, globals).await?
+        recover_with_key(&profile, &read_key(path)?, request, &history, globals).await?
     } else {
-        call::execute(&connect(globals).await?, verb, matches, globals).await?.transcode_to()?
+        let client = connect(globals).await?;
+        let plan =
+            client.send(&RecoverClusterRequest { execute: false, ..request.clone() }).await?;
+        history.check(&plan)?;
+        if request.execute {
+            call::execute(&client, verb, matches, globals).await?.transcode_to()?
+        } else {
+            plan
+        }
     };
+    if response.executed
+        && let Err(error) = history.record(&response)
+    {
+        notice!("warning: the recovery has finished, but recording it failed: {error}");
+    }
     let json = proto_to_json("tidegate.membership.v1.RecoverClusterResponse", &response)?;
     print_result(globals.output, &json, || to_text(&response, path.is_some()))?;
     Ok(ExitCode::SUCCESS)

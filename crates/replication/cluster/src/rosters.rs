@@ -3,6 +3,8 @@
 //!
 //! The same exchange carries the voters' signed positions, which show a node that it is stuck.
 
+pub(crate) mod stored;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -130,6 +132,7 @@ fn accept(cluster: &Cluster, from: NodeId, rosters: &[Bytes]) {
         if let Some(roster) = verifier.verify(from, &signed) {
             let Placement { voters, .. } = &roster.placement;
             tracing::info!(%from, ?voters, "learned the directory's voters from a signed roster");
+            stored::save(&cluster.store, &cluster.views, &signed);
             cluster.views.overlay(signed.version(), roster);
         } else if is_recovered {
             cluster.attestation.report_unknown_signer(from, signed.signer);
@@ -144,6 +147,7 @@ fn accept_unverified(cluster: &Cluster, from: NodeId, signed: &SignedRoster) {
         && let Ok(roster) = Roster::decode(signed.roster.clone())
     {
         let members: Vec<u64> = roster.placement.members().collect();
+        stored::save(&cluster.store, &cluster.views, signed);
         cluster.views.overlay(signed.version(), roster);
         let view = cluster.views.load();
         let is_voter = |node: &u64| view.directory.is_trusted_voter(*node, GroupId::DIRECTORY);

@@ -57,6 +57,7 @@ impl Cluster {
         let seed = new_seed(platform.as_ref());
         let (link, metrics) = (Arc::new(LinkModel::new(config.node)), Arc::new(Metrics::new()));
         let views = Arc::new(Views::new(view, Arc::clone(&platform)));
+        crate::rosters::stored::restore(&store, &views, config.resync)?;
         let dialer = new_dialer(&config, &platform, tls.clone(), &views, &cluster_key);
         let peers = Arc::new(new_peers(&config, &region, dialer, &link));
         let (gossip, queues) = Gossip::new();

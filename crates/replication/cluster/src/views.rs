@@ -17,8 +17,8 @@ use tidegate_net::platform::Platform;
 /// A generation of the directory and a position in it.
 pub(crate) type DirectoryVersion = (u32, u64);
 
-/// A verified roster that is newer than this node's directory. It is not stored, because peers send
-/// it again after a restart.
+/// A verified roster that is newer than this node's directory. Peers send it again after a restart,
+/// so it is stored only if it is from a recovery that this node has missed.
 #[derive(Debug)]
 struct Overlay {
     version: DirectoryVersion,

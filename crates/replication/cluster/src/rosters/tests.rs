@@ -6,6 +6,7 @@ use tidegate_authn::NodeKey;
 use tidegate_model::record::SigningKey;
 use tidegate_net::platform::TokioPlatform;
 use tidegate_proto::membership::v1::PlannedGroup;
+use tidegate_store::{Committer, Engine, MemoryEngine, NodeStore};
 
 use super::*;
 use crate::views::Views;
@@ -105,4 +106,23 @@ fn roster_applies_until_the_directory_catches_up() {
     assert_eq!(voters_at(19), [3, 4], "n1 has left, and n2 stays revoked");
     assert_eq!(views.replicated_directory(), view().directory);
     assert_eq!(voters_at(20), [1, 3], "the replicated records apply again");
+}
+
+#[tokio::test]
+async fn roster_of_a_missed_recovery_survives_a_restart() {
+    let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
+    let store = NodeStore::open(Arc::clone(&engine), Committer::inline(engine)).unwrap();
+    let start = |is_resync| {
+        let views = Views::new(view(), Arc::new(TokioPlatform::new()));
+        stored::restore(&store, &views, is_resync).unwrap();
+        views
+    };
+    let version_after_start = |is_resync| start(is_resync).load_with_version().1;
+    stored::save(&store, &start(false), &signed(1, (0, 11)));
+    assert_eq!(version_after_start(false), (0, 0), "peers send an ordinary roster again");
+    stored::save(&store, &start(false), &signed(4, (1, 5)));
+    stored::save(&store, &start(false), &signed(4, (1, 3)));
+    assert_eq!(version_after_start(false), (1, 5));
+    assert_eq!(start(false).load().generation_ends(GroupId::DIRECTORY), [1]);
+    assert_eq!([true, false].map(version_after_start), [(0, 0); 2], "a resync deletes it");
 }
