@@ -38,12 +38,11 @@ def replace_a_voter_with_a_spare(operator: Operator, application: Application) -
     cluster.tidegate("cluster", "set-spare", SPARE, "--after", "5s")
     operator.lead_from(3)
     cluster.kill(3)
-    wait_until(lambda: 3 not in roles(cluster), "the eviction of n3")
+    wait_until(lambda: roles(cluster)[3] == "replica", "the end of the swap")
     assert voters(cluster) == {(1, 2, SPARE)}
     application.verify("let the spare replace a killed leader")
 
     operator.start(3)
-    wait_until(lambda: roles(cluster).get(3) == "replica", "n3 to return as a read replica")
     operator.wait_for(3, "ready")
     application.verify("start the replaced voter")
 

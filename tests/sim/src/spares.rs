@@ -61,6 +61,11 @@ fn is_swapping(cluster: &DescribeClusterResponse) -> bool {
     cluster.spares.iter().any(|spare| spare.replaces != 0)
 }
 
+fn has_vote(cluster: &DescribeClusterResponse, node: u64) -> bool {
+    let mut groups = cluster.groups.iter();
+    groups.any(|group| group.voters.contains(&node) || group.leaving.contains(&node))
+}
+
 fn is_member(cluster: &DescribeClusterResponse, node: u64) -> bool {
     cluster.nodes.iter().any(|member| member.id == node)
 }
@@ -203,7 +208,7 @@ impl Run<'_, '_> {
             self.start(spare);
             if is_canceled {
                 counts.add("swaps canceled", 1);
-            } else if is_member(&cluster, victim) {
+            } else if has_vote(&cluster, victim) {
                 // The spare votes in only some Raft groups, and its region has no other spare.
                 counts.add("swaps that ended halfway", 1);
                 self.start(victim);
@@ -216,12 +221,17 @@ impl Run<'_, '_> {
             self.stage.advance(random.random_range(0..3_000))?;
             self.start(voter);
         }
-        self.wait_for("the dead voter is evicted", move |cluster| !is_member(cluster, victim))?;
+        let is_replaced = move |cluster: &DescribeClusterResponse| {
+            !is_swapping(cluster) && !has_vote(cluster, victim)
+        };
+        if !is_member(&self.wait_for("the swap ends", is_replaced)?, victim) {
+            return Err("the old voter may still serve, but waits no longer count it".into());
+        }
         counts.add("swaps finished", 1);
 
         // The spare's vote is needed now. The former voter must not get its own back.
         self.start(victim);
-        self.wait_for("the former voter rejoins", move |cluster| is_member(cluster, victim))?;
+        self.run_client(check_users(victim, Rc::clone(&self.written)))?;
         self.send(SetSpareRequest {
             request_id: "undo".to_owned(),
             node: spare_of(self.other),

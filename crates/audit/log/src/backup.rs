@@ -57,6 +57,7 @@ impl Export {
             let nodes = view.directory.nodes().map(|node| node.id);
             nodes
                 .filter(|node| pull::is_trusted_peer(log, *node))
+                .chain(view.directory.unaccounted_nodes().map(|node| node.id))
                 .map(|n| (NodeId(n), peers.get(&n).and_then(|p| p.complete_at).unwrap_or(0)))
                 .filter(|(_, complete_at)| *complete_at < signed)
                 .collect()

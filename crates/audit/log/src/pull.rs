@@ -60,7 +60,8 @@ pub(crate) fn is_behind(log: &AuditLog) -> bool {
 /// to which its events are complete.
 pub fn gaps(log: &AuditLog) -> Vec<(NodeId, String, Option<u64>)> {
     let (view, peers) = (log.cluster.views.load(), log.peers.lock());
-    let others = view.directory.nodes().filter(|node| node.id != log.cluster.me.0);
+    let nodes = view.directory.nodes().chain(view.directory.unaccounted_nodes());
+    let others = nodes.filter(|node| node.id != log.cluster.me.0);
     let known = others
         .map(|n| (NodeId(n.id), n.region.clone(), peers.get(&n.id).and_then(|p| p.complete_at)));
     known

@@ -25,7 +25,8 @@ use tidegate_proto::{
 use super::{
     BoxError, GlobalOptions,
     call::wire_duration,
-    join, leave,
+    join,
+    leave::{self, cut_off},
     output::{notice, print_result},
     refresh,
     report::usage_error,
@@ -227,6 +228,9 @@ pub(super) async fn run(args: InviteArgs, globals: &GlobalOptions) -> Result<Exi
                 "cannot find the cluster's `admin` directory: use the profile in it, or one whose \
                  `ca` is its ca.pem",
             )?;
+            if let Some(voter) = args.replace {
+                Box::pin(cut_off::check(&live.client, voter, globals)).await?;
+            }
             Box::pin(invite_new(&args, &key, (role, spec), &layout, live)).await?
         }
         (Holder::New(_), None) => {

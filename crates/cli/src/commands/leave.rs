@@ -3,6 +3,8 @@
 //!
 //! Each command first reads how far the node has got, so repeating it finishes the job.
 
+pub(super) mod cut_off;
+
 use std::{process::ExitCode, time::Duration};
 
 use clap::ArgMatches;
@@ -90,6 +92,9 @@ pub(super) async fn run(
         _ => call::request::<RemoveNodeRequest>(verb, matches, globals)?.id,
     };
     let client = connect_without(node, globals).await?;
+    if verb.name == "decommission" {
+        Box::pin(cut_off::check(&client, node, globals)).await?;
+    }
     let mut standing = standing(&client, node).await;
     if standing == Standing::NeverJoined
         && verb.name != "remove-node"

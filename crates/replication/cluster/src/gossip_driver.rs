@@ -27,8 +27,8 @@ use tidegate_net::{
     },
 };
 use tidegate_replica::{
-    Alarm, Clock, Frame, GroupId, Member, Message, NodeId, Origin, Output, PropagationEvent,
-    PullResponse, Replica,
+    Alarm, Clock, Coverage, CoverageScope, Frame, GroupId, Member, Message, NodeId, Origin, Output,
+    PropagationEvent, PullResponse, RegionName, Replica,
 };
 use tidegate_service::View;
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
@@ -305,14 +305,26 @@ impl GossipDriver {
             GossipInput::GenerationsEnded(ended) => self.replica.set_ended(ended),
             GossipInput::Confirmed { id, positions } => self.replica.confirmed(now, id, positions),
             GossipInput::Coverage { positions, scope, reply } => {
-                let coverage = self.replica.coverage(&positions, &scope);
-                if !coverage.covered {
-                    self.replica.await_members(now, &coverage.missing);
-                }
-                drop(reply.send(coverage));
+                drop(reply.send(self.coverage(now, &positions, &scope)));
             }
             GossipInput::GossipStatus(reply) => drop(reply.send(self.status())),
         }
+    }
+
+    /// Returns the nodes that have published `positions`, and asks the others for their progress.
+    fn coverage(&mut self, now: Duration, positions: &Clock, scope: &CoverageScope) -> Coverage {
+        let view = self.views.load();
+        let unaccounted = view
+            .directory
+            .unaccounted_nodes()
+            .filter_map(|node| Some((NodeId(node.id), RegionName::new(&node.region).ok()?)));
+        let coverage = self.replica.coverage_including(unaccounted, positions, scope);
+        if !coverage.covered {
+            let mut members = coverage.missing.clone();
+            members.retain(|node| view.directory.departed(node.0).is_none());
+            self.replica.await_members(now, &members);
+        }
+        coverage
     }
 
     fn status(&self) -> GossipStatus {

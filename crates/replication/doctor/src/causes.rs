@@ -55,6 +55,7 @@ const COMPARISONS: &[&str] = &[
     "stuck",
     "vote",
     "voters",
+    "waits",
 ];
 
 const fn rule(

@@ -380,6 +380,7 @@ pub fn diagnose(
         keys::check_exposed_secrets(cluster, samples, &mut findings);
         keys::check_standbys(cluster, samples, &mut findings);
         spares::check(cluster, samples, unreachable, &mut findings);
+        waits::check(cluster, samples, unreachable, &mut findings);
     }
     keys::check_recovery_keys(samples, development, &mut findings);
     trust_policies::check_trust_policies(samples, &mut findings);
@@ -405,6 +406,7 @@ mod serve;
 mod spares;
 mod trust_policies;
 mod voters;
+mod waits;
 
 #[cfg(test)]
 mod tests;

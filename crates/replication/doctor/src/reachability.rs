@@ -12,7 +12,8 @@ use super::{
     voters::{Responses, STUCK, VoterState, check_change, names},
 };
 
-const RESTART: &str = "check whether the process is running, read its log, and restart it";
+const RESTART: &str = "check whether the process is running, read its log, and restart it; \
+    waits count it until then, or until `tidegate cluster decommission N`";
 const CATCHING_UP: &str =
     "keep the other nodes running until it responds; its log shows what it is waiting for";
 const JOINING: &str = "keep the other nodes running until it responds, and check that `peers` in \

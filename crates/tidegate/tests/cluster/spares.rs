@@ -38,6 +38,20 @@ fn give_sealing_key(cluster: &Cluster, node: u64) {
     });
 }
 
+/// Checks that the waits, audit searches and backups at the voter `at` report `node` as missing.
+pub(crate) async fn check_still_counted(cluster: &Cluster, at: u64, node: u64) {
+    let backups = cluster.path().join("backups");
+    let quarantine = "quarantine add user/before --reason test --timeout 2s";
+    for (command, expected) in [
+        ("wait --timeout 2s".to_owned(), format!("not yet propagated to: n{node}")),
+        (quarantine.to_owned(), format!("not yet propagated to: n{node}")),
+        ("audit search --event DeleteRole".to_owned(), format!("n{node}")),
+        (format!("backup create --to {}", backups.display()), format!("of n{node} may be missing")),
+    ] {
+        wait_for_output(cluster, &format!("--at n{at} {command}"), &expected).await;
+    }
+}
+
 async fn check_that_the_spare_cannot_start_a_swap(cluster: &Cluster) {
     let mut spare = as_node(cluster, SPARE, 1).await;
     for kind in [caller_kind::SYSTEM, caller_kind::NODE, caller_kind::ROOT] {
@@ -90,16 +104,18 @@ async fn spare_replaces_a_dead_voter() {
     cluster.kill_nine(crashed);
     cluster.start(crashed);
     cluster.wait_ready(crashed).await;
-    let has_n3 = async || {
-        let described = setup(&home, &DescribeClusterRequest {}).await;
-        described.nodes.iter().any(|node| node.id == 3)
-    };
-    eventually("n3 is evicted", async || !has_n3().await).await;
+    eventually("the swap ends", async || {
+        setup(&home, &DescribeClusterRequest {}).await.spares.is_empty()
+    })
+    .await;
     wait_for_output(&cluster, "audit search --event VoterReplaced -o json", "n6 is replacing")
         .await;
 
+    // The others cannot tell n3 from a node that is cut off, and still serves its clients.
+    check_still_counted(&cluster, 1, 3).await;
+
     cluster.start(3);
-    eventually("n3 has rejoined", has_n3).await;
+    wait_for_output(&cluster, "--at n1 wait", "propagated to: n1 n2 n3").await;
     let described = setup(&home, &DescribeClusterRequest {}).await;
     assert_eq!(described.spares, []);
     for group in described.groups {

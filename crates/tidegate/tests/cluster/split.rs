@@ -1,8 +1,12 @@
 //! `doctor` leads with the cause if a restore or a recovery leaves the old voters running.
 
+use tidegate_model::version::APPLY_VERSION;
+use tidegate_proto::cluster::v1::DescribeClusterRequest;
+
 use crate::{
-    harness::{Cluster, eventually, tidegate},
+    harness::{Cluster, eventually, setup, tidegate},
     migrate_command::{back_up, json, run, succeed},
+    spares::check_still_counted,
 };
 
 /// Waits until the report starts with `lead`, and leaves its consequences to `--all` and JSON.
@@ -40,11 +44,32 @@ async fn doctor_reports_a_restore_beside_the_old_disks() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
 async fn doctor_reports_a_recovery_beside_a_partitioned_majority() {
-    let cluster = Cluster::running().await;
-    succeed(&cluster, "user create ada --wait").await;
+    let mut cluster = Cluster::running().await;
+    let standby = cluster.client(4).await;
+    eventually("the directory has the latest apply version", async || {
+        let groups = setup(&standby, &DescribeClusterRequest {}).await.groups;
+        groups.iter().all(|group| group.apply_version == APPLY_VERSION)
+    })
+    .await;
+    succeed(&cluster, "user create before --wait").await;
     succeed(&cluster, "cluster partition us-east-1").await;
     let preview = succeed(&cluster, "--at n4 cluster recover 4").await;
     assert!(preview.contains("The surviving state is at most"), "{preview}");
     succeed(&cluster, "--at n4 cluster recover 4 --yes").await;
     check_report(&cluster, "The old voters kept their quorum", "generation").await;
+
+    // The recovery has evicted the read replica n5 too, which still serves.
+    check_still_counted(&cluster, 4, 5).await;
+    let (code, text) = run(&cluster, "--at n4 cluster decommission 5").await;
+    assert!(code == 1 && text.contains("still serves clients"), "{text}");
+    succeed(&cluster, "--at n4 cluster remove-node 5").await;
+    succeed(&cluster, "--at n4 user create grace --wait").await;
+
+    // No node that knows of the recovery is left, and n1 has a change that it discarded.
+    succeed(&cluster, "--at n1 user create discarded").await;
+    for node in 2..=5 {
+        cluster.kill_nine(node);
+    }
+    let (code, text) = run(&cluster, "--at n1 cluster recover 1 --yes").await;
+    assert!(code == 1 && text.contains("n1 has missed the recovery of g0"), "{text}");
 }

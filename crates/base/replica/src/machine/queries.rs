@@ -3,7 +3,9 @@
 use core::time::Duration;
 
 use super::{Member, Replica, ReplicaCounters};
-use crate::{Clock, Coverage, CoverageScope, GroupId, NodeId, Origin, coverage::coverage};
+use crate::{
+    Clock, Coverage, CoverageScope, GroupId, NodeId, Origin, RegionName, coverage::coverage,
+};
 
 impl Replica {
     /// Returns the positions merged on this node, durable or not.
@@ -106,7 +108,18 @@ impl Replica {
 
     /// Returns which nodes of `scope` are known to have published `positions`.
     pub fn coverage(&self, positions: &Clock, scope: &CoverageScope) -> Coverage {
-        let regions = self.members.iter().map(|m| (m.node, m.region.clone())).collect();
+        self.coverage_including([], positions, scope)
+    }
+
+    /// Like [`Self::coverage`], but also counts `others`, which are no longer members.
+    pub fn coverage_including(
+        &self,
+        others: impl IntoIterator<Item = (NodeId, RegionName)>,
+        positions: &Clock,
+        scope: &CoverageScope,
+    ) -> Coverage {
+        let members = self.members.iter().map(|m| (m.node, m.region.clone()));
+        let regions = members.chain(others).collect();
         let has_reached = |node: NodeId| {
             positions.iter().all(|(origin, at)| self.published_position(node, origin) >= at)
         };

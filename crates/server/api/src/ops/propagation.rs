@@ -153,6 +153,13 @@ pub(crate) async fn get_replication_status(
             round_trip: peer.rtt.map(wire::duration),
         }
     });
+    // This node has no link to an evicted one, but waits still count it.
+    let unaccounted = view.directory.unaccounted_nodes().map(|node| pb::NodeStatus {
+        node: NodeId(node.id).to_string(),
+        region: node.region.clone(),
+        indirect: true,
+        ..pb::NodeStatus::default()
+    });
     let placements = view.directory.placements().filter(|p| is_visible(&GroupId(p.group)));
     let restored = view.directory.cluster().filter(|c| !c.restored_from.is_empty()).map(|c| {
         format!("from the backup of cluster {} at {}", c.restored_from, UnixMillis(c.backup_taken))
@@ -162,7 +169,7 @@ pub(crate) async fn get_replication_status(
         node: cluster.me.to_string(),
         region: cluster.region.to_string(),
         groups: placements.map(|placement| group_status(cluster, placement)).collect(),
-        nodes: nodes.collect(),
+        nodes: nodes.chain(unaccounted).collect(),
     })
 }
 

@@ -87,7 +87,8 @@ impl Spares {
             return false;
         }
         self.raise(format!(
-            "the voter n{} has not responded for {}, so the spare n{} is replacing it",
+            "the voter n{} has not responded for {}, so the spare n{} is replacing it; waits \
+             still count the old voter, so reconnect it, or stop and decommission it",
             swap.voter,
             units::duration(Duration::from_millis(spare.replace_after)),
             swap.spare
@@ -102,10 +103,8 @@ impl Spares {
     async fn execute(&self, cluster: &Cluster, step: Step) -> Result<(), ControllerError> {
         let change = match step {
             Step::Begin { spare, voter } => MembershipChange::BeginSwap(BeginSwap { spare, voter }),
-            Step::Finish { spare, voter, evict } => {
-                MembershipChange::EndSwap(EndSwap { spare, voter, evict })
-            }
-            Step::Cancel { spare, voter } => {
+            // The old voter may still serve its clients, so it stays a member that waits count.
+            Step::Finish { spare, voter } | Step::Cancel { spare, voter } => {
                 MembershipChange::EndSwap(EndSwap { spare, voter, evict: false })
             }
         };

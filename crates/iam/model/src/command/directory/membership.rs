@@ -4,6 +4,7 @@ use prost::Message;
 
 use super::{
     ApplyToDirectory, DirectoryContext, check_voters,
+    recovery::UNACCOUNTED,
     spares::{BeginSwap, EndSwap, SetSpare},
     voters::updated_former_voters,
 };
@@ -277,6 +278,12 @@ impl DepartedNode {
     }
 }
 
+/// Returns the record of an evicted node that has returned, or that an operator has taken out.
+fn accounted_for(node: &Node) -> Node {
+    let state = if node.state == UNACCOUNTED { node_state::ACTIVE } else { node.state };
+    Node { state, ..node.clone() }
+}
+
 impl DirectoryContext<'_> {
     fn is_group_member(&self, node: u64) -> bool {
         self.directory.placements.values().any(|p| p.members().any(|n| n == node))
@@ -299,7 +306,8 @@ impl DirectoryContext<'_> {
                 DepartedNode { node: Some(node), removed_at: self.time, can_rejoin }
             }
             (None, Some(departed)) if departed.can_rejoin => {
-                DepartedNode { can_rejoin, ..(**departed).clone() }
+                let node = departed.node.as_ref().map(accounted_for);
+                DepartedNode { node, can_rejoin, ..(**departed).clone() }
             }
             (None, _) => return Err(no_such_node(node)),
         };
@@ -322,7 +330,7 @@ impl DirectoryContext<'_> {
         // The sealing key may have changed since, so a standby has to prove again that it has it.
         // A swap that the node was part of is over.
         let spare = node.spare.map(|spare| Spare { replaces: 0, ..spare });
-        self.changes.put(Key::Node(c.node), &Node { standby: false, spare, ..node.clone() });
+        self.changes.put(Key::Node(c.node), &Node { standby: false, spare, ..accounted_for(node) });
         self.changes.delete(Key::Departed(c.node));
         Ok(Reply::Done(true))
     }

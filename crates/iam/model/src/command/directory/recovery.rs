@@ -4,6 +4,9 @@
 //! Before the command is proposed, every reachable node has the old generation's records up to that
 //! index and has durably promised to reject later ones. The same command evicts the unreachable
 //! nodes, so any later records that they have are discarded.
+//!
+//! An operator who recovers states that the old voters are down. Any other evicted node may still
+//! serve its clients, so it stays [unaccounted for](DirectoryState::unaccounted_nodes).
 
 use std::collections::BTreeSet;
 
@@ -11,10 +14,14 @@ use tidegate_replica::GroupId;
 
 use super::{ApplyToDirectory, DirectoryContext, check_voters, voters::updated_former_voters};
 use crate::{
-    Key, Rejection, Reply,
+    DirectoryState, Key, Rejection, Reply,
     command::account::ApplyResult,
-    record::{DepartedNode, Node, Placement, node_state},
+    record::{DepartedNode, Node, Placement, node_state, version::SAFE_DEFAULTS_VERSION},
 };
+
+/// A [`node_state`] that only a departed node has: a recovery has evicted it, and no operator has
+/// stated that it is gone.
+pub(super) const UNACCOUNTED: u32 = 100;
 
 impl ApplyToDirectory for RecoverGroups {
     /// Atomically starts the new generations, assigns their voters and evicts the lost nodes.
@@ -45,7 +52,11 @@ impl ApplyToDirectory for RecoverGroups {
             }
             // On a retry, the node has already been evicted.
             let Some(node) = cx.directory.node(*lost) else { continue };
-            let node = Node { state: node_state::ACTIVE, ..node.clone() };
+            let is_unaccounted = cx.directory.version() >= SAFE_DEFAULTS_VERSION
+                && cx.directory.placements_of(*lost).next().is_none()
+                && node.state != node_state::LEAVING;
+            let state = if is_unaccounted { UNACCOUNTED } else { node_state::ACTIVE };
+            let node = Node { state, ..node.clone() };
             let departure =
                 DepartedNode { node: Some(node), removed_at: cx.time, can_rejoin: true };
             cx.changes.delete(Key::Node(*lost));
@@ -74,6 +85,15 @@ messages! {
         voters: Vec<u64> = (uint64, repeated, tag = "2");
         /// Unreachable nodes. They are evicted and must resync when they rejoin.
         lost: Vec<u64> = (uint64, repeated, tag = "3");
+    }
+}
+
+impl DirectoryState {
+    /// Returns the nodes that a recovery has evicted, but that may still serve their clients. Waits
+    /// and the audit log's gaps count them until they rejoin, or an operator takes them out.
+    pub fn unaccounted_nodes(&self) -> impl Iterator<Item = &Node> {
+        let nodes = self.departed_nodes().filter_map(|(_, departed)| departed.node.as_ref());
+        nodes.filter(|node| node.state == UNACCOUNTED && !self.is_revoked(node.id))
     }
 }
 

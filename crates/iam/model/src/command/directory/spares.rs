@@ -32,7 +32,8 @@ messages! {
     EndSwap {
         spare: u64 = (uint64, tag = "1");
         voter: u64 = (uint64, tag = "2");
-        /// `true` to evict the voter, if it is no longer a member of any Raft group.
+        /// `true` to evict the voter, if it is no longer a member of any Raft group. Only logs
+        /// of version 0.2 set it.
         evict: bool = (bool, tag = "3");
     }
 }

@@ -30,8 +30,8 @@ pub(super) struct Observation<'a> {
 pub(super) enum Step {
     /// Start to replace the voter.
     Begin { spare: u64, voter: u64 },
-    /// End a swap that no Raft group waits for. A voter that has returned is not evicted.
-    Finish { spare: u64, voter: u64, evict: bool },
+    /// End a swap that no Raft group waits for.
+    Finish { spare: u64, voter: u64 },
     /// Give up on a spare that has failed, so that another one can be used.
     Cancel { spare: u64, voter: u64 },
 }
@@ -72,8 +72,7 @@ impl Planner {
         let (directory, voter) = (seen.directory, spare.replaces);
         let mut placements = directory.placements_of(node).chain(directory.placements_of(voter));
         if !placements.any(Placement::is_changing) {
-            let evict = !seen.statuses.contains_key(&voter);
-            return Some(Step::Finish { spare: node, voter, evict });
+            return Some(Step::Finish { spare: node, voter });
         }
         let has_failed = directory.is_revoked(node) || self.is_dead(seen, node, spare);
         has_failed.then_some(Step::Cancel { spare: node, voter })

@@ -76,3 +76,33 @@ fn rejects_lost_node_that_votes_in_unrecovered_group() {
     let error = run(&mut directory, Command::RecoverGroups(command)).unwrap_err();
     assert!(error.contains("also a voter in g1"), "{error}");
 }
+
+#[test]
+fn evicted_replica_is_unaccounted_for_until_it_returns_or_is_taken_out() {
+    let recovered = |latest: u32| {
+        let mut directory = bootstrapped();
+        for version in 2..=latest {
+            let caller = Some(CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() });
+            let command = Some(Command::RaiseVersion(RaiseVersion { version }));
+            let raise = Envelope { caller, command, ..Envelope::default() };
+            directory.apply(7, 7, &raise).outcome.into_result().unwrap();
+        }
+        run(&mut directory, recovery(40, &[3], &[1, 2, 5])).unwrap();
+        directory
+    };
+    let unaccounted = |directory: &DirectoryState| -> Vec<u64> {
+        directory.unaccounted_nodes().map(|node| node.id).collect()
+    };
+    assert!(unaccounted(&recovered(2)).is_empty());
+    assert_eq!(unaccounted(&recovered(3)), [5]);
+    for command in [
+        MembershipChange::Readmit(ReadmitNode { node: 5 }).into(),
+        MembershipChange::Evict(EvictNode { node: 5 }).into(),
+        Command::RemoveNode(RemoveNode { node: 5 }),
+    ] {
+        let mut directory = recovered(3);
+        run(&mut directory, command).unwrap();
+        assert!(unaccounted(&directory).is_empty());
+        assert!(directory.nodes().all(|node| node.state == node_state::ACTIVE));
+    }
+}

@@ -218,21 +218,21 @@ fn skips_an_unusable_spare() {
 
 #[test]
 fn ends_a_swap_before_it_begins_another() {
-    let finish = |evict| Some(Step::Finish { spare: 7, voter: 3, evict });
+    let finish = Some(Step::Finish { spare: 7, voter: 3 });
     let cancel = Some(Step::Cancel { spare: 7, voter: 3 });
     let cases: [(&str, Change, Option<Step>); 6] = [
         ("another voter dies", |w| w.kill(6), None),
         ("the voter returns early", |w| w.start(3), None),
         ("the spare dies", |w| w.kill(7), cancel),
         ("the spare is revoked", |w| w.revoked.push(7), cancel),
-        ("the change completes", |w| w.set_voters(0, &[1, 2, 7]), finish(true)),
+        ("the change completes", |w| w.set_voters(0, &[1, 2, 7]), finish),
         (
             "the change completes, and the voter returns",
             |w| {
                 w.set_voters(0, &[1, 2, 7]);
                 w.start(3);
             },
-            finish(false),
+            finish,
         ),
     ];
     for (case, change, expected) in cases {

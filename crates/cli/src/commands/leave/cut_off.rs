@@ -1,0 +1,61 @@
+//! Stops an operator from giving up on a node that is only cut off from its peers.
+//!
+//! A leaving node that stays silent is evicted, and waits no longer count it. That is right for a
+//! lost node, but not for one that still serves its clients and cannot learn that it has left.
+
+use std::time::Duration;
+
+use tidegate_client::Client;
+use tidegate_proto::propagation::v1::GetReplicationStatusRequest;
+use tokio::time::{sleep, timeout};
+
+use crate::{
+    commands::{BoxError, GlobalOptions},
+    profile::{self, Profile},
+};
+
+/// How long the node has to respond, and then to get in touch with its peers.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Fails if `node` responds to this command, but not to the node that `client` talks to.
+pub(crate) async fn check(
+    client: &Client,
+    node: u64,
+    globals: &GlobalOptions,
+) -> Result<(), BoxError> {
+    if !is_silent(client, node).await || !responds(&profile::read(&globals.profile)?, node).await {
+        return Ok(());
+    }
+    // It may only just have started.
+    sleep(RESPONSE_TIMEOUT).await;
+    if !is_silent(client, node).await {
+        return Ok(());
+    }
+    Err(format!(
+        "n{node} is cut off from its peers but still serves clients, so it would keep accepting \
+         revoked credentials. Stop or reconnect it, and retry. If no client can use it, and it has \
+         no vote, `tidegate cluster remove-node {node}` removes it anyway"
+    )
+    .into())
+}
+
+async fn is_silent(client: &Client, node: u64) -> bool {
+    let name = format!("n{node}");
+    client.send(&GetReplicationStatusRequest {}).await.is_ok_and(|status| {
+        status.nodes.iter().any(|peer| peer.node == name && !peer.alive && !peer.unknown)
+    })
+}
+
+async fn responds(profile: &Profile, node: u64) -> bool {
+    // A read replica could reuse a session.
+    let has_session = profile.login.is_some() || profile.session_token.is_some();
+    let mut endpoints = profile.endpoints.iter().filter(|e| !(has_session && e.untrusted));
+    let Some(endpoint) = endpoints.find(|e| e.id() == Some(node)) else { return false };
+    let query = async {
+        let client = profile::connect_for_status(profile, endpoint).await.ok()?;
+        client.send(&GetReplicationStatusRequest {}).await.ok()
+    };
+    let status = timeout(RESPONSE_TIMEOUT, query).await.ok().flatten();
+    // Another node may have taken over a lost one's address.
+    status.is_some_and(|status| status.node == endpoint.node)
+}
