@@ -82,6 +82,12 @@ impl Action {
         self.lower.get(..self.colon).unwrap_or_default()
     }
 
+    /// Returns `true` if the organization or the cluster, rather than a resource's policy, lets
+    /// this action reach another account.
+    pub fn needs_no_resource_policy(&self) -> bool {
+        self.lower() == "sts:assumeroot" || matches!(self.service(), "organizations" | "tidegate")
+    }
+
     /// Returns the action name as written, without the service prefix.
     pub fn name(&self) -> &str {
         self.text.get(self.colon + 1..).unwrap_or_default()

@@ -11,7 +11,7 @@ use crate::{
     network::{Network, parse_address, parse_zero_padded},
     operator::{Comparison, Order, Qualifier},
     rules::Rules,
-    template::Template,
+    template::{SubjectDelimiters, Template},
     truth::Truth,
     wildcard::is_arn,
 };
@@ -25,6 +25,7 @@ pub struct Condition {
     pub(crate) expected: PolicyValues,
     /// The policy values under [`Rules::Strict`], if they differ.
     strict: Option<Box<PolicyValues>>,
+    pub(crate) delimiters: SubjectDelimiters,
     /// Whether the result can depend on the [`Rules`] in use.
     depends_on_rules: bool,
     /// The cost of comparing one request value with all policy values, excluding wildcard matching.
@@ -151,11 +152,14 @@ impl Condition {
                 PolicyValues::Arn(list) => depends(list, true),
                 _ => false,
             };
+        let strict = differs.then(|| Box::new(PolicyValues::new(entry, variables, Rules::Strict)));
+        let strict_templates = strict.iter().flat_map(|values| values.templates());
         Self {
             operator: entry.operator,
             key: Key::new(&entry.key),
+            delimiters: SubjectDelimiters::new(expected.templates().iter().chain(strict_templates)),
             expected,
-            strict: differs.then(|| Box::new(PolicyValues::new(entry, variables, Rules::Strict))),
+            strict,
             depends_on_rules,
             steps_per_value: values.iter().map(|value| 4 + value.len() / 4).sum(),
         }
@@ -200,10 +204,11 @@ impl Condition {
     /// even if it has only one value.
     ///
     /// The result is also unknown if it depends on the choice among tags that differ only in case,
-    /// or on a [claim](crate::ProviderClaims) that cannot be tested whole.
+    /// on a [claim](crate::ProviderClaims) or an application's list that cannot be tested whole, or
+    /// on a subject that contains the delimiter after its variable.
     #[inline]
     pub fn evaluate(&self, request: &Request<'_>) -> Truth {
-        if self.has_unknown_claim(request) {
+        if self.has_unknown_value(request) {
             return Truth::Unknown;
         }
         let truth = self.evaluate_for(request, None);
@@ -215,14 +220,14 @@ impl Condition {
     }
 
     /// Returns `true` if the key is a claim that the session did not store, or if a variable is a
-    /// claim that cannot be substituted.
+    /// supplied value that cannot be substituted.
     #[inline]
-    pub(crate) fn has_unknown_claim(&self, request: &Request<'_>) -> bool {
-        if !request.has_claims() {
+    pub(crate) fn has_unknown_value(&self, request: &Request<'_>) -> bool {
+        if !request.has_supplied_values() {
             return false;
         }
         let mut templates = self.templates().iter().chain(self.strict_templates());
-        request.is_unknown_claim(&self.key) || templates.any(|t| t.has_unknown_claim(request))
+        request.is_unknown_claim(&self.key) || templates.any(|t| t.has_unknown_value(request))
     }
 
     /// Evaluates the condition, with `variant` in place of the key's value if it is set.
@@ -278,8 +283,14 @@ impl Condition {
             }
             // AWS's behavior for a key with no values has not been measured.
             (Qualifier::None, Some(Values::Many([]))) if operator.negated => Truth::Unknown,
-            // A claim with one value is a scalar, so a second value would otherwise lift a deny.
-            (Qualifier::None, Some(values @ Values::Many(_))) if request.is_claim(&self.key) => {
+            // An empty list must not lift a deny that applies without the key.
+            (Qualifier::None, Some(Values::Many([])))
+                if operator.if_exists && request.context.is_supplied_list(&self.key) =>
+            {
+                Truth::Unknown
+            }
+            // One supplied value is a scalar, so a second value would otherwise lift a deny.
+            (Qualifier::None, Some(values @ Values::Many(_))) if request.is_supplied(&self.key) => {
                 Truth::any(values.iter().map(matches)).min(Truth::Unknown)
             }
             (Qualifier::None, Some(Values::Many(_))) => Truth::False,
@@ -324,30 +335,60 @@ impl Condition {
         if !request.budget.spend(self.steps_per_value) {
             return Truth::Unknown;
         }
+        let templates = expected.templates();
+        if self.delimiters.find(templates, request).is_none() {
+            return self.compare(expected, templates, actual, request, rules);
+        }
+        Truth::any(templates.iter().map(|template| {
+            let template = core::slice::from_ref(template);
+            let truth = self.compare(expected, template, actual, request, rules);
+            match self.delimiters.find(template, request) {
+                None => truth,
+                Some(_) if self.operator.negated => Truth::Unknown,
+                Some(_) => truth.min(Truth::Unknown),
+            }
+        }))
+    }
+
+    /// Compares one request value with the policy values. For the string and ARN operators, only
+    /// `templates` count.
+    #[inline]
+    fn compare(
+        &self,
+        expected: &PolicyValues,
+        templates: &[Template],
+        actual: &str,
+        request: &Request<'_>,
+        rules: Rules,
+    ) -> Truth {
         match expected {
-            PolicyValues::Equals(list)
+            PolicyValues::Equals(_)
                 if bug(Bug::ListedValuesAreNegatedOneByOne) && self.operator.negated =>
             {
-                (!list.iter().any(|w| !w.equals(actual, request))).into()
+                (!templates.iter().any(|w| !w.equals(actual, request))).into()
             }
-            PolicyValues::Equals(list) if self.compares_iam_tag_keys(request) => {
-                let ignoring_case = list.iter().any(|w| w.equals_ignoring_case(actual, request));
-                let exactly = || list.iter().any(|w| w.equals(actual, request));
-                tag_key_truth(request, ignoring_case, exactly)
-            }
-            PolicyValues::Like(list) if self.compares_iam_tag_keys(request) => {
+            PolicyValues::Equals(_) if self.compares_iam_tag_keys(request) => {
                 let ignoring_case =
-                    list.iter().any(|w| w.like_ignoring_case(actual, request, rules));
-                let exactly = || list.iter().any(|w| w.like(actual, request, rules));
+                    templates.iter().any(|w| w.equals_ignoring_case(actual, request));
+                let exactly = || templates.iter().any(|w| w.equals(actual, request));
                 tag_key_truth(request, ignoring_case, exactly)
             }
-            PolicyValues::Equals(list) => list.iter().any(|w| w.equals(actual, request)).into(),
-            PolicyValues::EqualsIgnoringCase(list) => {
-                list.iter().any(|w| w.equals_ignoring_case(actual, request)).into()
+            PolicyValues::Like(_) if self.compares_iam_tag_keys(request) => {
+                let ignoring_case =
+                    templates.iter().any(|w| w.like_ignoring_case(actual, request, rules));
+                let exactly = || templates.iter().any(|w| w.like(actual, request, rules));
+                tag_key_truth(request, ignoring_case, exactly)
             }
-            PolicyValues::Like(list) => list.iter().any(|w| w.like(actual, request, rules)).into(),
-            PolicyValues::Arn(list) => {
-                let truth = Truth::any(list.iter().map(|w| w.arn_like(actual, request, rules)));
+            PolicyValues::Equals(_) => templates.iter().any(|w| w.equals(actual, request)).into(),
+            PolicyValues::EqualsIgnoringCase(_) => {
+                templates.iter().any(|w| w.equals_ignoring_case(actual, request)).into()
+            }
+            PolicyValues::Like(_) => {
+                templates.iter().any(|w| w.like(actual, request, rules)).into()
+            }
+            PolicyValues::Arn(_) => {
+                let truth =
+                    Truth::any(templates.iter().map(|w| w.arn_like(actual, request, rules)));
                 if bug(Bug::InvalidValueIsFalse) {
                     (truth == Truth::True).into()
                 } else if self.operator.negated && rules == Rules::Aws && !is_arn(actual) {

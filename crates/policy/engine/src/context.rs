@@ -2,10 +2,13 @@
 //!
 //! As in AWS, values are untyped strings. A condition's operator determines how they are parsed.
 
+mod supplied;
+
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use self::supplied::Supplied;
 use crate::{ProviderClaims, catalog, global_keys};
 
 /// The value or values of a condition key. Numbers, booleans and dates use policy syntax.
@@ -106,6 +109,8 @@ pub struct Context {
     unknown_keys: Option<(Arc<UnknownKeys>, Assumption)>,
     /// Set if some of the keys are an identity provider's claims.
     provider_claims: Option<Arc<ProviderClaims>>,
+    /// Set if an application supplied lists or principal tags.
+    supplied: Option<Box<Supplied>>,
 }
 
 /// Returns `true` if a key is in the `aws` or a service namespace.
@@ -121,6 +126,9 @@ impl Context {
     pub fn insert(&mut self, key: &str, value: impl Into<Value>) {
         let value = value.into();
         self.tag_variants.retain(|(k, _)| !k.eq_ignore_ascii_case(key));
+        if let Some(supplied) = &mut self.supplied {
+            supplied.lists.retain(|k| !k.eq_ignore_ascii_case(key));
+        }
         match self.entries.iter_mut().find(|(k, _)| k.eq_ignore_ascii_case(key)) {
             Some((_, old)) => *old = value,
             None => self.entries.push((key.to_ascii_lowercase().into(), value)),
@@ -189,7 +197,19 @@ impl Context {
 
     /// Iterates over the values of a lowercase tag key, except for the first.
     pub fn tag_variants<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
-        self.tag_variants.iter().filter(move |(k, _)| **k == *key).map(|(_, value)| value.as_str())
+        self.prefixed_tag_variants("", key)
+    }
+
+    /// Like [`Self::tag_variants`], for the key that consists of `prefix` and `name`.
+    pub(crate) fn prefixed_tag_variants<'a>(
+        &'a self,
+        prefix: &'a str,
+        name: &'a str,
+    ) -> impl Iterator<Item = &'a str> {
+        let variants = self.tag_variants.iter();
+        variants
+            .filter(move |(key, _)| global_keys::tag_name(key, prefix) == Some(name))
+            .map(|(_, value)| value.as_str())
     }
 
     /// Sets a key asserted by an external party, such as an identity provider. Existing keys and
@@ -249,7 +269,8 @@ impl Context {
 
     /// Returns the steps that looking up a key takes.
     pub(crate) fn lookup_cost(&self) -> usize {
-        2 * (self.entries.len() + self.tag_variants.len()) + 16
+        let supplied = self.supplied.as_ref().map_or(0, |s| s.lists.len() + s.principal_tags.len());
+        2 * (self.entries.len() + self.tag_variants.len() + supplied) + 16
     }
 
     /// Returns the steps that cloning the context takes.

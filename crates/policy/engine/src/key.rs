@@ -244,7 +244,10 @@ impl Key {
             Self::PrincipalTag(tag) if bug(Bug::TagKeysAreCaseSensitive) => {
                 principal.tags.iter().find(|(key, _)| **key == **tag).map(|(_, value)| &**value)
             }
-            Self::PrincipalTag(tag) => principal.tag(tag),
+            Self::PrincipalTag(tag) => match principal.tag(tag) {
+                None => return request.context.principal_tag(tag).map(Values::from),
+                own => own,
+            },
             Self::ResourceAccount => request.owner(),
             Self::ResourceTag(name) => match request.resource_facts {
                 Some(facts) if !bug(Bug::ContextOverridesResource) => facts.tag(tag_key(name)),
@@ -266,16 +269,18 @@ impl Key {
         one.map(Values::One)
     }
 
-    /// Iterates over the further values of a tag key, from tags that differ only in case.
+    /// Iterates over the further values that a tag key may have, such as those of tags that differ
+    /// only in case.
     pub(crate) fn tag_variants<'a>(
         &'a self,
         request: &'a Request<'a>,
     ) -> impl Iterator<Item = &'a str> {
-        let name: &str = match self {
-            Self::Context(name) | Self::ResourceTag(name) => name,
-            _ => "",
+        let (prefix, name) = match self {
+            Self::Context(name) | Self::ResourceTag(name) => ("", &**name),
+            Self::PrincipalTag(name) => (global_keys::PRINCIPAL_TAG, &**name),
+            _ => ("", ""),
         };
-        request.context.tag_variants(name)
+        request.context.prefixed_tag_variants(prefix, name)
     }
 
     /// Returns the value of a single-valued key, as substituted for a policy variable.

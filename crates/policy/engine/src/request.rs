@@ -118,14 +118,18 @@ impl<'a> Request<'a> {
         of_session.or_else(|| self.context.provider_claims())
     }
 
-    /// Returns `true` if the request has an identity provider's claims.
+    /// Returns `true` if the request has an identity provider's claims or an application's lists.
     #[inline]
-    pub(crate) fn has_claims(&self) -> bool {
-        self.provider_claims().is_some()
+    pub(crate) fn has_supplied_values(&self) -> bool {
+        self.provider_claims().is_some() || self.context.has_supplied_values()
     }
 
-    /// Returns `true` if `key` is in the namespace of the request's identity provider.
-    pub(crate) fn is_claim(&self, key: &Key) -> bool {
+    /// Returns `true` if the request's identity provider or an application, rather than AWS's
+    /// definition of `key`, determines whether it is a list.
+    pub(crate) fn is_supplied(&self, key: &Key) -> bool {
+        if self.context.is_supplied_list(key) {
+            return true;
+        }
         let Key::Context(key) = key else { return false };
         self.provider_claims().is_some_and(|claims| claims.name(key).is_some())
     }

@@ -14,7 +14,7 @@ use crate::{
     principal_element::{PrincipalElement, PrincipalMatch},
     resource_control::{EXEMPT_ACTION, supported_patterns},
     rules::Rules,
-    template::Template,
+    template::{SubjectDelimiters, Template},
     truth::Truth,
     wildcard::{matches_within, wildcard_matches},
 };
@@ -38,6 +38,8 @@ pub struct CompiledStatement {
     pub resources: Option<Element<Template>>,
     /// The same patterns under [`Rules::Strict`], if they differ.
     pub(crate) strict_resources: Option<Box<[Template]>>,
+    /// The delimiters in the resource patterns.
+    pub(crate) delimiters: SubjectDelimiters,
     /// The conditions, all of which must be true.
     pub conditions: Box<[Condition]>,
 }
@@ -77,13 +79,19 @@ impl CompiledStatement {
         let listed: &[_] = resources.map_or(&[], |(_, list)| list);
         let read_strict = |text: &str| Template::strict(text, variables);
         let differ = listed.iter().any(|text| read_strict(text).is_some());
+        let strict_resources: Option<Box<[Template]>> = differ.then(|| {
+            let read =
+                |text: &str| read_strict(text).unwrap_or_else(|| Template::new(text, variables));
+            listed.iter().map(|text| read(text)).collect()
+        });
+        let resources = resources.map(|(negated, list)| Element {
+            negated,
+            patterns: list.iter().map(|r| Template::new(r, variables)).collect(),
+        });
+        let templates = resources.iter().flat_map(|element| &element.patterns);
         Self {
-            strict_resources: differ.then(|| {
-                let read = |text: &str| {
-                    read_strict(text).unwrap_or_else(|| Template::new(text, variables))
-                };
-                listed.iter().map(|text| read(text)).collect()
-            }),
+            delimiters: SubjectDelimiters::new(templates.chain(strict_resources.iter().flatten())),
+            strict_resources,
             sid: statement.sid.clone(),
             effect: statement.effect,
             span: statement.span,
@@ -100,10 +108,7 @@ impl CompiledStatement {
             },
             actions: Element { negated: no_action, patterns },
             exempt_action,
-            resources: resources.map(|(negated, list)| Element {
-                negated,
-                patterns: list.iter().map(|r| Template::new(r, variables)).collect(),
-            }),
+            resources,
             conditions: statement.conditions.iter().map(|c| Condition::new(c, variables)).collect(),
         }
     }
@@ -156,17 +161,20 @@ impl CompiledStatement {
     /// Matches the resource against a pattern. A pattern with an ambiguous variable matches in a
     /// way that fails closed: a `Deny` applies, and an `Allow` does not.
     pub fn is_listed(&self, pattern: &Template, rules: Rules, request: &Request<'_>) -> bool {
-        let applies = self.assume(pattern.variable_keys(), request).or_else(|| {
-            pattern.is_ambiguous(request).then_some(self.effect == StatementEffect::Deny)
-        });
-        let is_negated = || self.resources.as_ref().is_some_and(|all| all.negated);
+        let is_deny = self.effect == StatementEffect::Deny;
+        let is_negated = self.resources.as_ref().is_some_and(|all| all.negated);
+        if let Some(listed) = self.delimiters.assume_match(pattern, is_deny, is_negated, request) {
+            return listed;
+        }
+        let applies = self
+            .assume(pattern.variable_keys(), request)
+            .or_else(|| pattern.is_ambiguous(request).then_some(is_deny));
         match (applies, request.unknown_resource()) {
-            (Some(applies), _) => applies != is_negated(),
+            (Some(applies), _) => applies != is_negated,
             (None, None) => pattern.like(request.resource, request, rules),
             (None, Some((prefix, assumption))) => {
-                let is_deny = self.effect == StatementEffect::Deny;
                 let applies_in_doubt = is_deny == (assumption == Assumption::Worst);
-                if applies_in_doubt == is_negated() {
+                if applies_in_doubt == is_negated {
                     // The pattern must match every possible resource.
                     pattern.is_open_ended() && pattern.like(prefix, request, rules)
                 } else {

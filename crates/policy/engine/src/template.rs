@@ -1,9 +1,12 @@
 //! Strings with policy variables, such as `${aws:username}`.
 
+mod subject;
+
 use std::borrow::Cow;
 
 use smallvec::SmallVec;
 
+pub(crate) use self::subject::SubjectDelimiters;
 use crate::{
     Request,
     injected_bugs::{Bug, bug},
@@ -164,20 +167,21 @@ impl Template {
         }
     }
 
-    /// Returns `true` if a variable is a claim that the session did not store, or that is a list.
-    pub(crate) fn has_unknown_claim(&self, request: &Request<'_>) -> bool {
+    /// Returns `true` if a variable is a claim that the session did not store, or a list that a
+    /// provider or an application supplied.
+    pub(crate) fn has_unknown_value(&self, request: &Request<'_>) -> bool {
         let is_list = |key: &Key| matches!(key.values(request), Some(Values::Many([_, ..])));
-        request.has_claims()
-            && self
-                .variable_keys()
-                .any(|key| request.is_unknown_claim(key) || (request.is_claim(key) && is_list(key)))
+        request.has_supplied_values()
+            && self.variable_keys().any(|key| {
+                request.is_unknown_claim(key) || (request.is_supplied(key) && is_list(key))
+            })
     }
 
     /// Returns `true` if a variable refers to several tags that have different values, or to a
-    /// claim that cannot be substituted.
+    /// supplied value that cannot be substituted.
     pub(crate) fn is_ambiguous(&self, request: &Request<'_>) -> bool {
         let Self::Parts(parts) = self else { return false };
-        if self.has_unknown_claim(request) {
+        if self.has_unknown_value(request) {
             return true;
         }
         request.context.has_tag_variants()

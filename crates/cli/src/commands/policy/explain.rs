@@ -161,6 +161,7 @@ fn comparison_json(comparison: &ElementComparison) -> Value {
             Hint::MissingContainer { .. } => "itself",
             Hint::OldVersion { .. } => "old_version",
             Hint::Wildcard { .. } => "wildcard",
+            Hint::Delimiter { .. } => "delimiter",
             Hint::Spelling { .. } => "spelling",
         };
         json!({ "kind": kind, "text": hint.to_string() })

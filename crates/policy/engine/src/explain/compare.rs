@@ -8,6 +8,7 @@ use crate::{
     ResourceBlock, Statement, StatementRef, Version,
     document::StatementEffect,
     key::Key,
+    rules::Rules,
     statement::CompiledStatement,
     template::{Template, required_variables},
     type_results::EvalContext,
@@ -204,7 +205,12 @@ impl StatementComparer<'_> {
         let request = self.eval.request;
         let is_resource = element == FailedElement::Resource;
         let resolved = if is_resource { self.resolved(&expected) } else { None };
+        let delimiter =
+            self.statement.delimiters.find(self.statement.patterns(Rules::Aws), request);
         let hint = match (element, negated, actual.as_slice()) {
+            (FailedElement::Resource, ..) if let Some(delimiter) = delimiter => {
+                Some(Hint::Delimiter { delimiter })
+            }
             (FailedElement::Resource, false, [actual]) => {
                 self.version_hint(&expected, actual).or_else(|| {
                     Hint::for_values(resolved.as_ref().unwrap_or(&expected), actual, request.budget)
@@ -258,7 +264,10 @@ impl StatementComparer<'_> {
         if takes_variables {
             missing_keys.extend(self.missing_variables(&expected, request));
         }
+        let compiled = self.statement.conditions.get(number);
+        let delimiter = compiled.and_then(|c| c.delimiters.find(c.templates(), request));
         let hint = match actual.as_slice() {
+            [_, ..] if let Some(delimiter) = delimiter => Some(Hint::Delimiter { delimiter }),
             [actual] if entry.operator.is_case_sensitive() => {
                 let effective = resolved.as_ref().unwrap_or(&expected);
                 let case = || {

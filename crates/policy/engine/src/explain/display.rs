@@ -127,6 +127,13 @@ impl fmt::Display for Hint {
                      use {operator}."
                 )
             }
+            Self::Delimiter { delimiter } => {
+                write!(
+                    f,
+                    "The subject contains `{delimiter}`, which also follows its variable, so it \
+                     could reach what belongs to another subject. Encode that character in the ID."
+                )
+            }
             Self::Spelling { value: expected, corrected } => {
                 write!(f, "`{expected}` might be a typo. Did you mean `{corrected}`?")
             }

@@ -45,6 +45,11 @@ pub enum Hint {
         /// The equivalent operator that supports wildcards.
         operator: Operator,
     },
+    /// The subject contains a delimiter that follows its variable.
+    Delimiter {
+        /// The delimiter.
+        delimiter: char,
+    },
     /// The value differs by one or two characters.
     Spelling {
         /// The value in the policy.
@@ -71,7 +76,7 @@ impl Hint {
             Self::MissingContents { value, corrected }
             | Self::MissingContainer { value, corrected }
             | Self::Spelling { value, corrected } => Some((value, corrected)),
-            Self::OldVersion { .. } | Self::Wildcard { .. } => None,
+            Self::OldVersion { .. } | Self::Wildcard { .. } | Self::Delimiter { .. } => None,
         }
     }
 

@@ -20,7 +20,7 @@ use crate::{
 };
 
 pub(super) const AMBIGUOUS_KEY: &str = "it refers to a condition key that the request has in \
-                                        several spellings, or to a claim without a single value";
+                                        several spellings, or to a key without a single value";
 const EMPTY_KEY: &str = "it refers to a resource tag with an empty key";
 const TYPED_OPERATOR: &str =
     "it compares a resource tag as an address or a binary value; use a string operator";
@@ -39,7 +39,7 @@ pub(super) fn passes(
 ) -> Result<Term, Exhausted> {
     let request = builder.request;
     builder.spend(16 + condition.referenced_keys().count())?;
-    if condition.has_unknown_claim(request) {
+    if condition.has_unknown_value(request) {
         return Ok(Term::Constant(Truth::Unknown >= required));
     }
     if let Some(term) = builder.undeclared(condition.referenced_keys())? {
@@ -83,6 +83,13 @@ impl Reduction<'_, '_> {
     /// Runs the evaluator on a resource without tags, with `value` in place of the key's value.
     fn passes_for(&self, value: Option<&str>) -> bool {
         self.condition.evaluate_with(self.builder.request, value, self.rules) >= self.required
+    }
+
+    /// Returns whether `template` counts as a match because of a delimiter in the subject.
+    fn assume_match(&self, template: &Template) -> Option<bool> {
+        let Condition { delimiters, operator, .. } = self.condition;
+        let is_deny = self.required == Truth::Unknown;
+        delimiters.assume_match(template, is_deny, operator.negated, self.builder.request)
     }
 
     /// Reduces a condition whose key is a resource tag.
@@ -130,6 +137,10 @@ impl Reduction<'_, '_> {
         let mut matches = Vec::new();
         for template in templates {
             self.builder.spend(16)?;
+            if let Some(is_match) = self.assume_match(template) {
+                matches.push(Term::Constant(is_match));
+                continue;
+            }
             matches.extend(match operator.comparison {
                 Comparison::StringLike | Comparison::ArnLike => {
                     let tokens = pattern::tokens(self.builder, template)?;
@@ -210,14 +221,17 @@ impl Reduction<'_, '_> {
         self.builder.spend(all.map_or(0, |values| values.iter().count()))?;
         let values: Vec<&str> = match (operator.qualifier, all) {
             (Qualifier::None, Some(Values::One(value))) => vec![value],
-            (Qualifier::None, Some(Values::Many(_))) if request.is_claim(&condition.key) => {
-                return self.builder.opaque(AMBIGUOUS_KEY);
+            // Only a deny applies to one value of a supplied list.
+            (Qualifier::None, Some(values @ Values::Many(_)))
+                if request.is_supplied(&condition.key) && self.required == Truth::Unknown =>
+            {
+                values.iter().collect()
             }
             (Qualifier::None, _) | (_, None) => Vec::new(),
             (_, Some(values)) => values.iter().filter(|value| !value.is_empty()).collect(),
         };
         if values.is_empty() {
-            // The policy's values are never compared.
+            // The result does not depend on the policy's values.
             return Ok(Term::Constant(self.passes_for(None)));
         }
         if operator.comparison == Comparison::ArnLike || condition.compares_iam_tag_keys(request) {
@@ -238,6 +252,9 @@ impl Reduction<'_, '_> {
     fn matches_known(&mut self, template: &Template, value: &str) -> Result<Term, Exhausted> {
         let request = self.builder.request;
         self.builder.spend(16 + value.len() + template.variable_keys().count())?;
+        if let Some(is_match) = self.assume_match(template) {
+            return Ok(Term::Constant(is_match));
+        }
         let if_untagged = Term::Constant(match self.condition.operator.comparison {
             Comparison::StringEquals => template.equals(value, request),
             Comparison::StringEqualsIgnoreCase => template.equals_ignoring_case(value, request),

@@ -41,10 +41,15 @@ fn covers_resource(
     let Some(element) = &statement.resources else { return Ok(Term::Constant(true)) };
     // An unresolved variable in `NotResource` prevents an allow, whatever the resource is.
     let must_resolve = element.negated && statement.effect == StatementEffect::Allow;
+    let is_deny = statement.effect == StatementEffect::Deny;
     let mut listed = Vec::new();
     for template in statement.patterns(rules) {
         builder.spend(16 + template.head().len())?;
-        listed.push(if template.is_ambiguous(builder.request) {
+        let assumed =
+            statement.delimiters.assume_match(template, is_deny, element.negated, builder.request);
+        listed.push(if let Some(is_listed) = assumed {
+            Term::Constant(is_listed)
+        } else if template.is_ambiguous(builder.request) {
             builder.opaque(condition::AMBIGUOUS_KEY)?
         } else if !must_resolve && !can_match(template, builder.request.resource) {
             Term::Constant(false)

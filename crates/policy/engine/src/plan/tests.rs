@@ -1,5 +1,7 @@
 //! Holds plans against the evaluator's decisions on individual resources.
 
+mod supplied;
+
 use core::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
