@@ -10,6 +10,7 @@ mod evaluate;
 mod gateway;
 mod plan;
 mod principal;
+mod properties;
 mod registered;
 mod role;
 mod supplied;
@@ -41,6 +42,7 @@ pub use self::{
 use self::{
     evaluate::{Evaluation, Verdict},
     principal::{AUTHORIZE, Subject, subject},
+    properties::OtherShapes,
 };
 use crate::{
     Caller, Denial, Reason, ServiceError, View,
@@ -302,8 +304,9 @@ pub fn decide(
 ) -> Result<AuthorizationResponse, ServiceError> {
     let subject = subject(view, caller, request, AUTHORIZE, now, budget)?;
     let is_caller = subject.is_caller;
+    let evaluation = evaluation(view, caller, &subject.resolved, request, now, budget)?;
     let Verdict { decision, is_unknown, message, .. } =
-        evaluation(view, caller, &subject.resolved, request, now, budget)?.run()?;
+        evaluation.for_application(&subject.other_shapes).run()?;
     let mut response = AuthorizationResponse::new(subject, (decision, is_unknown, message));
     if response.is_unknown {
         return Err(ServiceError::denied(response.message.unwrap_or_default()));
@@ -329,7 +332,13 @@ pub fn explain_request(
         let required = RequiredPermission::new(permission, TargetResource::from_trusted_arn("*"));
         check_permissions_within(caller, &[required], budget)?;
         let subject = registered::anonymous_subject(view, caller, request)?;
-        Subject { resolved: Arc::new(subject), group: caller.group, veto: None, is_caller: false }
+        Subject {
+            resolved: Arc::new(subject),
+            other_shapes: OtherShapes::default(),
+            group: caller.group,
+            veto: None,
+            is_caller: false,
+        }
     } else {
         subject(view, caller, request, permission, now, budget)?
     };
@@ -337,6 +346,7 @@ pub fn explain_request(
         check_principal(caller, permission, &caller.resolved, budget)?;
     }
     let evaluation = evaluation(view, caller, &subject.resolved, request, now, budget)?;
+    let evaluation = evaluation.for_application(&subject.other_shapes);
     let verdict = Evaluation { is_explained: true, ..evaluation }.run()?;
     let result = (verdict.decision.clone(), verdict.is_unknown, verdict.message.clone());
     let explanation = verdict.into_explanation();
@@ -344,7 +354,8 @@ pub fn explain_request(
 }
 
 /// Predicts whether the caller's own request for `action` on `resource` would be allowed, given the
-/// caller's request context. It needs no permission and records nothing.
+/// caller's request context. It needs no permission and records nothing. The policy of another
+/// account's resource is assumed to allow the request, unless Tidegate stores it.
 ///
 /// # Errors
 /// `ValidationError`; `LimitExceeded` if `budget` runs out.

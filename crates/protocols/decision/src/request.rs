@@ -6,6 +6,7 @@ use tidegate_authn::{ClusterKey, IdentityToken};
 use tidegate_policy::{
     Budget, Context, SessionContext, Value,
     catalog::{ConditionKey, ServiceDefinitions, condition_key},
+    global_keys,
 };
 use tidegate_service::{
     BATCH_REQUESTS_MAX, CALLER_CLAIM, ExternalSubject, ProviderKeys, Reason, STS_CLAIM,
@@ -84,7 +85,9 @@ impl AuthorizationRequest {
         let mut context = Context::default().with_fallback(Arc::clone(global_keys));
         for (name, values) in &self.context {
             // Like the other keys that describe the principal, it is never read from the context.
-            if !name.eq_ignore_ascii_case(SessionContext::SUBJECT_KEY) {
+            let is_subject = name.eq_ignore_ascii_case(SessionContext::SUBJECT_KEY);
+            let hides_default = values.is_empty() && global_keys.get(name).is_some();
+            if !is_subject && !hides_default {
                 context.add(name, typed_value(name, values)?);
             }
         }
@@ -187,12 +190,7 @@ fn typed_value(name: &str, values: &[String]) -> Result<Value, ServiceError> {
     if let Some(key) = key {
         check_values(key, values)?;
     }
-    // AWS's own policies compare the keys of EventBridge without a set operator.
-    let is_set = key.is_some_and(|key| key.multivalued && !key.name.starts_with("events:"));
-    Ok(match values {
-        [one] if !is_set => Value::One(one.clone()),
-        many => Value::Many(many.to_vec()),
-    })
+    Ok(Value::from_supplied(key, values))
 }
 
 fn check_values(key: ConditionKey<'_>, values: &[String]) -> Result<(), ServiceError> {
@@ -204,7 +202,12 @@ fn check_values(key: ConditionKey<'_>, values: &[String]) -> Result<(), ServiceE
                  value of that type"
         )));
     }
-    if !key.multivalued && values.len() > 1 {
+    // A property of a subject or a resource can be an array.
+    let is_property = || {
+        let prefixes = [global_keys::PRINCIPAL_TAG, global_keys::RESOURCE_TAG];
+        prefixes.iter().any(|prefix| global_keys::is(name, prefix))
+    };
+    if !key.multivalued && values.len() > 1 && !is_property() {
         return Err(invalid(format!("the condition key {name} takes one value")));
     }
     Ok(())

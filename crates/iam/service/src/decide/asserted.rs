@@ -14,6 +14,8 @@ use crate::{
     check_tags, derived_session_name,
 };
 
+pub(super) const ASSERT_SUBJECT: &str = "tidegate:AssertSubject";
+
 /// Maximum length of a subject's ID, as in `OpenID` Connect.
 const ID_CHARS_MAX: usize = 255;
 /// Maximum number of attributes, as for session tags.
@@ -93,7 +95,7 @@ pub(super) fn check_permission(
     request: &AuthorizationRequest<'_>,
     budget: Budget<'_>,
 ) -> Result<(), ServiceError> {
-    let permission = || principal_permission("tidegate:AssertSubject", resolved);
+    let permission = || principal_permission(ASSERT_SUBJECT, resolved);
     if let Some(subject) = request.subject {
         let tags = subject.tags()?;
         budget.spend(ATTRIBUTE_STEPS * (1 + tags.len()));
@@ -140,6 +142,7 @@ pub(super) fn resolve(
             let described = SessionContext::from_context(context).unwrap_or_default();
             let session = described
                 .iter()
+                .filter(|(_, value)| !value.as_slice().is_empty())
                 .fold(SessionContext::new(UnixMillis(now.0 / 1000 * 1000)), |all, (key, value)| {
                     all.with_claim(key, value.clone())
                 })

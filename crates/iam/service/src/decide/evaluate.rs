@@ -18,7 +18,7 @@ use tidegate_policy::{
     explain::{Check, Suggestion},
 };
 
-use super::registered;
+use super::{properties::OtherShapes, registered};
 use crate::{
     Caller, ServiceError, View,
     authenticate::guardrails::{Memberships, can_read},
@@ -56,7 +56,7 @@ pub(super) struct Evaluation<'a> {
     pub(super) registered: Option<&'a RegisteredResource>,
     /// The owner in the request's field or context. It counts only if the ARN has no account.
     pub(super) stated_owner: Option<AccountId>,
-    /// The owner that the caller supplied for an external resource.
+    /// The account whose resource policy must allow a principal of any other account.
     pub(super) resource_owner: Option<AccountId>,
     /// The policy that the caller supplied for an external resource.
     pub(super) resource_policy: Option<Arc<CompiledPolicy>>,
@@ -148,6 +148,22 @@ pub fn other_account(
 }
 
 impl Evaluation<'_> {
+    /// Prepares the evaluation of a request that an application describes, so that nothing that it
+    /// leaves out or adds counts in its favor. The ARN's account owns the resource, and a second
+    /// value of a key lifts no deny.
+    pub(super) fn for_application(mut self, other_shapes: &OtherShapes) -> Self {
+        let has_owner = self.resource_policy.is_some() || !self.action.needs_no_resource_policy();
+        if self.resource_owner.is_none() && has_owner {
+            self.resource_owner = AccountId::in_arn(self.resource).or(self.stated_owner);
+        }
+        if self.context.has_lists() || !other_shapes.is_empty() {
+            let context = self.context.to_mut();
+            context.mark_supplied_lists(|_| true);
+            other_shapes.add_to(context);
+        }
+        self
+    }
+
     /// # Errors
     /// `LimitExceeded` if the budget runs out; `ValidationError` for invalid session attributes.
     pub(super) fn run(&self) -> Result<Verdict, ServiceError> {
@@ -255,7 +271,10 @@ impl Evaluation<'_> {
         let principal = self.principal(&context);
         let memberships = self.memberships(AccountId::in_arn(self.resource));
         let guardrails = memberships.guardrails();
-        let evaluate = |request: &Request<'_>| self.evaluate(None, &guardrails, request);
+        let evaluate = |request: &Request<'_>| {
+            let request = Request { resource_account: self.resource_owner, ..*request };
+            self.evaluate(None, &guardrails, &request)
+        };
         let verdict = permission
             .with_request(&principal, &context, evaluate)
             .map_err(ServiceError::internal)??;
@@ -301,14 +320,11 @@ impl Evaluation<'_> {
             self.resource_owner.or_else(|| AccountId::in_arn(self.resource)).or(self.stated_owner);
         let principal = self.principal(&self.context);
         let request = Request::new(&principal, &self.action, self.resource, &self.context);
-        // Without either, the application enforces the resource's side of the decision itself.
-        let is_described = self.resource_owner.is_some() || self.resource_policy.is_some();
-        let resource_account = owner.filter(|_| is_described);
         let policies = self.resource_policy.as_ref().map(|policy| PolicySet {
             resource: Some(Arc::clone(policy)),
             ..self.subject.policies.clone()
         });
-        let request = Request { resource_account, owner, ..request };
+        let request = Request { resource_account: self.resource_owner, owner, ..request };
         evaluate(policies.as_ref(), &self.memberships(owner).guardrails(), &request)
     }
 }

@@ -57,6 +57,7 @@ pub fn plan_resources(
     }
     check_request(view, caller, request)?;
     let evaluation = evaluation(view, caller, &resolved, request, now, budget)?;
+    let evaluation = evaluation.for_application(&subject.other_shapes);
     let outcome = AuthorizationResponse::new(subject, (implicit_deny(None), false, None));
     if outcome.is_vetoed {
         return Ok(Plan { filter: Filter::Constant(false), outcome });

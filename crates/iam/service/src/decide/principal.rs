@@ -10,7 +10,7 @@ use tidegate_model::{
 use tidegate_policy::Budget;
 use tidegate_replica::GroupId;
 
-use super::{AuthorizationRequest, Veto, asserted, invalid, web_identity};
+use super::{AuthorizationRequest, Veto, asserted, invalid, properties::OtherShapes, web_identity};
 use crate::{
     Caller, Reason, ServiceError, View,
     authenticate::{check_permissions_within, check_principal},
@@ -21,6 +21,8 @@ use crate::{
 /// The principal that a request is about.
 pub(super) struct Subject {
     pub(super) resolved: Arc<ResolvedCaller>,
+    /// The tags that its properties imply.
+    pub(super) other_shapes: OtherShapes,
     /// The Raft group of its account.
     pub(super) group: GroupId,
     /// Set if every request must be denied, whatever the policies say.
@@ -73,6 +75,7 @@ pub(super) fn subject(
         (resolved, denial.map(|denial| Veto::Credentials(denial.to_string())))
     };
     asserted::check_permission(state, caller, &resolved, request, budget)?;
+    let other_shapes = OtherShapes::new(caller, &resolved, request, budget)?;
     let entity = QuarantineSubject::from_principal(caller.account.as_u64(), &resolved);
     let quarantine = find_quarantine(view, state, &entity, now).cloned().map(Veto::Quarantine);
     let (resolved, veto) = match (request.subject, &request.web_identity) {
@@ -95,7 +98,7 @@ pub(super) fn subject(
         }
     };
     let group = view.group_of(caller.account)?;
-    Ok(Subject { resolved, group, veto: quarantine.or(veto), is_caller })
+    Ok(Subject { resolved, other_shapes, group, veto: quarantine.or(veto), is_caller })
 }
 
 /// Checks that the caller has `permission` on the user or role with the ARN `principal`.

@@ -71,6 +71,7 @@ impl Evaluation<'_> {
         let (owner, principal) = (resource.owner(), self.principal(&self.context));
         let mut context = Context::clone(&self.context);
         set_account_keys(&mut context, &self.action, Some(owner), &principal);
+        context.split_resource_tags();
         let mut facts = ResourceFacts { tags: resource_tags(&context), ..ResourceFacts::default() };
         let memberships = self.memberships(Some(owner));
         let guardrails = memberships.guardrails();

@@ -218,7 +218,9 @@ fn rcps_follow_the_owner_and_are_named_only_inside_the_organization() {
         assert_eq!(decided.decision.effect, Effect::ExplicitDeny);
         assert_eq!(format!("{explanation:?}").contains(&id), is_named);
         let theirs = QUEUE.replace("123456789012", &account.to_string());
-        assert!(fixture.allows(&fixture.ada(), action, &theirs, none()));
+        let (decided, _) = fixture.decide_and_explain(&fixture.ada(), action, &theirs, none());
+        // No RCP denies it. Only the allow of the queue's own policy is missing.
+        assert_eq!(decided.decision.effect, Effect::ImplicitDeny);
 
         let resource = "arn:aws:docs::123456789012:";
         let request = AuthorizationRequest { action, resource, ..Default::default() };
@@ -230,7 +232,7 @@ fn rcps_follow_the_owner_and_are_named_only_inside_the_organization() {
 #[test]
 fn the_context_cannot_supply_organization_keys() {
     let mut fixture = Fixture::with_organization();
-    for (key, owner, expected) in [
+    for (key, owner, is_present) in [
         ("aws:ResourceOrgID", ACCOUNT, true),
         ("aws:ResourceOrgID", OTHER, true),
         ("aws:ResourceOrgID", OUTSIDER, false),
@@ -244,11 +246,8 @@ fn the_context_cannot_supply_organization_keys() {
         fixture.grant(EntityKind::User, "ada", &document(&needs_key));
         let (arn, context) =
             (format!("arn:aws:docs::{owner}:a"), Context::default().with(key, ORGANIZATION));
-        assert_eq!(
-            fixture.allows(&fixture.ada(), "docs:Read", &arn, context),
-            expected,
-            "{key} {owner}"
-        );
+        let (decided, _) = fixture.decide_and_explain(&fixture.ada(), "docs:Read", &arn, context);
+        assert_eq!(decided.decision.effect != Effect::ExplicitDeny, is_present, "{key} {owner}");
     }
 }
 
