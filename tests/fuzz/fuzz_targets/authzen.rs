@@ -30,7 +30,15 @@ fn check_evaluation(evaluation: &Evaluation, service: Option<&str>) {
         assert!(path.split('/').skip(1).all(|part| !matches!(part, "." | "..")), "{resource}");
     }
     let mut seen = BTreeSet::new();
-    for (key, _) in &evaluation.context {
+    for (key, values) in &evaluation.context {
+        if let Some(name) = key.strip_prefix("aws:PrincipalTag/") {
+            let has = |key: &str, value: &str| {
+                evaluation.attributes.iter().any(|(k, v)| k == key && v == value)
+            };
+            let is_asserted = |v: &String| has(name, v) || has(&format!("{name}.{v}"), "true");
+            assert!(values.iter().all(is_asserted), "{key} does not repeat a property");
+            continue;
+        }
         let key = key.to_ascii_lowercase();
         let is_permitted = match key.split_once(':').expect("a key has a prefix") {
             ("aws", name) => {

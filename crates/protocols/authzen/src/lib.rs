@@ -11,8 +11,9 @@
 //! - Under a service's base URL, a resource's ARN always has that service, the caller's account and
 //!   the request's resource type. No ID is read as an ARN.
 //! - The subject is never empty, so it never defaults to the caller.
-//! - No property or context member can set a condition key that describes the principal, or
-//!   replace a key that another part of the request sets.
+//! - Only the subject's properties can set a condition key that describes the principal, and no
+//!   member can replace a key that another part of the request sets.
+//! - Policies see a scalar and an array of one under the same keys.
 //! - An error is never encoded as an allow, or as a deny without an `error` member.
 
 mod json;

@@ -28,7 +28,7 @@ const GLOBAL_KEYS: [&str; 7] = [
 const REQUEST_TAG_PREFIX: &str = global_keys::REQUEST_TAG;
 /// Follows the service prefix in the condition key of an action's property.
 const ACTION_PREFIX: &str = "action/";
-/// Follows the service prefix in the condition key of a resource's array property.
+/// Follows the service prefix in the multivalued condition key of a resource's property.
 const RESOURCE_PREFIX: &str = "resource/";
 /// The prefixes whose condition keys describe the principal.
 const RESERVED_SERVICES: [&str; 3] = ["aws", "saml", "tidegate"];
@@ -195,12 +195,12 @@ impl Mapper<'_> {
         let service = name.service();
         let mut context = Vec::new();
         for (name, value) in self.properties(&resource)? {
-            // A tag has only one value.
-            let key = match value {
-                Property::Scalar(_) => global_keys::tag_key(global_keys::RESOURCE_TAG, &name),
-                Property::List(_) => service_key(service, RESOURCE_PREFIX, &name)?,
-            };
-            context.push((key, value.into_values()));
+            // A policy can test either key, whichever shape the property has.
+            let values = value.into_values();
+            if !is_reserved(service) {
+                context.push((service_key(service, RESOURCE_PREFIX, &name)?, values.clone()));
+            }
+            context.push((global_keys::tag_key(global_keys::RESOURCE_TAG, &name), values));
         }
         for (name, value) in self.properties(&action)? {
             context.push((service_key(service, ACTION_PREFIX, &name)?, value.into_values()));
@@ -209,7 +209,8 @@ impl Mapper<'_> {
             context.push((context_key(service, name)?, value.into_values()));
         }
         check_distinct(&context)?;
-        let (attributes, action) = (self.attributes(&subject)?, name.as_str().to_owned());
+        let attributes = self.attributes(&subject, &mut context)?;
+        let action = name.as_str().to_owned();
         Ok(Evaluation { principal, subject_id, attributes, action, resource: arn, context })
     }
 
@@ -265,18 +266,30 @@ impl Mapper<'_> {
     }
 
     /// Returns a subject's properties as tags. Each element of an array becomes a tag of its own.
-    fn attributes(&mut self, subject: &Entity<'_>) -> Result<Vec<(String, String)>, ServiceError> {
+    /// Also adds each property to `context`, from which a decision derives its other shape.
+    fn attributes(
+        &mut self,
+        subject: &Entity<'_>,
+        context: &mut Vec<(String, Vec<String>)>,
+    ) -> Result<Vec<(String, String)>, ServiceError> {
         let mut attributes = Vec::new();
-        for (name, value) in self.properties(subject)? {
+        let properties = self.properties(subject)?;
+        check_distinct(&properties)?;
+        for (name, value) in properties {
+            let key = global_keys::tag_key(global_keys::PRINCIPAL_TAG, &name);
             match value {
-                Property::Scalar(value) => attributes.push((name, value)),
+                Property::Scalar(value) => {
+                    context.push((key, vec![value.clone()]));
+                    attributes.push((name, value));
+                }
                 Property::List(mut elements) => {
                     elements.sort_unstable();
                     elements.dedup();
-                    for element in elements {
+                    for element in &elements {
                         self.limit.charge(&name)?;
                         attributes.push((format!("{name}.{element}"), "true".to_owned()));
                     }
+                    context.push((key, elements));
                 }
             }
         }
@@ -355,10 +368,15 @@ fn has_prefix(text: &str, prefix: &str) -> bool {
     text.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
 }
 
+/// Returns true if the condition keys with this prefix can describe the principal.
+fn is_reserved(service: &str) -> bool {
+    // The keys of an OIDC provider start with its host name.
+    service.contains('.') || RESERVED_SERVICES.iter().any(|s| s.eq_ignore_ascii_case(service))
+}
+
 /// Returns a condition key of the action's service.
 fn service_key(service: &str, prefix: &str, name: &str) -> Result<String, ServiceError> {
-    // The keys of an OIDC provider start with its host name.
-    if service.contains('.') || RESERVED_SERVICES.iter().any(|s| s.eq_ignore_ascii_case(service)) {
+    if is_reserved(service) {
         return Err(invalid(format!("a request cannot set condition keys of `{service}`")));
     }
     Ok(format!("{service}:{prefix}{name}"))

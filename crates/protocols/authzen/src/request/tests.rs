@@ -83,11 +83,14 @@ fn properties_become_tags_and_condition_keys() {
     assert_eq!(json!(evaluation.attributes), json!([["roles.a", "true"], ["roles.b", "true"]]));
     let expected = json!([
         ["docs:resource/editors", ["bob", "7"]],
+        ["aws:ResourceTag/editors", ["bob", "7"]],
+        ["docs:resource/owner.id", ["5"]],
         ["aws:ResourceTag/owner.id", ["5"]],
         ["docs:action/soft", ["true"]],
         ["docs:amount", ["0.0000001"]],
         ["aws:SourceIp", ["::1"]],
         ["docs:Tier", ["gold"]],
+        ["aws:PrincipalTag/roles", ["a", "b"]],
     ]);
     assert_eq!(json!(evaluation.context), expected);
 }
