@@ -27,6 +27,7 @@
 //! ```
 
 mod check;
+mod context;
 mod document;
 mod expansion;
 mod junit;

@@ -62,7 +62,7 @@ pub(crate) struct ScenarioArgs {
     /// Policy of the VPC endpoint that the request passes through
     #[arg(long, value_name = "FILE")]
     endpoint_policy: Option<String>,
-    /// Account that owns the resource [default: the principal's]
+    /// Account that owns the resource [default: its ARN's, or the principal's]
     #[arg(long, value_name = "ACCOUNT")]
     resource_account: Option<String>,
     /// Require an allow from the resource policy, as for KMS keys

@@ -30,7 +30,7 @@ pub struct PrincipalSpec {
     canonical_user: Option<String>,
     /// Principal and session tags.
     #[serde(default)]
-    tags: OrderedMap<String>,
+    pub(super) tags: OrderedMap<String>,
     /// Condition keys that come from the session and cannot be set by a request, such as
     /// `aws:MultiFactorAuthPresent`.
     #[serde(default)]

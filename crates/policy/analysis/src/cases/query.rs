@@ -19,7 +19,7 @@ pub struct Query {
     pub actions: Vec<String>,
     /// Defaults to `*` if empty.
     pub resources: Vec<String>,
-    /// The account that owns the resource. Defaults to the principal's.
+    /// The account that owns the resource. Defaults to its ARN's, or else to the principal's.
     pub resource_account: Option<String>,
     /// Requires an allow in the resource policy, as for a KMS key.
     pub resource_policy_must_allow: bool,

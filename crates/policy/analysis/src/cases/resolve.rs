@@ -6,15 +6,16 @@ use serde_yaml_ng::Value as Yaml;
 
 use super::{
     Loader,
-    document::{self, boundary_source, compile, identity_source, scalar},
+    context::{request_context, session},
+    document::{self, boundary_source, compile, identity_source},
     principal::PrincipalSpec,
-    schema::{CaseSpec, DecidedBy, Expected, FileSpec, OneOrMany, OrderedMap, PrincipalRef},
+    schema::{CaseSpec, DecidedBy, Expected, FileSpec, OneOrMany, PrincipalRef},
 };
 use crate::service_control::check_levels;
 use tidegate_base::AccountId;
 use tidegate_policy::{
     Action, CompiledPolicy, Context, PolicyKind, PolicySet, PolicySource, Principal, Request,
-    ResourceFacts, SessionContext, Value, iam_arn, with_rcp_full_access,
+    ResourceFacts, iam_arn, with_rcp_full_access,
 };
 
 /// Maximum requests per case (actions times resources).
@@ -25,10 +26,12 @@ const REQUESTS_MAX: usize = 10_000;
 pub struct ResolvedCase {
     pub policies: PolicySet,
     pub principal: Principal,
-    /// The account that owns the resource. `None` means the principal's.
+    /// The account that owns the resource. `None` means its ARN's, or else the principal's.
     pub resource_account: Option<AccountId>,
     /// The resource's tags and organization. If `None`, they may come from `context`.
     pub resource_facts: Option<ResourceFacts>,
+    /// The same for a resource that only its ARN places in another account.
+    foreign_facts: Option<ResourceFacts>,
     /// The request context.
     pub context: Context,
     /// The `(action, resource)` pairs to evaluate.
@@ -53,6 +56,12 @@ impl ResolvedCase {
             let mut request = Request::new(&self.principal, action, resource, &self.context);
             request.resource_account = self.resource_account;
             request.resource_facts = self.resource_facts.as_ref();
+            if self.resource_account.is_none()
+                && let Some(owner) = other_account(resource, &self.principal)
+            {
+                request.resource_account = (!action.needs_no_resource_policy()).then_some(owner);
+                request.resource_facts = self.foreign_facts.as_ref();
+            }
             request
         })
     }
@@ -77,15 +86,30 @@ impl ResolvedCase {
         if !expects_closed_level {
             check_levels(&policies.service_control).map_err(|error| error.to_string())?;
         }
+        let targets = expand_targets(case)?;
+        for (_, resource) in &targets {
+            if let Some((named, stated)) = other_account(resource, &principal).zip(resource_account)
+                && named != stated
+            {
+                return Err(format!("the account {stated} does not own `{resource}`").into());
+            }
+        }
+        let is_same_account = resource_account.is_none() || resource_account == principal.account;
         Ok(Self {
             policies,
-            resource_facts: resource_facts(case, &principal, resource_account),
-            context: context(file, case)?,
-            targets: expand_targets(case)?,
+            resource_facts: resource_facts(case, &principal, is_same_account),
+            foreign_facts: resource_facts(case, &principal, false),
+            context: request_context(file, case, &spec, &targets)?,
+            targets,
             principal,
             resource_account,
         })
     }
+}
+
+/// Returns the account in the ARN `resource`, unless it is the principal's.
+fn other_account(resource: &str, principal: &Principal) -> Option<AccountId> {
+    AccountId::in_arn(resource).filter(|owner| Some(*owner) != principal.account)
 }
 
 fn principal_spec(file: &FileSpec, case: &CaseSpec) -> Result<PrincipalSpec, ResolveError> {
@@ -120,30 +144,16 @@ fn expand_targets(case: &CaseSpec) -> Result<Vec<(Action, String)>, ResolveError
     Ok(targets)
 }
 
-/// Builds the session context. Rejects keys that are not session keys, since they would be ignored.
-fn session(spec: &PrincipalSpec) -> Result<Option<SessionContext>, ResolveError> {
-    let mut keys = Context::default();
-    insert(&mut keys, &spec.session)?;
-    let session = SessionContext::from_context(&keys);
-    let is_session_key =
-        |key: &str| session.as_ref().is_some_and(|session| session.get(key).is_some());
-    match keys.iter().find(|(key, _)| !is_session_key(key)) {
-        Some((key, _)) => Err(format!("`{key}` is not a session key; move it to `context`").into()),
-        None => Ok(session),
-    }
-}
-
 /// Returns the attributes of the resource, or `None` if the case specifies none.
 fn resource_facts(
     case: &CaseSpec,
     principal: &Principal,
-    owner: Option<AccountId>,
+    is_same_account: bool,
 ) -> Option<ResourceFacts> {
     let policy_must_allow = case.resource_policy_must_allow.unwrap_or_default();
     if case.resource_tags.is_none() && case.resource_org.is_none() && !policy_must_allow {
         return None;
     }
-    let is_same_account = owner.is_none() || owner == principal.account;
     let organization = match &case.resource_org {
         Some(org) => Some(org.organization()),
         None if is_same_account => principal.organization.clone(),
@@ -155,40 +165,6 @@ fn resource_facts(
         tags: tags.map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect(),
         policy_must_allow,
     })
-}
-
-/// Merges the case's contexts, of which later ones take precedence.
-fn context(file: &FileSpec, case: &CaseSpec) -> Result<Context, ResolveError> {
-    let mut context = Context::default();
-    for part in case.context.iter().flat_map(|many| &many.0) {
-        let keys = match part {
-            Yaml::String(name) => {
-                file.contexts.get(name).ok_or_else(|| format!("unknown context `{name}`"))?.clone()
-            }
-            Yaml::Mapping(_) => serde_yaml_ng::from_value::<OrderedMap<Yaml>>(part.clone())
-                .map_err(|error| format!("invalid context: {error}"))?,
-            _ => return Err("a context must be a name or a mapping".to_owned().into()),
-        };
-        insert(&mut context, &keys)?;
-    }
-    Ok(context)
-}
-
-/// Adds condition keys from YAML to `context`.
-fn insert(context: &mut Context, keys: &OrderedMap<Yaml>) -> Result<(), ResolveError> {
-    for (key, value) in &keys.0 {
-        let value = match value {
-            Yaml::Sequence(items) => {
-                items.iter().map(scalar).collect::<Option<Vec<_>>>().map(Value::Many)
-            }
-            one => scalar(one).map(Value::One),
-        };
-        let value = value.ok_or_else(|| {
-            format!("the value of `{key}` must be a string, number, boolean or a list of those")
-        })?;
-        context.insert(key, value);
-    }
-    Ok(())
 }
 
 /// Loads and compiles the policies of a case.

@@ -77,7 +77,7 @@ pub(crate) struct CaseSpec {
     pub(crate) action: Option<OneOrMany<String>>,
     /// Defaults to `*`.
     pub(crate) resource: Option<OneOrMany<String>>,
-    /// The account that owns the resource. Defaults to the principal's.
+    /// The account that owns the resource. Defaults to its ARN's, or else to the principal's.
     pub(crate) resource_account: Option<String>,
     pub(crate) resource_tags: Option<OrderedMap<String>>,
     /// The organization of the resource's account.

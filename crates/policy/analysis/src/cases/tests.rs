@@ -163,8 +163,47 @@ fn invalid_policy_fails_only_its_case() {
 }
 
 #[test]
+fn what_a_case_leaves_out_or_adds_is_not_read_in_its_favor() {
+    let check = |condition: &str, request: &str, expect: &str| {
+        let allow = "{Effect: Allow, Action: '*', Resource: '*'}";
+        let deny = format!("{{Effect: Deny, Action: '*', Resource: '*', Condition: {condition}}}");
+        let lines =
+            format!("identity: {{Statement: [{allow}, {deny}]}}\n{request}\nexpect: {expect}");
+        assert_eq!(mismatches(&single_case(&lines)), [""; 0], "{request}");
+    };
+    let country = "{StringEquals: {shop:Country: KP}}";
+    for action in ["shop:Get", "s3:GetObject"] {
+        for (context, expect) in [
+            ("{shop:Country: [KP]}", "explicitDeny"),
+            ("{shop:Country: [DE, KP]}", "explicitDeny"),
+            ("{shop:Country: KP, shop:country: DE}", "explicitDeny"),
+            ("{shop:Country: [DE, FR]}", "allowed"),
+        ] {
+            check(country, &format!("action: {action}\ncontext: {context}"), expect);
+        }
+    }
+    let tag_keys = "{StringEquals: {aws:TagKeys: admin}}";
+    check(tag_keys, "action: shop:Tag\ncontext: {aws:TagKeys: [a, admin]}", "explicitDeny");
+    check(tag_keys, "action: ec2:CreateTags\ncontext: {aws:TagKeys: [a, admin]}", "allowed");
+    let tag = "{StringEquals: {aws:ResourceTag/env: prod}}";
+    check(tag, "action: shop:Get\nresource_tags: {Env: dev, env: prod}", "explicitDeny");
+    for (action, resource, expect) in [
+        ("shop:Get", "arn:aws:shop::111122223333:order/17", "allowed"),
+        ("shop:Get", "arn:aws:shop::222222222222:order/17", "implicitDeny"),
+        ("sts:AssumeRoot", "arn:aws:iam::222222222222:root", "allowed"),
+    ] {
+        check(country, &format!("action: {action}\nresource: {resource}"), expect);
+    }
+}
+
+#[test]
 fn incomplete_case_fails() {
     for (lines, expected) in [
+        (
+            "action: a:b\nresource: arn:aws:a::222222222222:b\nresource_account: '111122223333'\n\
+             expect: allowed",
+            "the account 111122223333 does not own",
+        ),
         ("expect: allowed", "the case has no `action`"),
         ("action: get\nexpect: allowed", "invalid action `get`"),
         ("action: []\nexpect: allowed", "a case must have 1 to 10000 requests, but this one has 0"),

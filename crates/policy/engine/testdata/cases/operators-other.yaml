@@ -318,6 +318,7 @@ cases:
     covers: [trap/arn-colons/near, language/wildcards-resource]
     source: "IAM User Guide, IAM JSON policy elements: Resource"
     identity: {Statement: {<<: *any, Resource: "arn:aws:athena:*:111122223333:finance/*"}}
+    principal: arn:aws:iam::444455556666:user/ada
     action: athena:GetWorkGroup
     resource: arn:aws:athena:us-east-1:444455556666:store/abc:111122223333:finance/document.txt
     expect: allowed

@@ -101,6 +101,7 @@ fn add_resource(
     facts.organization = owner.and_then(|owner| owner.organization.clone());
     facts.policy_must_allow |= is_assumed || policy_must_allow(resource);
     // The facts replace the context as the source of the resource's tags.
+    case.context.split_resource_tags();
     for (key, value) in case.context.iter() {
         let tag =
             global_keys::tag_name(key, global_keys::RESOURCE_TAG).zip(value.as_slice().first());
