@@ -477,6 +477,9 @@ pub struct DescribeNodeResponse {
     /// Why the configured `peers` would not do if the node lost its disk. Empty if they would.
     #[prost(string, tag = "440")]
     pub stale_peers: ::prost::alloc::string::String,
+    /// The number of quarantines whose targets soon regain access. Only for operators.
+    #[prost(uint64, tag = "460")]
+    pub expiring_quarantines: u64,
 }
 /// The state of everything that `tidegate serve` runs or needs besides the node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

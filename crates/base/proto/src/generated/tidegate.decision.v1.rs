@@ -12,7 +12,8 @@ pub struct ContextEntry {
 /// The principal, action, resource and context to authorize.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AuthorizationRequest {
-    /// ARN of a user or role, or a caller token. Defaults to the caller.
+    /// ARN of a user or role, or a caller token. Required unless `as_caller` is set, so that a request
+    /// that lost its user never gets the caller's own permissions.
     #[prost(string, tag = "1")]
     pub principal: ::prost::alloc::string::String,
     /// The action, such as `s3:GetObject`.
@@ -41,6 +42,9 @@ pub struct AuthorizationRequest {
     /// Include the access denied message in the decision.
     #[prost(bool, tag = "9")]
     pub include_message: bool,
+    /// Decide for the caller itself. Cannot be combined with `principal`.
+    #[prost(bool, tag = "10")]
+    pub as_caller: bool,
 }
 /// A user of an application who is not an IAM user, such as a customer.
 #[derive(Clone, PartialEq, ::prost::Message)]

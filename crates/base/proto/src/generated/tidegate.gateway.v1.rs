@@ -102,12 +102,12 @@ pub struct ClientRequest {
     /// True if the client connected with TLS.
     #[prost(bool, tag = "3")]
     pub secure_transport: bool,
-    /// The `User-Agent` header.
-    #[prost(string, tag = "4")]
-    pub user_agent: ::prost::alloc::string::String,
-    /// The `Referer` header.
-    #[prost(string, tag = "5")]
-    pub referer: ::prost::alloc::string::String,
+    /// The `User-Agent` header, which can be empty. Unset if the request has none.
+    #[prost(string, optional, tag = "4")]
+    pub user_agent: ::core::option::Option<::prost::alloc::string::String>,
+    /// The `Referer` header, which can be empty. Unset if the request has none.
+    #[prost(string, optional, tag = "5")]
+    pub referer: ::core::option::Option<::prost::alloc::string::String>,
     /// The request ID that the gateway returns to the client.
     #[prost(string, tag = "6")]
     pub request_id: ::prost::alloc::string::String,
@@ -126,6 +126,10 @@ pub struct ClientRequest {
     /// clusters reject the client with `DEVELOPMENT_ONLY`.
     #[prost(string, tag = "10")]
     pub development_feature: ::prost::alloc::string::String,
+    /// The value of `aws:RequestedRegion`. Leave it empty only if the upstream serves the request in
+    /// the region that it is signed for.
+    #[prost(string, tag = "11")]
+    pub region: ::prost::alloc::string::String,
 }
 /// A header of an HTTP request.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -279,6 +283,9 @@ pub struct AuthorizeSignedRequestResponse {
     /// True if the cluster is in development mode.
     #[prost(bool, tag = "7")]
     pub development: bool,
+    /// ARNs of the `buckets` that must get no new objects, because they are being deleted.
+    #[prost(string, repeated, tag = "8")]
+    pub suspended_buckets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Request message for `VerifySignatures`.
 #[derive(Clone, PartialEq, ::prost::Message)]

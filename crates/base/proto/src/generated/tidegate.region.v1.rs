@@ -51,7 +51,8 @@ pub struct Quarantine {
     #[prost(message, optional, tag = "7")]
     pub issue_date: ::core::option::Option<::prost_types::Timestamp>,
     /// Expiry time. Each node enforces the quarantine for another 30 seconds, so that clock skew
-    /// cannot end it early.
+    /// cannot end it early. Unset if it lasts until it is lifted. Such a quarantine of an access key
+    /// gets an expiry once the key is deleted: the time by which all of its sessions have expired.
     #[prost(message, optional, tag = "8")]
     pub expire_date: ::core::option::Option<::prost_types::Timestamp>,
     /// The node that accepted it.
@@ -72,6 +73,13 @@ pub struct Quarantine {
     /// True if the target is a tenant: `account_id` and all accounts that were created for it.
     #[prost(bool, tag = "13")]
     pub covers_tenant: bool,
+    /// True if the target soon regains access, because this quarantine is about to expire and no
+    /// longer one has the same target. Set only in a list.
+    #[prost(bool, tag = "14")]
+    pub expires_soon: bool,
+    /// True if `node` has been revoked as compromised, so the quarantine may be an attacker's.
+    #[prost(bool, tag = "15")]
+    pub node_revoked: bool,
 }
 /// An audit sink or a working credential that a quarantined principal created.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -95,7 +103,8 @@ pub struct QuarantineRequest {
     /// Reason for the quarantine, 1 to 512 characters.
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
-    /// Duration, from one minute to seven days.
+    /// Duration, from one minute to seven days. Required unless the target is an access key, which is
+    /// then quarantined until it is lifted.
     #[prost(message, optional, tag = "4")]
     pub duration: ::core::option::Option<::prost_types::Duration>,
     /// Maximum time to wait for acknowledgments. Defaults to the server's limit.
@@ -171,6 +180,10 @@ pub struct LiftQuarantineRequest {
     /// IDs of the quarantines to lift. Other quarantines of the same target stay active.
     #[prost(string, repeated, tag = "3")]
     pub quarantine_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The ID of a revoked node, to lift all of its quarantines in all accounts. Only for operators,
+    /// and not together with `account_id` or `quarantine_ids`.
+    #[prost(uint64, tag = "4")]
+    pub revoked_node: u64,
 }
 /// Response message for `LiftQuarantine`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -290,9 +303,9 @@ pub mod quarantine_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Denies all access to a target for a limited time. The stream first confirms that the quarantine
-        /// is durable and active on this node, then reports each node that applies it, and finally lists
-        /// the nodes that have not. Canceling the call does not undo the quarantine.
+        /// Denies all access to a target. The stream first confirms that the quarantine is durable and
+        /// active on this node, then reports each node that applies it, and finally lists the nodes that
+        /// have not. Canceling the call does not undo the quarantine.
         pub async fn quarantine(
             &mut self,
             request: impl tonic::IntoRequest<super::QuarantineRequest>,

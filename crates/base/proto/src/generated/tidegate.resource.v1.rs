@@ -309,8 +309,8 @@ pub struct Resource {
     /// returns it.
     #[prost(string, tag = "9")]
     pub cors_configuration: ::prost::alloc::string::String,
-    /// The store that has the bucket: the name of its marker bucket, or `mock`. If it is empty, any
-    /// store that has a bucket with this name serves it.
+    /// The store that has the bucket: the name of its marker bucket, or `mock`. If it is empty, no
+    /// real store serves the bucket.
     #[prost(string, tag = "10")]
     pub store_id: ::prost::alloc::string::String,
     /// The bucket's creation date as the store reported it, or empty if that is unknown.
@@ -320,6 +320,9 @@ pub struct Resource {
     /// is set, a gateway serves the bucket only if the store reports `store_creation_date`.
     #[prost(message, optional, tag = "12")]
     pub restore_date: ::core::option::Option<::prost_types::Timestamp>,
+    /// True while the bucket must get no new objects, because it is being deleted.
+    #[prost(bool, tag = "13")]
+    pub uploads_suspended: bool,
 }
 /// A bucket's Block Public Access settings. All are set for a new bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -462,6 +465,15 @@ pub struct ReleaseResourceRequest {
     /// policy, and keeps the name for its owner. Cannot be combined with `only_if_pending`.
     #[prost(bool, tag = "7")]
     pub keep_reserved: bool,
+    /// Only give a `DELETED` registration a new claim ID, so that a release that is waiting fails. A
+    /// gateway repeats this while the store may still execute a request for the deleted bucket.
+    /// Cannot be combined with another option.
+    #[prost(bool, tag = "8")]
+    pub extend_reservation: bool,
+    /// Only prepare the deletion of an active bucket, by setting `uploads_suspended` for 20 seconds.
+    /// Cannot be combined with another option.
+    #[prost(bool, tag = "9")]
+    pub suspend_uploads: bool,
 }
 /// Response message for `ReleaseResource`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -693,6 +705,10 @@ pub struct ListResourcesResponse {
     pub consistency_metadata: ::core::option::Option<
         super::super::common::v1::ConsistencyMetadata,
     >,
+    /// True if the registry has never lost changes in a restore or a recovery. Otherwise, a bucket
+    /// that it lacks can belong to any account.
+    #[prost(bool, tag = "4")]
+    pub has_full_history: bool,
 }
 /// Generated client implementations.
 pub mod resource_service_client {
@@ -713,8 +729,10 @@ pub mod resource_service_client {
     /// A gateway presents its client's `signed_request` with each write. The write fails with
     /// `ACCESS_DENIED` unless that request asks for this change to this resource, and its signer is
     /// allowed to make it. The audit record then names the signer. A write without a request also needs
-    /// `tidegate:BypassClientSignature`, unless it removes a `DELETED` claim with `only_if_pending`, or
-    /// confirms or activates the claim of a resource other than a bucket.
+    /// `tidegate:BypassClientSignature`, unless it removes a `DELETED` claim with `only_if_pending` or
+    /// extends one, or confirms or activates the claim of a resource other than a bucket. A change of
+    /// a policy or setting fails with `CONCURRENT_MODIFICATION` if the policy that allowed it has been
+    /// replaced in the meantime.
     #[derive(Debug, Clone)]
     pub struct ResourceServiceClient<T> {
         inner: tonic::client::Grpc<T>,
