@@ -67,6 +67,7 @@ func (r *Request) toProto() (*decisionv1.AuthorizationRequest, *Error) {
 	}
 	message := &decisionv1.AuthorizationRequest{
 		Principal:      r.Principal,
+		AsCaller:       r.AsCaller,
 		Action:         r.Action,
 		Resource:       r.Resource,
 		ResourcePolicy: r.ResourcePolicy,

@@ -103,6 +103,7 @@ export function toRequest(
   for (const key of ["principal", "webIdentityToken"] as const) {
     if (key in options) request[key] = nonEmpty(key, options[key]);
   }
+  request.asCaller = !("principal" in options);
   const { resourcePolicy: policy, resourceOwner: owner } = options;
   if (policy !== undefined) request.resourcePolicy = text("resourcePolicy", policy);
   if (owner !== undefined) request.resourceOwner = nonEmpty("resourceOwner", owner);

@@ -74,7 +74,8 @@ def web_role(env, issuer, *statements: dict, actions=WEB_IDENTITY, **conditions:
 
 def build(principal, action="shop:Get", resource=f"{ORDERS}/ada/1", context=None, **fields):
     entries = [{"key": key, "values": [value]} for key, value in (context or {}).items()]
-    request = {"principal": principal, "action": action, "resource": resource}
+    request = {"principal": principal} if principal else {"as_caller": True}
+    request |= {"action": action, "resource": resource}
     return request | {"context": entries} | fields
 
 

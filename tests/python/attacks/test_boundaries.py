@@ -198,7 +198,9 @@ def test_federated_user_is_limited_by_boundary(env):
     permitted = {}
     for action in ("s3:GetObject", "s3:PutObject", "s3:DeleteObject", "iam:ListUsers"):
         result = env.assert_allowed(
-            guest, "DecisionService/Authorize", request={"action": action, "resource": "*"}
+            guest,
+            "DecisionService/Authorize",
+            request={"as_caller": True, "action": action, "resource": "*"},
         )
         permitted[action] = result["decision"]["effect"] == "EFFECT_ALLOW"
     assert [action for action, allowed in permitted.items() if allowed] == ["s3:GetObject"], (

@@ -46,6 +46,7 @@ def test_explanation_quotes_a_trust_policy_only_to_those_who_can_read_it(env):
     def explain(user, external_id: str) -> dict:
         context = [{"key": "sts:ExternalId", "values": [external_id]}]
         request = {"action": "sts:AssumeRole", "resource": arn, "context": context}
+        request["as_caller"] = True
         return env.assert_allowed(user, "DecisionService/Explain", request=request)
 
     own = {"Action": ["tidegate:Explain", "sts:AssumeRole"]}
@@ -100,7 +101,7 @@ def test_deny_on_role_covers_own_session(env):
     )
     authz = {"action": "s3:GetObject", "resource": "*"}
     env.assert_denied(session, "DecisionService/Authorize", request={**authz, "principal": arn})
-    env.assert_denied(session, "DecisionService/Authorize", request=authz)
+    env.assert_denied(session, "DecisionService/Authorize", request={**authz, "as_caller": True})
 
 
 @grpc_only
@@ -164,3 +165,23 @@ def test_simulation_applies_time_and_organization_keys(env):
         if results[0]["EvalDecision"] == "allowed":
             wrong.append(key)
     assert not wrong, f"allowed despite a deny on {' and '.join(wrong)}"
+
+
+@grpc_only
+def test_a_missing_principal_is_never_the_caller(env):
+    service = env.user({"Action": ["docs:Read", "tidegate:Authorize", "tidegate:Explain"]})
+    prefix = f"arn:aws:docs::{env.account}:document/"
+    request = {"action": "docs:Read", "resource": prefix}
+    own = request | {"as_caller": True}
+    for invalid in (request, own | {"principal": service.arn}):
+        for method in ("Authorize", "Explain", "PlanResources"):
+            response = env.call(service, f"DecisionService/{method}", request=invalid)
+            assert response.code == "VALIDATION_ERROR", (method, response)
+        streamed = env.assert_allowed(service, "DecisionService/AuthorizeStream", request=invalid)
+        batch = env.assert_allowed(
+            service, "DecisionService/BatchAuthorize", requests=[invalid, own]
+        )
+        rejected, allowed = batch["decisions"]
+        assert allowed["effect"] == "EFFECT_ALLOW"
+        for decision in (rejected, streamed["decision"]):
+            assert "effect" not in decision and "as_caller" in decision["error"]["message"]

@@ -203,7 +203,8 @@ def test_many_patterns_never_yield_a_wrong_effect(users, browser, front_end):
 def test_other_accounts_are_served_and_disconnect_cancels_work(
     cluster, users, browser, neighbors, front_end
 ):
-    cheap = ("DecisionService/Authorize", {"request": {"action": ACTION, "resource": RESOURCE}})
+    request = {"as_caller": True, "action": ACTION, "resource": RESOURCE}
+    cheap = ("DecisionService/Authorize", {"request": request})
     with contextlib.ExitStack() as stack:
         attackers = [Attacker(users["Allow"], browser, node, stack) for node in NODES]
         prepared = [attacker.prepare(front_end) for attacker in attackers * REQUESTS]

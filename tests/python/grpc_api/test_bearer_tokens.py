@@ -30,7 +30,7 @@ pytestmark = pytest.mark.replicated
 
 AUTHORIZE, STREAM = "DecisionService/Authorize", "DecisionService/AuthorizeStream"
 WAIT = "PropagationService/WaitForPropagation"
-REQUEST = {"action": "records:read", "resource": "*"}
+REQUEST = {"as_caller": True, "action": "records:read", "resource": "*"}
 ACCEPTED = {
     AUTHORIZE: {"request": REQUEST},
     "DecisionService/BatchAuthorize": {"requests": [REQUEST]},

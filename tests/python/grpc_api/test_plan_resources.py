@@ -25,7 +25,8 @@ def env(tidegate):
 
 
 def plan(caller, principal: str = "", **request):
-    request = {"principal": principal, "action": "docs:Read", "resource": PREFIX} | request
+    identity = {"principal": principal} if principal else {"as_caller": True}
+    request = identity | {"action": "docs:Read", "resource": PREFIX} | request
     return caller.call(PLAN, {"request": request})
 
 

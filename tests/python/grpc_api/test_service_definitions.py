@@ -49,7 +49,7 @@ def definition(prefix: str) -> dict:
 
 def authorize(caller, key: str, *values: str):
     context = [{"key": key, "values": values}]
-    request = {"action": "docs:Read", "resource": "*", "context": context}
+    request = {"as_caller": True, "action": "docs:Read", "resource": "*", "context": context}
     return caller.call("DecisionService/Authorize", {"request": request})
 
 

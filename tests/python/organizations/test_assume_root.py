@@ -33,6 +33,7 @@ def assume(caller: Caller, target: str, task: str = DELETE):
     """Calls `AssumeRoot`, and checks that a decision predicts its result."""
     response = caller.call("sts AssumeRoot", request(target, task))
     question = {
+        "as_caller": True,
         "action": "sts:AssumeRoot",
         "resource": f"arn:aws:iam::{target}:root",
         "context": [{"key": "sts:TaskPolicyArn", "values": [task]}],

@@ -45,6 +45,7 @@ class Account(Tenant):
 
     def decide(self, who: Identity, method: str, **request) -> dict:
         request = {"action": "records:read", "resource": self.record} | request
+        request["as_caller"] = "principal" not in request
         body = {"requests": [request]} if method == "BatchAuthorize" else {"request": request}
         response = self.call(who, f"DecisionService/{method}", **body)
         assert response.ok, response

@@ -219,7 +219,8 @@ def test_revoking_a_standby_ends_the_streams_of_its_sessions(cluster):
     caller = Connection(cluster).caller(Key.of(session))
     start, requests = caller.connection.start_rpc, queue.Queue()
     authorize, follow_events = "DecisionService/AuthorizeStream", "AuditService/FollowEvents"
-    request = encode_request(authorize, {"request": {"action": "s3:GetObject", "resource": "*"}})
+    own = {"as_caller": True, "action": "s3:GetObject", "resource": "*"}
+    request = encode_request(authorize, {"request": own})
     decisions = start(authorize, iter(requests.get, None), caller.metadata(authorize, None))
     events = start(follow_events, b"", caller.metadata(follow_events, b""))
     with RawFollower(caller) as follower:

@@ -27,7 +27,7 @@ def test_definitions_move_with_their_account(cluster):
         "the account accepts writes in its new Raft group",
     )
     context = [{"key": "docs:Amount", "values": ["lots"]}]
-    request = {"action": "docs:Read", "resource": "*", "context": context}
+    request = {"as_caller": True, "action": "docs:Read", "resource": "*", "context": context}
     assert root.call("DecisionService/Authorize", {"request": request}).code == "VALIDATION_ERROR"
 
 

@@ -175,6 +175,7 @@ class Environment:
         context = [{"key": f"aws:{key}", "values": [value]} for key, value in keys.items()]
         authz = {
             "principal": principal,
+            "as_caller": not principal,
             "action": action,
             "resource": resource,
             "context": context,

@@ -165,7 +165,8 @@ def run_hostile_account(profile_path: pathlib.Path, key: Key, ready, stop) -> No
         "ActionNames": [f"s3:Get{n}Object" for n in range(100)],
         "ResourceArns": [f"arn:aws:s3:::b{n}/k" for n in range(10)],
     }
-    batch = {"requests": [{"action": "s3:GetObject", "resource": "arn:aws:s3:::a/b"}] * 1000}
+    own = {"as_caller": True, "action": "s3:GetObject", "resource": "arn:aws:s3:::a/b"}
+    batch = {"requests": [own] * 1000}
 
     def quarantine(n: int):
         # The eight characters after the prefix of a key ID encode its account.

@@ -82,7 +82,12 @@ struct Test {
 
 fn request(action: &str) -> AuthorizationRequest {
     let resource = "arn:aws:s3:::bucket".to_owned();
-    AuthorizationRequest { action: action.to_owned(), resource, ..Default::default() }
+    AuthorizationRequest {
+        as_caller: true,
+        action: action.to_owned(),
+        resource,
+        ..Default::default()
+    }
 }
 
 /// Returns the number, from 1, of the one parent whose SCP denied the request.

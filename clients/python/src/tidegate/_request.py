@@ -90,7 +90,7 @@ _OMITTED: Any = object()
 
 
 def _identity(name: str, value: object) -> str:
-    # The node treats an empty field as absent, and would decide for another principal or owner.
+    # The node treats an empty field as absent, and would decide without that token or owner.
     if not isinstance(value, str) or not value:
         raise invalid(f"`{name}` must be a non-empty string; omit it if it does not apply")
     return value
@@ -146,7 +146,9 @@ def to_request(
         request = _proto.AuthorizationRequest(action=action, resource=resource)
         if include_message:
             request.include_message = True
-        if principal is not _OMITTED:
+        if principal is _OMITTED:
+            request.as_caller = True
+        else:
             request.principal = _identity("principal", principal)
         if web_identity_token is not _OMITTED:
             request.web_identity_token = _identity("web_identity_token", web_identity_token)

@@ -360,6 +360,7 @@ fn build_request(args: AuthorizeArgs, principal: String) -> Result<Authorization
         web_identity_token: read_optional(args.web_identity_token_file.as_deref())?,
         resource_policy: read_optional(args.resource_policy.as_deref())?,
         resource_owner: args.resource_owner.unwrap_or_default(),
+        as_caller: args.principal.is_none(),
         principal,
         action: args.action,
         resource: args.resource,

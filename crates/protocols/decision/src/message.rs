@@ -18,6 +18,7 @@ pub fn missing_request() -> ServiceError {
 pub fn to_request(request: pb::AuthorizationRequest) -> AuthorizationRequest {
     AuthorizationRequest {
         principal: request.principal,
+        as_caller: request.as_caller,
         action: request.action,
         resource: request.resource,
         context: request.context.into_iter().map(|entry| (entry.key, entry.values)).collect(),

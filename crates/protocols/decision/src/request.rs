@@ -27,8 +27,10 @@ const QUOTED_CHARS: usize = 200;
 /// A principal, action, resource and context to decide on.
 #[derive(Clone, Debug, Default)]
 pub struct AuthorizationRequest {
-    /// An ARN in the caller's account or a caller token; empty for the caller itself.
+    /// An ARN in the caller's account or a caller token; empty only with `as_caller`.
     pub principal: String,
+    /// Decide for the caller itself.
+    pub as_caller: bool,
     /// The action, such as `s3:GetObject`.
     pub action: String,
     /// An ARN, or `*`.
@@ -65,7 +67,7 @@ pub fn check_batch_size(requests: usize) -> Result<(), ServiceError> {
 }
 
 impl AuthorizationRequest {
-    /// Validates the context, and adds `global_keys` as defaults. Tokens are left unopened, so this
+    /// Validates the request, and adds `global_keys` as defaults. Tokens are left unopened, so this
     /// suffices only for a request that has none.
     ///
     /// # Errors
@@ -75,6 +77,7 @@ impl AuthorizationRequest {
         global_keys: &Arc<Context>,
         budget: Budget<'_>,
     ) -> Result<tidegate_service::AuthorizationRequest<'_>, ServiceError> {
+        self.check_principal()?;
         let keys = self.context.len();
         if keys > CONTEXT_KEYS_MAX {
             let message = format!("{keys} condition keys exceed the limit of {CONTEXT_KEYS_MAX}");
@@ -137,6 +140,20 @@ impl AuthorizationRequest {
         self.context.iter().try_for_each(|(name, values)| {
             services.condition_key(name).map_or(Ok(()), |key| check_values(key, values))
         })
+    }
+
+    /// Rejects a request that names no principal, or two. An application that has lost its user's
+    /// ID must not get a decision about its own permissions.
+    fn check_principal(&self) -> Result<(), ServiceError> {
+        let message = match (self.principal.is_empty(), self.as_caller) {
+            (true, false) => {
+                "the principal is empty: pass a user's or role's ARN, or set `as_caller` to decide \
+                 for the caller itself"
+            }
+            (false, true) => "a request cannot have both a principal and `as_caller`",
+            (true, true) | (false, false) => return Ok(()),
+        };
+        Err(invalid(message.to_owned()))
     }
 
     /// Rejects an entry that would hide an earlier one from the policies. Only tags can repeat a
@@ -218,7 +235,7 @@ mod tests {
     use super::*;
 
     fn check(context: Vec<(String, Vec<String>)>) -> Result<(), Reason> {
-        let request = AuthorizationRequest { context, ..AuthorizationRequest::default() };
+        let request = AuthorizationRequest { as_caller: true, context, ..Default::default() };
         let validated = request.validate(&Arc::default(), Budget::UNLIMITED);
         validated.map(drop).map_err(|error| error.reason)
     }

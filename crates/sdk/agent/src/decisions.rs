@@ -37,8 +37,8 @@ pub(crate) fn header_tokens(headers: &HeaderMap) -> Result<Vec<String>, ServiceE
     Err(ServiceError::new(Reason::InvalidToken, message))
 }
 
-/// Rejects a request without a principal. A node decides it for the caller, which here would be the
-/// agent: an application that lost its user's name would get the agent's permissions.
+/// Rejects a request without a principal, even with `as_caller`. The application has no identity
+/// here, so it would get the agent's permissions.
 pub(crate) fn check_principal(request: &AuthorizationRequest) -> Result<(), ServiceError> {
     if request.principal.is_empty() {
         let message = "a request to an agent must name its principal: pass a user's or role's ARN";

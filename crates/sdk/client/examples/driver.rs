@@ -22,6 +22,7 @@ fn list<'a>(object: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> + 
 fn to_request(fields: &Value) -> AuthorizationRequest {
     AuthorizationRequest {
         principal: text(fields, "principal"),
+        as_caller: fields.get("principal").is_none(),
         action: text(fields, "action"),
         resource: text(fields, "resource"),
         include_message: fields.get("include_message") == Some(&Value::Bool(true)),

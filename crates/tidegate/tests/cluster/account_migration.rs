@@ -108,6 +108,7 @@ async fn toggle(profile: Profile, load: Arc<Load>) {
         };
         let mut request = any_authorize_request();
         if let Some(inner) = &mut request.request {
+            inner.as_caller = false;
             inner.principal = format!("arn:aws:iam::{ACCOUNT}:user/toggled");
         }
         request.consistency = Some(Consistency { mode: Some(token(response.metadata)) });

@@ -117,6 +117,7 @@ fn authorize_request(
 ) -> (&'static str, AuthorizeRequest) {
     let authorization = AuthorizationRequest {
         principal: principal.to_owned(),
+        as_caller: principal.is_empty(),
         action: action.to_owned(),
         resource: "*".to_owned(),
         ..AuthorizationRequest::default()

@@ -43,6 +43,7 @@ fn request_for(principal: &str, action: &str) -> AuthorizationRequest {
     let resource = "arn:aws:s3:::photos/cat.jpg".to_owned();
     AuthorizationRequest {
         principal: principal.to_owned(),
+        as_caller: principal.is_empty(),
         action: action.to_owned(),
         resource,
         ..AuthorizationRequest::default()

@@ -43,6 +43,7 @@ const TRUST: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow",
 fn request(principal: &str, action: &str, resource: &str) -> AuthorizationRequest {
     AuthorizationRequest {
         principal: principal.to_owned(),
+        as_caller: principal.is_empty(),
         action: action.to_owned(),
         resource: resource.to_owned(),
         include_message: true,
@@ -115,6 +116,7 @@ fn local_requests() -> Vec<(AuthorizationRequest, Effect)> {
     vec![
         (get_order(), Effect::Allow),
         (request("", "shop:Cancel", ORDER), Effect::Allow),
+        (AuthorizationRequest { principal: String::new(), ..get_order() }, Effect::Unspecified),
         (request(CUSTOMER, "shop:GetOrder", ORDER), Effect::Allow),
         (request(ADA, "shop:Cancel", ORDER), Effect::ImplicitDeny),
         (request(ADA, "shop:GetSecret", ORDER), Effect::ExplicitDeny),

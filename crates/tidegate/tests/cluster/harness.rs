@@ -504,6 +504,7 @@ pub(crate) async fn put_policy(
 /// Returns an arbitrary valid authorization request.
 pub(crate) fn any_authorize_request() -> AuthorizeRequest {
     let authorization = AuthorizationRequest {
+        as_caller: true,
         action: "s3:ListAllMyBuckets".to_owned(),
         resource: "*".to_owned(),
         ..AuthorizationRequest::default()

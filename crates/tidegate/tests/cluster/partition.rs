@@ -36,6 +36,7 @@ pub(crate) const REMOTE: &str = "ap-southeast-2";
 fn request_for_user(user: &str, mode: Option<Mode>) -> AuthorizeRequest {
     let mut message = any_authorize_request();
     if let Some(inner) = &mut message.request {
+        inner.as_caller = false;
         inner.principal = format!("arn:aws:iam::000000000001:user/{user}");
     }
     AuthorizeRequest { consistency: mode.map(|mode| Consistency { mode: Some(mode) }), ..message }

@@ -186,7 +186,9 @@ async fn quarantine_applies_on_partitioned_node_and_spreads_after_heal() {
     assert_eq!(rejection_reason(&cluster, ISOLATED_NODE, &bob).await, "");
     assert_eq!(rejection_reason(&cluster, 1, &ada).await, "");
     let mut authorization = any_authorize_request();
-    authorization.request.as_mut().unwrap().principal = ADA.to_owned();
+    let request = authorization.request.as_mut().unwrap();
+    request.as_caller = false;
+    request.principal = ADA.to_owned();
     let response = authorize(&isolated, authorization.clone()).await.unwrap().decision.unwrap();
     assert_eq!(response.effect(), Effect::ExplicitDeny);
     assert_eq!(response.quarantine.unwrap().quarantine_id, issued.quarantine_id);

@@ -120,6 +120,7 @@ async fn missing_actions(gateway: &Gateway) -> Result<Vec<&'static str>, CallErr
     }
     for (action, resource) in permissions {
         let request = Some(AuthorizationRequest {
+            as_caller: true,
             action: action.to_owned(),
             resource,
             ..AuthorizationRequest::default()

@@ -257,6 +257,7 @@ fn to_request(permission: pb::Permission) -> Permission {
     let context = context.into_iter().map(|entry| (entry.key, entry.values)).collect();
     Permission {
         request: AuthorizationRequest {
+            as_caller: true,
             action,
             resource,
             context,

@@ -111,7 +111,8 @@ pub async fn check(cx: &ClusterContext, request: &ClientRequest) -> Result<Verdi
         return Ok(forbidden());
     };
     let action = route.action.to_owned();
-    let request = AuthorizationRequest { action, resource, context, ..Default::default() };
+    let request =
+        AuthorizationRequest { as_caller: true, action, resource, context, ..Default::default() };
     match decide(cx, &mut caller, request, &route.consistency).await {
         Ok((outcome, metadata)) if outcome.decision.is_allowed() => {
             Ok(Verdict::Allow { principal: caller.resolved.principal.arn.to_string(), metadata })

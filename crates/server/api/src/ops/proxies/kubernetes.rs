@@ -132,6 +132,7 @@ async fn admit(
         return Err(denied("federated users cannot access Kubernetes: assume a role instead"));
     }
     let request = AuthorizationRequest {
+        as_caller: true,
         action: ACTION.to_owned(),
         resource: cluster.arn(caller.state.partition()),
         // An API server serves only HTTPS.
