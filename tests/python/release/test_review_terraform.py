@@ -180,3 +180,40 @@ def test_module_with_deferred_data_sources_resolves(review_other):
     assert report["result"] == "passed"
     resources = [statement["Resource"] for statement in statements(report, SERVICE_POLICY)]
     assert [f"arn:aws:sqs:eu-west-1:{OWN}:jobs"] in resources
+
+
+HIDDEN_BLOCKS = {"aws_iam_role.dynamic", "aws_s3_bucket.dynamic", "aws_launch_template.dynamic"}
+ALTERED = {"aws_iam_user_policy.extended", "aws_iam_user_policy_attachment.conditional"}
+SECRET = "aws_iam_user_policy.secret"
+
+
+def test_exactly_what_the_plan_hides_is_unknown(review_other):
+    report = review_other("hidden")
+    assert report["result"] == "unknown"
+    assert addresses(report, "unknown") == HIDDEN_BLOCKS | ALTERED | {SECRET}
+
+
+def test_code_is_found_beside_the_plan(tidegate, workspace, review_other):
+    expected = review_other("hidden")
+    command = ["review", "hidden/plan.json", "--account-id", OWN, "-o", "json"]
+    assert check_report(run_policy(tidegate, workspace, *command)) == expected
+
+
+def test_hidden_blocks_are_unknown_without_the_code(tidegate, workspace, review_other, tmp_path):
+    review_other("hidden")
+    shutil.copy(workspace / "hidden/plan.json", tmp_path)
+    report = check_report(run_policy(tidegate, tmp_path, "review", "plan.json", "-o", "json"))
+    assert addresses(report, "unknown") >= HIDDEN_BLOCKS
+    assert "beside the plan" in str(report["assumptions"])
+
+
+def test_second_plan_reveals_hidden_administrators(review_other):
+    report = review_other("hidden", *RESOLVE)
+    assert addresses(report, "administrator") >= ALTERED | {"aws_iam_role.dynamic"}
+    assert addresses(report, "unknown") == HIDDEN_BLOCKS - {"aws_iam_role.dynamic"}
+
+
+def test_value_that_lost_its_sensitive_mark_is_not_shown(review_other):
+    report = review_other("hidden", *RESOLVE)
+    assert SECRET in addresses(report, "access")
+    assert "swordfish" not in json.dumps(report)

@@ -49,13 +49,13 @@ mod workloads;
 ///
 /// Fails if the export is invalid, or has none of the plan's accounts.
 pub fn apply(resources: Resources, base: Base) -> Result<Change, ApplyError> {
-    let Resources { mut instances, placeholders, sensitive, assumptions } = resources;
+    let Resources { mut instances, placeholders, sensitive, assumptions, unexamined } = resources;
     instances.retain(|resource| {
         resource.kind.starts_with("aws_") || resource.kind.starts_with("awscc_")
     });
     let LoadedBase { mut snapshot, state, hierarchy, exported, imported } =
         base.load(&mut instances)?;
-    let mut change = Change { exported, placeholders, sensitive, assumptions, ..Change::default() };
+    let mut change = Change { exported, placeholders, sensitive, assumptions, unexamined, ..Change::default() };
 
     for resource in &instances {
         change.fingerprints.insert(resource.address.clone(), resource.fingerprint.clone());

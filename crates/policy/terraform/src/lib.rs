@@ -14,6 +14,6 @@ mod resource;
 mod value;
 
 pub use accounts::{ApplyError, Base, apply};
-pub use plan::{Plan, PlanError, SecondPlan};
+pub use plan::{ModuleFiles, Plan, PlanError, SecondPlan};
 pub use resource::{Resource, Resources};
 pub use value::{Segment, Text, Unknown, UnknownKind, Value};

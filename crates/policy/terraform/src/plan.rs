@@ -3,8 +3,10 @@
 //! An unknown value comes from the first of these that has it: the second plan (`second`), the
 //! format of a generated identifier (`identifiers`), the arguments of a policy document
 //! (`document`), or the one value that its expression refers to (`links`). `fill` combines them.
+//! `code` tells which values are hidden in a `dynamic` block, or altered by a function.
 
 mod address;
+mod code;
 mod config;
 mod document;
 mod fill;
@@ -22,6 +24,7 @@ mod sensitive;
 #[cfg(test)]
 mod tests;
 
+pub use code::ModuleFiles;
 pub use parse::{Plan, PlanError};
 pub use second::SecondPlan;
 

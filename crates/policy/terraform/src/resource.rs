@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tidegate_base::AccountId;
-use tidegate_policy_analysis::review::Placeholders;
+use tidegate_policy_analysis::review::{Placeholders, UnexaminedChange};
 
 use crate::value::{Text, Value};
 
@@ -18,6 +18,8 @@ pub struct Resources {
     pub sensitive: BTreeSet<String>,
     /// Statements that the filled-in values rely on, as lowercase clauses.
     pub assumptions: Vec<String>,
+    /// The resources whose policy may differ from the one that was filled in.
+    pub unexamined: Vec<UnexaminedChange>,
 }
 
 /// One instance of a resource or data source.

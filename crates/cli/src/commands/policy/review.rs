@@ -219,9 +219,20 @@ async fn read_change(args: &ReviewArgs) -> Result<Changes, BoxError> {
     };
     let text = files::read_input(&args.plan)
         .map_err(|error| format!("{error}; expected the output of `terraform show -json PLAN`"))?;
-    let plan = Plan::parse(&text, id)
+    let mut plan = Plan::parse(&text, id)
         .map_err(|error| format!("cannot review `{}`: {error}", display_name(&args.plan)))?;
+    read_code(args, &mut plan);
     args.resolve.apply(plan, base).await
+}
+
+/// Gives `plan` its project's code, from the first directory that has it.
+fn read_code(args: &ReviewArgs, plan: &mut Plan) {
+    let beside_plan = args.plan.parent().filter(|dir| !dir.as_os_str().is_empty());
+    for dir in [args.resolve.dir(), beside_plan, Some(Path::new("."))].into_iter().flatten() {
+        if source_code::read_modules(dir).is_some_and(|files| plan.read_code(&files)) {
+            return;
+        }
+    }
 }
 
 fn read_trusted(path: &Path) -> Result<Trusted, String> {

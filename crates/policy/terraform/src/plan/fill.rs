@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value as Raw;
+use tidegate_policy_analysis::review::UnexaminedChange;
 
+use super::code::Flow;
 use super::fingerprint::Fingerprinter;
 use super::identifiers::{self, Format, Part};
 use super::instance::{Instance, holds_policy};
@@ -21,13 +23,35 @@ const DEPTH_MAX: usize = 32;
 const TEXT_BYTES_MAX: usize = 1 << 20;
 /// The endings of the names of the arguments that take an ARN.
 const ARN_ENDINGS: [&str; 4] = ["arn", "arns", "boundary", "identifiers"];
+/// The endings of the names of the arguments that select an identity or a policy. With any more
+/// text, they select another one.
+const SELECTOR_ENDINGS: [&str; 13] = [
+    "boundary",
+    "group",
+    "groups",
+    "identifiers",
+    "policy_arn",
+    "policy_arns",
+    "profile",
+    "role",
+    "role_arn",
+    "role_name",
+    "roles",
+    "user",
+    "users",
+];
 
 const LINKED_NAME: &str =
     "an unknown name or ARN equals the one value that its expression refers to";
 const LINKED_POLICY: &str = "an unknown policy equals the policy document that its expression \
     refers to; a plan does not show functions such as `replace`";
-const NO_HIDDEN_BLOCKS: &str =
-    "no new role has a dynamic `inline_policy` with an unknown `for_each`; `--resolve` checks this";
+const NO_HIDDEN_BLOCKS: &str = "no `dynamic` block depends on a function such as `timestamp`; the \
+    project's code would show that, but is neither beside the plan nor in the current directory";
+const ASSUMED_BLOCKS: &str = "a block that is known only after apply, such as a new role's \
+    `inline_policy`, may be `dynamic`; the project's code would rule that out, but is neither \
+    beside the plan nor in the current directory";
+const ALTERED_POLICY: &str =
+    "its expression alters a policy document that is known only after apply; pass --resolve";
 
 impl Plan {
     /// Returns the plan's resources, with their unknown values filled in.
@@ -49,9 +73,19 @@ impl Plan {
             if instance.may_hide_blocks() {
                 filler.assumptions.insert(NO_HIDDEN_BLOCKS);
             }
+            let mut blocks = instance.code.hidden_blocks.iter();
+            if instance.code.flows.is_none()
+                && blocks.any(|name| instance.after().get(name).is_unknown())
+            {
+                filler.assumptions.insert(ASSUMED_BLOCKS);
+            }
             resources.instances.push(resource);
         }
 
+        for address in filler.altered_policies {
+            let reason = ALTERED_POLICY.to_owned();
+            resources.unexamined.push(UnexaminedChange { address, reason, content: None });
+        }
         resources.assumptions.extend(self.assumptions.iter().cloned());
         resources.assumptions.extend(filler.assumptions.into_iter().map(String::from));
         register_unknowns(&mut resources);
@@ -72,6 +106,8 @@ pub(super) fn register_unknowns(resources: &mut Resources) {
 pub(super) struct Filler<'a> {
     plan: &'a Plan,
     assumptions: BTreeSet<&'static str>,
+    /// The addresses of the instances that were given a document which their code alters.
+    altered_policies: BTreeSet<String>,
     /// The attributes that were filled in, by label.
     filled: BTreeMap<String, Value>,
     /// The number of attributes that are being filled in.
@@ -80,7 +116,13 @@ pub(super) struct Filler<'a> {
 
 impl<'a> Filler<'a> {
     pub(super) fn new(plan: &'a Plan) -> Self {
-        Self { plan, assumptions: BTreeSet::new(), filled: BTreeMap::new(), depth: 0 }
+        Self {
+            plan,
+            assumptions: BTreeSet::new(),
+            altered_policies: BTreeSet::new(),
+            filled: BTreeMap::new(),
+            depth: 0,
+        }
     }
 
     /// Returns the attributes of an instance. Of the computed ones, it has only the identifiers.
@@ -221,6 +263,16 @@ impl<'a> Filler<'a> {
 
     /// Returns a value for each unknown value in an argument, or none at all.
     fn linked_values(&mut self, argument: Argument<'a, '_>, extent: Extent) -> Vec<Value> {
+        let flows = argument.instance.code.flows.as_ref();
+        let flow = flows.map(|flows| flows.get(argument.name).copied().unwrap_or_default());
+        let is_policy = holds_policy(argument.name);
+        let is_exact =
+            is_policy || SELECTOR_ENDINGS.iter().any(|ending| argument.name.ends_with(ending));
+        let is_altered = flow > Some(if is_exact { Flow::Selected } else { Flow::Extended });
+        // The statements of an altered document are still worth reviewing.
+        if is_altered && !is_policy {
+            return Vec::new();
+        }
         // Where an ARN is expected, a name or ID is only a part of a template.
         let needs_arn = ARN_ENDINGS.iter().any(|ending| argument.name.ends_with(ending));
 
@@ -240,8 +292,13 @@ impl<'a> Filler<'a> {
             values.push(value);
         }
 
-        if !values.is_empty() {
-            let is_policy = holds_policy(argument.name);
+        if values.is_empty() {
+            return values;
+        }
+        let resource = &argument.instance.resource;
+        if is_altered && resource.kind.starts_with("aws") {
+            self.altered_policies.insert(resource.address.clone());
+        } else if flow.is_none_or(|flow| flow > Flow::Selected) {
             self.assumptions.insert(if is_policy { LINKED_POLICY } else { LINKED_NAME });
         }
         values

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value as Raw;
 
+use super::code::BlockCode;
 use super::raw::RawExt;
 use crate::resource::Resource;
 use crate::value::{Text, Value};
@@ -23,6 +24,7 @@ pub(super) struct Instance {
     pub(super) resource: Resource,
     /// Its block in the configuration, or null.
     pub(super) block: Raw,
+    pub(super) code: BlockCode,
     /// The masks of the sensitive values in `after`, from both plans.
     pub(super) sensitive_masks: Vec<Raw>,
     /// The attributes that the first plan does not show completely.
@@ -64,16 +66,19 @@ impl Instance {
             return value.has_unknown_leaf();
         }
         self.resource.configured.contains(name)
+            || self.code.hidden_blocks.contains(name)
             || self.block.is_null()
             || self.resource.is_data
             // The provider keeps an existing role's value, so a `dynamic` block made it unknown.
             || (name == "inline_policy" && !self.is_new())
     }
 
-    /// Returns `true` for a new role that shows no `inline_policy`. It looks the same as one with a
-    /// `dynamic` block whose `for_each` is unknown.
+    /// Returns `true` for a new role whose code was not read, and whose `inline_policy` depends on
+    /// no unknown attribute. A function such as `timestamp` could still hide a `dynamic` block.
     pub(super) fn may_hide_blocks(&self) -> bool {
-        self.after().get("inline_policy").is_unknown() && !self.is_hidden("inline_policy")
+        self.code.flows.is_none()
+            && self.after().get("inline_policy").is_unknown()
+            && !self.is_hidden("inline_policy")
     }
 }
 

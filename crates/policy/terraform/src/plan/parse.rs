@@ -8,6 +8,7 @@ use tidegate_base::AccountId;
 use tidegate_policy_analysis::review::UNKNOWN_ACCOUNT;
 
 use super::address::without_keys;
+use super::code::{self, BlockCode};
 use super::config::Config;
 use super::instance::Instance;
 use super::raw::{self, RawExt};
@@ -82,6 +83,7 @@ impl Plan {
         plan.add_unlisted(&json, account)?;
 
         plan.assumptions.extend(providers::locate(&mut plan.instances, &plan.config));
+        code::absent::assume_dynamic_blocks(&mut plan);
         if *json.at("complete") == false {
             plan.assumptions.insert(PARTIAL_PLAN.into());
         }
@@ -164,6 +166,7 @@ impl Plan {
         let instance = Instance {
             resource,
             block,
+            code: BlockCode::default(),
             sensitive_masks,
             deferred,
             second: None,

@@ -38,7 +38,7 @@ use self::files::BlockLocation;
 use self::overrides::Override;
 use self::words::Words;
 use super::address::without_keys;
-
+use super::code::absent::is_access_block;
 use super::instance::{Instance, holds_policy};
 use super::json::Json;
 use super::parse::Plan;
@@ -200,8 +200,11 @@ fn hides_access(instance: &Instance) -> bool {
         return false;
     }
     let is_access_type = ACCESS_TYPES.iter().any(|part| resource.kind.contains(part));
-    let affects_access =
-        |name: &str| holds_policy(name) || (is_access_type && !name.starts_with("tags"));
+    let affects_access = |name: &str| {
+        holds_policy(name)
+            || is_access_block(&resource.kind, name)
+            || (is_access_type && !name.starts_with("tags"))
+    };
 
     instance.may_hide_blocks()
         || instance.deferred.iter().any(|name| affects_access(name) && instance.is_hidden(name))

@@ -117,7 +117,8 @@ fn actions_of_sensitive_statements(document: &Instance) -> Vec<Vec<&Text>> {
     let mut statements = Vec::new();
     for (name, argument) in document.after().entries() {
         let mut masks = document.sensitive_masks.iter();
-        if masks.any(|mask| has_sensitive_unknown(argument, mask.at(name))) {
+        let is_marked = masks.any(|mask| has_sensitive_unknown(argument, mask.at(name)));
+        if is_marked || document.code.unmarked_blocks.contains(name) {
             let parts = argument.items().iter().filter(|part| part.has_unknown_leaf());
             statements.extend(parts.map(|part| part.get("actions").string_leaves()));
         }

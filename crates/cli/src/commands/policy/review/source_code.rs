@@ -1,4 +1,5 @@
-//! Reads the code of a Terraform project, to which the acceptance of an unknown value is bound.
+//! Reads the code of a Terraform project. It shows what a plan hides, and the acceptance of an
+//! unknown value is bound to it.
 
 use std::{
     collections::BTreeMap,
@@ -7,6 +8,7 @@ use std::{
 
 use serde::Deserialize;
 use tidegate_files::InputDir;
+use tidegate_terraform::ModuleFiles;
 
 use super::second_plan::read_module_manifest;
 use crate::files::{self, read_error, sorted_entries};
@@ -32,14 +34,47 @@ struct Module {
     dir: PathBuf,
 }
 
+impl Manifest {
+    /// Returns the modules that `project` calls, at any depth.
+    fn called_modules(project: &Path) -> Vec<Module> {
+        let manifest: Self =
+            serde_json::from_str(&read_module_manifest(project)).unwrap_or_default();
+        manifest.modules.into_iter().filter(|module| !module.key.is_empty()).collect()
+    }
+}
+
+/// Returns the `.tf` files of `project` and of its modules, or `None` if some code cannot be read
+/// or is in JSON.
+pub(super) fn read_modules(project: &Path) -> Option<ModuleFiles> {
+    let mut modules = ModuleFiles::from([(String::new(), read_module(project)?)]);
+    for module in Manifest::called_modules(project) {
+        let dir = project.join(&module.dir);
+        // The list can keep a module that was removed.
+        if files::exists(&dir) {
+            modules.insert(module.key, read_module(&dir)?);
+        }
+    }
+    Some(modules)
+}
+
+fn read_module(dir: &Path) -> Option<Vec<String>> {
+    let mut texts = Vec::new();
+    for (name, path) in sorted_entries(&InputDir::open(dir).ok()?, dir).ok()? {
+        if has_suffix(&name, &[".tf"]) {
+            texts.push(files::read(&path).ok()?);
+        } else if has_suffix(&name, &[".tf.json", ".tofu", ".tofu.json"]) {
+            return None;
+        }
+    }
+    Some(texts)
+}
+
 /// Returns the names and contents of the code files in `project` and in its modules. The result
 /// does not depend on where the project is.
 pub(super) fn read(project: &Path) -> Result<String, String> {
-    let manifest: Manifest =
-        serde_json::from_str(&read_module_manifest(project)).unwrap_or_default();
     let mut paths = BTreeMap::new();
     list_files("", project, &mut paths)?;
-    for module in manifest.modules.iter().filter(|module| !module.key.is_empty()) {
+    for module in Manifest::called_modules(project) {
         list_files(&module.key, &project.join(&module.dir), &mut paths)?;
     }
 
