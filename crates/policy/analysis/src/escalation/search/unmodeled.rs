@@ -50,6 +50,9 @@ impl Engine<'_> {
             }
             let proviso = if has_reach(home, class.reach) {
                 ""
+            } else if class.reach == Reach::Operator && !names_tidegate(caller) {
+                // Nothing suggests that this is the export of a Tidegate account.
+                continue;
             } else if is_cautious && let Some(proviso) = self.proviso(home, class.reach) {
                 proviso
             } else {
@@ -107,6 +110,7 @@ impl Engine<'_> {
             Reach::StackSets => home.named(Kind::Role, STACK_SET_ROLE).map(|_| ""),
             Reach::Member => (!home.scps.is_empty() || !home.rcps.is_empty())
                 .then_some(" if the account is able to leave"),
+            Reach::Operator if !home.is_live => Some(" if this is the operator's account"),
             _ => None,
         }
     }
@@ -151,6 +155,15 @@ impl Engine<'_> {
             && self.meter.spend(1)
             && caller.binding_policies().flat_map(|policy| policy.statements()).any(is_test)
     }
+}
+
+/// Returns `true` if a policy of `caller` lists an action of Tidegate in an `Allow`.
+fn names_tidegate(caller: &Identity) -> bool {
+    let statements = caller.entity.grants.iter().flat_map(|grant| grant.policy.statements());
+    statements.filter(|statement| statement.is_allow()).any(|statement| {
+        let actions = &statement.compiled.actions;
+        !actions.negated && actions.patterns.iter().any(|pattern| pattern.starts_with("tidegate:"))
+    })
 }
 
 /// Returns `true` if an SCP or RCP has a `Deny` for `action`, or a level of SCPs lacks an `Allow`.
