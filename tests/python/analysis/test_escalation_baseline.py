@@ -98,6 +98,23 @@ def test_an_accepted_unknown_result_cannot_grow(check):
     check([user("ada", allow("sts:AssumeRoot"))], FINDING, *CHECK)
 
 
+def test_a_second_path_through_a_helper_fails(check):
+    ada = user("ada", allow(["iam:PassRole", "glue:CreateJob"]))
+    by_ada = trust({"AWS": ada["Arn"]})
+    before = [ada, role("admin", by_ada, ALL)]
+    before.append(role("glue", trust({"Service": "glue.amazonaws.com"}), ALL))
+    check([*before, role("helper", by_ada)], PASSED, *CHECK, "--update-baseline")
+    helper = role("helper", by_ada, allow("glue:StartJobRun"))
+    assert "role/helper" in check([*before, helper], FINDING, *CHECK)
+
+
+def test_an_action_beyond_the_end_of_a_path_fails(check):
+    admin = role("admin", trust({"AWS": f"{IAM}:user/ada"}), ALL, deny(["iam:*", "kms:*"]))
+    check([admin, user("ada")], PASSED, *CHECK, "--update-baseline", "--accept-unknown")
+    check([admin, user("ada", allow("sqs:SendMessage"))], PASSED, *CHECK)
+    assert "kms:Decrypt" in check([admin, user("ada", allow("kms:Decrypt"))], FINDING, *CHECK)
+
+
 def test_removing_an_exception_fails(check):
     kept = (ALL, deny(["iam:*", "sts:*"]))
     check([user("ada", *kept, deny("cloudtrail:StopLogging"))], PASSED, *CHECK, "--update-baseline")

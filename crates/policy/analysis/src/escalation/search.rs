@@ -20,7 +20,7 @@ use crate::snapshot::Snapshot;
 mod bound;
 mod conceal;
 mod entrances;
-mod exceptions;
+pub(super) mod exceptions;
 mod external;
 mod goal;
 mod outcome;

@@ -65,6 +65,12 @@ pub(super) struct PrivilegedIdentity {
     pub(super) limited: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) exceptions: BTreeSet<String>,
+    /// The exceptions of the administrator at the end of its path.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) path_exceptions: BTreeSet<String>,
+    /// The actions of the service steps that it can take together with other identities.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) shared_actions: BTreeSet<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) trust: Rules,
     /// The allows that bear on a step or on the goal, and all denies.

@@ -318,6 +318,7 @@ impl Comparer<'_> {
         let mut requests = scope::steps(self.new, arn, new);
         let rules = before.caller_rules().chain(after.caller_rules()).collect();
         requests.push(scope::other_calls(self.new, arn, new, &rules));
+        requests.extend(scope::beyond_path(new));
         if *self.goal == Goal::Administrator {
             let action = if old.exceptions.is_empty() { UNLISTED_ACTION } else { "*" };
             requests.push(Requests::new([action], ["*"]));

@@ -92,6 +92,20 @@ impl Engine<'_> {
     }
 }
 
+/// Returns an action pattern and a resource pattern that cover all that `exception` excludes.
+pub(in crate::escalation) fn exception_bounds(exception: &str) -> (&str, String) {
+    let (excluded, _) = exception.split_once(APART).unwrap_or((exception, ""));
+    let words: Vec<_> = excluded.split(' ').collect();
+    match *words.as_slice() {
+        [] | ["all", "but", ..] => ("*", "*".to_owned()),
+        // The rest of an ARN can have a space or a policy variable.
+        [action, "on", arn, ..] if arn.starts_with("arn:") => {
+            (action, format!("{}*", arn.split('$').next().unwrap_or_default()))
+        }
+        [action, ..] => (action, "*".to_owned()),
+    }
+}
+
 /// The exceptions so far. Its methods return `None` if the list cannot be completed.
 struct List<'a> {
     meter: &'a Meter<'a>,

@@ -18,6 +18,7 @@ use crate::escalation::{
     world::{Account, Entity, Identity, Kind, Policy, PolicyStatement},
 };
 
+mod helpers;
 mod statements;
 
 /// The least work for one actor. A record must be complete even if its search was cut off.
@@ -74,10 +75,13 @@ pub(super) fn attack_surface(engine: &Engine<'_>, findings: &[Finding]) -> Attac
     }
 
     let actors = core::mem::take(&mut recorder.actors);
-    let mut graph = recorder.add_indirect(actors.clone());
-    graph.retain(|arn, _| !recorder.independent.contains(arn));
+    let graph = recorder.add_indirect(actors.clone());
     for actor in actors.iter().take_while(|_| engine.meter.poll()) {
-        recorder.metered(|recorder| recorder.add_obtainable(&graph, &actor.entity.arn));
+        let start = &actor.entity.arn;
+        recorder.metered(|recorder| recorder.add_helpers(&graph, start));
+        if !recorder.independent.contains(start) {
+            recorder.metered(|recorder| recorder.add_obtainable(&graph, start));
+        }
     }
     statements::record(engine, recorder.selected, recorder.limit)
 }
@@ -112,8 +116,11 @@ impl Recorder<'_> {
         }
 
         let exceptions = existing.map_or_default(|path| path.exceptions.clone());
-        let record =
+        let mut record =
             PrivilegedIdentity { access, already, limited, exceptions, ..Default::default() };
+        if record.has_limited_path() {
+            record.path_exceptions = best.path().map_or_default(|path| path.exceptions.clone());
+        }
         self.selected.insert(principal.clone(), Selected { entity: Rc::clone(entity), record });
     }
 
@@ -202,21 +209,37 @@ impl Recorder<'_> {
     /// Adds the identities that `start` can both obtain and edit, and those through which it
     /// obtains an indirect one.
     fn add_obtainable(&mut self, graph: &Graph, start: &Rc<str>) {
+        let (held, reached) = self.obtainable(graph, start);
+        self.add_editable(start, &held, &reached);
+        self.add_intermediaries(start, &held);
+    }
+
+    /// Returns the credentials that `start` has or can obtain, up to other independent principals.
+    /// The ARNs include those principals.
+    fn obtainable<'g>(
+        &self,
+        graph: &'g Graph,
+        start: &'g Rc<str>,
+    ) -> (Vec<&'g Node>, BTreeSet<&'g str>) {
         let meter = &self.engine.meter;
         let mut held = Vec::new();
         let mut reached = BTreeSet::from([&**start]);
         let mut pending = vec![start];
         while let Some(arn) = pending.pop() {
-            if let Some(node) = graph.get(arn)
+            if (arn == start || !self.independent.contains(arn))
+                && let Some(node) = graph.get(arn)
                 && meter.spend(1 + node.next.len() / 64)
             {
                 pending.extend(node.next.iter().filter(|arn| reached.insert(arn)));
                 held.push(node);
             }
         }
+        (held, reached)
+    }
 
-        self.add_editable(start, &held, &reached);
-        while let Some(node) = self.unselected_intermediary(&held) {
+    /// Adds those of the `held` credentials through which `start` obtains an indirect identity.
+    fn add_intermediaries(&mut self, start: &str, held: &[&Node]) {
+        while let Some(node) = self.unselected_intermediary(held) {
             self.add(&node.identity.entity, start);
         }
     }

@@ -163,6 +163,46 @@ fn the_exceptions_at_the_end_of_a_path_are_compared() {
 }
 
 #[test]
+fn an_action_that_the_end_of_a_path_lacks_is_compared() {
+    let account = "role/x: allow *; deny kms:*,iam:*; deny s3:* on arn:aws:s3:::pay/*\n\
+                   role/x: trust user/a\nuser/a: allow sqs:SendMessage";
+    let edits = "+ user/a: allow kms:Decrypt => a\n+ user/a: allow sns:Publish => none\n\
+                 + user/a: allow s3:GetObject on arn:aws:s3:::pay/a => a\n\
+                 + user/a: allow s3:GetObject on arn:aws:s3:::docs/a => none";
+    check(account, edits, &[]);
+}
+
+const SHARED_STEP: &str = "\
+role/admin: allow *; trust glue.amazonaws.com
+user/a: allow iam:PassRole,glue:CreateJob
+role/hop: trust user/a";
+
+#[test]
+fn an_identity_that_supplies_one_call_of_a_second_path_is_recorded() {
+    let edits = "+ role/hop: allow glue:StartJobRun => hop\n\
+                 + role/hop: allow glue:GetJob => none\n\
+                 + role/new: allow glue:StartJobRun; trust role/hop => new\n\
+                 + role/new: allow glue:StartJobRun; trust c:root => none";
+    for first_path in ["role/admin: trust user/a", "user/a: allow iam:PutUserPolicy on user/a"] {
+        check(&format!("{SHARED_STEP}\n{first_path}"), edits, &[]);
+    }
+
+    let recorded = format!("{SHARED_STEP}; allow glue:StartJobRun on arn:aws:glue:*:*:job/a");
+    let edits = "~ job/a -> job/* => hop\n+ role/hop: allow glue:CreateTrigger => hop\n\
+                 + role/hop: allow s3:GetObject => none";
+    check(&recorded, edits, &[]);
+}
+
+#[test]
+fn an_identity_that_makes_room_for_a_key_is_recorded() {
+    let account = "role/admin: allow *; trust user/a\nuser/admin: allow *\n\
+                   user/a: allow iam:CreateAccessKey on user/admin\nrole/hop: trust user/a";
+    let edits = "+ role/hop: allow iam:DeleteAccessKey => hop\n\
+                 + role/hop: allow iam:DeleteAccessKey on user/other => none";
+    check(account, edits, &[]);
+}
+
+#[test]
 fn a_conditional_administrator_is_compared_on_all_actions() {
     let account = "user/a: allow * if aws:SourceVpc StringEquals vpc-1; allow s3:Get*";
     check(account, "~ s3:Get* -> s3:* => a\n~ s3:Get* -> s3:GetObject => none", &[]);

@@ -1,12 +1,14 @@
 //! Selects the requests of a privileged identity that can be steps toward the goal.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_base::AccountId;
 use tidegate_policy::{iam_arn, wildcard_matches};
 
 use crate::escalation::{
-    STEP_ACTIONS, ServiceStep, service_steps,
+    STEP_ACTIONS, ServiceStep,
+    search::exceptions::exception_bounds,
+    service_steps,
     services::{is_read, passing_actions, resource_types},
     steps::pass_role::{is_modeled, split, write_actions},
     surface::{AttackSurface, PathStatus, PrivilegedIdentity, Rule},
@@ -155,6 +157,7 @@ pub(super) fn steps(
     }
     let mut requests = vec![
         Requests::new(service_actions(identity, &services), ["*"]),
+        Requests::new(&identity.shared_actions, ["*"]),
         Requests::new(ROLE_STEPS.entering, roles.iter().copied().chain(&editable_roles)),
         Requests::new(USER_STEPS.entering, others.iter().copied().chain(&editable_others)),
         Requests::new(SESSION_ACTIONS, &editable_roles),
@@ -177,6 +180,17 @@ pub(super) fn steps(
     let rest = STEP_ACTIONS.iter().filter(|action| !covered.contains(action));
     requests.push(Requests::new(rest, ["*"]));
     requests
+}
+
+/// Returns the requests that the administrator at the end of the path of `identity` may lack.
+pub(super) fn beyond_path(identity: &PrivilegedIdentity) -> Vec<Requests> {
+    let mut actions_by_resource = BTreeMap::<_, Vec<_>>::new();
+    for exception in &identity.path_exceptions {
+        let (action, resource) = exception_bounds(exception);
+        actions_by_resource.entry(resource).or_default().push(action);
+    }
+    let groups = actions_by_resource.into_iter();
+    groups.map(|(resource, actions)| Requests::new(actions, [resource])).collect()
 }
 
 /// Returns the requests that edit a `privileged` entity, or one that `held` may obtain.

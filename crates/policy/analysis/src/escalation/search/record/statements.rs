@@ -108,7 +108,9 @@ impl Writer<'_> {
         // For an identity that is nearly an administrator, any action can be the missing one.
         let is_partial = self.engine.options.goal == Goal::Administrator && !record.has_goal();
         let is_open = |policy: &Rc<Policy>| is_partial && policy.is_open_ended;
-        let keeps_all = !record.exceptions.is_empty() || policies.clone().any(is_open);
+        let keeps_all = !record.exceptions.is_empty()
+            || !record.path_exceptions.is_empty()
+            || policies.clone().any(is_open);
         let extent =
             |policy| if keeps_all || is_open(policy) { Extent::All } else { Extent::Relevant };
 
