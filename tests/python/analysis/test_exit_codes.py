@@ -1,5 +1,7 @@
 """The analysis commands share one convention for exit codes."""
 
+import json
+
 import pytest
 
 from support.analysis import (
@@ -66,4 +68,27 @@ def test_exit_code(tidegate, tmp_path, name):
     (tmp_path / "broken.yaml").write_text("Statement: [")
     (tmp_path / "tree/roles/without-trust").mkdir(parents=True)
     result = run_policy(tidegate, tmp_path, *args)
+    assert result.returncode == code, result
+
+
+@pytest.mark.parametrize(
+    ("service", "source", "args", "code"),
+    [
+        ("ses", None, (), FINDING),
+        ("ses", OWN, (), PASSED),
+        ("ses", "999999999999", (), FINDING),
+        ("ses", "999999999999", ("--trust", "999999999999"), PASSED),
+        ("ses", None, ("--fail-on", "public"), PASSED),
+        ("unlisted", None, (), UNKNOWN),
+        ("unlisted", OWN, (), PASSED),
+    ],
+)
+def test_external_service_needs_a_trusted_source(tidegate, tmp_path, service, source, args, code):
+    principal = {"Service": f"{service}.amazonaws.com"}
+    statement = allow("s3:PutObject", "arn:aws:s3:::data/*", Principal=principal)
+    if source:
+        statement["Condition"] = {"StringEquals": {"aws:SourceAccount": source}}
+    (tmp_path / "bucket.json").write_text(json.dumps(policy(statement)))
+    resource = ("--resource-policy", "arn:aws:s3:::data=bucket.json")
+    result = run_policy(tidegate, tmp_path, "external", "--account-id", OWN, *resource, *args)
     assert result.returncode == code, result

@@ -68,7 +68,8 @@ enum PolicyCommand {
     WhatCan(WithServices<what_can::WhatCanArgs>),
     /// Find access from outside an account or organization (offline)
     ///
-    /// Exits with 5 if anything other than a service has access, and with 6 if that is unknown.
+    /// Exits with 5 if an outsider has access, even through a service, and with 6 if that is
+    /// unknown.
     External(WithServices<external::ExternalArgs>),
     /// Find privilege escalation paths in your account or in an export
     ///

@@ -14,6 +14,7 @@ use tidegate_policy_analysis::{
         Exposure, ExternalAccess, ExternalAccessReport, Outcome, Registered, SearchLimit,
         TrustZone, external_access,
     },
+    review::mark_services_for_outsiders,
     snapshot::{Account, StoredPolicy},
 };
 
@@ -77,7 +78,7 @@ enum FailOn {
     Never,
     /// Public access
     Public,
-    /// External access by anything other than a service
+    /// External access, except by a service that acts only for trusted accounts
     Account,
     /// Any external access
     Any,
@@ -212,7 +213,8 @@ fn analyze(
                 result.unknown.insert((arn.clone(), Exposure::Public, SearchLimit::UnknownPolicy));
                 continue;
             };
-            let found = external_access(account, &zone, arn, policy, policy_must_allow(arn));
+            let mut found = external_access(account, &zone, arn, policy, policy_must_allow(arn));
+            mark_services_for_outsiders(account, &zone, arn, &mut found);
             result.findings.extend(found.findings);
             result.limits.extend(found.limits);
             result.unknown.extend(found.unknown);
@@ -259,6 +261,7 @@ fn to_json(result: &ExternalAccessReport) -> Value {
             "principal": &*access.caller.name,
             "public": access.public,
             "service_linked_roles_only": access.is_service_linked,
+            "service_acts_for_outsiders": access.is_for_outsiders,
             "actions": access.actions,
             "statements": access.grants.iter()
                 .map(|part| statement_json(&part.statement))
@@ -310,6 +313,8 @@ fn to_text(result: &ExternalAccessReport, roles: usize, resources: usize) -> Str
         let public = if access.public { "public: " } else { "" };
         let kind = if access.is_service_linked {
             "service-linked roles only"
+        } else if access.is_for_outsiders {
+            "service, for outsiders"
         } else {
             access.caller.kind.name()
         };

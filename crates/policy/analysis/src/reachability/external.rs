@@ -66,6 +66,9 @@ pub struct ExternalAccess {
     /// True if the access is that of the caller's service-linked roles, which RCPs do not restrict.
     /// Only services can use those roles, so it counts as access by a service.
     pub is_service_linked: bool,
+    /// True if the caller is a service that can make the request for someone outside the zone.
+    /// [`crate::review::mark_services_for_outsiders`] sets it.
+    pub is_for_outsiders: bool,
     /// When access is allowed, assuming that the caller's own account allows it.
     pub when: Verdict,
     /// The allowed catalog actions, or one example if none are in the catalog.
@@ -77,11 +80,16 @@ pub struct ExternalAccess {
 }
 
 impl ExternalAccess {
+    /// Returns `true` if the caller is a service principal.
+    pub fn is_by_service(&self) -> bool {
+        self.caller.kind == CallerKind::Service
+    }
+
     /// Returns the narrowest kind of exposure that includes this access.
     pub fn exposure(&self) -> Exposure {
         if self.public {
             Exposure::Public
-        } else if self.caller.kind == CallerKind::Service || self.is_service_linked {
+        } else if self.is_by_service() && !self.is_for_outsiders || self.is_service_linked {
             Exposure::Any
         } else {
             Exposure::Account
@@ -94,7 +102,7 @@ impl ExternalAccess {
 pub enum Exposure {
     /// Access by anyone, from anywhere.
     Public,
-    /// Access by anything other than a service.
+    /// Access by anything other than a service that acts only for the zone.
     Account,
     /// Any external access.
     Any,
@@ -361,6 +369,7 @@ impl AccessFinder<'_> {
             caller: self.caller.clone(),
             public: false,
             is_service_linked: false,
+            is_for_outsiders: false,
             when: Verdict::from(formula),
             actions: Vec::new(),
             grants: decision.grants,

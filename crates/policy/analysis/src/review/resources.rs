@@ -18,10 +18,12 @@ use crate::{
 };
 
 mod callers;
+mod exposure;
 mod services;
 
 pub(super) use callers::Perimeter;
 use callers::{Callers, Resource};
+pub use exposure::mark_services_for_outsiders;
 
 const UNDECIDED: &str = "access from outside the account was neither found nor ruled out";
 
@@ -87,11 +89,7 @@ fn compare(
     if !sets.as_ref().map(documents_of).is_changed() {
         return Vec::new();
     }
-    let mut diff = Diff::new(accounts.map(|account| {
-        let mut list = statements::of_resource(account, arn);
-        list.extend(statements::of_guardrails(account, PolicyKind::ResourceControl));
-        list
-    }));
+    let mut diff = Diff::new(accounts.map(|account| statements_for(account, arn)));
     if sets.before.resource.is_none() {
         link_to_renamed_role(&mut diff, deleted_trust);
     }
@@ -134,6 +132,13 @@ fn compare(
         }
     }
     findings
+}
+
+/// Lists the statements of a resource's policy, and of the RCPs that apply to it.
+fn statements_for(account: &Account, arn: &str) -> Vec<PolicyStatement> {
+    let mut list = statements::of_resource(account, arn);
+    list.extend(statements::of_guardrails(account, PolicyKind::ResourceControl));
+    list
 }
 
 /// Treats each grant in a new trust policy as a replacement for the deleted ones that have the same

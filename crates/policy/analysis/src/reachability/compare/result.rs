@@ -106,6 +106,8 @@ pub enum SearchLimit {
     UnknownPolicy,
     /// An export has no list of roles.
     NoRoles,
+    /// A grant does not test the source of a service that is not known to need that.
+    ServiceSource,
 }
 
 impl SearchLimit {
@@ -126,6 +128,9 @@ impl SearchLimit {
             Self::UnreadAccount => "the account was not read",
             Self::UnknownPolicy => "a policy or group is missing or invalid",
             Self::NoRoles => "the export has no `RoleDetailList`",
+            Self::ServiceSource => {
+                "a service may act for any account; test aws:SourceAccount or aws:SourceArn"
+            }
             Self::UniqueId => "a policy names an ID, which the principal's ARN does not determine",
         }
     }

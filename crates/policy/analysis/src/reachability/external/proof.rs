@@ -155,6 +155,7 @@ impl Check<'_> {
             resource: resource.to_owned(),
             public: self.exposure == Exposure::Public,
             is_service_linked: self.exposure == Exposure::Any && caller.principal.service_linked,
+            is_for_outsiders: false,
             caller,
             when: decision.verdict(),
             actions: vec![witness.action.to_string()],

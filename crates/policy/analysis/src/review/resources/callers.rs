@@ -112,6 +112,14 @@ impl<'a> Callers<'a> {
         Self { resource, perimeter, classes, internal, internal_or_trusted, not_public }
     }
 
+    /// Drops the callers other than services.
+    pub(super) fn only_services(mut self) -> Self {
+        if let Some(classes) = &mut self.classes {
+            classes.retain(|class| class.caller.principal.kind == PrincipalKind::Service);
+        }
+        self
+    }
+
     /// Returns the callers that gain or lose a request through `grant`, by the name under which the
     /// statement admits them. `lifts_limit` is set if the change also loosens a Deny.
     pub(super) fn affected_by(
