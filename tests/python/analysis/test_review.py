@@ -51,6 +51,7 @@ ATTACHMENT, MANAGED = "aws_iam_role_policy_attachment.app", "aws_iam_policy.shar
 DOCUMENT, PERMISSION = "data.aws_iam_policy_document.app", "aws_lambda_permission.app"
 GUARD, MEMBERSHIP = "aws_iam_user_policy.guard", "aws_iam_user_group_membership.ada"
 EXCLUSIVE, RENAMED = "aws_iam_user_policies_exclusive.ada", "aws_iam_role.renamed"
+REGRANT = "aws_iam_role_policy.renamed"
 
 AWS = "arn:aws:iam::aws:policy"
 ADMINISTRATOR, SHARED = f"{AWS}/AdministratorAccess", f"{IAM}:policy/shared"
@@ -106,6 +107,11 @@ def deferred(*statements: dict, **attributes) -> dict:
 def invoke(principal: str, **attributes) -> dict:
     attributes |= {"action": "lambda:InvokeFunction", "function_name": "app", "statement_id": "a"}
     return added(app() | FUNCTION, {PERMISSION: {"principal": principal} | attributes})
+
+
+def readdressed(statement: dict) -> dict:
+    """Returns a plan that destroys a policy, and creates it at another address."""
+    return plan(app(statement), app() | {REGRANT: app(statement)[GRANT]})
 
 
 def function_with(role_arn: str) -> dict:
@@ -221,6 +227,9 @@ FINDINGS = {
         new(app() | attach(f"{AWS}/service-role/AWSLambdaBasicExecutionRole")),
     ),
     "policy deleted": ("lost", GRANT, plan(app(READ), app())),
+    "policy at a new address": ("lost", REGRANT, readdressed(READ)),
+    "Deny at a new address": ("unknown", REGRANT, readdressed(deny("s3:*"))),
+    "operator's actions": ("unknown", GRANT, new(app(allow("tidegate:*")))),
     "administrator narrowed": ("lost", GRANT, plan(app(EVERYTHING), app(READ))),
     "export: removed Deny opens a path": (
         "administrator",

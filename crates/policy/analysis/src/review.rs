@@ -47,6 +47,7 @@ pub use acceptance::Acceptance;
 pub use change::{Change, DisabledPublicAccessBlock, Origin, UnexaminedChange, UnplacedPolicy};
 pub use finding::{Finding, Kind, ListedStatement};
 pub use redact::Redactor;
+pub use resources::mark_services_for_outsiders;
 pub use statements::Edit;
 pub use trusted::{Trusted, TrustedError, TrustedProvider};
 
@@ -130,6 +131,8 @@ pub fn review(change: &Change, options: Options<'_>) -> Review {
     findings.extend(guardrails::examine(snapshots, &context, &mut readable.assumptions));
     findings.extend(readable.findings);
     findings.extend(change.unexamined.iter().map(RawFinding::from));
+    let losses = change.possible_losses.iter().map(RawFinding::from);
+    findings.extend(losses.map(|finding| RawFinding { kind: Kind::Lost, ..finding }));
     findings.sort_by_key(|finding| finding.kind);
 
     let redactor = Redactor::new(change, &sensitive);

@@ -5,7 +5,7 @@
 //! 2. `iam`, `organization` and `resource_policies` translate each resource into the entries that
 //!    it declares. An entry has no Terraform address, so a moved resource changes nothing.
 //! 3. `transition` computes the states before and after the plan.
-//! 4. `partial_input` and `unexamined` report the changes that those states do not express.
+//! 4. `partial_input`, `readdressed` and `unexamined` report what those states do not express.
 //! 5. Each state becomes a [`Snapshot`], in which unknown values are rendered as placeholders.
 //! 6. `workloads` adds the roles that resources run as, and `public_access` lists the Block Public
 //!    Access settings that are switched off.
@@ -37,6 +37,7 @@ mod iam;
 mod organization;
 mod partial_input;
 mod public_access;
+mod readdressed;
 mod resource_policies;
 mod state;
 mod transition;
@@ -55,7 +56,8 @@ pub fn apply(resources: Resources, base: Base) -> Result<Change, ApplyError> {
     });
     let LoadedBase { mut snapshot, state, hierarchy, exported, imported } =
         base.load(&mut instances)?;
-    let mut change = Change { exported, placeholders, sensitive, assumptions, unexamined, ..Change::default() };
+    let mut change =
+        Change { exported, placeholders, sensitive, assumptions, unexamined, ..Change::default() };
 
     for resource in &instances {
         change.fingerprints.insert(resource.address.clone(), resource.fingerprint.clone());
@@ -65,6 +67,7 @@ pub fn apply(resources: Resources, base: Base) -> Result<Change, ApplyError> {
     let mut transition = Transition::new(state, resources, &mut change);
     partial_input::complete(&mut transition, &mut change);
     unexamined::report(&transition, &mut change);
+    readdressed::report(&transition, &mut change);
     change.origins.extend(transition.origins());
 
     let mut planned = imported.clone();
@@ -94,6 +97,8 @@ pub fn apply(resources: Resources, base: Base) -> Result<Change, ApplyError> {
     change.origins.dedup();
     change.unexamined.sort();
     change.unexamined.dedup();
+    change.possible_losses.sort();
+    change.possible_losses.dedup();
     Ok(change)
 }
 

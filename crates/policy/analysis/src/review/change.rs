@@ -22,6 +22,8 @@ pub struct Change {
     pub origins: Vec<Origin>,
     /// The changes that the snapshots do not express.
     pub unexamined: Vec<UnexaminedChange>,
+    /// The changes that may take access away, although the snapshots keep it.
+    pub possible_losses: Vec<UnexaminedChange>,
     /// The Block Public Access settings that are switched off.
     pub disabled_public_access_blocks: Vec<DisabledPublicAccessBlock>,
     pub unplaced: Vec<UnplacedPolicy>,

@@ -1,7 +1,7 @@
 //! Finds the settings of S3 Block Public Access, and of similar features, that a plan weakens.
 //!
 //! The *target* of a setting is the bucket, account or other resource that it protects. Settings
-//! are compared by target, so a block that moves to another Terraform address is unchanged.
+//! are compared by target, and not by Terraform address.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -113,10 +113,8 @@ pub(super) fn disabled_blocks(resources: &[Resource]) -> Vec<DisabledPublicAcces
             for writer in &managers.writers {
                 report(writer, block_type.weakened(managers.previous, writer.after.as_ref()));
             }
-            if block_type.is_off_when_destroyed
-                && managers.writers.is_empty()
-                && !is_bucket_destroyed
-            {
+            // Terraform can destroy one resource after another one has written the same settings.
+            if block_type.is_off_when_destroyed && !is_bucket_destroyed {
                 for remover in &managers.removers {
                     report(remover, block_type.weakened(remover.before.as_ref(), None));
                 }

@@ -54,6 +54,8 @@ struct Outcome {
     added: BTreeSet<AppliedPolicy>,
     /// The unexamined changes, in the order of their addresses.
     unexamined: Vec<Content>,
+    /// The number of policies and memberships that may be deleted by accident.
+    possible_losses: usize,
     /// The names of the partial identities.
     partial: Vec<String>,
     /// The targets of the unplaced policies.
@@ -269,6 +271,7 @@ fn summarize(change: &Change) -> Outcome {
         removed: &before - &after,
         added: &after - &before,
         unexamined: unexamined.collect(),
+        possible_losses: change.possible_losses.len(),
         partial: partial.collect(),
         unplaced: change.unplaced.iter().map(|policy| policy.target.clone()).collect(),
         removed_links: &old_links - &new_links,

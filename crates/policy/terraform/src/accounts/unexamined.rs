@@ -71,14 +71,18 @@ fn deletes_its_replacement(resource: &Resource) -> bool {
     let (Some(before), Some(Value::Object(after))) = (&resource.before, &resource.after) else {
         return false;
     };
-    let suffixes = ["_policy", "_attachment", "_membership"];
-    if !resource.is_created_first || !suffixes.iter().any(|end| resource.kind.ends_with(end)) {
+    if !resource.is_created_first || !is_part_of_another(resource) {
         return false;
     }
     let mut identifiers = after.iter().filter(|(name, value)| {
         value.text().is_some() && !matches!(name.as_str(), "id" | "policy")
     });
     identifiers.all(|(name, value)| before.get(name) == value)
+}
+
+/// Returns `true` for a policy, attachment or membership, which a new resource can overwrite.
+fn is_part_of_another(resource: &Resource) -> bool {
+    ["_policy", "_attachment", "_membership"].iter().any(|end| resource.kind.ends_with(end))
 }
 
 /// Returns `true` if a resource keeps its settings, or only moves to another address.
@@ -91,6 +95,8 @@ fn is_unchanged(resource: &Resource, created: &[&Resource], destroyed: &[&Resour
     }
     match (&resource.before, &resource.after) {
         (None, _) => destroyed.iter().any(|old| has_same_settings(old, resource)),
+        // Terraform can destroy it after its successor is written, which deletes both.
+        (_, None) if is_part_of_another(resource) => false,
         (_, None) => created.iter().any(|new| has_same_settings(resource, new)),
         _ => has_same_settings(resource, resource),
     }

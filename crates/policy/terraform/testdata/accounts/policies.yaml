@@ -7,7 +7,23 @@
       destroy: {role: App, name: p, policy: !policy allow}
     - type: aws_iam_role_policy
       create: {role: app, name: P, policy: !policy allow}
-  expect: {}
+  expect: {possible_losses: 1}
+
+- name: A policy that denies is recreated under another address
+  resources:
+    - type: aws_iam_role_policy
+      destroy: {role: App, name: guard, policy: !policy deny}
+    - type: aws_iam_role_policy
+      create: {role: App, name: guard, policy: !policy deny}
+  expect: {unexamined: [known]}
+
+- name: A policy that is not modeled is recreated under another address
+  resources:
+    - type: aws_vpc_endpoint_policy
+      destroy: {vpc_endpoint_id: vpce-1, policy: !policy deny}
+    - type: aws_vpc_endpoint_policy
+      create: {vpc_endpoint_id: vpce-1, policy: !policy deny}
+  expect: {unexamined: [known]}
 
 - name: The export is newer than the plan
   resources:

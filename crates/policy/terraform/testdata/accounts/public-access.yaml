@@ -63,13 +63,14 @@
       destroy: {bucket: data, block_public_acls: true, skip_destroy: true}
   expect: {}
 
-- name: A block moves to another address
+- name: A block is recreated under another address, and may be destroyed last
   resources:
     - type: aws_s3_bucket_public_access_block
       destroy: *partly
     - type: aws_s3_bucket_public_access_block
       create: *partly
-  expect: {}
+  expect:
+    disabled: [{target: *bucket, settings: [block_public_acls, ignore_public_acls]}]
 
 - name: A duplicate of an unchanged block is destroyed
   resources:
