@@ -211,9 +211,11 @@ messages! {
         barred: bool = (bool, tag = "5");
         /// `true` if its sessions are accepted on every node, even though the node is not a voter.
         everywhere: bool = (bool, tag = "6");
-        /// `true` if the node was revoked as compromised. Peers reject its requests and ignore its
-        /// records.
+        /// `true` if the node was revoked as compromised. Peers reject its requests and accept no
+        /// more of its records.
         revoked: bool = (bool, tag = "7");
+        /// `true` if an operator has lifted all quarantines of the revoked node.
+        quarantines_lifted: bool = (bool, tag = "8");
     }
 
     /// A node that is no longer a voter.

@@ -294,6 +294,7 @@ pub fn quarantine(
         issued: now.0,
         node: node.0,
         issuer_principal,
+        key_deleted: false,
     };
     check_quota(&view.region, &view.directory, &record, (authority, is_root), is_exempt)?;
     check_claim_accepted(view, state, Claim::Quarantine(&record))?;

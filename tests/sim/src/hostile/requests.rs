@@ -84,7 +84,7 @@ impl AdversaryState {
                 node: me,
                 allowed: true,
                 everywhere: true,
-                revoke: false,
+                ..SetIssuing::default()
             }),
             6 => Command::VotersChanged(VotersChanged { group, change: 0 }),
             7 => {

@@ -22,11 +22,12 @@ use tidegate_base::AccountId;
 /// This margin is added to quarantine expiries and session revocation times, so a smaller skew
 /// weakens neither. A node with a larger skew must be fixed.
 pub const CLOCK_SKEW_MAX_MILLIS: u64 = 30_000;
-/// Maximum duration of a quarantine in milliseconds (seven days). A quarantine only buys time for a
-/// permanent fix, which requires the account's home region.
+/// Maximum duration of a quarantine that expires, in milliseconds (seven days).
 pub const QUARANTINE_MILLIS_MAX: u64 = 7 * 24 * 3_600_000;
 /// Minimum duration of a quarantine in milliseconds (one minute).
 pub const QUARANTINE_MILLIS_MIN: u64 = 60_000;
+/// The [`Quarantine::until`] of a quarantine that lasts until it is lifted.
+pub const NO_EXPIRY: u64 = u64::MAX;
 /// Maximum length of a quarantine's reason, in characters.
 pub const REASON_CHARS_MAX: usize = 512;
 
@@ -59,11 +60,11 @@ pub struct Target {
     pub arn: String,
 }
 
-/// A temporary denial of all actions for a target.
+/// A denial of all actions for a target.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
 pub struct Quarantine {
-    /// Expiry in milliseconds since the Unix epoch, by the issuing node's clock. This field comes
-    /// first so that the longer of two copies compares greater and wins.
+    /// Expiry in milliseconds since the Unix epoch, by the issuing node's clock, or [`NO_EXPIRY`].
+    /// This field comes first so that the longer of two copies compares greater and wins.
     #[prost(uint64, tag = "1")]
     pub until: u64,
     #[prost(string, tag = "2")]
@@ -92,6 +93,10 @@ pub struct Quarantine {
     /// quarantine the root user, because a session key ID does not reveal its owner.
     #[prost(bool, tag = "10")]
     pub excludes_root: bool,
+    /// `true` if the quarantine had no expiry until its access key was deleted. `until` is then the
+    /// time by which the key's sessions have expired. Only the account's Raft group sets this.
+    #[prost(bool, tag = "11")]
+    pub key_deleted: bool,
 }
 
 /// Revokes all sessions of a role that were issued before a given time.
@@ -138,7 +143,8 @@ pub fn last_access_key(entity: &str, service: &str, action: Option<&str>) -> Str
 messages! {
     /// A record that a quarantine was lifted. It is written by the account's Raft group.
     Lift {
-        /// The quarantine's original expiry. The record must be kept at least until then.
+        /// The time until which a node may still have the quarantine. The record must be kept at
+        /// least until then.
         until: u64 = (uint64, tag = "1");
         /// Time of the lift, in milliseconds since the Unix epoch.
         time: u64 = (uint64, tag = "2");
@@ -155,6 +161,28 @@ impl Quarantine {
     pub fn is_active(&self, now: u64) -> bool {
         let is_plausible = self.issued <= now.saturating_add(QUARANTINE_MILLIS_MAX);
         is_plausible && now <= self.until.saturating_add(CLOCK_SKEW_MAX_MILLIS)
+    }
+
+    /// Returns the expiry in milliseconds since the Unix epoch, or `None` if the quarantine lasts
+    /// until it is lifted.
+    pub fn expiry(&self) -> Option<u64> {
+        (self.until != NO_EXPIRY).then_some(self.until)
+    }
+
+    /// Returns `true` if the quarantine was issued without an expiry. That requires apply version 3.
+    pub fn is_open_ended(&self) -> bool {
+        self.key_deleted || (self.until == NO_EXPIRY && !self.has_valid_duration())
+    }
+
+    /// Returns `true` if the quarantine expires at most [`QUARANTINE_MILLIS_MAX`] after its issue.
+    pub(crate) fn has_valid_duration(&self) -> bool {
+        self.until.saturating_sub(self.issued) <= QUARANTINE_MILLIS_MAX
+    }
+
+    /// Returns the access key's ID, if the target is one.
+    pub fn access_key(&self) -> Option<&str> {
+        let target = self.target.as_ref().filter(|target| target.kind == target_kind::ACCESS_KEY);
+        target.map(|target| target.id.as_str())
     }
 
     /// Returns the account of the issuer, which determines who can lift the quarantine.

@@ -161,6 +161,12 @@ impl NodeLocalState {
                     return Err(invalid("quarantine does not match its key"));
                 }
                 check_quarantine(&quarantine).map_err(|e| BadRecord(e.message))?;
+                if quarantine.key_deleted {
+                    return Err(invalid("only a Raft group can release a quarantine"));
+                }
+                if quarantine.is_open_ended() && quarantine.access_key().is_none() {
+                    return Err(invalid("only the quarantine of an access key can lack an expiry"));
+                }
                 raise(&mut self.quarantines, account, format!("{id}\0{node}").into(), quarantine);
             }
             NodeLocalKey::SessionRevocation(account, name) => {
@@ -205,8 +211,8 @@ impl NodeLocalState {
         self.usage(u64::MAX).last_used(account, cell).map(|used| used.minute)
     }
 
-    /// Returns `true` if a record can be garbage collected. `exists` reports whether an account
-    /// still has a given access key or role.
+    /// Returns `true` if a record has expired and can be garbage collected. `exists` reports whether
+    /// an account still has a given access key or role.
     pub fn is_obsolete(record: &Record, now: u64, exists: impl Fn(u64, &str) -> bool) -> bool {
         let Some(((key, _), value)) = NodeLocalKey::decode(&record.key).zip(record.value.as_ref())
         else {

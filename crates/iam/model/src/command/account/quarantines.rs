@@ -1,18 +1,27 @@
 //! Imports node-local quarantines and session revocations into the account's Raft log, and lifts
 //! quarantines.
 
+mod releases;
+
 use std::{cell::LazyCell, collections::BTreeMap, sync::Arc};
 
 use super::{Apply, ApplyContext, ApplyResult};
 use crate::{
     AccountState, Key, Rejection, Reply, RequiredPermission, TargetResource,
-    record::node_local::{Lift, QUARANTINE_MILLIS_MAX, Quarantine, SessionRevocation},
+    record::{
+        node_local::{Lift, QUARANTINE_MILLIS_MAX, Quarantine, SessionRevocation},
+        version::SAFE_DEFAULTS_VERSION,
+    },
     state::node_local::{
-        NodeLocalState, is_quarantine_obsolete, is_revocation_obsolete,
+        LAST_USED_MILLIS_MAX, NodeLocalState, is_quarantine_obsolete, is_revocation_obsolete,
         rules::{LIFTS_PER_COMMAND_MAX, NODE_MAX, check_quarantine},
         status::{Claim, ClaimFilter},
     },
 };
+
+/// How long the lift of an open-ended quarantine is kept, in milliseconds. Such a quarantine never
+/// expires by itself, so a node that was offline must still find the lift when it returns.
+const OPEN_ENDED_LIFT_MILLIS: u64 = LAST_USED_MILLIS_MAX;
 
 impl Apply for ImportLocalRecords {
     fn permissions(&self, _: &AccountState) -> Vec<RequiredPermission> {
@@ -26,8 +35,9 @@ impl Apply for ImportLocalRecords {
         let (mut imported, mut withdrawn) = (Vec::new(), Vec::new());
         for quarantine in &self.quarantines {
             let id = quarantine.id.as_str();
-            let is_valid =
-                check_quarantine(quarantine).is_ok() && quarantine.account == cx.account_id;
+            let is_valid = check_quarantine(quarantine).is_ok()
+                && quarantine.account == cx.account_id
+                && (cx.version >= SAFE_DEFAULTS_VERSION || !quarantine.is_open_ended());
             let is_newer = cx.account.imported.get(id).is_none_or(|q| **q < *quarantine);
             let is_expired = is_quarantine_obsolete(quarantine.until, time);
             if is_valid && is_newer && !is_expired && !cx.account.lifted.contains_key(id) {
@@ -54,6 +64,10 @@ impl Apply for ImportLocalRecords {
                     revocation,
                 );
             }
+        }
+        if let Some(now) = self.review_time {
+            cx.release_quarantines(&self.released);
+            cx.review_quarantined_keys(now);
         }
         cx.delete_expired(time);
         Ok(Reply::Done(true))
@@ -85,15 +99,7 @@ impl Apply for LiftQuarantine {
             if cx.account.lifted.contains_key(quarantine.id.as_str()) {
                 continue;
             }
-            let id = quarantine.id.clone();
-            // Cap the expiry at the latest that a node could have set. Otherwise the lift record
-            // could be kept forever.
-            let until = quarantine.until.min(cx.time.saturating_add(2 * QUARANTINE_MILLIS_MAX));
-            let lift = Lift { until, time: cx.time, access_key: cx.access_key.to_owned() };
-            cx.changes.put(Key::Lift(cx.account_id, id.clone()), &lift);
-            if cx.account.imported.contains_key(id.as_str()) {
-                cx.changes.delete(Key::ImportedQuarantine(cx.account_id, id));
-            }
+            cx.lift(quarantine);
         }
         let lifted: Vec<&str> = self.quarantines.iter().map(|q| q.id.as_str()).collect();
         cx.update_sink_suspensions(&[], &lifted);
@@ -111,11 +117,16 @@ messages! {
         quarantines: Vec<Quarantine> = (message, repeated, tag = "1");
         /// Session revocations to import.
         revocations: Vec<SessionRevocation> = (message, repeated, tag = "2");
-        /// IDs of imported quarantines to remove because the nodes that wrote them were revoked.
+        /// IDs of imported quarantines to remove because they are void.
         withdrawn: Vec<String> = (string, repeated, tag = "3");
         /// The latest time by which quarantines and lifts expire, in milliseconds since the Unix
         /// epoch. The Raft group's time may be ahead.
         expiry_time: Option<u64> = (uint64, optional, tag = "4");
+        /// The leader's time, in milliseconds since the Unix epoch. If it is set, the command
+        /// also releases the open-ended quarantines of deleted access keys.
+        review_time: Option<u64> = (uint64, optional, tag = "5");
+        /// IDs of quarantines to lift because their access keys and sessions are gone.
+        released: Vec<String> = (string, repeated, tag = "6");
     }
 
     /// Lifts quarantines.
@@ -125,6 +136,14 @@ messages! {
         /// `true` if the caller is a cluster operator, or manages the account's organization. The
         /// proposing leader verifies this in the directory.
         outranks_account: bool = (bool, tag = "2");
+    }
+}
+
+impl LiftQuarantine {
+    /// Returns the first apply version that has this command.
+    pub(crate) fn version(&self) -> u32 {
+        let has_open_ended = self.quarantines.iter().any(Quarantine::is_open_ended);
+        if has_open_ended { SAFE_DEFAULTS_VERSION } else { 1 }
     }
 }
 
@@ -145,6 +164,11 @@ fn fit_in_entry<'a, T: prost::Message + Clone + 'a>(
 }
 
 impl ImportLocalRecords {
+    /// Returns the first apply version that has this command.
+    pub(crate) fn version(&self) -> u32 {
+        if self.review_time.is_some() { SAFE_DEFAULTS_VERSION } else { 1 }
+    }
+
     /// Returns a command that imports an account's outstanding node-local records, at most
     /// `limit` of each kind, or `None` if there are none.
     pub fn pending(
@@ -166,6 +190,7 @@ impl ImportLocalRecords {
             // Another writer's copy can extend a quarantine but cannot change its target or rank.
             let extends = |existing: &Arc<Quarantine>| {
                 existing.until < q.until
+                    && !existing.key_deleted
                     && existing.issuer_account() == q.issuer_account()
                     && (&existing.target, existing.excludes_root) == (&q.target, q.excludes_root)
             };
@@ -189,11 +214,39 @@ impl ImportLocalRecords {
         let revocations = fit_in_entry(revocations.take(limit));
         let has_changes =
             !(quarantines.is_empty() && revocations.is_empty() && withdrawn.is_empty());
-        has_changes.then_some(Self { quarantines, revocations, withdrawn, expiry_time: Some(now) })
+        let expiry_time = Some(now);
+        has_changes.then_some(Self {
+            quarantines,
+            revocations,
+            withdrawn,
+            expiry_time,
+            ..Self::default()
+        })
     }
 }
 
 impl ApplyContext<'_> {
+    fn lift(&mut self, quarantine: &Quarantine) {
+        let until = if quarantine.is_open_ended() {
+            self.time.saturating_add(OPEN_ENDED_LIFT_MILLIS)
+        } else {
+            // Cap the expiry at the latest that a node could have set. Otherwise the lift record
+            // could be kept forever.
+            quarantine.until.min(self.time.saturating_add(2 * QUARANTINE_MILLIS_MAX))
+        };
+        let id = quarantine.id.clone();
+        let lift = Lift { until, time: self.time, access_key: self.access_key.to_owned() };
+        self.changes.put(Key::Lift(self.account_id, id.clone()), &lift);
+        if self.account.has_imported(&id) {
+            self.changes.delete(Key::ImportedQuarantine(self.account_id, id));
+        }
+    }
+
+    /// Returns `true` if this command already changes `key`.
+    fn has_written(&self, key: &Key) -> bool {
+        self.changes.writes.iter().any(|(other, _)| other == key)
+    }
+
     /// A revocation is kept as long as its role, because the Raft group's time may be ahead, and
     /// the revoked sessions would be valid again after a reset.
     fn can_forget(&self, revocation: &SessionRevocation) -> bool {
@@ -205,15 +258,17 @@ impl ApplyContext<'_> {
         let (account, number) = (self.account, self.account_id);
         let lifted = account.lifted.iter().filter(|(_, l)| is_quarantine_obsolete(l.until, time));
         let lifted = lifted.map(|(id, _)| Key::Lift(number, id.to_string()));
+        // Deleting the import of a released quarantine would revive its node-local copies.
+        let imported = account.imported.iter();
         let imported =
-            account.imported.iter().filter(|(_, q)| is_quarantine_obsolete(q.until, time));
+            imported.filter(|(_, q)| !q.key_deleted && is_quarantine_obsolete(q.until, time));
         let imported = imported.map(|(id, _)| Key::ImportedQuarantine(number, id.to_string()));
         let revocations = account.revocations.iter().filter(|(_, v)| self.can_forget(v));
         let revocations =
             revocations.map(|(role, _)| Key::SessionRevocation(number, role.to_string()));
         let expired: Vec<Key> = lifted.chain(imported).chain(revocations).collect();
         for key in expired {
-            if !self.changes.writes.iter().any(|(other, _)| *other == key) {
+            if !self.has_written(&key) {
                 self.changes.delete(key);
             }
         }

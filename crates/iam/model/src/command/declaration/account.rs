@@ -69,9 +69,9 @@ declare! {
     ChangeControls(c) => control_operation(c.change.as_ref()?),
     ChangeReview(c) => review_change(c.change.as_ref()?),
     ExpireIdentity(c) => expiry_step(c),
-    ImportLocalRecords(c) => since(1, [Effect::EnforcesQuarantines(&c.quarantines)]),
+    ImportLocalRecords(c) => since(c.version(), [Effect::EnforcesQuarantines(&c.quarantines)]),
     // A lift can be committed before the quarantine is imported.
-    LiftQuarantine(c) => since(1, [Effect::EnforcesQuarantines(&c.quarantines)]),
+    LiftQuarantine(c) => since(c.version(), [Effect::EnforcesQuarantines(&c.quarantines)]),
     Reseal(_) => since(1, [Effect::RewritesCredentials]),
     ImportRecord(_) => since(1, [Effect::WholeAccount]),
     EraseAccount(_) => since(1, [Effect::WholeAccount]),

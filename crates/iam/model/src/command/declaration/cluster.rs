@@ -27,7 +27,7 @@ declare! {
     RecordRoster(_) => since(1, []),
     ChangeFeatures(_) => since(1, []),
     AddSigningKey(_) => since(1, []),
-    SetIssuing(_) => since(1, []),
+    SetIssuing(c) => since(if c.lift_quarantines { 3 } else { 1 }, []),
     SetClock(_) => since(1, []),
     RecoverGroups(_) => since(1, []),
     RecordBackup(_) => since(1, []),

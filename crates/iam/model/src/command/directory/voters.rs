@@ -76,6 +76,9 @@ messages! {
         everywhere: bool = (bool, tag = "3");
         /// `true` to permanently revoke the node as compromised.
         revoke: bool = (bool, tag = "4");
+        /// `true`, together with `revoke`, to lift all quarantines of a node that is already
+        /// revoked.
+        lift_quarantines: bool = (bool, tag = "5");
     }
 }
 
@@ -231,6 +234,12 @@ impl ApplyToDirectory for AddSigningKey {
 impl ApplyToDirectory for SetIssuing {
     fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
         let (everywhere, revoked) = (self.everywhere, self.revoke);
+        if self.lift_quarantines && !cx.directory.is_revoked(self.node) {
+            return Err(Rejection::invalid(format!(
+                "n{} is not revoked. Lift its quarantines by their IDs.",
+                self.node
+            )));
+        }
         let mut keys: Vec<_> = cx.directory.signing_keys_of(self.node).cloned().collect();
         if keys.is_empty() {
             if !revoked
@@ -252,8 +261,13 @@ impl ApplyToDirectory for SetIssuing {
         }
         let barred = !self.allowed || revoked;
         for key in &keys {
-            let changed =
-                SigningKey { barred, everywhere: everywhere && !barred, revoked, ..key.clone() };
+            let changed = SigningKey {
+                barred,
+                everywhere: everywhere && !barred,
+                revoked,
+                quarantines_lifted: key.quarantines_lifted || self.lift_quarantines,
+                ..key.clone()
+            };
             if changed != *key {
                 cx.changes.put(Key::SigningKey(self.node, key.number), &changed);
             }

@@ -121,7 +121,8 @@ fn repairs(state: &AccountState, reset: ResetTime, time: u64) -> Changes {
     // Nodes ignore a quarantine that is dated this far ahead, so restart it.
     let horizon = reset.started.saturating_add(QUARANTINE_MILLIS_MAX);
     for old in state.imported.values().filter(|quarantine| quarantine.issued > horizon) {
-        let until = reset.started.saturating_add(old.until.saturating_sub(old.issued));
+        let restarted = reset.started.saturating_add(old.until.saturating_sub(old.issued));
+        let until = if old.is_open_ended() { old.until } else { restarted };
         let quarantine = Quarantine { issued: reset.started, until, ..(**old).clone() };
         changes.put(Key::ImportedQuarantine(id, quarantine.id.clone()), &quarantine);
     }

@@ -3,9 +3,10 @@
 use super::*;
 use crate::{
     record::node_local::{
-        CLOCK_SKEW_MAX_MILLIS, Quarantine, SessionRevocation, Target, target_kind,
+        CLOCK_SKEW_MAX_MILLIS, NO_EXPIRY, Quarantine, SessionRevocation, Target, target_kind,
     },
-    state::node_local::ABSENCE_MILLIS_MAX,
+    record::version::SAFE_DEFAULTS_VERSION,
+    state::node_local::{ABSENCE_MILLIS_MAX, NodeLocalState, SESSION_MILLIS_MAX},
 };
 
 /// An expiry far later than the entry timestamps.
@@ -206,5 +207,56 @@ fn next_import_deletes_expired_records() {
     let id = AccountId::from_u64(ACCOUNT).unwrap();
     let account = world.state.account(id).unwrap();
     assert!(account.imported.is_empty() && account.lifted.is_empty());
+    world.assert_replay_matches();
+}
+
+#[test]
+fn open_ended_quarantine_is_released_only_after_its_key_and_sessions() {
+    const MONTH: u64 = 30 * 24 * 3_600_000;
+    let (mut world, ada) = with_ada();
+    let q = Quarantine { until: NO_EXPIRY, ..quarantine("q", target_kind::ACCESS_KEY, "ADAKEY") };
+    let id = AccountId::from_u64(ACCOUNT).unwrap();
+    let import = import(core::slice::from_ref(&q));
+    world.apply_as(system(), "", import.clone()).unwrap();
+    assert!(!world.state.account(id).unwrap().has_imported("q"), "version 1 skips it");
+    for version in 2..=SAFE_DEFAULTS_VERSION {
+        world.apply_as(system(), "", Command::RaiseVersion(RaiseVersion { version })).unwrap();
+    }
+    world.apply_as(system(), "", import).unwrap();
+    // Runs the leader's next step, and returns the imported copy's `until`.
+    let review = |world: &mut World, now, expiry_time| {
+        let (account, local) = (world.state.account(id).unwrap(), NodeLocalState::default());
+        if let Some(command) = ImportLocalRecords::releases(account, &local, now, expiry_time) {
+            world.apply_as(system(), "", Command::ImportLocalRecords(command)).unwrap();
+        }
+        world.state.account(id).unwrap().imported_quarantine("q").map(|q| q.until)
+    };
+    let update_key = |world: &mut World, delete| {
+        let update = UpdateAccessKey {
+            user: "ada".into(),
+            id: "ADAKEY".into(),
+            delete,
+            ..Default::default()
+        };
+        world.root(Command::UpdateAccessKey(update)).unwrap();
+    };
+    world.time_offset = MONTH;
+    assert_eq!(kind(world.apply_as(ada, "", create_user("x"))), RejectionKind::Quarantined);
+    update_key(&mut world, false);
+    assert_eq!(review(&mut world, MONTH, MONTH), Some(NO_EXPIRY), "an inactive key can return");
+
+    let release = MONTH + SESSION_MILLIS_MAX;
+    update_key(&mut world, true);
+    assert_eq!(review(&mut world, MONTH, MONTH), Some(release));
+    let key = CreateAccessKey { user: "ada".into(), id: "ADAKEY".into(), ..Default::default() };
+    world.root(Command::CreateAccessKey(key)).unwrap();
+    assert_eq!(review(&mut world, MONTH, MONTH), Some(NO_EXPIRY), "the ID is in use again");
+    update_key(&mut world, true);
+    assert_eq!(review(&mut world, MONTH, MONTH), Some(release));
+    assert!(world.state.account(id).unwrap().superseding_quarantine(&q).is_some());
+
+    assert_eq!(review(&mut world, 2 * MONTH, MONTH), Some(release), "the clock may have jumped");
+    assert_eq!(review(&mut world, 2 * MONTH, 2 * MONTH), None);
+    assert!(world.state.account(id).unwrap().has_lifted("q"));
     world.assert_replay_matches();
 }

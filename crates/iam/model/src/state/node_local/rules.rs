@@ -5,9 +5,7 @@ use tidegate_base::AccountId;
 use super::{NodeLocalState, status::QuarantineSubject};
 use crate::{
     DirectoryState, Rejection,
-    record::node_local::{
-        QUARANTINE_MILLIS_MAX, Quarantine, REASON_CHARS_MAX, Target, target_kind,
-    },
+    record::node_local::{Quarantine, REASON_CHARS_MAX, Target, target_kind},
 };
 
 /// Maximum number of active quarantines per issuer. To cover more targets, quarantine the whole
@@ -189,8 +187,7 @@ pub fn check_reason(reason: &str) -> Result<(), Rejection> {
 /// Validates a quarantine's ID, target, duration and reason.
 pub fn check_quarantine(quarantine: &Quarantine) -> Result<(), Rejection> {
     let has_id_and_target = (1..=64).contains(&quarantine.id.len()) && quarantine.target.is_some();
-    let is_bounded = quarantine.until.saturating_sub(quarantine.issued) <= QUARANTINE_MILLIS_MAX;
-    if has_id_and_target && is_bounded {
+    if has_id_and_target && (quarantine.has_valid_duration() || quarantine.is_open_ended()) {
         return check_reason(&quarantine.reason);
     }
     Err(Rejection::invalid("A quarantine requires an ID, a target and a valid expiry."))

@@ -8,7 +8,7 @@ use tidegate_replica::{NodeId, lattice::TwoPhaseSet};
 
 use super::{NodeLocalState, times::Timestamped};
 use crate::{
-    AccountState, CallerRef, ResolvedCaller,
+    AccountState, CallerRef, DirectoryState, ResolvedCaller,
     record::node_local::{
         CLOCK_SKEW_MAX_MILLIS, Quarantine, ROOT_ENTITY, SessionRevocation, Target,
         checkpoint::UNTRACKED_USE, target_kind,
@@ -40,13 +40,28 @@ pub fn has_quarantines(local: Option<&NodeLocalState>, account: &AccountState) -
         || !account.imported.is_empty()
 }
 
-/// Returns an account's node-local and imported quarantines.
+/// Returns `true` if a quarantine no longer applies because the node that wrote it is revoked.
+///
+/// It stays in effect until an operator lifts that node's quarantines. The exception is one of a
+/// principal in the operator's account, which could prevent just that.
+pub fn is_void(directory: &DirectoryState, quarantine: &Quarantine) -> bool {
+    let is_against_operator = || {
+        directory.cluster().is_some_and(|cluster| cluster.operator == quarantine.account)
+            && quarantine.tenant().is_none()
+    };
+    let mut keys = directory.signing_keys_of(quarantine.node);
+    keys.any(|key| key.revoked && (key.quarantines_lifted || is_against_operator()))
+}
+
+/// Returns an account's node-local and imported quarantines, without the node-local copies that
+/// are [superseded](AccountState::superseding_quarantine).
 pub fn quarantine_claims<'a>(
     local: Option<&'a NodeLocalState>,
     account: &'a AccountState,
 ) -> impl Iterator<Item = (&'a Arc<Quarantine>, Claim<'a>)> {
     let written = local.into_iter().flat_map(|r| r.quarantines_of(account.id().as_u64()));
     written
+        .filter(|q| account.superseding_quarantine(q).is_none())
         .map(|q| (q, Claim::Quarantine(q)))
         .chain(account.imported.values().map(|q| (q, Claim::Imported(q))))
 }
@@ -212,6 +227,24 @@ impl AccountState {
     /// Returns `true` if the quarantine with this ID was lifted.
     pub fn has_lifted(&self, id: &str) -> bool {
         self.lifted.contains_key(id)
+    }
+
+    /// Returns when the quarantine with this ID was lifted, in milliseconds since the Unix epoch.
+    pub fn lifted_at(&self, id: &str) -> Option<u64> {
+        self.lifted.get(id).map(|lift| lift.time)
+    }
+
+    /// Returns the imported copy that replaces a node's open-ended quarantine, because its access
+    /// key has been deleted.
+    pub fn superseding_quarantine(&self, written: &Quarantine) -> Option<&Arc<Quarantine>> {
+        if !written.is_open_ended() {
+            return None;
+        }
+        self.imported.get(written.id.as_str()).filter(|imported| {
+            imported.key_deleted
+                && imported.target == written.target
+                && imported.excludes_root == written.excludes_root
+        })
     }
 
     /// Returns the IDs of the lifted quarantines.

@@ -40,8 +40,7 @@ fn quarantine(id: &str, target: Target, until: u64) -> Quarantine {
         issuer: "arn:aws:iam::123456789012:root".to_owned(),
         issued: until.saturating_sub(60_000),
         node: 1,
-        issuer_principal: String::new(),
-        excludes_root: false,
+        ..Quarantine::default()
     }
 }
 

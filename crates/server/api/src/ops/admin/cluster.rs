@@ -136,7 +136,8 @@ pub(crate) async fn set_issuing(
         cx.authorize("tidegate:ChangeVoters", "*")?;
     }
     let caller = cx.confirm(action, "*").await?;
-    let command = SetIssuing { node: id, allowed: allowed || everywhere, everywhere, revoke };
+    let allowed = allowed || everywhere;
+    let command = SetIssuing { node: id, allowed, everywhere, revoke, lift_quarantines: false };
     let result = cx.commit_to_directory(&caller, Command::SetIssuing(command)).await?;
     Ok(pb::SetIssuingResponse { metadata: wire::write_metadata(cx, &result)? })
 }

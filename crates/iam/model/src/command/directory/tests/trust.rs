@@ -37,7 +37,13 @@ fn former_voter_sessions_stay_valid_but_new_ones_are_not() {
 fn revocation_is_permanent_and_preserves_quorum() {
     let mut directory = with_signing_keys();
     let set_issuing = |node, revoke| {
-        Command::SetIssuing(SetIssuing { node, allowed: true, everywhere: true, revoke })
+        Command::SetIssuing(SetIssuing {
+            node,
+            allowed: true,
+            everywhere: true,
+            revoke,
+            lift_quarantines: false,
+        })
     };
     run(&mut directory, set_issuing(3, true)).unwrap();
     assert!(!directory.issues_everywhere(3, AccountId::from_u64(7).unwrap()));
