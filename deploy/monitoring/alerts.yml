@@ -282,7 +282,7 @@ groups:
         expr: |
           sum by (cluster, rule) (
             increase(tidegate_audit_alarms_total{
-              rule=~"CredentialSpraying|DormantKeyUsed|RootRecovery|TokenReused"
+              rule=~"CredentialSpraying|DormantKeyUsed|QuarantineExpiring|RootRecovery|TokenReused"
             }[15m])
           ) > 0
         labels: { severity: warning }

@@ -100,7 +100,7 @@ impl RoleArgs {
     }
 }
 
-fn parse_node(text: &str) -> Result<u64, String> {
+pub(super) fn parse_node(text: &str) -> Result<u64, String> {
     let id = text.trim_start_matches('n').parse().ok().filter(|id| *id != 0);
     id.ok_or_else(|| "expected a node ID, such as 3".to_owned())
 }

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::{
     BoxError, GlobalOptions, call,
     output::{notice, print_result},
+    quarantine::revoked_node,
     refresh,
     report::exit_code,
     verbs::Verb,
@@ -109,7 +110,9 @@ pub(super) async fn run(
     let mut code = ExitCode::SUCCESS;
     match (verb.name, standing) {
         ("revoke-node", _) => {
+            let quarantines = revoked_node::written_by(&client, node).await;
             code = send().await?;
+            revoked_node::report(&client, node, quarantines).await;
             remove_revoked(&client, node).await;
         }
         (_, Standing::Removed) => {

@@ -1,15 +1,17 @@
 //! `tidegate quarantine`: adds, lists and lifts quarantines, and revokes role sessions.
 
-use std::process::ExitCode;
+pub(super) mod revoked_node;
+
+use std::{process::ExitCode, time::Duration};
 
 use clap::Subcommand;
 use tidegate_base::{AccountId, text::escape};
-use tidegate_client::{Client, followers_scope};
+use tidegate_client::{CallError, Client, followers_scope};
 use tidegate_model::ids;
 use tidegate_proto::region::v1::{
-    LiftQuarantineRequest, ListQuarantinesRequest, Quarantine, QuarantineRequest,
-    QuarantineResponse, RevokeSessionsBeforeRequest, Target, quarantine_response::Event,
-    target::Target as Whom,
+    LiftQuarantineRequest, ListQuarantinesRequest, ListQuarantinesResponse, Quarantine,
+    QuarantineRequest, QuarantineResponse, RevokeSessionsBeforeRequest, Target,
+    quarantine_response::Event, target::Target as Whom,
 };
 
 use super::{
@@ -17,6 +19,7 @@ use super::{
     call::{truncate_list, wire_duration},
     client::{format_arrival, format_targets, wait},
     human::{new_table, render_table, short_arn},
+    invite::parse_node,
     output::{notice, print, print_result, print_structured, print_structured_item, proto_to_json},
     report::{WriteError, exit_code, usage_error, with_name_hint},
     rpc,
@@ -24,6 +27,8 @@ use super::{
 use crate::names::{Kind, Name, Resolver};
 
 const TARGETS: &[Kind] = &[Kind::User, Kind::Role, Kind::Root];
+/// The default duration for every target except an access key.
+const DEFAULT_DURATION: Duration = Duration::from_hours(24);
 
 /// Subcommands of `tidegate quarantine`.
 #[derive(Debug, Subcommand)]
@@ -46,11 +51,15 @@ pub enum QuarantineCommand {
     /// except an operator's. A root user can lift those that its own account added.
     Lift {
         /// Quarantine IDs
-        #[arg(required = true, value_name = "ID")]
+        #[arg(required_unless_present = "revoked_node", value_name = "ID")]
         ids: Vec<String>,
         /// Account ID [default: the caller's]
         #[arg(long, default_value = "")]
         account: String,
+        /// Lift all quarantines that this revoked node wrote, in every account (operators)
+        #[arg(long, value_name = "NODE", value_parser = parse_node)]
+        #[arg(conflicts_with_all = ["ids", "account"])]
+        revoked_node: Option<u64>,
     },
     /// Revoke all existing sessions of a role
     RevokeSessions {
@@ -73,9 +82,9 @@ pub struct AddArgs {
     /// Reason, shown to every caller that is denied
     #[arg(long)]
     reason: String,
-    /// Duration, from 1m to 7days
-    #[arg(long = "for", default_value = "1day", value_name = "TIME")]
-    duration: humantime::Duration,
+    /// Duration, from 1m to 7days [default: until lifted for an access key, otherwise 1day]
+    #[arg(long = "for", value_name = "TIME")]
+    duration: Option<humantime::Duration>,
 }
 
 /// Returns the target for text that can only be an account ID or an access key ID.
@@ -129,7 +138,15 @@ pub(crate) async fn run(
             with_name_hint(result, &resolver).await
         }
         QuarantineCommand::List { account } => list(client, account, globals).await,
-        QuarantineCommand::Lift { ids, account } => lift(client, ids, account, globals).await,
+        QuarantineCommand::Lift { ids, account, revoked_node } => {
+            let request = LiftQuarantineRequest {
+                request_id: globals.request_id_or_random(),
+                account_id: account,
+                quarantine_ids: ids,
+                revoked_node: revoked_node.unwrap_or_default(),
+            };
+            lift(client, request, globals).await
+        }
         QuarantineCommand::RevokeSessions { role } => {
             let role_arn = Box::pin(resolver.arn(&role, &[Kind::Role])).await?;
             let request = RevokeSessionsBeforeRequest { role_arn, issued_before: None };
@@ -148,6 +165,22 @@ fn format_time(time: Option<&prost_types::Timestamp>) -> String {
     time.map_or_else(|| "-".to_owned(), ToString::to_string)
 }
 
+fn format_expiry(quarantine: &Quarantine) -> String {
+    quarantine.expire_date.as_ref().map_or_else(|| "lifted".to_owned(), ToString::to_string)
+}
+
+/// Formats a target for a list.
+fn format_target(quarantine: &Quarantine) -> String {
+    let Quarantine { target_arn, access_key_id, .. } = quarantine;
+    if quarantine.covers_tenant {
+        format!("{target_arn} (whole tenant)")
+    } else if access_key_id.is_empty() {
+        target_arn.clone()
+    } else {
+        format!("{target_arn} ({access_key_id})")
+    }
+}
+
 async fn add(
     client: &Client,
     args: AddArgs,
@@ -163,12 +196,17 @@ async fn add(
         _ if args.tenant => return Err(usage_error("--tenant needs a 12-digit account ID")),
         target => target,
     };
+    let duration = match (args.duration, &target) {
+        (Some(duration), _) => Some(*duration),
+        (None, Whom::AccessKeyId(_)) => None,
+        (None, _) => Some(DEFAULT_DURATION),
+    };
     let request_id = globals.request_id_or_random();
     let request = QuarantineRequest {
         request_id: request_id.clone(),
         target: Some(Target { target: Some(target) }),
         reason: args.reason,
-        duration: Some(wire_duration(*args.duration)),
+        duration: duration.map(wire_duration),
         timeout: None,
         wait_for_followers: scope.is_some(),
     };
@@ -191,7 +229,7 @@ async fn add(
 fn format_event(update: QuarantineResponse) -> String {
     match update.event {
         Some(Event::Accepted(q)) => {
-            let until = format_time(q.expire_date.as_ref());
+            let until = format_expiry(&q);
             let Quarantine { quarantine_id, target_arn, access_key_id, node, remaining, .. } = q;
             // A temporary key's ARN already ends with its ID.
             let target = if q.covers_tenant {
@@ -226,24 +264,40 @@ fn format_event(update: QuarantineResponse) -> String {
     }
 }
 
+/// Returns the last page that it read, with the quarantines of all pages. It stops once it has
+/// `max_items`.
+async fn read_pages(
+    client: &Client,
+    account_id: &str,
+    max_items: usize,
+) -> Result<ListQuarantinesResponse, CallError> {
+    let mut quarantines = Vec::new();
+    let mut request = ListQuarantinesRequest {
+        account_id: account_id.to_owned(),
+        page_size: 1_000,
+        page_token: String::new(),
+    };
+    loop {
+        let mut page = client.send(&request).await?;
+        quarantines.append(&mut page.quarantines);
+        if page.next_page_token.is_empty() || quarantines.len() >= max_items {
+            return Ok(ListQuarantinesResponse { quarantines, ..page });
+        }
+        request.page_token = page.next_page_token;
+    }
+}
+
 async fn list(
     client: &Client,
     account_id: String,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let mut all: Vec<Quarantine> = Vec::new();
-    let mut page_token = String::new();
-    let unsynchronized = loop {
-        let request =
-            ListQuarantinesRequest { account_id: account_id.clone(), page_size: 1_000, page_token };
-        let page = client.send(&request).await?;
-        all.extend(page.quarantines);
-        page_token = page.next_page_token;
-        if page_token.is_empty() || all.len() >= globals.max_items {
-            break page.unsynchronized_nodes;
-        }
-    };
-    truncate_list(&mut all, !page_token.is_empty(), globals.max_items);
+    let listed = read_pages(client, &account_id, globals.max_items).await?;
+    let (mut all, unsynchronized) = (listed.quarantines, listed.unsynchronized_nodes);
+    truncate_list(&mut all, !listed.next_page_token.is_empty(), globals.max_items);
+    if all.iter().any(|q| q.expires_soon) {
+        notice!("warning: some quarantines expire soon; fix the cause, or add them again");
+    }
     if all.is_empty() && account_id.is_empty() {
         notice!("no quarantines found; to list those of a member account, pass --account ID");
     }
@@ -268,20 +322,20 @@ async fn list(
         "reason",
     ]);
     for q in all {
-        let key = if q.covers_tenant {
-            " (whole tenant)".to_owned()
-        } else if q.access_key_id.is_empty() {
-            String::new()
-        } else {
-            format!(" ({})", q.access_key_id)
+        let target = format_target(&q);
+        let expires = match &q.expire_date {
+            Some(expiry) if q.expires_soon => format!("{expiry} (soon)"),
+            Some(expiry) => expiry.to_string(),
+            None => "when lifted".to_owned(),
         };
+        let node = if q.node_revoked { format!("{} (revoked)", q.node) } else { q.node };
         let home = if q.imported { "writes blocked" } else { "pending" };
         rows.add_row([
             q.quarantine_id,
-            format!("{}{key}", q.target_arn),
-            format_time(q.expire_date.as_ref()),
+            target,
+            expires,
             q.issued_by,
-            q.node,
+            node,
             home.to_owned(),
             q.reason,
         ]);
@@ -292,13 +346,9 @@ async fn list(
 
 async fn lift(
     client: &Client,
-    quarantine_ids: Vec<String>,
-    account_id: String,
+    request: LiftQuarantineRequest,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let request_id = globals.request_id_or_random();
-    let request =
-        LiftQuarantineRequest { request_id, account_id, quarantine_ids, ..Default::default() };
     let response = client.send(&request).await.inspect_err(|error| {
         if request.account_id.is_empty() && error.reason() == "NO_SUCH_ENTITY" {
             notice!("to lift a quarantine in another account, pass --account ID");

@@ -3,52 +3,44 @@
 //! Authentication, listing and the import into a Raft group all use [`claim_validator`]. See
 //! `docs/adr/0017-limit-node-authority-to-its-accounts.md`.
 
-use std::sync::Arc;
-
-use tidegate_base::{AccountId, Arn};
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
-    AccountState, ResolvedCaller,
+    AccountState,
     node_local::{
-        Authority, Claim, Quarantine, ROOT_ENTITY, Target, check_can_quarantine, target_kind,
+        ABSENCE_MILLIS_MAX, Authority, Claim, NodeLocalKey, NodeLocalState, Quarantine,
+        ROOT_ENTITY, Target, check_can_quarantine, is_void, revoked_before, target_kind,
     },
 };
-use tidegate_policy::{Action, Context, PrincipalKind, Request};
+use tidegate_replica::Record;
 
 use crate::{View, quarantine::operator_account};
 
 /// Returns a predicate that tests whether a claim about `account` is valid in this view.
 ///
-/// Claims from a revoked node are never valid. A node that is authoritative for the account is
-/// trusted. For any other writer, the issuer and the target are verified.
+/// A node that is authoritative for the account is trusted. For any other writer, including a
+/// revoked one, the issuer's account must have authority over the target. The issuer's own
+/// permissions were checked by the writer and are not checked again, because a target could
+/// otherwise end a claim by removing them.
 pub fn claim_validator(view: &View, account: &AccountState) -> impl Fn(Claim<'_>) -> bool {
     move |claim| {
-        let writer = match claim {
-            Claim::Quarantine(quarantine) | Claim::Imported(quarantine) => quarantine.node,
-            Claim::SessionRevocation(writer, _) => writer.0,
-        };
-        let is_authoritative = || view.directory.is_authoritative_for(writer, account.id());
+        let is_authoritative = |writer| view.directory.is_authoritative_for(writer, account.id());
         let is_operator_account = account.id().as_u64() == operator_account(view);
         match claim {
-            _ if view.directory.is_revoked(writer) => false,
             // A quarantine of the whole operator account could never be lifted.
             Claim::Quarantine(q) | Claim::Imported(q)
-                if is_operator_account && q.is_account_wide() =>
+                if is_void(&view.directory, q) || (is_operator_account && q.is_account_wide()) =>
             {
                 false
             }
             Claim::Imported(_) => true,
             Claim::Quarantine(quarantine) => {
-                is_authoritative() || is_authorized_quarantine(view, account, quarantine)
+                is_authoritative(quarantine.node)
+                    || is_authorized_quarantine(view, account, quarantine)
             }
-            Claim::SessionRevocation(_, revocation) => {
+            Claim::SessionRevocation(writer, revocation) => {
                 account.has_role(&revocation.role)
-                    && (is_authoritative()
-                        || authorized_issuer_account(
-                            view,
-                            &revocation.issuer,
-                            "tidegate:RevokeSessionsBefore",
-                        )
-                        .is_some_and(|issuer| claimed_authority(view, issuer, account).is_some()))
+                    && (is_authoritative(writer.0)
+                        || claimed_authority(view, &revocation.issuer, account).is_some())
             }
         }
     }
@@ -61,18 +53,17 @@ fn is_authorized_quarantine(view: &View, account: &AccountState, quarantine: &Qu
     if targets_root && quarantine.account == operator {
         return false;
     }
-    authorized_issuer_account(view, &quarantine.issuer_principal, "tidegate:Quarantine")
-        .and_then(|issuer| claimed_authority(view, issuer, account))
-        .is_some_and(|authority| {
-            check_can_quarantine(authority, target, targets_root, quarantine.account == operator)
-                .is_ok()
-        })
+    claimed_authority(view, &quarantine.issuer_principal, account).is_some_and(|authority| {
+        check_can_quarantine(authority, target, targets_root, quarantine.account == operator)
+            .is_ok()
+    })
 }
 
-/// Returns the authority that `issuer` can have had over `account`. Any management account counts,
-/// so that a member cannot void a claim by leaving its organization. This gives the writer no more
-/// power than naming an operator as the issuer.
-fn claimed_authority(view: &View, issuer: AccountId, account: &AccountState) -> Option<Authority> {
+/// Returns the authority that the principal with the ARN `issuer` can have had over `account`. Any
+/// management account counts, so that a member cannot void a claim by leaving its organization.
+/// This gives the writer no more power than naming an operator as the issuer.
+fn claimed_authority(view: &View, issuer: &str, account: &AccountState) -> Option<Authority> {
+    let issuer = AccountId::in_arn(issuer)?;
     Authority::of(&view.directory, issuer, account.id()).or_else(|| {
         let is_manager = view.directory.organization_of(issuer)?.management_account() == issuer;
         let is_operator_account = account.id().as_u64() == operator_account(view);
@@ -88,30 +79,64 @@ fn covers_root(account: &AccountState, target: &Target) -> bool {
         || account.access_key(&target.id).is_some_and(|key| key.user.is_empty())
 }
 
-fn principal(state: &AccountState, arn: &Arn) -> Option<Arc<ResolvedCaller>> {
-    match arn.resource().split('/').collect::<Vec<_>>().as_slice() {
-        ["root"] => Some(state.root()),
-        ["user", .., name] => state.resolve_user(&name.to_ascii_lowercase()),
-        ["role", .., name] | ["assumed-role", name, _] => {
-            state.resolve_role_session(&state.role(name)?.value.id, "issuer")
-        }
-        _ => None,
+/// Returns true if `record` is a quarantine or session revocation that is in effect at `now`, and
+/// that the account's Raft group has yet to import. A revoked node's records are kept only so long.
+pub fn awaits_import(view: &View, record: &Record, now: UnixMillis) -> bool {
+    let key = NodeLocalKey::decode(&record.key).map(|(key, _)| key);
+    let Some(NodeLocalKey::Quarantine(number, _) | NodeLocalKey::SessionRevocation(number, _)) =
+        key
+    else {
+        return false;
+    };
+    let mut written = NodeLocalState::default();
+    if written.apply_record(record).is_err() {
+        return false;
     }
+    let Some(account) = stored_account(view, number) else {
+        // The account may not have reached this node yet.
+        return AccountId::from_u64(number).is_ok_and(|id| view.directory.account(id).is_some());
+    };
+    let is_trusted = claim_validator(view, account);
+    let is_missing = |quarantine: &Quarantine| {
+        let is_imported = account.imported_quarantine(&quarantine.id).is_some_and(|imported| {
+            imported.target == quarantine.target
+                && (imported.key_deleted || imported.until >= quarantine.until)
+        });
+        !is_imported
+            && !account.has_lifted(&quarantine.id)
+            && quarantine.is_active(now.0)
+            && is_trusted(Claim::Quarantine(quarantine))
+    };
+    let imported_cutoff = |role: &str| revoked_before(None, account, role, now.0, &is_trusted);
+    let mut revocations = written.revocations_of(number, now.0, &is_trusted);
+    written.quarantines().any(|quarantine| is_missing(quarantine))
+        || revocations.any(|revocation| revocation.before > imported_cutoff(&revocation.role))
 }
 
-/// Returns the issuer's account if the issuer exists and has a statement that allows `action`.
-/// Conditions are ignored because only the writer saw the request context.
-fn authorized_issuer_account(view: &View, issuer: &str, action: &str) -> Option<AccountId> {
-    let arn = Arn::parse(issuer).ok()?;
-    let account = arn.account_id()?;
-    // A claim must stay in force while its issuer's account is fenced. This gives the writer no
-    // more power than naming that account's root user as the issuer.
-    let Ok(state) = view.find_account(account) else { return Some(account) };
-    let state = state?;
-    let resolved = principal(state, &arn)?;
-    let (action, context) = (Action::parse(action).ok()?, Context::default());
-    let request = Request::new(&resolved.principal, &action, "*", &context);
-    let is_allowed = resolved.principal.kind == PrincipalKind::Root
-        || resolved.policies.identity.iter().any(|policy| policy.may_allow(&request));
-    is_allowed.then_some(account)
+/// Returns true if `record` is an open-ended quarantine that can be deleted, because it was lifted
+/// long enough ago or its account no longer exists.
+pub fn is_spent_quarantine(view: &View, record: &Record, now: UnixMillis) -> bool {
+    let Some((NodeLocalKey::Quarantine(number, id), _)) = NodeLocalKey::decode(&record.key) else {
+        return false;
+    };
+    let has_ended = match stored_account(view, number) {
+        // Console sessions that began before the lift still look for the quarantine.
+        Some(account) => account
+            .lifted_at(&id)
+            .is_some_and(|lifted| now.0 > lifted.saturating_add(ABSENCE_MILLIS_MAX)),
+        None => {
+            view.directory.was_closed(number)
+                && AccountId::from_u64(number).is_ok_and(|id| view.directory.account(id).is_none())
+        }
+    };
+    let mut written = NodeLocalState::default();
+    has_ended
+        && written.apply_record(record).is_ok()
+        && written.quarantines().any(|quarantine| quarantine.is_open_ended())
+}
+
+/// Returns this node's copy of an account, even if it is fenced.
+fn stored_account(view: &View, number: u64) -> Option<&AccountState> {
+    let id = AccountId::from_u64(number).ok()?;
+    Some(view.groups.get(&view.group_of(id).ok()?.0)?.account(id)?)
 }

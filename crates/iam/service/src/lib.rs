@@ -31,6 +31,7 @@ pub mod follower;
 mod golden;
 pub mod inactivity;
 mod quarantine;
+pub mod quarantine_expiry;
 mod quarantine_status;
 mod residual_access;
 mod session_rules;
@@ -47,7 +48,7 @@ pub use authenticate::{
 pub use bearer::{BearerToken, CALLER_CLAIM, STS_CLAIM};
 pub use caller_token::{open_caller_token, seal_caller_token};
 pub use check_log::{CheckLog, PermissionCheck, StepMeter};
-pub use claims::claim_validator;
+pub use claims::{awaits_import, claim_validator, is_spent_quarantine};
 pub use command::{authorize_command, encoded_condition_keys};
 pub use decide::{
     ANONYMOUS, Actor, AuthorizationRequest, AuthorizationResponse, BATCH_REQUESTS_MAX,
@@ -62,8 +63,9 @@ pub use federation::{
     AssumeFederated, ProviderAssertion, assume_federated, derived_session_name, find_oidc_provider,
 };
 pub use quarantine::{
-    QuarantineRequest, QuarantineTarget, account_arn, check_foreign_lift, check_list, is_operator,
-    lift, list_quarantines, quarantine, revoke_sessions_before,
+    QuarantineRequest, QuarantineTarget, account_arn, check_foreign_lift, check_list,
+    count_expiring_quarantines, is_operator, lift, list_quarantines, quarantine,
+    revoke_sessions_before,
 };
 pub use quarantine_status::{
     check_caller_status, check_lineage_accounts, creators_in_account, is_creator_quarantined,

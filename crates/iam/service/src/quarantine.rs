@@ -9,11 +9,12 @@ use tidegate_model::{
     AccountState, EntityKind,
     command::LiftQuarantine,
     node_local::{
-        Authority, Claim, QUARANTINE_MILLIS_MAX, QUARANTINE_MILLIS_MIN, Quarantine,
+        Authority, Claim, NO_EXPIRY, QUARANTINE_MILLIS_MAX, QUARANTINE_MILLIS_MIN, Quarantine,
         QuarantineSubject, SessionRevocation, Target, active_quarantines, check_can_lift,
-        check_can_quarantine, check_quota, check_reason, quarantine_claims, revoked_before,
-        target_kind,
+        check_can_quarantine, check_quota, check_reason, is_void, quarantine_claims,
+        revoked_before, target_kind,
     },
+    version::SAFE_DEFAULTS_VERSION,
 };
 use tidegate_policy::PrincipalKind;
 use tidegate_replica::NodeId;
@@ -23,6 +24,7 @@ use crate::{
     authenticate::{check_entity, check_in},
     claim_validator,
     error::invalid,
+    quarantine_expiry::is_warning_due,
     quarantine_status::{operator_state, sponsor_of, tenant_quarantines},
 };
 
@@ -48,8 +50,8 @@ pub struct QuarantineRequest {
     pub target: QuarantineTarget,
     /// A free-text justification.
     pub reason: String,
-    /// The duration, in milliseconds.
-    pub duration_ms: u64,
+    /// The duration, in milliseconds. Only an access key can be quarantined without one.
+    pub duration_ms: Option<u64>,
 }
 
 fn not_found(entity_kind: &str, name: &str) -> ServiceError {
@@ -247,13 +249,7 @@ pub fn quarantine(
     let is_operator_account = account.as_u64() == operator_account(view);
     check_can_quarantine(authority, &target, is_root_key, is_operator_account)?;
     check_reason(&request.reason)?;
-    if !(QUARANTINE_MILLIS_MIN..=QUARANTINE_MILLIS_MAX).contains(&request.duration_ms) {
-        return Err(invalid(format!(
-            "the quarantine duration must be between {} s and {} s",
-            QUARANTINE_MILLIS_MIN / 1000,
-            QUARANTINE_MILLIS_MAX / 1000
-        )));
-    }
+    let until = expiry(view, request, now)?;
     let state = view.account(account)?;
     if view.region.quarantines_of(account.as_u64()).any(|q| q.id == request.id) {
         let active =
@@ -273,6 +269,7 @@ pub fn quarantine(
         let state = view.readable_account(quarantine.account);
         state.is_some_and(|state| {
             state.has_lifted(&quarantine.id)
+                || state.superseding_quarantine(quarantine).is_some_and(|q| !q.is_active(now.0))
                 || (quarantine.node != node.0
                     && !view.directory.is_authoritative_for(quarantine.node, state.id()))
         })
@@ -285,7 +282,7 @@ pub fn quarantine(
     let is_non_root_key = target.kind == target_kind::ACCESS_KEY && !is_root_key;
     let record = Quarantine {
         excludes_root: is_non_root_key && !may_quarantine_root(),
-        until: now.0.saturating_add(request.duration_ms),
+        until,
         id: request.id.clone(),
         account: account.as_u64(),
         target: Some(target),
@@ -301,6 +298,34 @@ pub fn quarantine(
     Ok(record)
 }
 
+/// Returns the [`Quarantine::until`] of a quarantine that is requested at `now`.
+fn expiry(view: &View, request: &QuarantineRequest, now: UnixMillis) -> Result<u64, ServiceError> {
+    let duration = match (request.duration_ms, &request.target) {
+        (Some(duration), _) => duration,
+        (None, QuarantineTarget::AccessKey(_)) => {
+            if view.directory.version() >= SAFE_DEFAULTS_VERSION {
+                return Ok(NO_EXPIRY);
+            }
+            // During an upgrade, some nodes would ignore a quarantine without an expiry.
+            QUARANTINE_MILLIS_MAX
+        }
+        (None, _) => {
+            return Err(invalid(
+                "the request must specify the quarantine's duration, unless the target is an \
+                 access key",
+            ));
+        }
+    };
+    if !(QUARANTINE_MILLIS_MIN..=QUARANTINE_MILLIS_MAX).contains(&duration) {
+        return Err(invalid(format!(
+            "the quarantine duration must be between {} s and {} s",
+            QUARANTINE_MILLIS_MIN / 1000,
+            QUARANTINE_MILLIS_MAX / 1000
+        )));
+    }
+    Ok(now.0.saturating_add(duration))
+}
+
 /// Rejects a claim that no node would accept.
 fn check_claim_accepted(
     view: &View,
@@ -312,7 +337,7 @@ fn check_claim_accepted(
     }
     Err(invalid(
         "this node is not a voter for the account, so it cannot quarantine the operator's root \
-         user or act for a federated user: send the request to a voter",
+         user: send the request to a voter",
     ))
 }
 
@@ -358,6 +383,13 @@ pub fn list_quarantines(
     });
     all.dedup_by(|(b, _), (a, _)| (a.account, &a.id, &a.target) == (b.account, &b.id, &b.target));
     all
+}
+
+/// Returns the number of active quarantines in all accounts whose warnings are due.
+pub fn count_expiring_quarantines(view: &View, now: UnixMillis) -> usize {
+    let active = list_quarantines(view, None, now);
+    let all = || active.iter().map(|(quarantine, _)| &**quarantine);
+    all().filter(|quarantine| is_warning_due(quarantine, all(), now)).count()
 }
 
 /// Checks that the caller is allowed to list the quarantines of `account`, or of all accounts if it
@@ -410,8 +442,8 @@ pub fn lift(
             .chain(state.imported_quarantine(id).filter(|q| is_accepted(Claim::Imported(q))))
             .collect();
         if copies.is_empty() {
-            // An unverified claim would take effect if its issuer regained the permission.
-            copies.extend(local().filter(|q| !view.directory.is_revoked(q.node)));
+            // An invalid claim would take effect if its writer became a voter.
+            copies.extend(local().filter(|q| !is_void(&view.directory, q)));
         }
         let longest = *copies.iter().max().ok_or_else(|| not_found("quarantine", id))?;
         // Lifts are keyed by id, so lifting a decoy would also release the real target.

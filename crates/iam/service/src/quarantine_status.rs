@@ -23,9 +23,12 @@ use crate::{
 
 /// Returns the error for a quarantined caller, with the quarantine's id, expiration and reason.
 pub fn quarantine_error(quarantine: &Quarantine) -> ServiceError {
-    ServiceError::new(Reason::Quarantined, quarantine_message(quarantine))
-        .with_detail("quarantine", &quarantine.id)
-        .with_detail("until", UnixMillis(quarantine.until))
+    let error = ServiceError::new(Reason::Quarantined, quarantine_message(quarantine))
+        .with_detail("quarantine", &quarantine.id);
+    match quarantine.expiry() {
+        Some(expiry) => error.with_detail("until", UnixMillis(expiry)),
+        None => error,
+    }
 }
 
 pub(crate) fn quarantine_message(quarantine: &Quarantine) -> String {
@@ -34,7 +37,7 @@ pub(crate) fn quarantine_message(quarantine: &Quarantine) -> String {
     format!(
         "{scope}{target} is quarantined by {} until {}: {}",
         quarantine.id,
-        UnixMillis(quarantine.until),
+        crate::quarantine_expiry::describe_end(quarantine),
         quarantine.reason
     )
 }
@@ -100,7 +103,9 @@ pub(crate) fn tenant_quarantines(
     let Some(state) = operator_state(view) else {
         // Until the operator's account arrives, no lift is known and no issuer can be verified.
         let written = view.region.quarantines_of(operator);
-        return written.filter(|q| applies(q) && !view.directory.is_revoked(q.node)).collect();
+        return written
+            .filter(|q| applies(q) && !node_local::is_void(&view.directory, q))
+            .collect();
     };
     if !node_local::has_quarantines(Some(&view.region), state) {
         return Vec::new();

@@ -120,6 +120,8 @@ pub enum Rule {
     InactivityEnforced,
     /// A quarantine was created or lifted.
     Quarantine,
+    /// A quarantine is about to expire, or has expired.
+    QuarantineExpiring,
     /// An old refresh token or a redeemed authorization code was reused.
     TokenReused,
     /// The recovery of a root user was requested or completed.
@@ -128,7 +130,7 @@ pub enum Rule {
 
 impl Rule {
     /// All rules.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::RootUsed,
         Self::SinkFailed,
         Self::SinkChanged,
@@ -148,6 +150,7 @@ impl Rule {
         Self::InactivityWarning,
         Self::InactivityEnforced,
         Self::Quarantine,
+        Self::QuarantineExpiring,
         Self::TokenReused,
         Self::RootRecovery,
     ];

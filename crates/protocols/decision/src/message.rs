@@ -88,7 +88,7 @@ pub fn to_wire_decision(outcome: AuthorizationResponse) -> pb::Decision {
     let quarantine = quarantine.map(|quarantine| pb::QuarantineInfo {
         quarantine_id: quarantine.id.clone(),
         reason: quarantine.reason.clone(),
-        expire_date: Some(timestamp(UnixMillis(quarantine.until))),
+        expire_date: quarantine.expiry().map(|expiry| timestamp(UnixMillis(expiry))),
     });
     pb::Decision { quarantine, ..policy_decision(&decision, message) }
 }

@@ -14,7 +14,7 @@ use tidegate_model::{
     node_local::{KEY_RANGE, LAST_USED_MILLIS_MAX, NodeLocalKey, NodeLocalState},
 };
 use tidegate_replica::{Clock, Dot, Frame, NodeId, Origin, Record, Stamp};
-use tidegate_service::{Reason, ServiceError};
+use tidegate_service::{Reason, ServiceError, awaits_import, is_spent_quarantine};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -95,7 +95,7 @@ fn next_sweep_time(last: Option<u64>, wall: u64, elapsed: Duration) -> u64 {
     last.map_or(wall, |last| wall.clamp(last, last.saturating_add(step)))
 }
 
-/// Returns true if all of a node's records are obsolete at `now`, in Unix milliseconds.
+/// Returns true if a node's records are no longer replicated at `now`, in Unix milliseconds.
 pub(crate) fn are_records_obsolete(directory: &DirectoryState, node: NodeId, now: u64) -> bool {
     let left_at = directory.departed(node.0).map(|departed| departed.removed_at);
     directory.is_revoked(node.0)
@@ -314,6 +314,8 @@ impl LocalLog {
 
     /// Removes the `obsolete` origins and all expired records from the store and the view.
     /// `elapsed` is the real time since the last sweep.
+    ///
+    /// A revoked node's quarantines and session revocations stay until they have been imported.
     pub(crate) fn sweep(
         &self,
         _paused: &WriterState,
@@ -321,13 +323,20 @@ impl LocalLog {
         elapsed: Duration,
     ) -> Result<(), StoreError> {
         let apply = |batch: &Batch| self.store.apply_buffered(batch);
+        let (wall, view) = (self.platform.wall(), self.views.load());
+        let is_revoked = |origin: Origin| {
+            origin.node().is_some_and(|node| node != self.me && view.directory.is_revoked(node.0))
+        };
         for origin in obsolete {
-            apply(&self.store.remove_origin(*origin)?)?;
+            if is_revoked(*origin) {
+                apply(&NodeStore::remove_position(*origin))?;
+            } else {
+                apply(&self.store.remove_origin(*origin)?)?;
+            }
         }
-        let (wall, view) = (self.platform.wall().0, self.views.load());
-        let sweep_time = next_sweep_time(read_sweep_time(&self.store)?, wall, elapsed);
+        let sweep_time = next_sweep_time(read_sweep_time(&self.store)?, wall.0, elapsed);
         apply(&write_sweep_time(sweep_time))?;
-        let now = sweep_time.min(wall);
+        let now = sweep_time.min(wall.0);
         let credential_exists = |account: u64, cell: &str| {
             let account = tidegate_base::AccountId::from_u64(account).ok();
             // An account that has not been replicated yet may have any credential.
@@ -338,12 +347,19 @@ impl LocalLog {
         let (mut region, mut ledger) = (NodeLocalState::default(), self.ledger.lock());
         ledger.clear();
         let batch = self.store.sweep(KEY_RANGE.0, KEY_RANGE.1, |record| {
-            let is_expired = NodeLocalState::is_obsolete(record, now, credential_exists);
-            if !is_expired {
-                ledger.count(record);
-                let _logged_on_arrival = region.apply_record(record);
+            let is_from_revoked = is_revoked(record.dot.origin);
+            if NodeLocalState::is_obsolete(record, now, credential_exists)
+                || is_spent_quarantine(&view, record, wall)
+                || (is_from_revoked && !awaits_import(&view, record, wall))
+            {
+                return true;
             }
-            is_expired
+            // A revoked node writes no more, and its origin in the ledger would repeat the sweep.
+            if !is_from_revoked {
+                ledger.count(record);
+            }
+            let _logged_on_arrival = region.apply_record(record);
+            false
         })?;
         if batch.is_empty() && obsolete.is_empty() {
             return Ok(());

@@ -384,6 +384,7 @@ pub fn diagnose(
     }
     keys::check_recovery_keys(samples, development, &mut findings);
     trust_policies::check_trust_policies(samples, &mut findings);
+    quarantines::check_quarantines(samples, &mut findings);
     serve::check(cluster, samples, now_ms, &mut findings);
     findings.0.sort_by_key(|f| Reverse(f.level));
     findings.0
@@ -399,6 +400,7 @@ mod identity;
 mod keys;
 mod migrations;
 mod outage;
+mod quarantines;
 mod reachability;
 mod regions;
 mod replication;

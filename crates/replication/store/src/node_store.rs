@@ -368,9 +368,16 @@ impl NodeStore {
     pub fn remove_origin(&self, origin: Origin) -> Result<Batch, StoreError> {
         let mut batch = Batch::default();
         let _removed = self.drop_origin(origin, &BTreeSet::new(), &mut batch)?;
+        batch.append(Self::remove_position(origin));
+        Ok(batch)
+    }
+
+    /// Builds a batch that deletes an origin's floor and clock position, but not its records.
+    pub fn remove_position(origin: Origin) -> Batch {
+        let mut batch = Batch::default();
         batch.delete(Tree::Floor, Bytes::copy_from_slice(&origin.to_bytes()));
         batch.delete(Tree::Clock, Bytes::copy_from_slice(&origin.to_bytes()));
-        Ok(batch)
+        batch
     }
 
     /// Returns the stored position of each generation of a Raft group.

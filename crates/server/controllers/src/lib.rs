@@ -27,6 +27,7 @@ mod inactivity;
 mod key_registration;
 pub mod key_rotation;
 pub mod membership;
+mod quarantine_alarms;
 mod quarantine_import;
 pub mod recovery;
 mod registry;

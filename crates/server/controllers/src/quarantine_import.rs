@@ -1,22 +1,31 @@
 //! Commits quarantines from node-local logs to the account's Raft group, so that the state machine
-//! also rejects writes by quarantined principals.
+//! also rejects writes by quarantined principals. Also removes the void and the released ones.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use tidegate_base::{AccountId, Timeout};
+use tidegate_audit::alarms::Rule;
+use tidegate_audit_log::AuditLog;
+use tidegate_base::Timeout;
 use tidegate_cluster::Cluster;
-use tidegate_model::{Command, Envelope, command::ImportLocalRecords};
+use tidegate_model::{
+    AccountState, Command,
+    command::ImportLocalRecords,
+    node_local::{Claim, has_quarantines},
+    version::SAFE_DEFAULTS_VERSION,
+};
+use tidegate_replica::GroupId;
 use tidegate_service::claim_validator;
 
 use crate::{
     bootstrap::system_envelope,
     error::ControllerError,
+    quarantine_alarms::report,
     runner::{Controller, Requeue},
 };
 
 /// The longest wait for a view change.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How often a leader scans all accounts for imports from revoked nodes.
+/// How often a leader scans the accounts that only have imported quarantines.
 const FULL_SCAN_INTERVAL: Duration = Duration::from_secs(2);
 /// The minimum delay between passes.
 const DEBOUNCE: Duration = Duration::from_millis(20);
@@ -26,10 +35,17 @@ const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 const BATCH_SIZE: usize = 50;
 
 /// Imports quarantines into the Raft groups that this node leads.
-#[derive(Default)]
 pub(crate) struct QuarantineImport {
+    audit_log: Arc<AuditLog>,
     /// The monotonic time of the next scan of all accounts.
     next_full_scan: Duration,
+}
+
+/// A command, and the state that it was planned from.
+struct Import {
+    group: GroupId,
+    account: Arc<AccountState>,
+    command: ImportLocalRecords,
 }
 
 impl Controller for QuarantineImport {
@@ -45,43 +61,68 @@ impl Controller for QuarantineImport {
             }
             return Ok(Requeue::OnViewChange { max_wait: POLL_INTERVAL, debounce: DEBOUNCE });
         }
-        futures::future::join_all(imports.iter().map(|envelope| propose(cluster, envelope))).await;
+        futures::future::join_all(imports.iter().map(|import| self.propose(cluster, import))).await;
         Ok(Requeue::After(DEBOUNCE))
     }
 }
 
-/// Returns one import for each account that lacks something, in the groups that this node leads.
-/// `full_scan` includes accounts that may only have imports from a revoked node left.
-fn commands(cluster: &Cluster, full_scan: bool) -> Vec<Envelope> {
-    let view = cluster.views.load();
-    let now = cluster.platform.wall().0;
-    let import = |number: u64| {
-        let (_, state) = cluster.led_account(&view, number)?;
-        let is_trusted = claim_validator(&view, state);
-        let mut missing =
-            ImportLocalRecords::pending(state, &view.region, now, BATCH_SIZE, &is_trusted)?;
-        // If the store cannot be read, nothing expires.
-        missing.expiry_time = Some(cluster.local_log().expiry_time().unwrap_or_default());
-        Some(system_envelope(number, Command::ImportLocalRecords(missing)))
-    };
-    let mut accounts = view.region.accounts();
-    if full_scan && view.directory.has_revoked_nodes() {
-        accounts.extend(view.directory.accounts().map(|placement| placement.account));
+impl QuarantineImport {
+    pub(crate) fn new(audit_log: Arc<AuditLog>) -> Self {
+        Self { audit_log, next_full_scan: Duration::ZERO }
     }
-    accounts.into_iter().filter_map(import).collect()
-}
 
-/// Proposes an import locally and waits until the view has it, to avoid proposing it again.
-async fn propose(cluster: &Cluster, envelope: &Envelope) {
-    let imported = async {
-        let account = AccountId::from_u64(envelope.account).ok()?;
-        let group = cluster.views.load().group_of(account).ok()?;
-        let (index, _) =
-            cluster.propose_locally(group, envelope.to_bytes(), STEP_TIMEOUT.get()).await.ok()?;
-        cluster.wait_for_entry(group, index, STEP_TIMEOUT.get()).await.then_some(())
-    };
-    if imported.await.is_none() {
+    /// Proposes an import locally and waits until the view has it, to avoid proposing it again.
+    async fn propose(&self, cluster: &Cluster, import: &Import) {
+        let Import { group, account, command } = import;
+        let envelope =
+            system_envelope(account.id().as_u64(), Command::ImportLocalRecords(command.clone()));
+        let proposed =
+            cluster.propose_locally(*group, envelope.to_bytes(), STEP_TIMEOUT.get()).await;
+        if let Ok((index, _)) = proposed
+            && cluster.wait_for_entry(*group, index, STEP_TIMEOUT.get()).await
+        {
+            let withdrawn =
+                command.withdrawn.iter().filter_map(|id| account.imported_quarantine(id));
+            let now = cluster.platform.wall().0;
+            let ended = withdrawn.filter(|q| q.is_active(now)).map(|q| &**q);
+            report(&self.audit_log, Rule::Quarantine, "ended because its node is revoked", ended);
+            return;
+        }
         tracing::debug!(account = envelope.account, "quarantine import failed; will retry");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Returns one import for each account that lacks something, in the groups that this node leads.
+/// `full_scan` includes the accounts that have no node-local records.
+fn commands(cluster: &Cluster, full_scan: bool) -> Vec<Import> {
+    let view = cluster.views.load();
+    let now = cluster.platform.wall().0;
+    let import = |number: u64| {
+        let (group, state) = cluster.led_account(&view, number)?;
+        let has_open_ended = view.apply_version(group) >= SAFE_DEFAULTS_VERSION;
+        let is_trusted = claim_validator(&view, state);
+        let is_importable = |claim: Claim<'_>| {
+            let is_too_new =
+                !has_open_ended && matches!(claim, Claim::Quarantine(q) if q.is_open_ended());
+            !is_too_new && is_trusted(claim)
+        };
+        // If the store cannot be read, nothing expires.
+        let expiry_time = cluster.local_log().expiry_time().unwrap_or_default();
+        let mut command =
+            ImportLocalRecords::pending(state, &view.region, now, BATCH_SIZE, &is_importable);
+        if command.is_none() && has_open_ended {
+            command = ImportLocalRecords::releases(state, &view.region, now, expiry_time);
+        }
+        let command = ImportLocalRecords { expiry_time: Some(expiry_time), ..command? };
+        Some(Import { group, account: Arc::clone(state), command })
+    };
+    let mut accounts = view.region.accounts();
+    if full_scan {
+        let led = view.groups.iter().filter(|(group, _)| cluster.leads(GroupId(**group)));
+        let all = led.flat_map(|(_, group)| group.accounts());
+        let with_imports = all.filter(|account| has_quarantines(None, account));
+        accounts.extend(with_imports.map(|account| account.id().as_u64()));
+    }
+    accounts.into_iter().filter_map(import).collect()
 }

@@ -18,7 +18,7 @@ use tidegate_replica::{
 };
 
 use super::{
-    FORGED, HOSTAGE, INNOCENT, THIEF,
+    FORGED, HOSTAGE, INNOCENT,
     adversary::{AdversaryState, now},
 };
 use crate::{network::KEY_ID, operator::ACCOUNT};
@@ -52,15 +52,16 @@ impl AdversaryState {
     fn quarantine(&mut self) -> Quarantine {
         let key =
             |name| self.baseline.keys.get(name).map_or_default(|key| key.access_key_id.clone());
-        let (innocent, hostage, thief) = (key(INNOCENT), key(HOSTAGE), format!("user/{THIEF}"));
+        let (innocent, hostage) = (key(INNOCENT), key(HOSTAGE));
+        let root = format!("arn:aws:iam::{ACCOUNT}:root");
         let (kind, id, issuer) = self.pick(&[
-            (target_kind::ACCOUNT, "", "root"),
-            (target_kind::ROOT_IN_LINEAGE, "", "root"),
-            (target_kind::ACCESS_KEY, KEY_ID, "root"),
-            (target_kind::PRINCIPAL, KEY_ID, "root"),
-            (target_kind::ACCESS_KEY, &innocent, "user/nonexistent"),
-            (target_kind::ACCESS_KEY, &innocent, &thief),
-            (target_kind::ACCESS_KEY, &hostage, "root"),
+            (target_kind::ACCOUNT, "", root.as_str()),
+            (target_kind::ROOT_IN_LINEAGE, "", &root),
+            (target_kind::ACCESS_KEY, KEY_ID, &root),
+            (target_kind::PRINCIPAL, KEY_ID, &root),
+            (target_kind::ACCESS_KEY, &innocent, "arn:aws:iam::000000000009:root"),
+            (target_kind::ACCESS_KEY, &innocent, ""),
+            (target_kind::ACCESS_KEY, &hostage, &root),
         ]);
         let issued = self.near(now());
         Quarantine {
@@ -71,7 +72,7 @@ impl AdversaryState {
             until: issued.saturating_add(QUARANTINE_MILLIS_MAX),
             reason: "hostile".to_owned(),
             node: self.node(),
-            issuer_principal: format!("arn:aws:iam::{ACCOUNT}:{issuer}"),
+            issuer_principal: issuer.to_owned(),
             ..Quarantine::default()
         }
     }

@@ -127,9 +127,9 @@ verbs! {
                 "Accept a non-voter's sessions on all nodes; secure it like a voter"),
         ] NO_LIST;
     "cluster" "revoke-node"
-        "Permanently revoke a compromised node\n\nIts sessions and quarantines become invalid, \
-         and other nodes reject its messages. The node is also removed, unless it must first be \
-         replaced as a voter."
+        "Permanently revoke a compromised node\n\nIts sessions become invalid, and other nodes \
+         reject its messages. Its quarantines stay in effect, except in the operator's account. \
+         The node is also removed, unless it must first be replaced as a voter."
         Cluster/SetIssuing [
             NODE,
             f("revoke", "yes", ArgKind::RequiredFlag, "Confirm; this cannot be undone"),

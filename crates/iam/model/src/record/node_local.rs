@@ -169,7 +169,7 @@ impl Quarantine {
         (self.until != NO_EXPIRY).then_some(self.until)
     }
 
-    /// Returns `true` if the quarantine was issued without an expiry. That requires apply version 3.
+    /// Returns `true` if the quarantine was issued without an expiry (since apply version 3).
     pub fn is_open_ended(&self) -> bool {
         self.key_deleted || (self.until == NO_EXPIRY && !self.has_valid_duration())
     }

@@ -211,8 +211,8 @@ impl NodeLocalState {
         self.usage(u64::MAX).last_used(account, cell).map(|used| used.minute)
     }
 
-    /// Returns `true` if a record has expired and can be garbage collected. `exists` reports whether
-    /// an account still has a given access key or role.
+    /// Returns `true` if a record has expired and can be garbage collected. `exists` reports
+    /// whether an account still has a given access key or role.
     pub fn is_obsolete(record: &Record, now: u64, exists: impl Fn(u64, &str) -> bool) -> bool {
         let Some(((key, _), value)) = NodeLocalKey::decode(&record.key).zip(record.value.as_ref())
         else {

@@ -103,11 +103,25 @@ impl State {
             self.quarantines.clear();
             self.have_quarantines_changed = true;
         }
+        if profile.void_writers != self.profile.void_writers {
+            self.drop_quarantines_of(&profile.void_writers);
+        }
         let placement = AccountPlacement { account, group: GROUP.0, ..AccountPlacement::default() };
         self.directory.apply_record(&put(&Key::AccountPlacement(account), &placement))?;
         self.directory.apply_record(&put(&Key::Cluster, &profile.cluster))?;
         self.profile = profile;
         Ok(())
+    }
+
+    fn drop_quarantines_of(&mut self, writers: &[u64]) {
+        for (id, copies) in core::mem::take(&mut self.quarantines) {
+            let kept: OrdSet<Quarantine> =
+                copies.into_iter().filter(|copy| !writers.contains(&copy.node)).collect();
+            if !kept.is_empty() {
+                self.quarantines.insert(id, kept);
+            }
+        }
+        self.have_quarantines_changed = true;
     }
 
     /// Replaces the quarantines in the account. The node has validated them, so they are stored as

@@ -8,6 +8,7 @@ use tidegate_model::{
     command::caller_kind,
     compliance::{Control, lineage_user},
     encode_context,
+    node_local::{Quarantine, is_void},
     record::Cluster,
     sign_in::sign_in_session_name,
 };
@@ -71,6 +72,9 @@ pub(crate) struct Profile {
     /// The account's place in its organization, if it has one.
     #[prost(message, optional, tag = "8")]
     pub(super) membership: Option<MembershipOutline>,
+    /// The revoked nodes whose quarantines in the account are void. No lift records their end.
+    #[prost(uint64, repeated, tag = "9")]
+    pub(super) void_writers: Vec<u64>,
 }
 
 impl Profile {
@@ -114,8 +118,17 @@ impl Profile {
             expires: expiration(caller),
             has_foreign_buckets,
             membership: view.membership(caller.account).as_deref().map(MembershipOutline::new),
+            void_writers: void_writers(view, caller.account),
         }
     }
+}
+
+fn void_writers(view: &View, account: AccountId) -> Vec<u64> {
+    let directory = &view.directory;
+    let departed = directory.departed_nodes().map(|(id, _)| id);
+    let nodes = directory.nodes().map(|node| node.id).chain(departed);
+    let written_by = |node| Quarantine { node, account: account.as_u64(), ..Quarantine::default() };
+    nodes.filter(|node| is_void(directory, &written_by(*node))).collect()
 }
 
 /// Returns the time at which the caller's credentials end unless the account changes.

@@ -10,7 +10,7 @@ use prost::Message as _;
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     AccountState, DirectoryState, Key,
-    node_local::{Quarantine, quarantine_claims},
+    node_local::{Quarantine, is_void, quarantine_claims},
     registered_resource::{Registration, ResourcePolicy},
 };
 use tidegate_replica::{GroupId, Origin};
@@ -136,7 +136,7 @@ fn quarantines(view: &View, account: &AccountState, now: UnixMillis) -> Quaranti
     for (quarantine, claim) in quarantine_claims(Some(&view.region), account) {
         let has_ended = account.has_lifted(&quarantine.id)
             || !quarantine.is_active(now.0)
-            || view.directory.is_revoked(quarantine.node);
+            || is_void(&view.directory, quarantine);
         if has_ended || is_valid(claim) {
             let copies = known.entry(quarantine.id.clone()).or_default();
             copies.extend((!has_ended).then(|| Arc::clone(quarantine)));
@@ -167,6 +167,7 @@ fn without_issuer(quarantine: &Quarantine) -> Quarantine {
         target: quarantine.target.clone(),
         reason: quarantine.reason.clone(),
         issued: quarantine.issued,
+        node: quarantine.node,
         excludes_root: quarantine.excludes_root,
         ..Quarantine::default()
     }

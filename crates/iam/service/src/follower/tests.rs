@@ -9,7 +9,10 @@ use tidegate_model::{
     CallerRef, Key, ResourceKind,
     command::caller_kind,
     node_local::Lift,
-    record::{AccessKey, Account, Cluster, Placement, Role, TrustedPrincipal, User, UserStatus},
+    record::{
+        AccessKey, Account, Cluster, Node, Placement, Role, SigningKey, TrustedPrincipal, User,
+        UserStatus,
+    },
     registered_resource::{ClaimState, Registration},
     resource::{Instance, LoginProfile, Resource, ResourceBody},
 };
@@ -114,6 +117,21 @@ fn a_quarantine_outlasts_a_node_that_lacks_it() {
     }
     behind.put(Key::Lift(ACCOUNT, "q1".into()), &Lift::default());
     assert!(!is_quarantined(&stream.update(&behind)));
+}
+
+#[test]
+fn a_revoked_nodes_quarantine_ends_even_if_the_follower_missed_its_removal() {
+    let (mut later, mut stream) = (World::new(), Stream::new(NodeSettings::default()));
+    let mut earlier = later.clone();
+    earlier.quarantine("q1", "AIDAApp");
+    assert!(is_quarantined(&stream.update(&earlier)));
+    later.put(Key::Node(1), &Node { id: 1, ..Node::default() });
+    for quarantines_lifted in [false, true] {
+        let key = SigningKey { node: 1, revoked: true, quarantines_lifted, ..Default::default() };
+        later.put(Key::SigningKey(1, 0), &key);
+        stream.reconnect(false);
+        assert_eq!(is_quarantined(&stream.update(&later)), !quarantines_lifted);
+    }
 }
 
 #[test]

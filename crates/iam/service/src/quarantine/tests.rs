@@ -18,6 +18,7 @@ use tidegate_policy::{Context, Effect};
 use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
 
 mod administration;
+mod lifetime;
 
 use super::*;
 use crate::{
@@ -209,7 +210,12 @@ impl Fixture {
 }
 
 fn quarantine_request(target: QuarantineTarget) -> QuarantineRequest {
-    QuarantineRequest { id: "q1".into(), target, reason: " leaked ".into(), duration_ms: 3_600_000 }
+    QuarantineRequest {
+        id: "q1".into(),
+        target,
+        reason: " leaked ".into(),
+        duration_ms: Some(3_600_000),
+    }
 }
 
 fn arn(text: &str) -> QuarantineTarget {
@@ -308,9 +314,9 @@ fn requires_permission_and_sufficient_privilege() {
     for bad in [
         QuarantineRequest { reason: " ".into(), ..quarantine_request(arn(BOB)) },
         QuarantineRequest { reason: "x".repeat(513), ..quarantine_request(arn(BOB)) },
-        QuarantineRequest { duration_ms: 59_999, ..quarantine_request(arn(BOB)) },
+        QuarantineRequest { duration_ms: Some(59_999), ..quarantine_request(arn(BOB)) },
         QuarantineRequest {
-            duration_ms: QUARANTINE_MILLIS_MAX + 1,
+            duration_ms: Some(QUARANTINE_MILLIS_MAX + 1),
             ..quarantine_request(arn(BOB))
         },
     ] {

@@ -5,6 +5,11 @@ use tidegate_model::node_local::{
     ABSENCE_MILLIS_MAX, CLOCK_SKEW_MAX_MILLIS, LastUsed, QUARANTINE_MILLIS_MAX, Quarantine, Target,
     is_quarantine_obsolete, target_kind,
 };
+use tidegate_model::{
+    Key,
+    record::{AccountPlacement, SigningKey},
+};
+use tidegate_replica::GroupId;
 use tidegate_service::View;
 use tidegate_store::{Committer, Engine, Faults, FaultyEngine, MemoryEngine};
 
@@ -144,6 +149,41 @@ async fn sweep_removes_expired_records() {
     let page = fixture.store.page(Origin::Node { node: ME, incarnation }, 0, usize::MAX).unwrap();
     assert_eq!((page.records.len(), page.upto), (2, 1), "the position is unchanged");
     drop(fixture.gossip);
+}
+
+#[tokio::test]
+async fn revoked_nodes_quarantine_survives_sweeps_and_a_restart_until_it_is_imported() {
+    let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
+    let fixture = start(&engine).await;
+    let record = |origin, key, value| {
+        let (stamp, dot) = (Stamp { epoch: 0, revision: 1 }, Dot { origin, sequence: 1 });
+        Record { key, value: Some(value), stamp, dot }
+    };
+    let directory = Origin::Group { group: GroupId::DIRECTORY, generation: 0 };
+    let revoked = Origin::Node { node: NodeId(5), incarnation: 1 };
+    let key = SigningKey { node: 5, revoked: true, ..SigningKey::default() };
+    let account = AccountPlacement { account: ACCOUNT, group: 1, ..AccountPlacement::default() };
+    let (name, value) = quarantine("pending", TokioPlatform::new().wall().0);
+    let records = [
+        record(directory, Key::SigningKey(5, 0).encode(), key.encode_to_vec().into()),
+        record(directory, Key::AccountPlacement(ACCOUNT).encode(), account.encode_to_vec().into()),
+        record(revoked, name.encode(revoked).unwrap(), value),
+    ];
+    let clock = Clock::from_iter([(directory, 1), (revoked, 1)]);
+    engine.apply(&fixture.store.merge(&records, &clock, None).unwrap().0).unwrap();
+    fixture.views.publish(|view| {
+        for record in &records {
+            view.apply_record(record).unwrap();
+        }
+    });
+    for obsolete in [BTreeSet::from([revoked]), BTreeSet::new()] {
+        fixture.log.sweep(&fixture.log.try_pause().unwrap(), &obsolete, SWEEP_INTERVAL).unwrap();
+        assert_eq!(ids(&fixture.views.load()), ["pending"]);
+        assert!(fixture.log.obsolete_origins(|origin| origin != revoked).is_empty());
+    }
+    let (loaded, _) = crate::storage::load(&fixture.store, false).unwrap();
+    assert_eq!(ids(&loaded), ["pending"]);
+    assert_eq!(loaded.positions.get(revoked), 0);
 }
 
 #[tokio::test]

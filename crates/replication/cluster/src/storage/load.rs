@@ -21,6 +21,10 @@ pub(crate) fn load(
 ) -> Result<(View, StateHashes), StoreError> {
     resync::discard_partial(store)?;
     let (mut view, mut scan) = build_view(store, is_parallel)?;
+    // A revoked node has no clock position, but some of its records stay until they are imported.
+    let is_revoked =
+        |origin: &Origin| origin.node().is_some_and(|n| view.directory.is_revoked(n.0));
+    scan.unfinished.retain(|origin| !is_revoked(origin));
     if !scan.unfinished.is_empty() {
         for origin in scan.unfinished {
             tracing::warn!(%origin, "restarting interrupted catch-up");

@@ -14,6 +14,7 @@ use tidegate_base::{AccountId, UnixMillis};
 use tidegate_cluster::clock_status;
 use tidegate_model::{
     Command,
+    membership::SetIssuing,
     node_local::{Authority, NodeLocalKey, Quarantine, target_kind},
     organization::OrganizationState,
 };
@@ -21,6 +22,7 @@ use tidegate_proto::region::v1::{self as pb, quarantine_response::Event, target:
 use tidegate_replica::{Clock, CoverageScope, GroupId};
 use tidegate_service::{
     self as service, QuarantineRequest, QuarantineTarget, Reason, ServiceError, View,
+    quarantine_expiry::{describe_end, is_warning_due},
 };
 
 use super::{
@@ -50,12 +52,9 @@ pub(crate) async fn create(
         Some(Target::TenantAccountId(id)) => QuarantineTarget::Tenant(id),
         None => return Err(ApiError::invalid("the request must specify a target")),
     };
-    let duration = request
-        .duration
-        .ok_or_else(|| ApiError::invalid("the request must specify the quarantine's duration"))?;
+    let duration = request.duration.as_ref().map(wire::parse_duration).transpose()?;
     let input = QuarantineRequest {
-        duration_ms: u64::try_from(wire::parse_duration(&duration)?.as_millis())
-            .unwrap_or(u64::MAX),
+        duration_ms: duration.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
         id: quarantine_id(cx, &request.request_id, &target)?,
         target,
         reason: request.reason,
@@ -109,12 +108,18 @@ pub(crate) async fn list(
         account => account,
     };
     service::check_list(&view, caller, account)?;
-    let items = service::list_quarantines(&view, account, cx.now()).into_iter();
-    let items = items.map(|(quarantine, is_imported)| {
-        let key = format!("{:012}/{}", quarantine.account, quarantine.id);
-        (key, to_quarantine(&quarantine, is_imported))
-    });
-    let (quarantines, next_page_token) = cx.page(request.page_size, &request.page_token, items)?;
+    let active = service::list_quarantines(&view, account, cx.now());
+    let items = active.iter().map(|item| (format!("{:012}/{}", item.0.account, item.0.id), item));
+    let (page, next_page_token) = cx.page(request.page_size, &request.page_token, items)?;
+    let describe = |(quarantine, is_imported): &(Arc<Quarantine>, bool)| {
+        let others = active.iter().map(|(other, _)| &**other);
+        pb::Quarantine {
+            expires_soon: is_warning_due(quarantine, others, cx.now()),
+            node_revoked: view.directory.is_revoked(quarantine.node),
+            ..to_quarantine(quarantine, *is_imported)
+        }
+    };
+    let quarantines = page.into_iter().map(describe).collect();
     let groups = account.map_or_else(|| vec![GroupId::DIRECTORY], |id| view.groups_of(id));
     let consistency_metadata = wire::read_metadata_for(cx, &view, &groups)?;
     let gaps = pull::gaps(cx.audit_log()?).into_iter();
@@ -130,6 +135,9 @@ pub(crate) async fn lift(
     cx: &Context,
     request: pb::LiftQuarantineRequest,
 ) -> Result<pb::LiftQuarantineResponse, ApiError> {
+    if request.revoked_node != 0 {
+        return lift_all_of_node(cx, &request).await;
+    }
     let caller = cx.caller()?;
     let account = parse_account(&request.account_id)?.unwrap_or(caller.account);
     let view = cx.current_view()?;
@@ -147,6 +155,30 @@ pub(crate) async fn lift(
     };
     share_with_member(cx, &view, account)?;
     let result = cx.commit_to_account(&caller, account, Command::LiftQuarantine(command)).await?;
+    Ok(pb::LiftQuarantineResponse { metadata: wire::write_metadata(cx, &result)? })
+}
+
+/// Lifts every quarantine that a revoked node wrote. This is one write to the directory, so it does
+/// not depend on their number, and spares another node's quarantine with the same ID.
+async fn lift_all_of_node(
+    cx: &Context,
+    request: &pb::LiftQuarantineRequest,
+) -> Result<pb::LiftQuarantineResponse, ApiError> {
+    let action = "tidegate:LiftQuarantine";
+    cx.authorize_operator(action, "*")?;
+    if !request.account_id.is_empty() || !request.quarantine_ids.is_empty() {
+        return Err(ApiError::invalid(
+            "a request that lifts the quarantines of a node cannot specify an account or IDs",
+        ));
+    }
+    let caller = cx.confirm(action, "*").await?;
+    let command = SetIssuing {
+        node: request.revoked_node,
+        revoke: true,
+        lift_quarantines: true,
+        ..SetIssuing::default()
+    };
+    let result = cx.commit_to_directory(&caller, Command::SetIssuing(command)).await?;
     Ok(pb::LiftQuarantineResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
@@ -202,7 +234,7 @@ fn alert_management(cx: &Context, view: &View, account: AccountId, quarantine: &
     if let Some((manager, target)) =
         manager.filter(|id| *id != account).zip(quarantine.target.as_ref())
     {
-        let (id, until) = (&quarantine.id, UnixMillis(quarantine.until));
+        let (id, until) = (&quarantine.id, describe_end(quarantine));
         let change = format!("added quarantine {id} of {} until {until}", target.arn);
         cx.audit().note(alarms::MANAGEMENT_ACCOUNT, manager);
         cx.audit().note(alarms::MEMBER_QUARANTINE, change);
@@ -266,7 +298,7 @@ fn to_quarantine(quarantine: &Quarantine, imported: bool) -> pb::Quarantine {
         reason: quarantine.reason.clone(),
         issued_by: quarantine.issuer.clone(),
         issue_date: Some(wire::timestamp(UnixMillis(quarantine.issued))),
-        expire_date: Some(wire::timestamp(UnixMillis(quarantine.until))),
+        expire_date: quarantine.expiry().map(|expiry| wire::timestamp(UnixMillis(expiry))),
         node: format!("n{}", quarantine.node),
         imported,
         ..pb::Quarantine::default()

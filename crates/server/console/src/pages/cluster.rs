@@ -24,7 +24,7 @@ use crate::{
 const RESAMPLE_DELAY: Duration = Duration::from_secs(1);
 
 /// The recommended first response to each audit alarm.
-const ADVICE: [(&str, &str); 21] = [
+const ADVICE: [(&str, &str); 22] = [
     ("TokenReused", "A token cache may have been copied. Inspect its owner’s device."),
     (
         "RootRecovery",
@@ -51,7 +51,8 @@ const ADVICE: [(&str, &str); 21] = [
     ("DormantKeyUsed", "Check with the key’s owner, and deactivate the key if in doubt."),
     ("InactivityWarning", "Run tidegate compliance inactive, and notify the owners."),
     ("InactivityEnforced", "Delete the users and keys that are no longer needed."),
-    ("Quarantine", "Fix the cause before the quarantine expires."),
+    ("Quarantine", "Run tidegate quarantine list, and fix the cause."),
+    ("QuarantineExpiring", "Fix the cause now, or quarantine the target again."),
 ];
 
 pub(super) fn method(name: &str) -> String {

@@ -48,17 +48,20 @@ struct ActiveQuarantine {
 
 impl ActiveQuarantine {
     fn has_reached(&self, member: &Member) -> bool {
+        // A revoked node's records reach the other nodes only through the import.
+        if self.quarantine.node_revoked && !self.quarantine.imported {
+            return false;
+        }
         !member.unconfirmed_origins.iter().any(|node| format!("n{node}") == self.quarantine.node)
     }
 }
 
 fn describe(quarantine: &pb::Quarantine) -> String {
-    let until = humanize::proto_date(quarantine.expire_date);
-    format!(
-        "“{}” Issued by {}, expires {until}.",
-        quarantine.reason,
-        short_name(&quarantine.issued_by)
-    )
+    let end = match quarantine.expire_date {
+        Some(expiry) => format!("expires {}", humanize::proto_date(Some(expiry))),
+        None => "lasts until it is lifted".to_owned(),
+    };
+    format!("“{}” Issued by {}, {end}.", quarantine.reason, short_name(&quarantine.issued_by))
 }
 
 impl<'a> QuarantinePanel<'a> {

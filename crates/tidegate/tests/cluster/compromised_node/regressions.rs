@@ -129,7 +129,7 @@ async fn cannot_block_session_revocation(cluster: &Cluster, ada: &Credentials) {
 
 async fn cannot_forge_quarantine_issuer(cluster: &Cluster, ada: &Credentials) {
     let forged = [
-        quarantine(COMPROMISED, 2, &ada.access_key_id, "arn:aws:iam::000000000001:user/missing"),
+        quarantine(COMPROMISED, 2, &ada.access_key_id, "arn:aws:iam::000000000009:root"),
         quarantine(COMPROMISED, 3, &cluster.profile.access_key_id, ROOT),
     ];
     send_gossip(cluster, 1, Channel::Urgent, &forged).await;

@@ -60,7 +60,7 @@ fn only_account_and_operators_list_quarantines() {
 }
 
 #[test]
-fn read_replica_quarantine_needs_authorized_issuer() {
+fn read_replica_quarantine_needs_an_issuer_with_authority() {
     let fixture = Fixture::new();
     let operator = fixture.caller(OPERATOR, "");
     let is_accepted = |target, issuer: &str| {
@@ -72,10 +72,11 @@ fn read_replica_quarantine_needs_authorized_issuer() {
             &record,
         ))
     };
-    assert!(is_accepted(arn(BOB), ADA) && is_accepted(arn(BOB), ROLE));
-    for issuer in
-        [BOB, "", "arn:aws:iam::123456789012:user/missing", "arn:aws:iam::000000000009:root"]
-    {
+    // The target may have deleted the issuer, or removed its permission.
+    for issuer in [ADA, ROLE, BOB, "arn:aws:iam::123456789012:user/deleted"] {
+        assert!(is_accepted(arn(ADA), issuer), "{issuer}");
+    }
+    for issuer in ["", "arn:aws:iam::000000000009:root"] {
         assert!(!is_accepted(arn(ADA), issuer), "{issuer}");
     }
     assert!(
@@ -234,7 +235,7 @@ fn lifts_a_claim_whose_issuer_cannot_be_verified() {
     let mut fixture = Fixture::new();
     let operator = fixture.caller(OPERATOR, "");
     let mut dormant = fixture.request_quarantine(&operator, arn(ADA)).unwrap();
-    dormant.issuer_principal = BOB.into();
+    dormant.issuer_principal = "arn:aws:iam::000000000009:root".into();
     let origin = Origin::Node { node: NodeId(5), incarnation: 1 };
     let key = NodeLocalKey::Quarantine(ACCOUNT, dormant.id.clone()).encode(origin).unwrap();
     let record = fixture.record(key, &dormant, origin);

@@ -12,7 +12,7 @@ use tidegate_model::GroupState;
 use tidegate_net::tls::NodeTls;
 use tidegate_proto::cluster::v1 as pb;
 use tidegate_replica::GroupId;
-use tidegate_service::{ServiceError, is_operator};
+use tidegate_service::{ServiceError, count_expiring_quarantines, is_operator};
 
 use crate::{context::ClusterContext, error::ApiError, ops::wire};
 
@@ -65,6 +65,7 @@ pub(crate) async fn describe(
         },
         recovery_key: cluster.recovery_key().map_or_default(hex::encode),
         roles_trusting_names: roles_trusting_names(cluster),
+        expiring_quarantines: count_expiring_quarantines(&cluster.views.load(), cx.now()) as u64,
         stale_peers: stale_peers::describe(&cluster.config, &cluster.views.load())
             .unwrap_or_default(),
         lost_logs: admission::lost_logs(cluster).map_err(ServiceError::internal)?,

@@ -1,8 +1,8 @@
 //! Releases the open-ended quarantine of an access key once the key and its sessions are gone.
 //!
 //! When the key is deleted, the imported copy gets an expiry and supersedes the node-local ones.
-//! Like any expiry, a clock that jumps ahead and back undoes it. Only when the copy is obsolete does
-//! a lift replace it, after which nodes delete theirs.
+//! Like any expiry, a clock that jumps ahead and back undoes it. Only when the copy is obsolete
+//! does a lift replace it, after which nodes delete theirs.
 
 use super::{ApplyContext, ImportLocalRecords};
 use crate::{
