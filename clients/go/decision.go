@@ -50,8 +50,9 @@ type Statement struct {
 
 // Quarantine is a quarantine that covers the principal.
 type Quarantine struct {
-	ID      string
-	Reason  string
+	ID     string
+	Reason string
+	// Expires is the zero time if the quarantine lasts until it is lifted.
 	Expires time.Time
 }
 
@@ -135,8 +136,9 @@ func toDecision(
 		})
 	}
 	if q := message.Quarantine; q != nil {
-		decision.Quarantine = &Quarantine{
-			ID: q.QuarantineId, Reason: q.Reason, Expires: q.ExpireDate.AsTime(),
+		decision.Quarantine = &Quarantine{ID: q.QuarantineId, Reason: q.Reason}
+		if q.ExpireDate != nil {
+			decision.Quarantine.Expires = q.ExpireDate.AsTime()
 		}
 	}
 	return decision, nil

@@ -101,6 +101,7 @@ export interface Statement {
 export interface Quarantine {
   readonly id: string;
   readonly reason: string;
+  /** Undefined if the quarantine lasts until it is lifted. */
   readonly expires: Date | undefined;
 }
 

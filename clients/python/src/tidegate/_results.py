@@ -36,7 +36,8 @@ class Quarantine:
 
     id: str
     reason: str
-    expires: datetime
+    expires: datetime | None
+    """`None` if the quarantine lasts until it is lifted."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -113,7 +114,8 @@ def to_result(decision: Message, metadata: Message) -> Decision | Failure:
     quarantine = None
     if decision.HasField("quarantine"):
         info = decision.quarantine
-        quarantine = Quarantine(info.quarantine_id, info.reason, info.expire_date.ToDatetime(UTC))
+        expires = info.expire_date.ToDatetime(UTC) if info.HasField("expire_date") else None
+        quarantine = Quarantine(info.quarantine_id, info.reason, expires)
     statements = [
         Statement(s.policy, s.index, s.sid, s.line, s.column) for s in decision.statements
     ]
