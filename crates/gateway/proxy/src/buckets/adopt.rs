@@ -9,7 +9,9 @@ use tidegate_gateway_protocol::{
     s3::{bucket, store::Status},
 };
 use tidegate_net::tls::Reloader;
-use tidegate_proto::resource::v1::{AdoptResourceRequest, GetResourceRequest, Resource};
+use tidegate_proto::resource::v1::{
+    AdoptResourceRequest, GetResourceRequest, ListResourcesRequest, Resource,
+};
 
 use super::registry::{self, is_active, is_orphaned};
 use crate::{
@@ -32,7 +34,7 @@ pub enum AdoptOutcome {
     Adopted,
     /// Like [`Self::Adopted`], for a bucket of the closed account with this ID.
     Reassigned(String),
-    /// The closed account with this ID owned the bucket, and reassignment was not requested.
+    /// The closed account with this ID owned the bucket, and it was not named.
     Orphaned(String),
     /// The account already owns the bucket.
     AlreadyOwned,
@@ -40,6 +42,8 @@ pub enum AdoptOutcome {
     InOtherStore,
     /// The account owned the name at the time of a restored backup, but may not own this bucket.
     Unconfirmed,
+    /// The bucket's owner may have been lost in a restore or a recovery, and it was not named.
+    UnknownOwner,
     /// The account with this ID owns the bucket.
     OwnedBy(String),
     /// The account with this ID has started to create a bucket with the same name.
@@ -73,7 +77,7 @@ pub struct Adopter {
     pub(crate) upstream: Upstream,
     pub(super) store: Store,
     is_confirming: bool,
-    is_reassigning: bool,
+    is_by_name: bool,
 }
 
 impl fmt::Debug for Adopter {
@@ -84,7 +88,8 @@ impl fmt::Debug for Adopter {
 
 impl Adopter {
     /// Connects to the upstream. The credentials must be an operator's, with the permissions
-    /// `tidegate:GetResource` and `tidegate:AdoptResource`.
+    /// `tidegate:GetResource` and `tidegate:AdoptResource`. Buckets that are not
+    /// [named](Self::by_name) also need `tidegate:ListResources`.
     pub async fn connect(
         cluster: &ClusterConfig,
         upstream: &UpstreamConfig,
@@ -98,21 +103,38 @@ impl Adopter {
             upstream,
             store: Store::default(),
             is_confirming: false,
-            is_reassigning: false,
+            is_by_name: false,
         })
     }
 
     /// Sets whether to adopt a bucket that is otherwise reported as [`AdoptOutcome::InOtherStore`]
-    /// or [`AdoptOutcome::Unconfirmed`]. It keeps its policy and settings.
+    /// or [`AdoptOutcome::Unconfirmed`]. It keeps its policy and settings. A bucket whose owner was
+    /// restored from a backup must also be [named](Self::by_name).
     #[must_use]
     pub fn confirming(self, is_confirming: bool) -> Self {
         Self { is_confirming, ..self }
     }
 
-    /// Sets whether to adopt a bucket that is otherwise reported as [`AdoptOutcome::Orphaned`].
+    /// Sets whether an operator has named each bucket. Only then is one adopted that is otherwise
+    /// reported as [`AdoptOutcome::Orphaned`] or [`AdoptOutcome::UnknownOwner`].
     #[must_use]
-    pub fn reassigning(self, is_reassigning: bool) -> Self {
-        Self { is_reassigning, ..self }
+    pub fn by_name(self, is_by_name: bool) -> Self {
+        Self { is_by_name, ..self }
+    }
+
+    /// Returns whether the registry has kept every owner that it has ever had.
+    async fn has_full_history(&self) -> Result<bool, CallError> {
+        let request =
+            ListResourcesRequest { page_size: 1, consistency: Some(STRONG), ..Default::default() };
+        Ok(self.nodes.read(&request).await?.has_full_history)
+    }
+
+    /// Returns whether the account's bucket may be bound to this store, although it is not yet.
+    fn may_rebind(&self, resource: &Resource) -> bool {
+        if resource.restore_date.is_some() {
+            return self.is_confirming && self.is_by_name;
+        }
+        self.is_confirming || resource.store_id.is_empty()
     }
 
     /// Returns the registration of the bucket `name`, with a strong read.
@@ -148,7 +170,7 @@ impl Adopter {
         if let Some(resource) = &current {
             let is_orphan = is_orphaned(resource);
             if is_orphan {
-                if !self.is_reassigning {
+                if !self.is_by_name {
                     return Ok(AdoptOutcome::Orphaned(resource.account_id.clone()));
                 }
                 outcome = AdoptOutcome::Reassigned(resource.account_id.clone());
@@ -157,7 +179,7 @@ impl Adopter {
                 (true, true) => match store.status(upstream, &binding_of(resource)).await? {
                     Status::Bound if !is_orphan => outcome = AdoptOutcome::AlreadyOwned,
                     Status::Bound => {}
-                    _ if self.is_confirming => {}
+                    _ if self.may_rebind(resource) => {}
                     Status::OtherStore => return Ok(AdoptOutcome::InOtherStore),
                     Status::Unconfirmed | Status::Unlisted => return Ok(AdoptOutcome::Unconfirmed),
                 },
@@ -165,6 +187,11 @@ impl Adopter {
                 (false, false) => return Ok(AdoptOutcome::ClaimedBy(resource.account_id.clone())),
                 (true, false) => {}
             }
+        }
+        // An unfinished claim does not show whose bucket the store has.
+        let has_owner = current.as_ref().is_some_and(is_active);
+        if !has_owner && !self.is_by_name && !self.has_full_history().await? {
+            return Ok(AdoptOutcome::UnknownOwner);
         }
         if !is_dry_run {
             // moto lists a bucket only in the account that created it.
@@ -224,8 +251,8 @@ pub(crate) async fn describe_unregistered(gateway: &Gateway) -> Option<String> {
     });
     let rejected = rejected.map(|subject| {
         format!(
-            "{subject} registered for another store, or unconfirmed since a restore, and therefore \
-             inaccessible. For details, run {command} with `--dry-run`."
+            "{subject} registered for another store or for none, or unconfirmed since a restore, \
+             and therefore inaccessible. For details, run {command} with `--dry-run`."
         )
     });
     unregistered.into_iter().chain(rejected).reduce(|first, second| format!("{first}\n{second}"))

@@ -41,7 +41,7 @@ pub struct Binding<'a> {
 pub enum Status {
     /// The bucket belongs to this store.
     Bound,
-    /// The bucket belongs to another store.
+    /// The bucket belongs to another store, or to none.
     OtherStore,
     /// The record was restored, and the store's bucket may be another one with the same name.
     Unconfirmed,
@@ -106,7 +106,8 @@ impl Inventory {
         let is_listed = self.buckets.contains_key(name);
         let is_same = !creation_date.is_empty() && self.creation_date(name) == creation_date;
         let is_own = match store_id {
-            "" => is_listed,
+            // Any real store could have a bucket with this name. All mocks count as one store.
+            "" => self.profile == Profile::Moto && is_listed,
             _ if self.profile == Profile::Moto => store_id == MOCK_ID,
             // If the marker is lost, a date in milliseconds still identifies the bucket.
             _ => {
@@ -131,8 +132,8 @@ pub fn in_other_store(name: &str, is_creation: bool) -> Error {
         ErrorKind::Service(404, "NoSuchBucket")
     };
     let message = format!(
-        "The bucket {name} belongs to another store, or this gateway's upstream key cannot see it. \
-         If it has moved to this store, an operator must run: {}",
+        "The bucket {name} belongs to another store or to none, or this gateway's upstream key \
+         cannot see it. If it is in this store, an operator must run: {}",
         confirm_command(name)
     );
     Error::new(kind, message)
@@ -187,13 +188,14 @@ mod tests {
             (&real, "exact", OTHER, "1.250Z", false, Bound),
             (&real, "coarse", OTHER, "2Z", false, OtherStore),
             (&real, "exact", MOCK_ID, "9Z", false, OtherStore),
-            (&real, "exact", "", "", false, Bound),
+            (&real, "exact", "", "", false, OtherStore),
             (&real, "lost", "", "", false, OtherStore),
             (&real, "coarse", OWN, "2Z", true, Bound),
             (&real, "exact", OWN, "1.249Z", true, Unconfirmed),
             (&real, MOCK_ID, OWN, "", true, Unconfirmed),
-            (&real, "exact", "", "", true, Unconfirmed),
             (&real, "lost", OWN, "9Z", true, Unlisted),
+            (&mock, "exact", "", "", false, Bound),
+            (&mock, "exact", "", "", true, Unconfirmed),
             (&mock, "lost", MOCK_ID, "9Z", false, Bound),
             (&mock, "exact", OWN, "1.250Z", false, OtherStore),
         ] {

@@ -13,14 +13,14 @@ pub(super) struct AdoptArgs {
     /// Names of the buckets, which can be those of closed accounts
     #[arg(value_name = "BUCKET", required_unless_present = "all", conflicts_with = "all")]
     buckets: Vec<String>,
-    /// Adopt every bucket that has no owner
+    /// Adopt every bucket that has no owner; after a restore or recovery, only check the account's
     #[arg(long)]
     all: bool,
     /// ID of the account that will own the buckets
     #[arg(long, value_name = "ID")]
     account: AccountId,
-    /// Also accept the account's buckets that moved from another store, or failed the check after
-    /// a restore
+    /// Also accept the account's buckets that moved from another store, and named ones that failed
+    /// the check after a restore
     #[arg(long)]
     confirm: bool,
     /// Report the outcome without changing anything
@@ -33,7 +33,7 @@ pub(super) struct AdoptArgs {
 /// Prints one line for each bucket. Fails if a bucket that was named cannot be adopted.
 pub(super) async fn run(args: &AdoptArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let adopter = Adopter::connect(&cluster_config(globals)?, &args.upstream.config()?).await?;
-    let adopter = adopter.confirming(args.confirm).reassigning(!args.all);
+    let adopter = adopter.confirming(args.confirm).by_name(!args.all);
     let names =
         if args.all { adopter.buckets(args.account.as_str()).await? } else { args.buckets.clone() };
     let adopted_label = if args.dry_run { "would be adopted" } else { "adopted" };
@@ -77,11 +77,16 @@ pub(super) fn describe(outcome: &AdoptOutcome, adopted_label: &str) -> String {
             "skipped, account {owner} has an unfinished claim (see `tidegate resource release`)"
         ),
         AdoptOutcome::InOtherStore => {
-            "skipped, registered for another store (if it has moved here, pass --confirm)".into()
+            "skipped, registered for another store (if it is in this one, pass its name and \
+             --confirm)"
+                .into()
         }
         AdoptOutcome::Unconfirmed => "skipped, may have changed hands since the restored backup \
-                (if its data is this account's, pass --confirm; otherwise see `tidegate resource \
-                release`)"
+                (if its data is this account's, pass its name and --confirm; otherwise see \
+                `tidegate resource release`)"
+            .into(),
+        AdoptOutcome::UnknownOwner => "skipped, its owner may have been lost in a restore or \
+                recovery (if its data is this account's, pass its name to `tidegate gateway adopt`)"
             .into(),
         AdoptOutcome::NotFound => "skipped, not found in the upstream".to_owned(),
         AdoptOutcome::InvalidName => "skipped, not a valid bucket name".to_owned(),
