@@ -33,6 +33,8 @@ pub enum Change<'a> {
     ReleasePending,
     /// Replaces the registration with one that only reserves the name.
     MarkDeleted,
+    /// Keeps the name of a deleted bucket reserved for longer.
+    ExtendReservation,
     /// Removes the registration, whatever its state.
     Release,
     /// Replaces or removes the policy.
@@ -41,6 +43,13 @@ pub enum Change<'a> {
     PublicAccessBlock(Option<PublicAccessBlock>),
     /// Replaces or removes the CORS configuration.
     Cors(Option<&'a str>),
+}
+
+impl Change<'_> {
+    /// Returns whether this changes a policy or a setting. A release removes both.
+    pub fn is_configuration(self) -> bool {
+        matches!(self, Self::Release | Self::Policy(_) | Self::PublicAccessBlock(_) | Self::Cors(_))
+    }
 }
 
 /// A write to the registry, with the current state of its resource.

@@ -95,7 +95,7 @@ pub(crate) async fn release_resources(cluster: &Cluster) -> Result<(), ServiceEr
             owner: record.owner,
             claim_id: record.claim_id.clone(),
             change: Some(RegistrationChange::Release(false)),
-            binding: None,
+            ..ChangeRegistration::default()
         };
         commands.push(system_envelope(0, Command::ChangeRegistration(release)));
     }

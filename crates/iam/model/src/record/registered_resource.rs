@@ -2,6 +2,9 @@
 
 pub(crate) mod arn;
 
+use prost::Message as _;
+use tidegate_replica::sha256;
+
 use super::TrustedPrincipal;
 
 /// Maximum number of registered resources per account, in any state.
@@ -10,6 +13,8 @@ pub const RESOURCES_MAX: usize = 1_000;
 pub const POLICY_BYTES_MAX: usize = 2 << 20;
 /// Maximum total size of the CORS configurations of an account's buckets, in bytes.
 pub const CORS_BYTES_MAX: usize = 2 << 20;
+/// How long a bucket's uploads stay suspended unless that is renewed, in milliseconds.
+pub const SUSPENSION_MILLIS: u64 = 20_000;
 
 /// The state of a registration. It only moves forward, except in a restore or when
 /// its account is reopened.
@@ -63,6 +68,8 @@ messages! {
         binding: Option<StoreBinding> = (message, optional, tag = "10");
         /// Time at which a bucket's record was restored from a backup, or 0 if it is confirmed.
         restored_at: u64 = (uint64, tag = "11");
+        /// Time until which a bucket gets no new objects because it is being deleted, or 0.
+        suspended_until: u64 = (uint64, tag = "12");
     }
 
     /// The location of a bucket.
@@ -106,6 +113,16 @@ impl Registration {
     /// Returns `true` if the resource has a public policy.
     pub fn is_public(&self) -> bool {
         self.policy.as_ref().is_some_and(|policy| policy.is_public)
+    }
+
+    /// Returns a hash that identifies the current policy, or its absence.
+    pub fn policy_digest(&self) -> [u8; 32] {
+        sha256(&self.policy.as_ref().map_or_default(ResourcePolicy::encode_to_vec))
+    }
+
+    /// Returns `true` if the bucket must get no new objects at `now`.
+    pub fn are_uploads_suspended(&self, now: u64) -> bool {
+        now < self.suspended_until
     }
 
     /// Returns the record that remains when the owner's account is closed, if any.

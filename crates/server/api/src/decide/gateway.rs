@@ -54,8 +54,8 @@ pub(crate) struct ClientRequest {
     /// An IP address in canonical form; empty if unknown.
     pub(crate) address: String,
     pub(crate) is_secure: bool,
-    pub(crate) user_agent: String,
-    pub(crate) referer: String,
+    pub(crate) user_agent: Option<String>,
+    pub(crate) referer: Option<String>,
     pub(crate) request_id: String,
     /// The value of `aws:RequestedRegion`.
     pub(crate) region: String,
@@ -394,11 +394,16 @@ impl ClientRequest {
         let texts = [
             (global_keys::REQUESTED_REGION, &self.region),
             (global_keys::SOURCE_IP, &self.address),
-            (global_keys::USER_AGENT, &self.user_agent),
-            (global_keys::REFERER, &self.referer),
         ];
         for (key, value) in texts.into_iter().filter(|(_, value)| !value.is_empty()) {
             keys.insert(key, value.as_str());
+        }
+        let headers =
+            [(global_keys::USER_AGENT, &self.user_agent), (global_keys::REFERER, &self.referer)];
+        for (key, header) in headers {
+            if let Some(value) = header {
+                keys.insert(key, value.as_str());
+            }
         }
         keys
     }

@@ -12,7 +12,7 @@ use tidegate_cluster::Cluster;
 use tidegate_decision_protocol::{failed_decision, policy_decision, to_wire_error};
 use tidegate_policy::UnknownKeys;
 use tidegate_proto::{decision::v1::DecisionError, gateway::v1 as pb};
-use tidegate_service::{Actor, Caller, Reason, ServiceError};
+use tidegate_service::{Actor, Caller, GatewayDecision, Reason, ServiceError};
 
 pub(crate) use self::stream::multiplex;
 use super::wire;
@@ -101,16 +101,15 @@ async fn decide_signed_request(
         return reject(Failure::Client(ServiceError::new(Reason::DevelopmentOnly, message)));
     }
     let signer = client.signer.as_ref().map(|signer| to_signer(cx, signer));
-    let buckets = client.buckets(&requests).into_iter().map(wire::bucket_binding).collect();
+    let buckets = client.buckets(&requests);
+    let suspended = buckets.iter().filter(|bucket| bucket.are_uploads_suspended(cx.now().0));
+    let suspended_buckets = suspended.map(|bucket| bucket.arn.clone()).collect();
+    let buckets = buckets.into_iter().map(wire::bucket_binding).collect();
     let (results, metadata) = match client.decide(cx, &origin, requests).await {
         Ok(decided) => decided,
         Err(failure) => return reject(failure),
     };
-    let missing_keys = (0..).zip(&results).filter_map(|(permission, result)| {
-        let keys = &result.as_ref().ok()?.missing_keys;
-        (!keys.is_empty()).then(|| pb::MissingKeys { permission, keys: keys.clone() })
-    });
-    let missing_keys = missing_keys.collect();
+    let missing_keys = to_missing_keys(&results);
     let decisions = results.into_iter().map(|result| {
         result.map_or_else(failed_decision, |found| policy_decision(&found.decision, found.message))
     });
@@ -122,7 +121,16 @@ async fn decide_signed_request(
         missing_keys,
         buckets,
         development,
+        suspended_buckets,
     })
+}
+
+fn to_missing_keys(results: &[Result<GatewayDecision, ServiceError>]) -> Vec<pb::MissingKeys> {
+    let missing = (0..).zip(results).filter_map(|(permission, result)| {
+        let keys = &result.as_ref().ok()?.missing_keys;
+        (!keys.is_empty()).then(|| pb::MissingKeys { permission, keys: keys.clone() })
+    });
+    missing.collect()
 }
 
 /// Verifies the signature of a request that needs `permissions`.
@@ -230,7 +238,11 @@ fn to_credential(credential: pb::Credential) -> Result<RelayedCredential, AuthnE
     .with_kind(kind)
 }
 
-fn to_client_request(request: pb::ClientRequest, region: &str) -> Result<ClientRequest, ApiError> {
+/// `default_region` applies unless the gateway reports the region that serves the request.
+fn to_client_request(
+    request: pb::ClientRequest,
+    default_region: &str,
+) -> Result<ClientRequest, ApiError> {
     let address = match request.source_ip.parse::<IpAddr>() {
         Ok(address) => address.to_canonical().to_string(),
         Err(_) if request.source_ip.is_empty() => String::new(),
@@ -243,7 +255,7 @@ fn to_client_request(request: pb::ClientRequest, region: &str) -> Result<ClientR
         user_agent: request.user_agent,
         referer: request.referer,
         request_id: request.request_id,
-        region: region.to_owned(),
+        region: if request.region.is_empty() { default_region.to_owned() } else { request.region },
         is_audit_only: request.audit_only,
         is_provisional: false,
         is_in_progress: false,

@@ -12,6 +12,7 @@ use tidegate_model::{
         ChangeRegistration, ClaimState, PublicAccessBlock, Registration, RegistrationChange,
         ResourceArn, ResourcePolicy, StoreBinding,
     },
+    version::SAFE_DEFAULTS_VERSION,
 };
 use tidegate_proto::{
     common::v1::ResponseMetadata,
@@ -20,7 +21,7 @@ use tidegate_proto::{
 };
 use tidegate_replica::GroupId;
 use tidegate_service::{
-    Reason, ServiceError, check_in, display_resource_policy, is_operator, policy_authors,
+    Reason, ServiceError, View, check_in, display_resource_policy, is_operator, policy_authors,
 };
 
 use super::{admin::accounts::parse_account_id, gateway::signed_request, wire};
@@ -59,9 +60,21 @@ fn is_cleanup(arn: &ResourceArn<'_>, claim: Option<&Registration>, change: Chang
         Change::ReleasePending => {
             claim.is_none_or(|found| found.is_deleted || found.state() != ClaimState::Pending)
         }
+        // The command rejects a claim that is not deleted.
+        Change::ExtendReservation => true,
         // The owner is in the ARN, and an unfinished claim has no policy.
         Change::Advance => !arn.is_bucket(),
         _ => false,
+    }
+}
+
+/// Returns the [`ChangeRegistration::expected_policy`] of a change that is checked against `view`.
+fn expected_policy(view: &View, arn: &str) -> Vec<u8> {
+    match view.directory.registered_resource(arn) {
+        Some(found) if view.directory.version() >= SAFE_DEFAULTS_VERSION => {
+            found.record().policy_digest().into()
+        }
+        _ => Vec::new(),
     }
 }
 
@@ -100,6 +113,8 @@ struct Write<'a> {
     /// The lineage of the gateway's client or, without one, of the caller.
     authors: Vec<String>,
     binding: Option<StoreBinding>,
+    /// Identifies the policy that a client's change of a policy or setting was checked against.
+    expected_policy: Vec<u8>,
 }
 
 impl<'a> Write<'a> {
@@ -110,7 +125,17 @@ impl<'a> Write<'a> {
         let payer = limit(cx, Some(owner))?;
         let (arn, authors) = (ResourceArn::parse(arn)?, policy_authors(cx.caller()?, owner));
         cx.audit().add_resource(arn.as_str());
-        Ok(Self { cx, arn, owner, is_bypass: false, cleanup: None, payer, authors, binding: None })
+        Ok(Self {
+            cx,
+            arn,
+            owner,
+            is_bypass: false,
+            cleanup: None,
+            payer,
+            authors,
+            binding: None,
+            expected_policy: Vec::new(),
+        })
     }
 
     /// Names the store that has the bucket, unless `store_id` is empty.
@@ -148,6 +173,9 @@ impl<'a> Write<'a> {
             cx.audit().charge_to(client.account.as_u64())?;
             limit(cx, Some(client.account))?;
             write.authors = policy_authors(&client, owner);
+            if change.is_configuration() {
+                write.expected_policy = expected_policy(&view, arn);
+            }
         } else if is_cleanup(&write.arn, claim, change) {
             write.cleanup = claim.map(Registration::state);
         } else {
@@ -162,9 +190,9 @@ impl<'a> Write<'a> {
     /// Charges the owner for cleanup that changes its claim. Other cleanup can be repeated at will,
     /// and remains a look-up. It cannot take effect later, because a claim's state only advances.
     fn charge_cleanup(&self, change: &RegistrationChange) -> Result<(), ServiceError> {
-        use RegistrationChange::{Activate, Confirm, Release};
+        use RegistrationChange::{Activate, Confirm, ExtendReservation, Release};
         match (change, self.cleanup) {
-            (Confirm(_) | Release(_), Some(ClaimState::Pending))
+            (Confirm(_) | ExtendReservation(_) | Release(_), Some(ClaimState::Pending))
             | (Activate(_), Some(ClaimState::Creating)) => {
                 self.cx.audit().charge_to(self.payer.as_u64())
             }
@@ -184,7 +212,7 @@ impl<'a> Write<'a> {
         change: RegistrationChange,
     ) -> Result<(Option<pb::Resource>, Option<ResponseMetadata>), ApiError> {
         self.charge_cleanup(&change)?;
-        let Self { cx, arn, owner, is_bypass, binding, .. } = self;
+        let Self { cx, arn, owner, is_bypass, binding, expected_policy, .. } = self;
         if !(1..=CLAIM_ID_BYTES_MAX).contains(&claim_id.len()) {
             return Err(ApiError::invalid("claim_id must be the ID of the resource's claim"));
         }
@@ -198,10 +226,11 @@ impl<'a> Write<'a> {
             claim_id,
             change: Some(change),
             binding,
+            expected_policy,
         });
         let result = cx.commit_to_directory(&caller, command).await?;
         let resource = match &result.reply.reply {
-            Some(Reply::Registration(record)) => Some(to_resource(record)),
+            Some(Reply::Registration(record)) => Some(to_resource(record, cx.now())),
             _ => None,
         };
         Ok((resource, wire::write_metadata(cx, &result)?))
@@ -262,19 +291,32 @@ pub(crate) async fn release(
     cx: &ClusterContext,
     request: pb::ReleaseResourceRequest,
 ) -> Result<pb::ReleaseResourceResponse, ApiError> {
-    let asked = match (request.keep_reserved, request.only_if_pending) {
-        (true, _) => Change::MarkDeleted,
-        (false, true) => Change::ReleasePending,
-        (false, false) => Change::Release,
+    let new_id = || hex::encode(cx.random_id());
+    let (asked, change) = if request.keep_reserved {
+        (Change::MarkDeleted, RegistrationChange::MarkDeleted(new_id()))
+    } else if request.suspend_uploads {
+        // This is the first step of a deletion.
+        (Change::MarkDeleted, RegistrationChange::SuspendUploads(true))
+    } else if request.extend_reservation {
+        (Change::ExtendReservation, RegistrationChange::ExtendReservation(new_id()))
+    } else if request.only_if_pending {
+        (Change::ReleasePending, RegistrationChange::Release(true))
+    } else {
+        (Change::Release, RegistrationChange::Release(false))
     };
     let write = Write::justified(cx, target!(request), asked).await?;
-    let change = match (request.keep_reserved, request.only_if_pending) {
-        (false, only_if_pending) => RegistrationChange::Release(only_if_pending),
-        (true, false) => RegistrationChange::MarkDeleted(hex::encode(cx.random_id())),
-        (true, true) => {
-            return Err(ApiError::invalid("keep_reserved cannot be combined with only_if_pending"));
-        }
-    };
+    let options = [
+        request.keep_reserved,
+        request.suspend_uploads,
+        request.extend_reservation,
+        request.only_if_pending,
+    ];
+    if options.into_iter().filter(|is_set| *is_set).count() > 1 {
+        return Err(ApiError::invalid(
+            "keep_reserved, suspend_uploads, extend_reservation and only_if_pending cannot be \
+             combined",
+        ));
+    }
     let (_, metadata) = write.commit(request.claim_id.clone(), change).await?;
     Ok(pb::ReleaseResourceResponse { metadata })
 }
@@ -372,7 +414,7 @@ pub(crate) async fn get(
         .filter(|found| found.owner() == caller.account || is_operator(&view, caller))
         .ok_or_else(|| wire::no_such("resource", arn.as_str()))?
         .record();
-    let mut resource = to_resource(record);
+    let mut resource = to_resource(record, cx.now());
     // An account that can be reopened keeps these settings, but they are not in effect.
     if record.state() != ClaimState::Orphaned {
         resource.policy = display_resource_policy(&view, record);
@@ -411,14 +453,22 @@ pub(crate) async fn list(
     let items = items.map(|(key, resource)| (key.to_owned(), resource.record()));
     let (records, next_page_token) = cx.page(request.page_size, &request.page_token, items)?;
     Ok(pb::ListResourcesResponse {
-        resources: records.into_iter().map(to_resource).collect(),
+        resources: records.into_iter().map(|record| to_resource(record, cx.now())).collect(),
         next_page_token,
         consistency_metadata: wire::read_metadata(cx)?,
+        has_full_history: has_full_history(&view),
     })
 }
 
+/// Returns true if the directory has never been restored or recovered. Both can lose changes.
+fn has_full_history(view: &View) -> bool {
+    let directory = &view.directory;
+    directory.cluster().is_some_and(|cluster| cluster.restored_from.is_empty())
+        && directory.placement(GroupId::DIRECTORY).is_some_and(|found| found.generation() == 0)
+}
+
 /// Converts a record, without its policy and CORS configuration.
-fn to_resource(record: &Registration) -> pb::Resource {
+fn to_resource(record: &Registration, now: UnixMillis) -> pb::Resource {
     let state = match record.state() {
         ClaimState::Pending if record.is_deleted => "DELETED",
         ClaimState::Pending => "PENDING",
@@ -434,6 +484,7 @@ fn to_resource(record: &Registration) -> pb::Resource {
         store_id,
         store_creation_date,
         restore_date,
+        uploads_suspended: record.are_uploads_suspended(now.0),
         state: state.to_owned(),
         claim_id: record.claim_id.clone(),
         create_date: Some(wire::timestamp(UnixMillis(record.created))),

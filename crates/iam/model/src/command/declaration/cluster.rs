@@ -80,20 +80,23 @@ fn membership_change(change: &MembershipChange) -> Declaration<'_> {
 fn registration_change(c: &ChangeRegistration) -> Option<Declaration<'_>> {
     use RegistrationChange as Change;
     let exposes = |policy| Effect::ExposesResource { owner: c.owner, arn: &c.arn, policy };
-    Some(match c.change.as_ref()? {
+    let change = match c.change.as_ref()? {
         Change::Claim(_) => since(1, []),
         Change::Confirm(_) => since(1, []),
         Change::Activate(_) => since(1, []),
         Change::Release(_) => since(1, []),
         Change::MarkDeleted(_) => since(1, []),
         Change::Renew(_) => since(1, []),
+        Change::ExtendReservation(_) => since(3, []),
+        Change::SuspendUploads(_) => since(3, []),
         Change::Cors(_) => since(1, []),
         Change::Policy(policy) => since(1, [exposes(Some(policy))]),
         Change::PublicAccessBlock(block) if block.restrict_public_buckets => since(1, []),
         // Without `RestrictPublicBuckets`, a public policy takes effect.
         Change::PublicAccessBlock(_) => since(1, [exposes(None)]),
         Change::RemovePublicAccessBlock(_) => since(1, [exposes(None)]),
-    })
+    };
+    Some(change.and((!c.expected_policy.is_empty()).then(|| since(3, []))))
 }
 
 fn organization_change(manager: u64, change: &OrganizationChange) -> Declaration<'_> {

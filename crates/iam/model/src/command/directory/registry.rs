@@ -10,7 +10,7 @@ use crate::{
     command::account::ApplyResult,
     record::registered_resource::{
         CORS_BYTES_MAX, ClaimState, POLICY_BYTES_MAX, PublicAccessBlock, RESOURCES_MAX,
-        Registration, ResourcePolicy, StoreBinding, arn::ResourceArn,
+        Registration, ResourcePolicy, SUSPENSION_MILLIS, StoreBinding, arn::ResourceArn,
     },
     state::authors,
     validate,
@@ -20,6 +20,7 @@ use crate::{
 const BINDING_BYTES_MAX: usize = 64;
 
 impl ApplyToDirectory for ChangeRegistration {
+    #[expect(clippy::too_many_lines, reason = "each change has its own arm")]
     fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
         let arn = ResourceArn::parse(&self.arn)?;
         let key = Key::Registration(arn.key().to_owned());
@@ -59,6 +60,17 @@ impl ApplyToDirectory for ChangeRegistration {
             Some(RegistrationChange::Renew(claim_id)) => {
                 Registration { claim_id: claim_id.clone(), ..claimed(ClaimState::Active)? }
             }
+            Some(RegistrationChange::ExtendReservation(claim_id)) => {
+                let record = claimed(ClaimState::Pending)?;
+                if !record.is_deleted {
+                    return Err(wrong_state(&self.arn, "is not deleted"));
+                }
+                Registration { claim_id: claim_id.clone(), ..record }
+            }
+            Some(RegistrationChange::SuspendUploads(_)) => {
+                let suspended_until = cx.time.saturating_add(SUSPENSION_MILLIS);
+                Registration { suspended_until, ..claimed(ClaimState::Active)? }
+            }
             Some(RegistrationChange::Policy(policy)) => {
                 cx.with_policy(claimed(ClaimState::Active)?, &arn, policy)?
             }
@@ -93,9 +105,14 @@ impl ApplyToDirectory for ChangeRegistration {
     }
 
     fn clear_generated(&mut self) {
+        self.expected_policy.clear();
         match &mut self.change {
             Some(RegistrationChange::Claim(_)) => self.claim_id.clear(),
-            Some(RegistrationChange::MarkDeleted(id) | RegistrationChange::Renew(id)) => id.clear(),
+            Some(
+                RegistrationChange::MarkDeleted(id)
+                | RegistrationChange::Renew(id)
+                | RegistrationChange::ExtendReservation(id),
+            ) => id.clear(),
             Some(RegistrationChange::Policy(policy)) => {
                 policy.principals.clear();
                 policy.authors.clear();
@@ -148,6 +165,7 @@ fn new_claim(time: u64, arn: &ResourceArn<'_>, c: &ChangeRegistration) -> Regist
         cors_configuration: String::new(),
         binding: None,
         restored_at: 0,
+        suspended_until: 0,
     }
 }
 
@@ -177,6 +195,9 @@ fn require_claim(
             if is_pending { "is pending" } else { "is being created" },
         ));
     }
+    if !c.expected_policy.is_empty() && c.expected_policy != record.policy_digest() {
+        return Err(wrong_state(&c.arn, "got another policy while the request was in progress"));
+    }
     Ok(record.clone())
 }
 
@@ -199,11 +220,15 @@ pub struct ChangeRegistration {
     /// The ID of the claim to change or, for [`RegistrationChange::Claim`], of the new claim.
     #[prost(string, tag = "3")]
     pub claim_id: String,
-    #[prost(oneof = "RegistrationChange", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
+    #[prost(oneof = "RegistrationChange", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17")]
     pub change: Option<RegistrationChange>,
     /// The store in which a bucket is adopted, confirmed or activated.
     #[prost(message, optional, tag = "14")]
     pub binding: Option<StoreBinding>,
+    /// The [`Registration::policy_digest`] that the change was authorized with or derived from. It
+    /// is empty if the change does not depend on the policy.
+    #[prost(bytes = "vec", tag = "15")]
+    pub expected_policy: Vec<u8>,
 }
 
 /// The change that a [`ChangeRegistration`] makes.
@@ -239,6 +264,12 @@ pub enum RegistrationChange {
     /// Sets a bucket's CORS configuration, or removes it if the document is empty.
     #[prost(string, tag = "13")]
     Cors(String),
+    /// Gives the reservation of a deleted resource this claim ID, and changes nothing else.
+    #[prost(string, tag = "16")]
+    ExtendReservation(String),
+    /// Suspends an active bucket's uploads for [`SUSPENSION_MILLIS`]. The value is ignored.
+    #[prost(bool, tag = "17")]
+    SuspendUploads(bool),
 }
 
 /// Checks that `text` is a resource policy that fits the size limit and is valid for `arn`.

@@ -143,7 +143,7 @@ impl Recorder<'_> {
             name: truncate_text(name),
             region: region.to_owned(),
             address: origin.address.clone(),
-            user_agent: truncate_text(&origin.user_agent),
+            user_agent: truncate_text(origin.user_agent.as_deref().unwrap_or_default()),
             request_id: truncate_text(&origin.request_id),
             read_only: action.is_some_and(|action| {
                 matches!(action.access_level, AccessLevel::List | AccessLevel::Read)

@@ -141,18 +141,21 @@ pub(crate) async fn put_policy(
     let owner = limit(cx, None)?;
     let bound = policy::bind(cx, &ResourceArn::parse(&bucket.arn)?, owner, &request.policy).await?;
     let analyzed = policy::analyze(cx, owner, bound).await?;
+    let mut expected_policy = Vec::new();
     let check = |view: &View, caller: &Caller| {
+        expected_policy = super::expected_policy(view, &bucket.arn);
         s3_action(cx, ACTION)?.check(view, caller, &bucket.arn, cx.now())
     };
     let caller = cx.confirm_with(check).await?;
     let policy = ResourcePolicy { authors: policy_authors(&caller, owner), ..analyzed };
-    // The command fails if the bucket has had another owner or claim in the meantime.
+    // The command fails if the bucket has had another owner, claim or policy in the meantime.
     let command = Command::ChangeRegistration(ChangeRegistration {
         arn: bucket.arn.clone(),
         owner: owner.as_u64(),
         claim_id: bucket.claim_id.clone(),
         change: Some(RegistrationChange::Policy(policy)),
         binding: None,
+        expected_policy,
     });
     let result = cx.commit_to_directory(&caller, command).await?;
     Ok(pb::PutBucketPolicyResponse { metadata: wire::write_metadata(cx, &result)? })

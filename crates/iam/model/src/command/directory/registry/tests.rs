@@ -6,8 +6,10 @@ use RegistrationChange::{Activate, Claim, Confirm, Release};
 
 use super::*;
 use crate::{
-    Command, DirectoryState, Envelope, RegisteredResource, command::CloseAccount,
-    record::AccountPlacement, state::directory::registry::Registry,
+    Command, DirectoryState, Envelope, RegisteredResource,
+    command::{CallerRef, CloseAccount, RaiseVersion, caller_kind},
+    record::{AccountPlacement, version::SAFE_DEFAULTS_VERSION},
+    state::directory::registry::Registry,
 };
 
 const BUCKET: &str = "arn:aws:s3:::photos";
@@ -48,7 +50,7 @@ impl Fixture {
         change: RegistrationChange,
     ) -> Result<(), RejectionKind> {
         let (arn, claim_id, change) = (arn.to_owned(), claim_id.to_owned(), Some(change));
-        let command = ChangeRegistration { arn, owner, claim_id, change, binding: None };
+        let command = ChangeRegistration { arn, owner, claim_id, change, ..Default::default() };
         self.apply(Command::ChangeRegistration(command))
     }
 
@@ -61,9 +63,19 @@ impl Fixture {
             claim_id: "1".into(),
             change: Some(change),
             binding: Some(StoreBinding { store_id, creation_date, recorded_at: 0 }),
+            expected_policy: Vec::new(),
         };
         self.apply(Command::ChangeRegistration(command)).unwrap();
         self.bucket().record().binding.clone().unwrap_or_default().store_id
+    }
+
+    fn upgrade(&mut self) {
+        for version in 2..=SAFE_DEFAULTS_VERSION {
+            let caller = Some(CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() });
+            let command = Some(Command::RaiseVersion(RaiseVersion { version }));
+            let envelope = Envelope { caller, command, ..Envelope::default() };
+            self.0.apply(u64::from(version), 1, &envelope).outcome.into_result().unwrap();
+        }
     }
 
     fn bucket(&self) -> &RegisteredResource {
@@ -93,6 +105,54 @@ fn deleted_resource_keeps_its_name_under_a_new_claim() {
     assert!(!f.bucket().record().is_deleted);
     let late_release = f.change(BUCKET, (ADA, "2"), Release(true));
     assert_eq!(late_release, Err(RejectionKind::ConcurrentModification));
+}
+
+#[test]
+fn change_fails_if_the_policy_that_it_depends_on_was_replaced() {
+    let mut f = Fixture::new();
+    f.change(BUCKET, (ADA, "1"), Claim(true)).unwrap();
+    let expected_policy = f.bucket().record().policy_digest().to_vec();
+    let command = |change| {
+        Command::ChangeRegistration(ChangeRegistration {
+            arn: BUCKET.into(),
+            owner: ADA,
+            claim_id: "1".into(),
+            change: Some(change),
+            binding: None,
+            expected_policy: expected_policy.clone(),
+        })
+    };
+    assert_eq!(f.apply(command(policy(BUCKET, false, 0))), Err(RejectionKind::ValidationError));
+    f.upgrade();
+    f.apply(command(policy(BUCKET, false, 0))).unwrap();
+    let unblock = RegistrationChange::RemovePublicAccessBlock(true);
+    for late in [policy(BUCKET, false, 1), unblock, Release(false)] {
+        assert_eq!(f.apply(command(late)), Err(RejectionKind::ConcurrentModification));
+    }
+}
+
+#[test]
+fn extended_reservation_outlasts_a_waiting_release() {
+    let mut f = Fixture::new();
+    f.upgrade();
+    let extend = || RegistrationChange::ExtendReservation("3".into());
+    f.change(BUCKET, (ADA, "1"), Claim(true)).unwrap();
+    assert_eq!(f.change(BUCKET, (ADA, "1"), extend()), Err(RejectionKind::ConcurrentModification));
+    f.change(BUCKET, (ADA, "1"), RegistrationChange::MarkDeleted("2".into())).unwrap();
+    f.change(BUCKET, (ADA, "2"), extend()).unwrap();
+    assert_eq!(f.change(BUCKET, (ADA, "2"), Release(true)), Err(RejectionKind::NoSuchEntity));
+    f.change(BUCKET, (ADA, "3"), Release(true)).unwrap();
+}
+
+#[test]
+fn suspension_of_uploads_expires() {
+    let mut f = Fixture::new();
+    f.upgrade();
+    f.change(BUCKET, (ADA, "1"), Claim(true)).unwrap();
+    assert!(!f.bucket().record().are_uploads_suspended(1));
+    f.change(BUCKET, (ADA, "1"), RegistrationChange::SuspendUploads(true)).unwrap();
+    assert!(f.bucket().record().are_uploads_suspended(SUSPENSION_MILLIS));
+    assert!(!f.bucket().record().are_uploads_suspended(SUSPENSION_MILLIS + 1));
 }
 
 #[test]
