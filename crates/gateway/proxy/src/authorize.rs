@@ -25,7 +25,7 @@ use tidegate_proto::{
 
 pub(crate) use self::upload::reauthorize;
 use crate::{
-    config::PARTITION,
+    config::{PARTITION, bucket_name},
     limits::overloaded,
     state::{Gateway, RequestContext, entity_of, now, tenancy_of},
     tags,
@@ -60,6 +60,10 @@ pub(crate) struct Decisions {
     pub(crate) signer: Option<Signer>,
     /// True if the cluster is in development mode.
     pub(crate) is_development: bool,
+    /// The active buckets that the decisions apply to.
+    pub(crate) buckets: Vec<pb::BucketBinding>,
+    /// ARNs of those that are being deleted.
+    pub(crate) suspended_buckets: Vec<String>,
     verdicts: BTreeMap<Permission, Verdict>,
 }
 
@@ -73,6 +77,12 @@ impl Decisions {
     pub(crate) fn lacks_only_allow(&self, permission: &Permission) -> bool {
         let verdict = self.verdicts.get(permission);
         verdict.is_some_and(|found| found.effect == Effect::ImplicitDeny && !found.is_permitted)
+    }
+
+    /// Returns the creation date that the store reports for a bucket, or an empty string.
+    pub(crate) fn creation_date(&self, name: &str) -> &str {
+        let bucket = self.buckets.iter().find(|bucket| bucket_name(&bucket.arn) == name);
+        bucket.map_or("", |bucket| &bucket.store_creation_date)
     }
 
     /// Returns the permissions that were decided.
@@ -165,7 +175,7 @@ pub(crate) async fn decide_all(
         let (client_request, permissions) = (Some(origin), to_wire(keys));
         cx.signed = Some(pb::SignedRequest { client_request, permissions, ..signed });
     }
-    let pb::AuthorizeSignedRequestResponse { signer, decisions, development, .. } = response;
+    let pb::AuthorizeSignedRequestResponse { signer, decisions, .. } = response;
     let mut verdicts = BTreeMap::new();
     let (mut is_denied, mut is_overridden, mut is_missing) = (false, false, false);
     let mut failure = None;
@@ -197,7 +207,13 @@ pub(crate) async fn decide_all(
             begin_change(cx)?;
         }
     }
-    Ok(Decisions { signer, is_development: development, verdicts })
+    Ok(Decisions {
+        signer,
+        is_development: response.development,
+        buckets: response.buckets,
+        suspended_buckets: response.suspended_buckets,
+        verdicts,
+    })
 }
 
 fn condition_keys(
@@ -407,6 +423,7 @@ fn client_request(cx: &RequestContext) -> pb::ClientRequest {
         secure_transport: cx.peer.is_secure(),
         user_agent: cx.user_agent.clone(),
         referer: cx.referer.clone(),
+        region: cx.region.clone().unwrap_or_default(),
         request_id: cx.record.request_id.clone(),
         audit_only: cx.gateway.config.audit_only,
         document: cx.document.clone(),

@@ -2,12 +2,14 @@
 
 mod adopt;
 mod carry_over;
+mod lease;
 mod lifecycle;
 mod listing;
 mod orphans;
 mod registry;
 mod reservation;
 mod settings;
+mod suspension;
 mod upload;
 
 use std::sync::Arc;
@@ -24,8 +26,8 @@ use tidegate_proto::resource::v1::Resource;
 
 use self::registry::{Claim, is_active, is_deleted};
 pub(crate) use self::{
-    adopt::describe_unregistered, carry_over::rejection, listing::list_accessible,
-    upload::UploadTarget,
+    adopt::describe_unregistered, carry_over::rejection, lease::Lease, listing::list_accessible,
+    suspension::check_suspension, upload::UploadTarget,
 };
 pub use self::{
     adopt::{AdoptError, AdoptOutcome, Adopter},

@@ -88,7 +88,8 @@ pub struct Config {
     pub domains: Vec<String>,
     /// The origin of a console on the same machine, whose sessions must be protected.
     pub console_url: Option<Uri>,
-    /// The only region that S3 requests may be signed for. Defaults to any region.
+    /// The gateway's region, and the only one that S3 requests may be signed for. By default, the
+    /// gateway is in the upstream's region, and accepts signatures for any.
     pub s3_region: Option<String>,
     /// Accept and ignore the S3 ACLs that would grant access, instead of rejecting them.
     pub ignore_acls: bool,

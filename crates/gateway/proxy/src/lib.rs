@@ -25,6 +25,7 @@
 
 mod authorize;
 mod body;
+mod bucket_lookups;
 mod buckets;
 mod clock;
 mod config;

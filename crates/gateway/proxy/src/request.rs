@@ -142,10 +142,11 @@ fn new_context(
     head: &Parts,
     claim: Option<&Claim>,
 ) -> RequestContext {
-    // Conditions must see every value, or a repeated or non-ASCII header would evade them.
+    // Conditions must see every value, or an empty, repeated or non-ASCII header would evade them.
     let header = |name: HeaderName| {
         let values = head.headers.get_all(name).into_iter();
-        values.map(|value| String::from_utf8_lossy(value.as_bytes())).collect::<Vec<_>>().join(",")
+        let lines: Vec<_> = values.map(|value| String::from_utf8_lossy(value.as_bytes())).collect();
+        (!lines.is_empty()).then(|| lines.join(","))
     };
     let service = match claim {
         Some(claim) => claim.service.as_str(),
@@ -170,6 +171,7 @@ fn new_context(
         tenancy: None,
         user_agent,
         referer,
+        region: None,
         record,
         document: String::new(),
         is_allowed: false,

@@ -3,9 +3,12 @@
 //! The futures of uncommon steps are boxed. Otherwise, every request would allocate and copy the
 //! space for the largest of them.
 
+mod guarded_headers;
 mod multipart;
 mod payload;
 mod versions;
+
+use std::pin::pin;
 
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header::CONTENT_TYPE, request::Parts};
@@ -21,10 +24,10 @@ use tokio::time::timeout;
 use crate::{
     authorize::{self, Decisions},
     body::{self, ClientBody, Response},
-    buckets,
+    buckets::{self, Lease},
     config::{PARTITION, s3_arn},
     moto,
-    s3_replies::{access_denied, denial, region},
+    s3_replies::{access_denied, denial, region, requested_region},
     spool::Spool,
     state::{Gateway, RequestContext, now},
     tags,
@@ -52,6 +55,7 @@ pub(crate) async fn handle(
 ) -> Result<Response, Error> {
     let gateway = cx.gateway.clone();
     check_region(&gateway, signature)?;
+    cx.region = requested_region(&gateway).map(str::to_owned);
     if buckets::is_control(parts) {
         return Ok(buckets::control(cx, parts));
     }
@@ -59,7 +63,6 @@ pub(crate) async fn handle(
     cx.upload_permissions = (head.body_kind() == BodyKind::Stream).then(Vec::new);
     verify_before_buffering(cx, &head, signature, body).await?;
     let mut payload = Payload::new(&gateway, parts, signature, body, file)?;
-    let expected_owners = expected_owners(&head);
     let mut request = read_request(cx, raw, head, &mut payload).await?;
     request.locate(PARTITION, region(&gateway, signature), region(&gateway, None));
     if request.head().operation() == Operation::ListBuckets
@@ -68,12 +71,30 @@ pub(crate) async fn handle(
         return Ok(response);
     }
     let permissions: Vec<_> = request.permissions().cloned().collect();
-    let existence = request.existence_permission().cloned();
-    let decisions = authorize::decide(cx, signature, &permissions, existence.as_ref()).await?;
+    let lease = Lease::start(&gateway, request.head());
+    let existence = request.existence_permission();
+    let decisions = authorize::decide(cx, signature, &permissions, existence).await?;
     if permissions.first().is_some_and(|first| decisions.is_missing(first)) {
         return Box::pin(buckets::unregistered(cx, request, signature, &decisions)).await;
     }
+    let work =
+        pin!(serve_decided(cx, parts, signature, request, &permissions, &decisions, payload));
+    lease.protect(&decisions.buckets, work).await
+}
 
+/// Applies the decisions on a request's `permissions`, and executes what they allow.
+async fn serve_decided(
+    cx: &mut RequestContext,
+    parts: &Parts,
+    signature: Option<&Signature>,
+    request: Request,
+    permissions: &[Permission],
+    decisions: &Decisions,
+    payload: Payload<'_>,
+) -> Result<Response, Error> {
+    let gateway = cx.gateway.clone();
+    let expected_owners = expected_owners(request.head());
+    let existence = request.existence_permission().cloned();
     let is_batch = request.head().operation() == Operation::DeleteObjects;
     let outcome = request.authorize(|permission| decisions.permits(permission));
     // A client that is allowed nothing must not be able to test who owns a bucket.
@@ -85,10 +106,10 @@ pub(crate) async fn handle(
         }
     }
     let mut forward = match outcome {
-        Outcome::Denied(permission) => return Err(denial(&decisions, &permission)),
+        Outcome::Denied(permission) => return Err(denial(decisions, &permission)),
         Outcome::Local { head, body } => {
-            let result = Box::pin(buckets::local(cx, head, body, signature, &decisions)).await;
-            return hide_missing_key(cx, &decisions, existence, result);
+            let result = Box::pin(buckets::local(cx, head, body, signature, decisions)).await;
+            return hide_missing_key(cx, decisions, existence, result);
         }
         Outcome::Respond(body) => return Ok(xml_response(body)),
         Outcome::CheckUpload(check) => {
@@ -97,8 +118,11 @@ pub(crate) async fn handle(
         }
         Outcome::Forward(forward) => forward,
     };
+    let creation_date = decisions.creation_date(forward.head().bucket_name());
+    forward.check_upload_age(creation_date)?;
+    buckets::check_suspension(forward.head(), decisions)?;
     if forward.copies_tags() {
-        Box::pin(authorize_copied_tags(cx, signature, &mut forward, &permissions)).await?;
+        Box::pin(authorize_copied_tags(cx, signature, &mut forward, permissions)).await?;
     }
     forward.pin_copy_defaults();
     forward.pin_content_type();
@@ -113,13 +137,14 @@ pub(crate) async fn handle(
             Operation::ListBuckets | Operation::PutBucketNotificationConfiguration
         )
     {
-        return Box::pin(buckets::forward(cx, forward, signature, &decisions)).await;
+        return Box::pin(buckets::forward(cx, forward, signature, decisions)).await;
     }
-    let response = execute(cx, parts, &mut forward, &decisions, payload, signature).await?;
+    let mut response = execute(cx, parts, &mut forward, decisions, payload, signature).await?;
+    guarded_headers::filter(cx, signature, &forward, response.headers_mut()).await?;
     let existence = existence.filter(|_| response.status() == StatusCode::NOT_FOUND);
-    let result = filter(cx, &forward, response).await;
+    let result = filter(cx, &forward, creation_date, response).await;
     let Some(permission) = existence else { return result };
-    report_missing_key(cx, &decisions, &permission, result)
+    report_missing_key(cx, decisions, &permission, result)
 }
 
 /// Parses the head, and records its operation unless the request is a form, which has its own name.
@@ -223,7 +248,7 @@ async fn require_also(
     denied.map_or(Ok(()), |permission| Err(denial(&decisions, permission)))
 }
 
-/// Rejects a signature for another region. Its region is the value of `aws:RequestedRegion`.
+/// Rejects a signature for another region than the configured one.
 fn check_region(gateway: &Gateway, signature: Option<&Signature>) -> Result<(), Error> {
     let expected = region(gateway, signature);
     match signature.map(|signature| &signature.credential.region) {
@@ -331,6 +356,7 @@ fn with_location(body: &[u8], location: &str) -> Option<Bytes> {
 async fn filter(
     cx: &RequestContext,
     forward: &Forward,
+    creation_date: &str,
     response: Response,
 ) -> Result<Response, Error> {
     if !forward.must_filter(response.status()) {
@@ -340,7 +366,7 @@ async fn filter(
     let upstream = &gateway.upstream;
     let mut response = upstream.collect(body::tracked(response, &cx.slot)).await?;
     cx.slot.hold(response.body().len());
-    if let Some(mut listing) = forward.upload_listing(&response)? {
+    if let Some(mut listing) = forward.upload_listing(&response, creation_date)? {
         for request in listing.requests()? {
             listing.confirm(&upstream.fetch(request).await?)?;
         }

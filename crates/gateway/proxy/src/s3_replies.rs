@@ -1,6 +1,6 @@
 //! The errors and the region that both object and bucket operations report.
 
-use tidegate_gateway_protocol::{Error, ErrorKind, Permission, signature::Signature};
+use tidegate_gateway_protocol::{Error, ErrorKind, Permission, s3::Profile, signature::Signature};
 
 use crate::{authorize::Decisions, state::Gateway};
 
@@ -8,6 +8,15 @@ use crate::{authorize::Decisions, state::Gateway};
 pub(crate) fn region<'a>(gateway: &'a Gateway, signature: Option<&'a Signature>) -> &'a str {
     let signed = signature.map(|signature| &signature.credential.region);
     gateway.config.s3_region.as_ref().or(signed).unwrap_or(&gateway.upstream.region)
+}
+
+/// Returns the value of `aws:RequestedRegion` for S3, unless the signature determines it. A real
+/// store is in one place whatever a client signs, and only moto has every region.
+pub(crate) fn requested_region(gateway: &Gateway) -> Option<&str> {
+    match gateway.upstream.profile {
+        Profile::Moto => gateway.config.s3_region.as_deref(),
+        _ => Some(region(gateway, None)),
+    }
 }
 
 /// Returns the region of requests with Signature Version 2, or `None` if they are not accepted.

@@ -20,6 +20,7 @@ use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
     Config, StartError,
+    bucket_lookups::BucketLookups,
     cors_lookups::CorsLookups,
     limits::Limits,
     listener::{self, tls},
@@ -117,6 +118,7 @@ impl Server {
                 namespace,
                 store: Store::default(),
                 locks: Locks::default(),
+                bucket_lookups: BucketLookups::default(),
                 cors: CorsLookups::default(),
                 verified_parts: parking_lot::Mutex::default(),
                 condition_keys: ConditionKeys::new(service_keys, upstream.profile),

@@ -25,6 +25,7 @@ pub(crate) use crate::clock::now;
 use crate::{
     Config,
     body::{ClientBody, Response},
+    bucket_lookups::BucketLookups,
     cors_lookups::CorsLookups,
     limits::{Limits, overloaded},
     locks::Locks,
@@ -92,6 +93,7 @@ pub(crate) struct Gateway {
     pub(crate) store: Store,
     pub(crate) namespace: Namespace,
     pub(crate) locks: Locks,
+    pub(crate) bucket_lookups: BucketLookups,
     /// `None` for a store that serves only S3.
     pub(crate) mock: Option<Box<dyn Mock>>,
     pub(crate) cors: CorsLookups,
@@ -190,8 +192,10 @@ pub(crate) struct RequestContext {
     pub(crate) is_read_only: bool,
     /// The client's tenant, once a node has verified the signature.
     pub(crate) tenancy: Option<Tenancy>,
-    pub(crate) user_agent: String,
-    pub(crate) referer: String,
+    pub(crate) user_agent: Option<String>,
+    pub(crate) referer: Option<String>,
+    /// The value of `aws:RequestedRegion`, or `None` if it is the region of the signature.
+    pub(crate) region: Option<String>,
     /// The access log record, which also has the request ID. A handler sets `operation` before it
     /// asks for a decision, and [`decide`](crate::authorize::decide) adds the principal, the
     /// permissions and the outcome.

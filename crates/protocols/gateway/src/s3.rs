@@ -21,7 +21,9 @@
 //! - Pass the response of `GetObject` and `HeadObject` to [`Forward::hide_directory`] and
 //!   [`Forward::correct_checksum`].
 //! - Send a streamed body through [`Forward::encoder`], and make the checks in [`multipart`].
-//! - If a buffered response has a [`Forward::upload_listing`], confirm its uploads.
+//! - Call [`Forward::check_upload_age`]. If a buffered response has a [`Forward::upload_listing`],
+//!   confirm its uploads.
+//! - Call [`Forward::take_guarded_headers`], and put back only those that the client may see.
 //!
 //! # Differences from AWS
 //!
@@ -44,6 +46,7 @@ mod fields;
 pub mod form;
 mod forward;
 mod garage;
+mod guarded_headers;
 mod head;
 mod ignorable;
 mod ignored;
@@ -73,6 +76,7 @@ pub use addressing::parse_version_2;
 pub use copy::StreamedCopy;
 pub use error::{ErrorResponse, encode_error, with_request_id};
 pub use forward::{Forward, UploadCheck};
+pub use guarded_headers::GuardedHeader;
 pub use head::{BucketRef, Head};
 pub use ignorable::IgnorableHeader;
 pub use operation::{BodyKind, Handling, Operation};

@@ -116,7 +116,8 @@ pub(super) struct SharedArgs {
     /// Host name whose subdomains are S3 buckets (repeatable)
     #[arg(long, value_name = "NAME", env = "TIDEGATE_GATEWAY_DOMAIN", value_delimiter = ',')]
     pub(super) domain: Vec<String>,
-    /// The only region that S3 requests may be signed for [default: any]
+    /// Value of `aws:RequestedRegion`, which S3 requests must then be signed for [default: the
+    /// upstream's region, with any signature]
     #[arg(long, value_name = "REGION", env = "TIDEGATE_GATEWAY_S3_REGION")]
     s3_region: Option<String>,
     /// Accept and ignore S3 ACLs such as public-read, instead of rejecting them

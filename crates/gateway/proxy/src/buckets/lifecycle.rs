@@ -15,6 +15,7 @@ use super::{
     bucket_arn, no_content,
     registry::{self, Claim, is_active},
     reservation::{self, Name},
+    suspension::without_uploads,
 };
 use crate::{
     authorize::{Signer, invalid_response},
@@ -56,7 +57,7 @@ pub(super) async fn create(
                 }
                 ErrorReason::EntityAlreadyExists => {
                     match reservation::release_now(gateway, &request.arn, signer).await? {
-                        Name::Released => None,
+                        Name::Released | Name::Changed => None,
                         Name::Reserved => return Err(bucket::conflict()),
                         Name::InUse => return Err(bucket::already_exists()),
                     }
@@ -178,15 +179,32 @@ pub(super) async fn delete(claim: &Claim<'_>) -> Result<Response<Bytes>, Error> 
         claim.gateway.store.list(upstream, &claim.resource.account_id).await?;
         claim.gateway.check_store(claim.resource).await?;
     }
-    if let Some(request) = bucket::contents_request(upstream.profile, claim.bucket())? {
-        bucket::require_empty(&upstream.fetch(request).await?)?;
-    }
-    let request = route(claim, bucket::delete_request(claim.bucket())?).await?;
-    let response = upstream.fetch(request).await?;
+    let response = if upstream.profile.deletes_contents() && is_active(claim.resource) {
+        // A request that is bound to fail must not interrupt the uploads to a bucket in use.
+        require_empty(claim).await?;
+        Box::pin(without_uploads(claim, delete_if_empty(claim))).await?
+    } else {
+        delete_if_empty(claim).await?
+    };
     // Stores differ in the error for a missing bucket.
     if !response.status().is_success() && claim.exists().await? {
         return Ok(response);
     }
     claim.release().await?;
     Ok(no_content())
+}
+
+/// Fails if the bucket has objects, unless the upstream checks that itself.
+async fn require_empty(claim: &Claim<'_>) -> Result<(), Error> {
+    let upstream = &claim.gateway.upstream;
+    match bucket::contents_request(upstream.profile, claim.bucket())? {
+        Some(request) => bucket::require_empty(&upstream.fetch(request).await?),
+        None => Ok(()),
+    }
+}
+
+async fn delete_if_empty(claim: &Claim<'_>) -> Result<Response<Bytes>, Error> {
+    require_empty(claim).await?;
+    let request = route(claim, bucket::delete_request(claim.bucket())?).await?;
+    claim.gateway.upstream.fetch(request).await
 }

@@ -4,10 +4,15 @@ use bytes::Bytes;
 use http::Request;
 use tidegate_base::Timeout;
 use tidegate_gateway_protocol::s3::{Profile, bucket, purge, store::Status};
-use tidegate_proto::resource::v1::{ReleaseResourceRequest, Resource};
+use tidegate_proto::{
+    common::v1::ErrorReason,
+    resource::v1::{ReleaseResourceRequest, Resource},
+};
+use tokio::time::sleep;
 
 use super::{
     adopt::{AdoptError, Adopter},
+    lease::GRACE_PERIOD,
     registry::{is_deleted, is_orphaned},
 };
 use crate::{moto, store::binding_of};
@@ -126,7 +131,13 @@ impl Adopter {
             && let Some(reserved) = self.registration(name).await?.filter(is_deleted)
             && reserved.account_id == owner
         {
-            nodes.write(request(reserved, false)).await?;
+            sleep(GRACE_PERIOD).await;
+            // If a slow request has extended the reservation, it stays until the name is needed.
+            if let Err(error) = nodes.write(request(reserved, false)).await
+                && error.kind() != ErrorReason::NoSuchEntity
+            {
+                return Err(error.into());
+            }
         }
         Ok(())
     }

@@ -170,8 +170,29 @@ impl<'a> Claim<'a> {
     async fn send_release(&self, keep_reserved: bool) -> Result<bool, Error> {
         let only_if_pending = !keep_reserved;
         let request =
-            claim_request!(self, ReleaseResourceRequest { only_if_pending, keep_reserved });
+            pb::ReleaseResourceRequest { only_if_pending, keep_reserved, ..self.release_request() };
         self.transition(request).await
+    }
+
+    /// Makes the releases of a `DELETED` claim fail that have begun to wait. Returns false if it
+    /// has changed since.
+    pub(super) async fn extend_reservation(&self) -> Result<bool, Error> {
+        let request =
+            pb::ReleaseResourceRequest { extend_reservation: true, ..self.release_request() };
+        self.transition(request).await
+    }
+
+    /// Suspends the uploads to an active bucket. Returns the write's consistency token, or `None`
+    /// if the claim has changed.
+    pub(super) async fn suspend_uploads(&self) -> Result<Option<String>, Error> {
+        let request =
+            pb::ReleaseResourceRequest { suspend_uploads: true, ..self.release_request() };
+        let metadata = self.write(request).await?.and_then(|response| response.metadata);
+        Ok(metadata.map(|metadata| metadata.token))
+    }
+
+    fn release_request(&self) -> pb::ReleaseResourceRequest {
+        claim_request!(self, ReleaseResourceRequest { ..Default::default() })
     }
 
     async fn transition(&self, request: impl Operation) -> Result<bool, Error> {

@@ -6,7 +6,7 @@ use tidegate_client::CallError;
 use tidegate_gateway_protocol::{
     Error, ErrorKind,
     s3::{
-        Head, Operation, acl,
+        Head, Operation, acl, bucket,
         local::{self, Action, Bucket, PublicAccessBlock},
     },
 };
@@ -16,7 +16,10 @@ use super::{
     no_content,
     registry::{self, Claim, claim_request},
 };
-use crate::{delayed_iam::check_delayed_principals, s3_replies::no_such_bucket};
+use crate::{delayed_iam::check_delayed_principals, nodes::Nodes, s3_replies::no_such_bucket};
+
+/// Maximum number of times that a change is sent, if other requests keep replacing the policy.
+const ATTEMPTS_MAX: usize = 8;
 
 pub(super) async fn execute(
     claim: &Claim<'_>,
@@ -50,25 +53,25 @@ pub(super) async fn execute(
             check_delayed_principals(iam, id, &resource.arn, &policy, local::malformed_policy)?;
             let request =
                 claim_request!(claim, PutResourcePolicyRequest { policy, validate_only: false });
-            nodes.write(request).await.map(drop)
+            write(nodes, request).await
         }
         Action::SetPolicy(None) => {
-            nodes.write(claim_request!(claim, DeleteResourcePolicyRequest {})).await.map(drop)
+            write(nodes, claim_request!(claim, DeleteResourcePolicyRequest {})).await
         }
         Action::SetPublicAccessBlock(block) => {
             let public_access_block = block.map(to_wire);
             let request =
                 claim_request!(claim, PutPublicAccessBlockRequest { public_access_block });
-            nodes.write(request).await.map(drop)
+            write(nodes, request).await
         }
         Action::SetCors(cors) => {
             let cors_configuration = cors.unwrap_or_default();
             let request = claim_request!(claim, PutCorsConfigurationRequest { cors_configuration });
-            match nodes.write(request).await {
+            match write(nodes, request).await {
                 Err(error) if error.kind() == ErrorReason::LimitExceeded => {
                     return Err(Error::new(ErrorKind::InvalidRequest, registry::message(&error)));
                 }
-                result => result.map(drop),
+                result => result,
             }
         }
     };
@@ -78,9 +81,21 @@ pub(super) async fn execute(
     Ok(if is_ok { Response::default() } else { no_content() })
 }
 
+/// Sends a change. If the bucket's policy is replaced meanwhile, has a node authorize it again.
+async fn write(nodes: &Nodes, request: impl tidegate_client::Operation) -> Result<(), CallError> {
+    for _ in 1..ATTEMPTS_MAX {
+        match nodes.write(request.clone()).await {
+            Err(error) if error.kind() == ErrorReason::ConcurrentModification => {}
+            result => return result.map(drop),
+        }
+    }
+    nodes.write(request).await.map(drop)
+}
+
 fn to_s3_error(claim: &Claim<'_>, error: &CallError) -> Error {
     match error.kind() {
         ErrorReason::NoSuchEntity => no_such_bucket(),
+        ErrorReason::ConcurrentModification => bucket::conflict(),
         ErrorReason::MalformedPolicyDocument
         | ErrorReason::LimitExceeded
         | ErrorReason::TooLarge => local::malformed_policy(registry::message(error)),

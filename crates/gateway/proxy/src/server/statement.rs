@@ -2,7 +2,7 @@
 
 use tidegate_gateway_protocol::s3::{Operation, Profile};
 
-use crate::{Config, namespace::Namespace, state::Gateway};
+use crate::{Config, namespace::Namespace, s3_replies::requested_region, state::Gateway};
 
 pub(super) fn sentences(gateway: &Gateway) -> Vec<String> {
     let (config, upstream) = (&gateway.config, &gateway.upstream);
@@ -51,10 +51,8 @@ pub(super) fn sentences(gateway: &Gateway) -> Vec<String> {
         }
     });
     sentences.extend(ignored_headers(config));
-    if config.s3_region.is_none() {
-        sentences.push(
-            "S3 accepts signatures for any region, so clients choose aws:RequestedRegion.".into(),
-        );
+    if let Some(region) = requested_region(gateway) {
+        sentences.push(format!("For S3 requests, aws:RequestedRegion is {region}."));
     }
     sentences.push(
         "The gateway cannot see requests that reach the upstream directly, or actions inside it, \

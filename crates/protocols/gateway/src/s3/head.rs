@@ -143,6 +143,12 @@ impl Head {
         Ok(())
     }
 
+    /// Returns whether the request makes an object appear in the addressed bucket.
+    pub fn creates_object(&self) -> bool {
+        use Operation::{CompleteMultipartUpload, CopyObject, PutObject};
+        matches!(self.operation, PutObject | CopyObject | CompleteMultipartUpload)
+    }
+
     /// Returns how the body must be handled.
     pub fn body_kind(&self) -> BodyKind {
         match self.marker_alias() {

@@ -28,6 +28,15 @@ pub(super) fn is_upload_id(id: &str) -> bool {
     names.is_some_and(|(deployment, upload)| is_name(deployment) && is_name(upload))
 }
 
+/// Returns when an upload was started, in milliseconds since the Unix epoch, if its ID ends with
+/// `xNANOSECONDS`. That is in the name of the upload's directory, so a client cannot change it.
+pub(super) fn upload_time(id: &str) -> Option<i64> {
+    let decoded = String::from_utf8(URL_SAFE_NO_PAD.decode(id).ok()?).ok()?;
+    // The file system may ignore case.
+    let (_, nanos) = decoded.split_once('.')?.1.split_once(['x', 'X'])?;
+    Some(nanos.parse::<i64>().ok()? / 1_000_000)
+}
+
 /// Returns whether `id` is the canonical spelling of a version ID. `MinIO` also accepts other UUID
 /// formats, and the nil UUID for `null`, which would evade a condition on `s3:versionid`.
 pub(super) fn is_version_id(id: &str) -> bool {

@@ -217,7 +217,7 @@ impl Mapper<'_> {
         }
         let source = head.source.as_ref().map(|source| format!("{}/{}", source.bucket, source.key));
         set("x-amz-copy-source", source.as_deref());
-        let commits = matches!(op, Op::PutObject | Op::CopyObject | Op::CompleteMultipartUpload);
+        let commits = head.creates_object();
         if op.definition().action == "PutObject" {
             set("ObjectCreationOperation", Some(if commits { "true" } else { "false" }));
         }

@@ -125,6 +125,11 @@ impl Profile {
         matches!(self, Self::Conservative(_) | Self::Minio)
     }
 
+    /// Returns whether `DeleteBucket` can succeed for a bucket that has objects, and delete them.
+    pub fn deletes_contents(self) -> bool {
+        matches!(self, Self::Conservative(_) | Self::SeaweedFs)
+    }
+
     fn description(self) -> &'static str {
         if self.is_unrecognized() { "an unrecognized store" } else { self.name() }
     }

@@ -69,7 +69,8 @@ impl Call<'_> {
             if let Some(found) = entry.registration.take() {
                 let request = change!(
                     ReleaseResourceRequest, self.signed.clone(), found,
-                    only_if_pending: false, keep_reserved: false
+                    only_if_pending: false, keep_reserved: false,
+                    extend_reservation: false, suspend_uploads: false
                 );
                 nodes.write(request).await.map_err(|error| self.write_failed(&error))?;
             }
@@ -167,7 +168,9 @@ impl Call<'_> {
                 ErrorKind::Service(400, "LimitExceededException"),
                 "The account has reached its limit for resources with policies, or for their size",
             ),
-            ErrorReason::NoSuchEntity | ErrorReason::UnmodifiableEntity => conflict(),
+            ErrorReason::NoSuchEntity
+            | ErrorReason::UnmodifiableEntity
+            | ErrorReason::ConcurrentModification => conflict(),
             _ => self.gateway.nodes.unavailable(error),
         }
     }

@@ -1,5 +1,6 @@
 //! Partial authorization, response filters and errors.
 
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use http::StatusCode;
 
 use super::*;
@@ -19,6 +20,30 @@ fn filter(forward: &Forward, status: u16, body: &str) -> Result<Bytes, ErrorKind
 
 fn allow(profile: Profile, text: &str) -> Forward {
     forward(parse(profile, text).unwrap().authorize(|_| true))
+}
+
+#[test]
+fn upload_that_is_older_than_its_bucket_is_missing() {
+    let created = "2030-01-01T00:00:00.000Z";
+    for (upload, creation_date, is_visible) in [
+        ("0b1cx1893456000000000001", created, true),
+        ("0b1cx1893455999500000000", created, true),
+        ("0b1cx1893455998000000000", created, false),
+        ("0b1cX1893455998000000000", created, false),
+        ("0b1cx1893456000000000001", "", false),
+        ("0b1c", created, true),
+    ] {
+        let id = URL_SAFE_NO_PAD.encode(format!("deployment.{upload}"));
+        let parts = allow(Profile::Minio, &format!("GET /bucket/k?uploadId={id}"));
+        assert_eq!(parts.check_upload_age(creation_date).is_ok(), is_visible, "{upload}");
+
+        let root = "ListMultipartUploadsResult";
+        let body = format!("<{root}><Upload><UploadId>{id}</UploadId></Upload></{root}>");
+        let listing = allow(Profile::Minio, "GET /bucket?uploads&prefix=k")
+            .upload_listing(&http::Response::new(body.into()), creation_date);
+        let listed = content(&listing.unwrap().unwrap().finish());
+        assert_eq!(listed.contains(&id), is_visible, "{upload}");
+    }
 }
 
 #[test]
