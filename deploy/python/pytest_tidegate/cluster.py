@@ -61,6 +61,7 @@ class Cluster:
         self.region: str = self.profile.get("delayed", {}).get("region", self.home_region)
         node = self._call("/")["nodes"][-1]
         self._propagation = {"model": node["propagation"], "seed": node["seed"]}
+        self._has_read_findings = False
 
     @classmethod
     @contextlib.contextmanager
@@ -119,6 +120,7 @@ class Cluster:
         """Deletes all data, removes all faults, and restores the initial delays and seed file."""
         self.admin("/propagation", self._propagation)
         self.run("dev", "reset")
+        self._has_read_findings = False
 
     def settle(self) -> None:
         """Makes all earlier writes take effect everywhere, so that no later call races them."""
@@ -168,12 +170,21 @@ class Cluster:
 
     def findings(self, strict: bool = False) -> list[dict]:
         """Returns the references that would not work on AWS. `strict` adds `not_checked()`."""
+        self._has_read_findings = True
         report = self._call("/findings")
         return report["findings"] + (report["not_checked"] if strict else [])
 
     def not_checked(self) -> list[dict]:
         """Returns the references and the parts of stacks that could not be checked."""
+        self._has_read_findings = True
         return self._call("/findings")["not_checked"]
+
+    def overlooked(self) -> list[dict]:
+        """Returns the findings and unchecked deployments, unless the test has asked for either."""
+        if self._has_read_findings:
+            return []
+        report = self._call("/findings")
+        return report["findings"] + [f for f in report["not_checked"] if f["kind"] == "deployment"]
 
     def denials(self) -> list[dict]:
         """Returns the distinct permissions that were denied since the reset, in order.

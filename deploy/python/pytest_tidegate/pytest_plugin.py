@@ -71,9 +71,26 @@ def pytest_configure(config):
     )
 
 
+def _printable(line: str) -> str:
+    """A resource's name can contain terminal escape sequences."""
+    return line if line.isprintable() else repr(line)
+
+
 def _describe_finding(finding: dict) -> list[str]:
     reference = " -> ".join(filter(None, [finding["source"], finding["target"]]))
     return [f"{finding['kind']}: {reference}", f"  {finding['message']}"]
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
+    """Fails a test that has passed although its deployment may not work on AWS."""
+    result = yield
+    cluster = item.stash.get(_GATEWAY, None)
+    if cluster and (overlooked := cluster.overlooked()):
+        lines = [_printable(line) for found in overlooked for line in _describe_finding(found)]
+        advice = "If the test expects this, assert on findings() or not_checked()."
+        pytest.fail("\n".join([*lines, advice]), pytrace=False)
+    return result
 
 
 @pytest.hookimpl(wrapper=True)
@@ -90,9 +107,7 @@ def pytest_runtest_makereport(item, call):
             except (TidegateError, OSError, ValueError) as error:
                 lines = [f"unavailable: {error}"]
             if lines:
-                # A resource's name can contain terminal escape sequences.
-                lines = [line if line.isprintable() else repr(line) for line in lines]
-                report.sections.append((title, "\n".join(lines)))
+                report.sections.append((title, "\n".join(map(_printable, lines))))
     return report
 
 

@@ -124,3 +124,30 @@ app("kms").encrypt(KeyId=root("kms").create_key()["KeyMetadata"]["KeyId"], Plain
 
 def test_generator_options_need_a_directory(run):
     assert "--write-policies" in run("", "--wildcard-suffixes", code=64)
+
+
+def test_only_an_administrator_is_known_to_deploy_a_stack(run):
+    source = """
+iam = root("iam")
+template = json.dumps({"Resources": {"Queue": {"Type": "AWS::SQS::Queue"}}})
+allow = lambda action: {"Effect": "Allow", "Action": action, "Resource": "*"}
+deny = {"Effect": "Deny", "Action": "sqs:CreateQueue", "Resource": "arn:aws:sqs:*:*:jobs*"}
+trusted = json.dumps(trust).replace("lambda", "cloudformation")
+deployers = {"admin": [allow("*")], "narrow": [allow("cloudformation:*")], "denied": [allow("*"), deny]}
+for name, statements in deployers.items():
+    document = json.dumps({"Version": "2012-10-17", "Statement": statements})
+    iam.create_user(UserName=name)
+    iam.put_user_policy(UserName=name, PolicyName="p", PolicyDocument=document)
+    key = iam.create_access_key(UserName=name)["AccessKey"]
+    stacks = boto3.Session(key["AccessKeyId"], key["SecretAccessKey"]).client("cloudformation")
+    stacks.create_stack(StackName=name, TemplateBody=template)
+    stacks.delete_stack(StackName=name)
+    role = iam.create_role(RoleName=name, AssumeRolePolicyDocument=trusted)["Role"]["Arn"]
+    iam.put_role_policy(RoleName=name, PolicyName="p", PolicyDocument=document)
+    root("cloudformation").create_stack(StackName=f"by-{name}", TemplateBody=template, RoleARN=role)
+"""
+    report = run(source, "--check", code=6)
+    assert report.endswith("a stack's own calls were not checked.\n")
+    lines = [line for line in report.splitlines() if line.startswith("not checked: deployment")]
+    deployers = {line.rpartition(":")[2] for line in lines}
+    assert deployers == {"user/narrow", "user/denied", "role/narrow", "role/denied"}

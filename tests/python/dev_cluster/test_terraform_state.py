@@ -45,6 +45,7 @@ def dev(tidegate, *args) -> subprocess.CompletedProcess:
 
 
 def test_local_state_is_left_alone(tidegate, project, monkeypatch):
+    shell("terraform init")
     shell(f"{APPLY} -var place=aws; terraform workspace new prod; {APPLY} -var place=aws")
     before = files(project)
     monkeypatch.setenv("TF_WORKSPACE", "prod")

@@ -48,6 +48,19 @@ def test_is_killed(tidegate_gateway):
     pathlib.Path("port").write_text(tidegate_gateway.profile["admin"]["address"].split(":")[1])
     os.kill(os.getpid(), 9)
 """
+FINDING_TEST = """
+import boto3
+import pytest
+
+@pytest.mark.parametrize("is_expected", [True, False])
+def test_subscription(tidegate_gateway, is_expected):
+    boto3.client("sqs").create_queue(QueueName="jobs")
+    sns = boto3.client("sns")
+    topic = sns.create_topic(Name="jobs")["TopicArn"]
+    sns.subscribe(TopicArn=topic, Protocol="sqs", Endpoint=topic.replace("sns", "sqs"))
+    if is_expected:
+        assert tidegate_gateway.findings()
+"""
 FAILING_TEST = """
 import boto3
 import pytest
@@ -131,3 +144,11 @@ def test_cluster_stops_if_pytest_is_killed(venv, tmp_path):
             return probe.connect_ex(("127.0.0.1", int((tmp_path / "port").read_text()))) != 0
 
     wait_until(is_stopped, "the cluster has stopped")
+
+
+def test_an_overlooked_finding_fails_a_test(venv, tmp_path):
+    (tmp_path / "test_findings.py").write_text(FINDING_TEST)
+    command = venv / "bin/python", "-m", "pytest", "-rA", f"--basetemp={tmp_path}/tmp"
+    output = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stdout
+    assert "FAILED test_findings.py::test_subscription[False]" in output, output
+    assert "PASSED test_findings.py::test_subscription[True]" in output, output

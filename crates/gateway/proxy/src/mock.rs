@@ -24,7 +24,7 @@ use tidegate_gateway_protocol::{
     s3::{Forward, Profile, kms::UploadKeys},
     signature::{PendingSignature, Signature},
 };
-use tidegate_mock_protocol::services::StackRequest;
+use tidegate_mock_protocol::services::{StackRequest, inventory::Finding};
 use tidegate_model::AccountState;
 
 pub(crate) use self::findings::search as findings;
@@ -52,6 +52,9 @@ pub(crate) trait StackObserver: Send + Sync {
 
     /// Returns the latest state of an account, which has its instance profiles.
     fn account<'a>(&'a self, id: &'a str) -> Pending<'a, AccountState>;
+
+    /// Keeps a finding about a deployment, even after its stack is deleted.
+    fn add_finding(&self, finding: Finding);
 }
 
 /// The state that all requests to a mock share.

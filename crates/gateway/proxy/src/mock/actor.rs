@@ -37,6 +37,18 @@ pub(crate) async fn decide_as(
     signature: Option<&Signature>,
     permissions: &[Permission],
 ) -> Result<Vec<ActorDecision>, Error> {
+    let client = pb::ClientRequest { request_id: request_id.to_owned(), ..Default::default() };
+    decide(gateway, &client, Some(reference), signature, permissions).await
+}
+
+/// Like [`decide_as`]. Without a reference, decides for the signer, whose address is required.
+pub(crate) async fn decide(
+    gateway: &Gateway,
+    client: &pb::ClientRequest,
+    reference: Option<&Reference>,
+    signature: Option<&Signature>,
+    permissions: &[Permission],
+) -> Result<Vec<ActorDecision>, Error> {
     let keys_of = |permission: &Permission| {
         if permission.action == ASSUME_ROLE {
             return PermissionKeys { context: [].into(), unknown: vec![], inherited: vec![] };
@@ -55,11 +67,11 @@ pub(crate) async fn decide_as(
         gateway.condition_keys.of(permission, &facts)
     };
     let mut keys: Vec<_> = permissions.iter().map(keys_of).collect();
-    let mut response = call(gateway, request_id, reference, signature, permissions, &keys).await?;
+    let mut response = call(gateway, client, reference, signature, permissions, &keys).await?;
     if !response.missing_keys.is_empty() {
         let all: Vec<_> = permissions.iter().collect();
         tags::supply(gateway, &all, &mut keys, &response).await?;
-        response = call(gateway, request_id, reference, signature, permissions, &keys).await?;
+        response = call(gateway, client, reference, signature, permissions, &keys).await?;
     }
     let mut decided = Vec::new();
     for ((index, permission), decision) in (0..).zip(permissions).zip(response.decisions) {
@@ -85,27 +97,26 @@ pub(crate) async fn decide_as(
 
 async fn call(
     gateway: &Gateway,
-    request_id: &str,
-    reference: &Reference,
+    client: &pb::ClientRequest,
+    reference: Option<&Reference>,
     signature: Option<&Signature>,
     permissions: &[Permission],
     keys: &[PermissionKeys],
 ) -> Result<pb::AuthorizeSignedRequestResponse, Error> {
-    let actor = pb::Actor {
+    let actor = reference.map(|reference| pb::Actor {
         service: reference.service.clone(),
         source_arn: reference.source.clone(),
         source_account: reference.account.clone(),
         role: reference.role.clone().unwrap_or_default(),
         session_name: reference.session_name(),
-    };
+    });
     let to_wire = |(permission, keys)| pb::Permission {
-        actor: Some(actor.clone()),
+        actor: actor.clone(),
         ..to_wire_permission(permission, PermissionKeys::clone(keys), true)
     };
     let permissions = permissions.iter().zip(keys).map(to_wire).collect();
-    let client = pb::ClientRequest { request_id: request_id.to_owned(), ..Default::default() };
     let request = pb::AuthorizeSignedRequestRequest {
-        client_request: Some(client),
+        client_request: Some(client.clone()),
         ..new_request(gateway, signature, permissions)
     };
     follow_up(gateway, signature, &request).await

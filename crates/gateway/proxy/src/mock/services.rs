@@ -1,5 +1,6 @@
 //! Requests for services other than S3: authenticate, look up, decide and forward.
 
+mod deployer;
 mod missing_keys;
 mod policies;
 mod registry;
@@ -39,6 +40,7 @@ struct Call<'a> {
     signer: &'a Signer,
     stack_observer: Option<&'a dyn StackObserver>,
     request_id: String,
+    source_ip: String,
     /// The gateway's address, as the client knows it.
     origin: String,
     /// The service in the credential scope.
@@ -74,6 +76,7 @@ pub(crate) async fn handle(
         signer: &signer,
         stack_observer,
         request_id: cx.record.request_id.clone(),
+        source_ip: cx.record.source_ip.clone(),
         origin: gateway.origin(&cx.peer),
         service: &credential.service,
         region: &credential.region,
@@ -120,7 +123,8 @@ pub(crate) async fn handle(
                 call.create_placeholder_roles(&plan.permissions).await?;
                 if let Some(request) = plan.parsed.for_stack() {
                     let templates = templates::Templates::new(&call, cx, &signature, head);
-                    let execution = Box::pin(call.execute_for_stack(templates, request));
+                    let execution =
+                        Box::pin(call.execute_for_stack(&signature, templates, request));
                     return execution.await.map(body::buffered);
                 }
                 return call.execute(*plan, &profiles).await;

@@ -42,6 +42,8 @@ use write::Writer;
 
 /// The most roles outside a stack that one request can refer to.
 const MENTIONED_ROLES_MAX: usize = 100;
+/// The most findings about deployers that are kept.
+const DEPLOYMENT_FINDINGS_MAX: usize = 1_000;
 
 /// The accounts of a development cluster in this process, by ID.
 pub trait DevAccounts: Send + Sync {
@@ -162,6 +164,8 @@ pub struct StackCopier {
     path: PathBuf,
     state: tokio::sync::Mutex<State>,
     report: parking_lot::Mutex<Report>,
+    /// The findings about the deployers of stacks.
+    deployments: parking_lot::Mutex<BTreeSet<Finding>>,
 }
 
 impl fmt::Debug for StackCopier {
@@ -199,6 +203,7 @@ impl StackCopier {
             accounts,
             path,
             report: state.report().into(),
+            deployments: parking_lot::Mutex::default(),
             state: state.into(),
         })
     }
@@ -207,10 +212,13 @@ impl StackCopier {
     pub async fn clear(&self) {
         self.state.lock().await.accounts.clear();
         *self.report.lock() = Report::default();
+        self.deployments.lock().clear();
     }
 
     pub(super) fn report(&self) -> Report {
-        self.report.lock().clone()
+        let mut report = self.report.lock().clone();
+        report.findings.extend(self.deployments.lock().iter().cloned());
+        report
     }
 
     /// Runs an authorized request and copies its effects, before any other request for a stack.
@@ -297,6 +305,13 @@ impl StackObserver for StackCopier {
     fn account<'a>(&'a self, id: &'a str) -> Pending<'a, AccountState> {
         let failed = |cause: String| Error::new(ErrorKind::Unavailable, cause);
         Box::pin(async move { self.accounts.state(id).await.map_err(failed) })
+    }
+
+    fn add_finding(&self, finding: Finding) {
+        let mut findings = self.deployments.lock();
+        if findings.len() < DEPLOYMENT_FINDINGS_MAX {
+            findings.insert(finding);
+        }
     }
 }
 

@@ -33,8 +33,8 @@ pub(super) struct ReportArgs {
     /// Fail unless the run shows that the policies work
     ///
     /// If the command succeeds, exits with 5 for an unexpected denial, an expected one that did not
-    /// occur, or a finding. Otherwise exits with 6 if no policy was exercised, or if a request was
-    /// rejected before it was checked.
+    /// occur, or a finding. Otherwise exits with 6 if no policy was exercised, if a request was
+    /// rejected before it was checked, or if a stack's deployer is not an administrator.
     #[arg(long)]
     check: bool,
     /// A denial or rejection that the tests cause on purpose (repeatable)
@@ -90,6 +90,9 @@ impl ReportArgs {
             }
             if unchecked.iter().any(|finding| finding.kind == "request") {
                 gaps.push("a request did not reach the gateway");
+            }
+            if unchecked.iter().any(|finding| finding.kind == "deployment") {
+                gaps.push("a deployer's permissions for a stack's own calls were not checked");
             }
         }
         if !wrong.is_empty() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use tidegate_gateway_protocol::{Error, ErrorKind, s3::Profile};
+use tidegate_gateway_protocol::{Error, ErrorKind, s3::Profile, signature::Signature};
 use tidegate_mock_protocol::{
     services::{Request, StackRequest},
     stacks::{Member, Reply},
@@ -48,6 +48,7 @@ impl Call<'_> {
     /// resources are copied.
     pub(super) async fn execute_for_stack(
         &self,
+        signature: &Signature,
         templates: Templates<'_>,
         mut request: StackRequest,
     ) -> Result<Response, Error> {
@@ -67,10 +68,20 @@ impl Call<'_> {
                 self.fetch(request.build()?).await
             }
         };
-        match self.stack_observer {
-            Some(observer) => observer.observe(self.place(), &request, Box::pin(execution)).await,
-            None => execution.await,
+        let Some(observer) = self.stack_observer else { return execution.await };
+        let deployer = self.deployer(&request).await;
+        let mut finding = None;
+        if let Some(deployer) = &deployer {
+            // The stack can change or delete its own deployer.
+            finding = Box::pin(self.examine_deployer(observer, signature, deployer)).await;
         }
+        let response = observer.observe(self.place(), &request, Box::pin(execution)).await?;
+        if let Some(finding) = finding
+            && response.status().is_success()
+        {
+            observer.add_finding(finding);
+        }
+        Ok(response)
     }
 
     async fn execute_in_moto(&self, mut request: StackRequest) -> Result<Response, Error> {
