@@ -13,6 +13,7 @@ use tidegate_cluster::config::{
     BackupSettings, FederationConfig, NodeConfig, RaftConfig,
     audit::{AuditConfig, SinkConfig},
 };
+use tidegate_model::version::SAFE_DEFAULTS_VERSION;
 use toml::{Table, Value};
 
 use super::plan::Plan;
@@ -25,6 +26,10 @@ use crate::{
         topology::Node,
     },
 };
+
+/// The default of `federation.saml_recipients` until version 0.2.
+const FORMER_SAML_RECIPIENTS: [&str; 2] =
+    ["https://signin.aws.amazon.com/saml", "urn:amazon:webservices"];
 
 /// Adds to `target` the values of `new` that differ from `old`.
 fn add_changes(target: &mut Table, old: &Table, new: Table) {
@@ -126,6 +131,12 @@ impl Importer<'_> {
             ca: self.copy(node, old.federation.ca.as_deref(), "federation-ca.pem"),
             ..old.federation.clone()
         };
+        // A backup of version 0.2 lists that version's default, which accepts responses for AWS.
+        if old.raft.apply_version_max < SAFE_DEFAULTS_VERSION
+            && old.federation.saml_recipients == FORMER_SAML_RECIPIENTS
+        {
+            config.federation.saml_recipients.clear();
+        }
         let is_trusted = node.role.has_sealing_key();
         config.audit = AuditConfig {
             directory: None,
@@ -194,6 +205,8 @@ mod tests {
         backup.node.audit.directory = Some("/outside".into());
         backup.node.audit.ca = Some("../../outside".into());
         backup.node.audit.retention_days = 500;
+        backup.node.raft.apply_version_max = 2;
+        backup.node.federation.saml_recipients = FORMER_SAML_RECIPIENTS.map(str::to_owned).into();
         backup.files.insert("../../outside".into(), "text".to_owned());
         let mut files = NewFiles::new(dir.path());
         let mut importer = Importer { backup: &backup, files: &mut files, notes: &mut Vec::new() };
@@ -203,6 +216,7 @@ mod tests {
         assert_eq!(NodeConfig::from_toml(&text).unwrap(), config);
         assert!(text.contains("retention_days = 500"), "{text}");
         assert!(!text.contains("outside") && !text.contains("search_days"), "{text}");
+        assert!(!text.contains("saml_recipients"), "{text}");
         assert!(dir.path().join("n1/audit-ca.pem").exists());
     }
 
