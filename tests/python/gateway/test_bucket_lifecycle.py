@@ -207,21 +207,18 @@ def test_creation_is_overtaken_at_another_gateway(
     assert registration(operator, bucket) == (tenant.id, "ACTIVE")
 
 
-@pytest.mark.parametrize(
-    ("method", "step"), [("PUT", "HEAD"), ("PUT", "PUT"), ("DELETE", "DELETE")]
-)
-def test_delayed_request_does_not_affect_the_next_owner(
-    gateway, proxy, proxied, operator, tenant, other_tenant, method, step
+@pytest.mark.parametrize("step", ["HEAD", "PUT"])
+def test_delayed_creation_does_not_affect_the_next_owner(
+    gateway, proxy, proxied, operator, tenant, other_tenant, step
 ):
-    bucket = gateway.create_bucket(tenant.root) if method == "DELETE" else unique("delayed")
+    bucket = unique("delayed")
 
     def change_hands():
         send(gateway, tenant.root, "DELETE", bucket)
         send(gateway, other_tenant.root, "PUT", bucket)
 
     proxy.once("after", step, bucket, change_hands)
-    expected = 204 if method == "DELETE" else "BucketAlreadyExists"
-    assert send(proxied, tenant.root, method, bucket) == expected
+    assert send(proxied, tenant.root, "PUT", bucket) == "BucketAlreadyExists"
     assert registration(operator, bucket) == (other_tenant.id, "ACTIVE")
     assert is_stored(gateway, bucket)
 

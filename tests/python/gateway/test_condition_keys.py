@@ -218,6 +218,35 @@ def test_keys_of_the_signature_and_connection(gateways, gateway, shared_tenant, 
     assert statuses(unsigned) == [200, 403, 403]
 
 
+@on_stores("garage")
+@pytest.mark.parametrize("signed", ["us-east-1", "eu-central-1"])
+def test_a_client_cannot_choose_the_region_of_a_real_store(gateway, shared_tenant, bucket, signed):
+    """The store is in `us-east-1`, and the gateway's node in `eu-central-1`."""
+    for region, expected in [("us-east-1", None), ("eu-central-1", "AccessDenied")]:
+        outside = deny("StringNotEquals", "aws:RequestedRegion", region)
+        s3 = gateway.client("s3", shared_tenant.user(EVERYTHING, outside), signed)
+        url = s3.generate_presigned_url("get_object", {"Bucket": bucket, "Key": "plain"})
+        assert read(s3, bucket, "plain") == gateway.request(None, "GET", url).code == expected
+        assert error_code(s3.create_bucket, Bucket=unique("regional")) == expected
+
+
+@on_stores("garage")
+def test_an_anonymous_request_has_the_gateways_region(gateway, owner, bucket):
+    owner.delete_public_access_block(Bucket=bucket)
+    grant = allow("StringEquals", "aws:RequestedRegion", "us-east-1", "s3:GetObject")
+    grant |= {"Principal": "*", "Resource": f"arn:aws:s3:::{bucket}/*"}
+    owner.put_bucket_policy(Bucket=bucket, Policy=policy(grant))
+    assert gateway.request(None, "GET", f"/{bucket}/plain").status == 200
+
+
+@pytest.mark.parametrize("header", ["Referer", "User-Agent"])
+def test_an_empty_header_is_present(gateway, shared_tenant, bucket, header):
+    key = f"aws:{header.replace('-', '')}"
+    user = shared_tenant.user(EVERYTHING, deny("Null", key, "false"))
+    assert gateway.request(user, "GET", f"/{bucket}/plain").status == 200
+    assert gateway.request(user, "GET", f"/{bucket}/plain", {header: ""}).status == 403
+
+
 def test_a_multipart_upload_is_checked_when_it_starts(gateway, shared_tenant, bucket):
     user = shared_tenant.user(EVERYTHING, deny("StringNotEquals", SSE, "AES256", "s3:PutObject"))
     client, target = gateway.client("s3", user), {"Bucket": bucket, "Key": "large"}

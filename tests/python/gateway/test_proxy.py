@@ -12,6 +12,7 @@ import urllib.parse
 
 import pytest
 
+from support.callers import Connection
 from support.cluster import ACCOUNT, dev_cluster
 from support.gateway import (
     REGION,
@@ -533,10 +534,10 @@ class ScriptedUpstream(http.server.BaseHTTPRequestHandler):
 
 def test_failures_of_an_https_upstream_are_hidden(custom, shared_tenant, tmp_path):
     root, store, bucket = shared_tenant.root, Store(tmp_path, "other"), unique("scripted")
-    shared_tenant.cluster.tidegate(
-        "resource", "adopt", f"arn:aws:s3:::{bucket}", shared_tenant.id, "--wait=all"
-    )
-    target, buckets = f"/{bucket}/key", f"<Buckets><Bucket><Name>{bucket}</Name></Bucket></Buckets>"
+    marker, target = "tidegate-store-0", f"/{bucket}/key"
+    adoption = {"arn": f"arn:aws:s3:::{bucket}", "account_id": shared_tenant.id, "store_id": marker}
+    Connection(shared_tenant.cluster).operator.call_ok("ResourceService/AdoptResource", **adoption)
+    buckets = f"<Buckets><Bucket><Name>{marker}</Name></Bucket></Buckets>"
     with http.server.ThreadingHTTPServer(("127.0.0.1", store.port), ScriptedUpstream) as server:
         server.listing = f"<ListAllMyBucketsResult>{buckets}</ListAllMyBucketsResult>"
         _, certificate, _, key = (issuer := custom())._create_certificate()

@@ -7,7 +7,7 @@ import hashlib
 import pytest
 
 from support.aws import assert_error
-from support.gateway import on_stores, policy, unique
+from support.gateway import on_stores, policy, running_gateway, running_store, unique
 
 
 def hand_over(gateway, bucket: str, old, new) -> None:
@@ -107,6 +107,56 @@ def test_an_anonymous_client_cannot_override_response_headers(gateway, s3, bucke
     assert gateway.request(None, "GET", f"/{bucket}/key").status == 200
     response = gateway.request(None, "GET", f"/{bucket}/key?response-content-type=text%2Fhtml")
     assert response.code == "InvalidRequest"
+
+
+def test_the_next_owner_cannot_use_an_upload_from_before_minio_restarted(tenant, other_tenant):
+    with running_store("minio") as store, running_gateway(tenant.cluster, store) as gateway:
+        ada, bob = (gateway.client("s3", who.root) for who in (tenant, other_tenant))
+
+        def begin(s3, bucket: str, body: bytes) -> tuple[dict, dict]:
+            upload = {"Bucket": bucket, "Key": "key"}
+            upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
+            etag = s3.upload_part(**upload, PartNumber=1, Body=body)["ETag"]
+            return upload, {"Parts": [{"PartNumber": 1, "ETag": etag}]}
+
+        bucket, kept = (gateway.create_bucket(tenant.root) for _ in range(2))
+        left, parts = begin(ada, bucket, b"secret")
+        resumed, resumed_parts = begin(ada, kept, b"kept")
+        store.restart()
+        hand_over(gateway, bucket, tenant, other_tenant)
+
+        own, own_parts = begin(bob, bucket, b"own")
+        for prefix in ("", "key"):
+            uploads = bob.list_multipart_uploads(Bucket=bucket, Prefix=prefix)["Uploads"]
+            assert [upload["UploadId"] for upload in uploads] == [own["UploadId"]]
+        assert_error("NoSuchUpload", 404, bob.list_parts, **left)
+        assert_error("NoSuchUpload", 404, bob.upload_part, **left, PartNumber=2, Body=b"")
+        complete = bob.complete_multipart_upload
+        assert_error("NoSuchUpload", 404, complete, **left, MultipartUpload=parts)
+        assert store.get(bucket, "key") is None
+
+        complete(**own, MultipartUpload=own_parts)
+        ada.complete_multipart_upload(**resumed, MultipartUpload=resumed_parts)
+        assert (store.get(bucket, "key"), store.get(kept, "key")) == (b"own", b"kept")
+
+
+@on_stores("moto", "minio", "seaweedfs")
+def test_a_lock_and_a_tag_count_are_shown_only_with_their_permissions(gateway, s3, shared_tenant):
+    target = {"Bucket": unique("locked"), "Key": "key"}
+    s3.create_bucket(Bucket=target["Bucket"], ObjectLockEnabledForBucket=True)
+    lock = {"ObjectLockMode": "GOVERNANCE", "ObjectLockRetainUntilDate": "2100-01-01T00:00:00Z"}
+    s3.put_object(**target, **lock, ObjectLockLegalHoldStatus="ON", Tagging="a=b", Body=b"x")
+    for action, expected in [
+        ("s3:GetObject", set()),
+        ("s3:GetObjectRetention", set(lock)),
+        ("s3:GetObjectLegalHold", {"ObjectLockLegalHoldStatus"}),
+        ("s3:GetObjectTagging", {"TagCount"}),
+    ]:
+        user = gateway.client("s3", shared_tenant.user({"Action": ["s3:GetObject", action]}))
+        read, head = user.get_object(**target), user.head_object(**target)
+        assert read["Body"].read() == b"x"
+        assert read.keys() & {*lock, "ObjectLockLegalHoldStatus", "TagCount"} == expected
+        assert head.keys() & {*lock, "ObjectLockLegalHoldStatus"} == expected - {"TagCount"}
 
 
 @on_stores("seaweedfs")

@@ -5,6 +5,7 @@ import json
 
 import pytest
 
+from support.aws import error_code
 from support.gateway import REGION, unique
 from support.gateway_services import (
     DENIED,
@@ -154,6 +155,25 @@ def test_a_waiting_policy_change_does_not_undo_a_deny(gateway, shared_tenant):
         put(root, deny)
     with fails("AccessDenied"):
         client.send_message(QueueUrl=url, MessageBody="a")
+
+
+def test_two_gateways_do_not_overwrite_each_others_policy_changes(gateway, gateways, tenant):
+    both = (gateway, gateways("moto", tls=True))
+    clients = [each.client("sns", tenant.root) for each in both]
+    topic = {"TopicArn": clients[0].create_topic(Name=unique("topic"))["TopicArn"]}
+    grant = topic | {"AWSAccountId": [tenant.id], "ActionName": ["Publish"]}
+
+    def add(client, label: str) -> str | None:
+        return label if error_code(client.add_permission, **grant, Label=label) is None else None
+
+    added = set()
+    with concurrent.futures.ThreadPoolExecutor(2) as pool:
+        for turn in range(20):
+            labels = set(pool.map(add, clients, (f"a{turn}", f"b{turn}"))) - {None}
+            assert labels, "one of two changes must succeed"
+            added |= labels
+    document = json.loads(clients[0].get_topic_attributes(**topic)["Attributes"]["Policy"])
+    assert added <= {statement["Sid"] for statement in document["Statement"]}
 
 
 def test_subscribing_again_does_not_change_a_subscription(gateway, shared_tenant):

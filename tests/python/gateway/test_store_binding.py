@@ -212,6 +212,16 @@ def test_another_store_cannot_use_the_bucket(gateways, tenant, home, away):
     assert send(home, root, "GET", f"{bucket}/key") == "NoSuchBucket"
 
 
+def test_no_store_serves_a_bucket_that_was_adopted_without_one(gateways, tenant):
+    home, away, bucket = gateways("minio"), gateways("garage"), unique("unbound")
+    for store in (home.store, away.store):
+        assert send(store, store.admin, "PUT", bucket) == 200
+    home.cluster.tidegate("resource", "adopt", f"arn:aws:s3:::{bucket}", tenant.id)
+    assert [send(g, tenant.root, "GET", bucket) for g in (home, away)] == ["NoSuchBucket"] * 2
+    assert f"{bucket}: adopted" in adopt(home, tenant.id, bucket)
+    assert [send(g, tenant.root, "GET", bucket) for g in (home, away)] == [200, "NoSuchBucket"]
+
+
 def test_interrupted_creation_stays_with_its_store(gateway_cluster, gateways, tenant):
     def drop():
         raise Drop
@@ -257,7 +267,8 @@ def test_restored_bucket_is_checked_against_the_store(tidegate, stores, tmp_path
             with running_gateway(cluster, store) as other:
                 for bucket in (reused, lost, unfinished):
                     assert send(other, ada.root, "DELETE", bucket) == 204
-                for bucket in (reused, unfinished):
+                newer = unique("newer")
+                for bucket in (reused, unfinished, newer):
                     wait_until(lambda b=bucket: send(other, bob.root, "PUT", b) == 200, "the name")
                     assert send(other, bob.root, "PUT", f"{bucket}/key", body=b"bob's") == 200
 
@@ -287,6 +298,15 @@ def test_restored_bucket_is_checked_against_the_store(tidegate, stores, tmp_path
             assert_intact(gateway, ada.root, kept)
             assert send(gateway, ada.root, "PUT", lost) == 200
             assert send(gateway, ada.root, "GET", lost) == 200
+
+            for options in ([], ["--confirm"]):
+                report = adopt(gateway, ada.id, "--all", *options)
+                assert ": adopted" not in report and f"{kept}: already owned" in report
+                assert f"{newer}: skipped, its owner may have been lost" in report
+            for bucket in (reused, unfinished, newer):
+                assert send(gateway, ada.root, "GET", f"{bucket}/key") != 200
+            adopt(gateway, bob.id, newer)
+            assert gateway.request(bob.root, "GET", f"/{newer}/key").body == b"bob's"
 
             report = adopt(gateway, ada.id, kept, reused, code=1)
             assert f"{kept}: already owned" in report and f"{reused}: skipped" in report

@@ -261,6 +261,14 @@ class Store(Server):
 
     def start(self) -> None:
         self.data.mkdir()
+        self._launch()
+
+    def restart(self) -> None:
+        """Kills a store other than Garage, and starts it again with its data."""
+        self.stop()
+        self._launch()
+
+    def _launch(self) -> None:
         getattr(self, f"_start_{self.kind}")()
         self.wait_for(lambda: self.request(self.admin, "GET", "/").status == 200, self.kind)
         if self.kind == "seaweedfs":
