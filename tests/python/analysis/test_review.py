@@ -61,6 +61,18 @@ BLOCK = "aws_s3_bucket_public_access_block.data"
 TAGS = {"tags": {"team": "a"}}
 MAIN = github("repo:acme/shop:ref:refs/heads/main")
 FUNCTION = {"aws_lambda_function.app": {"function_name": "app", "role": Ref(f"{ROLE}.arn")}}
+DEPLOY = {"name": "p", "policy": policy(allow("lambda:UpdateFunctionCode", FUNCTION_ARN))}
+DEPLOYER = {
+    "aws_iam_role.ci": {"name": "ci", "assume_role_policy": policy(MAIN), "inline_policy": [DEPLOY]}
+}
+VENDOR_DEPLOYS = {
+    PERMISSION: {
+        "action": "lambda:UpdateFunctionCode",
+        "function_name": "app",
+        "principal": "999999999999",
+        "statement_id": "a",
+    }
+}
 TLS_ONLY = deny("s3:*", OBJECTS, Principal="*", Condition={"Bool": {"aws:SecureTransport": False}})
 RECEIVE = {"actions": ["sqs:ReceiveMessage"], "resources": [Ref(f"{QUEUE}.arn")]}
 WILDCARD = {"actions": ["*"], "resources": ["*"]}
@@ -196,6 +208,16 @@ FINDINGS = {
         added(app(trusted=trust(VENDOR)), grant(policy(READ))),
     ),
     "more for a repository": ("indirect", GRANT, added(app(trusted=MAIN), grant(policy(READ)))),
+    "more for a function that a repository deploys": (
+        "indirect",
+        GRANT,
+        added(app() | FUNCTION | DEPLOYER, grant(policy(READ))),
+    ),
+    "more for a function that a vendor deploys": (
+        "indirect",
+        GRANT,
+        added(app() | FUNCTION | VENDOR_DEPLOYS, grant(policy(READ))),
+    ),
     "hidden policy": ("unknown", GRANT, new(hidden())),
     "policy becomes hidden": ("unknown", GRANT, plan(app(READ), hidden())),
     "hidden trust policy": ("unknown", ROLE, new(COMPUTED | app(assume_role_policy=OUTPUT))),

@@ -39,6 +39,12 @@ impl ServiceStep {
     pub fn passed_to(&self) -> &str {
         &self.passed_to
     }
+
+    /// Returns the first action of the step, if it runs code in the workload with this ARN.
+    pub(crate) fn entering_action(&self, workload: &str) -> Option<&String> {
+        let fits = self.resource_types.iter().any(|kind| kind.can_match(workload));
+        if fits && !self.pass_role { self.actions.first() } else { None }
+    }
 }
 
 /// The steps in the data file that have the same requirements for the role.

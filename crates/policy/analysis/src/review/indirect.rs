@@ -1,6 +1,7 @@
-//! Finds the new access that outsiders get by assuming a role, directly or through other roles.
+//! Finds the new access that outsiders get by assuming a role, or by changing the code that runs as
+//! it, directly or through other roles.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use tidegate_base::AccountId;
 use tidegate_policy::{PolicySet, global_keys, iam_arn};
@@ -14,14 +15,18 @@ use super::{
     statements::{Edit, PolicyStatement, resource_policy},
     trusted::Trusted,
     versions::Versions,
+    workloads::changes_code,
 };
 use crate::{
+    escalation::service_steps,
     glob::Glob,
     reachability::{Caller, compare::literal_glob, documents::DocumentCache, prove::Query},
     snapshot::{Account, Member, Snapshot},
 };
 
 const LOOSENED: &str = "the caller is trusted, but a condition or a limit is wider than before";
+const ASSUMES: &str = "can assume it";
+const RUNS_CODE: &str = "can run code as it";
 
 /// Changes the kind of the new access that an outsider can use to [`Kind::Indirect`].
 ///
@@ -82,6 +87,30 @@ struct TrustedBy {
     outsiders: Vec<RawFinding>,
     /// The ARNs of the roles in the same account.
     roles: Vec<String>,
+    /// One finding for each outsider that can change the code of one of its workloads.
+    outside_deployers: Vec<RawFinding>,
+    /// The ARNs of the roles in the same account that can change such code.
+    deployers: Vec<String>,
+}
+
+impl TrustedBy {
+    fn new(account: &Account, role: &str, perimeter: Perimeter<'_>) -> Self {
+        let mut outside_deployers = Vec::new();
+        let mut deployers = Vec::new();
+        for (arn, workload) in account.workloads.iter().filter(|(_, w)| w.roles.contains(role)) {
+            let mut callers = resources::outsiders(account, arn, perimeter);
+            callers.retain(|caller| caller.statements.iter().any(|s| changes_code(s, workload)));
+            outside_deployers.extend(callers);
+            deployers.extend(roles_that_can_enter(account, arn));
+        }
+        let outsiders = resources::outsiders(account, role, perimeter);
+        Self {
+            outsiders,
+            roles: roles_that_can_assume(account, role),
+            outside_deployers,
+            deployers,
+        }
+    }
 }
 
 impl TrustGraph<'_> {
@@ -96,23 +125,30 @@ impl TrustGraph<'_> {
         }
 
         let mut visited = BTreeSet::new();
-        let mut pending = vec![principal.clone()];
-        while let Some(role) = pending.pop() {
+        let mut pending = VecDeque::from([(principal.clone(), ASSUMES)]);
+        while let Some((role, verb)) = pending.pop_back() {
             if self.administrators.contains(&role) || !visited.insert(role.clone()) {
                 continue;
             }
-            let trusted_by = self.roles.entry(role.clone()).or_insert_with(|| TrustedBy {
-                outsiders: resources::outsiders(account, &role, self.perimeter),
-                roles: roles_that_can_assume(account, &role),
-            });
-            pending.extend(trusted_by.roles.iter().cloned());
+            let trusted_by = self
+                .roles
+                .entry(role.clone())
+                .or_insert_with(|| TrustedBy::new(account, &role, self.perimeter));
+            pending.extend(trusted_by.roles.iter().map(|other| (other.clone(), verb)));
+            // Chains of trust alone are followed first.
+            for deployer in &trusted_by.deployers {
+                pending.push_front((deployer.clone(), RUNS_CODE));
+            }
 
             let through =
                 if role == principal { String::new() } else { format!(" through {role}") };
-            for outsider in &trusted_by.outsiders {
+            let trusted = trusted_by.outsiders.iter().map(|outsider| (outsider, verb));
+            let deploying =
+                trusted_by.outside_deployers.iter().map(|outsider| (outsider, RUNS_CODE));
+            for (outsider, verb) in trusted.chain(deploying) {
                 let name = outsider.principal.as_deref().unwrap_or_default();
                 finding.kind = Kind::Indirect;
-                finding.details.push(format!("{name} can assume it{through}"));
+                finding.details.push(format!("{name} {verb}{through}"));
                 finding.add_to_scope(&outsider.statements);
             }
         }
@@ -141,6 +177,29 @@ fn roles_that_can_assume(account: &Account, role: &str) -> Vec<String> {
     };
     let roles = account.members.iter().filter(|member| member.is_any_session());
     roles.filter(can_assume).map(|member| member.arn.to_string()).collect()
+}
+
+/// Returns the roles of an account that may be able to run their own code in `workload`.
+fn roles_that_can_enter(account: &Account, workload: &str) -> Vec<String> {
+    let entering = service_steps().iter().filter_map(|step| step.entering_action(workload));
+    let actions: Vec<_> = entering.map(|action| Glob::new(&action.to_lowercase())).collect();
+    if actions.is_empty() {
+        return Vec::new();
+    }
+    let can_enter = |member: &&Member| {
+        let resource = resource_policy(account, workload).cloned();
+        let set = PolicySet { resource, ..policy_set(account, Some(member)) };
+        let documents = DocumentCache::new(&[&set]);
+        let query = Query {
+            actions: &actions,
+            resources: &[literal_glob(workload)],
+            owner: Some(account.id),
+            ..Query::new(&documents, &set)
+        };
+        is_possible(&query, &Caller::from_member(member).into())
+    };
+    let roles = account.members.iter().filter(|member| member.is_any_session());
+    roles.filter(can_enter).map(|member| member.arn.to_string()).collect()
 }
 
 /// Restates new access to a resource for each role that gains it without being its `Principal`.

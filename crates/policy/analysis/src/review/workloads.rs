@@ -72,7 +72,7 @@ pub(super) fn promote_code_changes(
 }
 
 /// Returns `true` if a statement allows the action with which an escalation step enters `workload`.
-fn changes_code(statement: &PolicyStatement, workload: &Workload) -> bool {
+pub(super) fn changes_code(statement: &PolicyStatement, workload: &Workload) -> bool {
     let steps = service_steps().iter();
     let entering = steps.filter(|step| !step.pass_role && step.service == workload.service);
     let mut actions = entering.filter_map(|step| step.actions.first());

@@ -290,15 +290,9 @@ fn service_actions(identity: &PrivilegedIdentity, services: &BTreeSet<&str>) -> 
 
 /// Returns the requests with which `identity` may start to run code in an existing workload.
 pub(super) fn entering(identity: &PrivilegedIdentity, workload: &str) -> Option<Requests> {
-    let mut actions = BTreeSet::new();
-    for row in service_steps().iter().filter(|row| !row.pass_role) {
-        if let Some(first) = row.actions.first()
-            && !allowed(identity, first).is_empty()
-            && row.resource_types.iter().any(|kind| kind.can_match(workload))
-        {
-            actions.insert(first);
-        }
-    }
+    let mut actions: BTreeSet<_> =
+        service_steps().iter().filter_map(|row| row.entering_action(workload)).collect();
+    actions.retain(|action| !allowed(identity, action).is_empty());
     // The second pattern covers the versions and aliases of a function.
     let resources = [workload.to_owned(), format!("{workload}:*")];
     (!actions.is_empty()).then(|| Requests::new(actions, resources))
