@@ -2,13 +2,17 @@
 
 import contextlib
 import datetime
+import gzip
 import http.server
 import json
 import os
+import pathlib
 import shutil
 import ssl
 import subprocess
 import threading
+import time
+import tomllib
 
 import pytest
 from botocore.exceptions import ClientError
@@ -16,6 +20,7 @@ from botocore.exceptions import ClientError
 from support.audit import FAST_DELIVERY, delivered_records, sink_settings
 from support.gateway import Tenant
 from support.production import ONE_VOTER, production_cluster
+from support.sign_in import Browser
 from support.wait import wait_until
 
 LAST_BACKUP = "tidegate_last_backup_timestamp_seconds"
@@ -128,39 +133,109 @@ def test_backup_and_restore(tidegate, tmp_path):
         wait_until(lambda: expected <= {r["eventName"] for r in delivered_records(drill)}, "files")
 
 
-def test_restore_lists_the_keys_that_were_revoked_since(tidegate, tmp_path):
+def test_restore_blocks_what_was_revoked_since(tidegate, tmp_path):
     trail = tmp_path / "trail"
     with production_cluster(tidegate, ONE_VOTER, start=False) as cluster:
-        add_sink(cluster, trail)
+        # Digests keep their hourly default.
+        with cluster.config_path(1).open("a") as config:
+            config.write("\n[audit]\nfile_interval_ms = 1000\n")
+            config.write(sink_settings("archive", "folder", trail))
         cluster.start()
         tenant = Tenant(cluster)
-        deleted, kept, earlier = tenant.user(), tenant.user(), tenant.user()
-        cluster.tidegate("user", "create", "ada")
-        inactive = cluster.client("iam").create_access_key(UserName="ada")["AccessKey"]
-        tenant.iam.delete_access_key(UserName=earlier.name, AccessKeyId=earlier.key_id)
+        deleted, quarantined, kept, late = (tenant.user() for _ in range(4))
+        tenant.iam.create_login_profile(UserName=kept.name, Password="An old passw0rd")
+        wait_until(lambda: list(trail.rglob("*.signature")), "the first digest")
         create = ["backup", "create", "--to", tmp_path, "-o", "json"]
         file = json.loads(cluster.tidegate(*create).stdout)["file"]
 
         tenant.iam.delete_access_key(UserName=deleted.name, AccessKeyId=deleted.key_id)
         with pytest.raises(ClientError, match="NoSuchEntity"):
             tenant.iam.delete_access_key(UserName=deleted.name, AccessKeyId=kept.key_id)
-        cluster.tidegate("key", "set", inactive["AccessKeyId"], "Inactive", "--user", "ada")
-        verify = ["backup", "verify", file, "--cluster-key", cluster.safe / "cluster.key"]
-        verify += ["--audit-log", trail]
-        wait_until(lambda: "deactivated" in cluster.tidegate(*verify, code=None).stdout, "files")
+        tenant.iam.update_login_profile(UserName=kept.name, Password="A new passw0rd")
+        cluster.tidegate("quarantine", "add", quarantined.arn, "--reason=leaked")
+        first_key, new_profile = cluster.keys, cluster.dir / "admin/new.toml"
+        cluster.tidegate("key", "create", "--save-profile", new_profile, "--wait")
+        cluster.tidegate(
+            "--profile", new_profile, "key", "delete", cluster.profile["access_key_id"]
+        )
+        verify = ["backup", "verify", file, "--safe", cluster.safe, "--audit-log", trail, "-o=json"]
+
+        def find() -> dict:
+            return json.loads(cluster.tidegate(*verify).stdout)["revoked_since"]
+
+        wait_until(lambda: len(find()["blocks"]) == 4, "the signed records")
+        cutoff = max(block["time"] for block in find()["blocks"])
+        wait_until(lambda: time.strftime("%FT%TZ", time.gmtime()) > cutoff, "the next second")
+        tenant.iam.delete_access_key(UserName=late.name, AccessKeyId=late.key_id)
+        wait_until(lambda: len(find()["blocks"]) == 5, "the last signed record")
         cluster.stop()
 
+        def identify(keys) -> str:
+            return cluster.client("sts", keys=keys).get_caller_identity()["Arn"]
+
         shutil.rmtree(cluster.node_dir(1) / "data")
-        restore = ["restore", file, "--config", cluster.config_path(1), "--audit-log"]
-        assert "no log files" in cluster.tidegate(*restore, tmp_path, code=1).stderr
-        next(trail.glob("AWSLogs/*/CloudTrail")).joinpath("damaged.json.gz").write_text("?")
-        result = cluster.tidegate(*restore, trail, "-o", "json")
-        revoked = json.loads(result.stdout)["revoked_since"]
-        assert {key["access_key_id"]: key["change"] for key in revoked["access_keys"]} == {
-            deleted.key_id: "deleted",
-            inactive["AccessKeyId"]: "deactivated",
-        }
-        assert revoked["unreadable_files"] == 1 and "is not a log file" in result.stderr
+        log = "--audit-log", trail, "--audit-until", cutoff, "-o=json"
+        restore = ["restore", file, "--config", cluster.config_path(1)]
+        assert "no log files" in cluster.tidegate(*restore, "--audit-log", tmp_path, code=1).stderr
+        result = json.loads(cluster.tidegate(*restore, *log).stdout)
+        revoked = result["revoked_since"]
+        assert [change["reason"] for change in revoked["ignored_changes"]] == [
+            "it is after --audit-until"
+        ]
+        (new_key,) = result["keys"]
+        profile = cluster.profile_path.read_text()
+        for field, value in tomllib.loads(pathlib.Path(new_key["profile"]).read_text()).items():
+            profile = profile.replace(cluster.profile[field], value)
+        cluster.profile_path.write_text(profile)
+        cluster.read_profile()
+        cluster.start()
+        for keys in (deleted.keys, quarantined.keys, first_key):
+            with pytest.raises(ClientError, match="quarantine"):
+                identify(keys)
+        assert [identify(user.keys) for user in (kept, late)] == [kept.arn, late.arn]
+        sign_in = kept.name, "An old passw0rd", "", tenant.id
+        assert not Browser(cluster).can_sign_in(*sign_in)
+        profile = profile.replace(cluster.keys[0], tenant.root.key_id)
+        root = cluster.dir / "admin/tenant.toml"
+        root.write_text(profile.replace(cluster.keys[1], tenant.root.secret))
+        cluster.tidegate("--profile", root, "sign-in", "unlock", kept.name)
+        assert Browser(cluster).can_sign_in(*sign_in)
+        (block,) = (b for b in revoked["blocks"] if b["access_key_id"] == deleted.key_id)
+        cluster.tidegate("--profile", root, "quarantine", "lift", block["quarantine_id"])
+        assert identify(deleted.keys) == deleted.arn
+        cluster.stop()
+
+        # A directory that was restored without the blocks does not pass for one with them.
+        directory = ["restore", file, "--safe", cluster.safe, "--to"]
+        cluster.tidegate(*directory, tmp_path / "plain")
+        assert (
+            "already exists"
+            in cluster.tidegate(*directory, tmp_path / "plain", *log, code=1).stderr
+        )
+        (key,) = json.loads(cluster.tidegate(*directory, tmp_path / "new", *log).stdout)["keys"]
+        assert key["created"]
+        check_gaps(find, trail, deleted.key_id)
+
+
+def check_gaps(find, trail, key_id: str) -> None:
+    """Damages the file that has the deletion of a key, and the digests of its account."""
+
+    def revokes(path) -> bool:
+        records = json.loads(gzip.decompress(path.read_bytes()))["Records"]
+        deletions = [r for r in records if r["eventName"] == "DeleteAccessKey"]
+        return any(r["requestParameters"]["accessKeyId"] == key_id for r in deletions)
+
+    (log,) = filter(revokes, trail.glob("AWSLogs/*/CloudTrail/**/*.json.gz"))
+    log.write_bytes(gzip.compress(gzip.decompress(log.read_bytes()) + b" "))
+    revoked = find()
+    assert f"{log.relative_to(trail)} was changed" in revoked["gaps"]
+    assert key_id not in [block["access_key_id"] for block in revoked["blocks"]]
+    account = trail.joinpath(*log.relative_to(trail).parts[:2])
+    for path in (log, min(account.glob("CloudTrail-Digest/**/*.json.gz"))):
+        path.unlink()
+        assert f"{path.relative_to(trail)} is missing" in find()["gaps"]
+    shutil.rmtree(account)
+    assert f"account {account.name} has no signed digest" in find()["gaps"]
 
 
 class Webhook(http.server.BaseHTTPRequestHandler):

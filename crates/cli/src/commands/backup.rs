@@ -20,7 +20,7 @@ use std::{
 use tempfile::NamedTempFile;
 use tidegate_authn::ClusterKey;
 use tidegate_base::UnixMillis;
-use tidegate_controllers::backup::{Backup, BackupHeader};
+use tidegate_controllers::backup::{Backup, BackupContents, BackupHeader};
 use tidegate_proto::cluster::v1::{
     DescribeClusterRequest, DescribeClusterResponse, RecordBackupRequest,
 };
@@ -31,7 +31,7 @@ use self::{
     location::{BackupEntry, StorageLocation},
     names::Creator,
     newest::Selection,
-    revoked::{LogFiles, RevokedKeys},
+    revoked::AuditLogArgs,
 };
 use super::{
     BoxError, GlobalOptions,
@@ -78,9 +78,8 @@ pub enum BackupCommand {
         /// Also check that these sealing keys decrypt every secret
         #[arg(long, value_name = "FILE")]
         sealing_key: Option<PathBuf>,
-        /// List the access keys that were revoked since the backup, from an audit sink's files
-        #[arg(long, value_name = "LOCATION")]
-        audit_log: Option<StorageLocation>,
+        #[command(flatten)]
+        audit_log: AuditLogArgs,
     },
     /// List backups, newest first
     List {
@@ -95,8 +94,8 @@ fn io_error(verb: &str, path: &Path) -> impl Fn(std::io::Error) -> BoxError {
     move |error| format!("failed to {verb} `{path}`: {error}").into()
 }
 
-/// Deletes all but the newest `keep` backups whose names have this [`names::extension`]. Returns the
-/// number deleted.
+/// Deletes all but the newest `keep` backups whose names have this [`names::extension`]. Returns
+/// the number deleted.
 async fn prune(
     location: &StorageLocation,
     extension: &str,
@@ -223,27 +222,29 @@ fn read_keys(key: &Path, sealing_key: Option<&Path>) -> Result<ClusterKey, BoxEr
     Ok(key.map_err(|e| format!("`{}`: {e}", path.display()))?)
 }
 
+/// Fails unless the sealing keys in `path` have decrypted every secret.
+fn check_secrets(contents: &BackupContents, path: &Path) -> Result<(), String> {
+    let (unreadable, total) = (contents.unreadable_secrets, contents.secrets);
+    if unreadable == 0 {
+        return Ok(());
+    }
+    let path = path.display();
+    Err(format!("`{path}` does not decrypt {unreadable} of the backup's {total} secrets"))
+}
+
 async fn verify(
     selection: &Selection,
     key: &Path,
     sealing_key: Option<&Path>,
-    audit_log: Option<StorageLocation>,
+    audit_log: &AuditLogArgs,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let key = read_keys(key, sealing_key)?;
-    let log_files = LogFiles::list(audit_log).await?;
     let file = selection.find(&key).await?;
     let backup = Backup::read(BufReader::new(location::open(&file).await?), &key)?;
     let contents = backup.contents(&key)?;
-    if let Some(path) = sealing_key.filter(|_| contents.unreadable_secrets > 0) {
-        let (unreadable, total) = (contents.unreadable_secrets, contents.secrets);
-        let path = path.display();
-        return Err(format!(
-            "`{path}` does not decrypt {unreadable} of the backup's {total} secrets"
-        )
-        .into());
-    }
-    if sealing_key.is_some() {
+    if let Some(path) = sealing_key {
+        check_secrets(&contents, path)?;
         backup.settings(&key)?;
     }
     let has_settings = !backup.header().sealed_settings.is_empty();
@@ -255,7 +256,7 @@ async fn verify(
     if contents.unreadable_secrets > 0 {
         notice!("{} secrets were not checked: pass --sealing-key", contents.unreadable_secrets);
     }
-    let revoked = RevokedKeys::find(log_files, backup.header(), &contents.access_keys).await;
+    let revoked = audit_log.find(&backup, &key).await?;
     let coverage = backup.audit_coverage();
     let audit_since = (coverage.since > 0).then(|| format_millis(coverage.since));
     let head = backup.header();
@@ -270,7 +271,7 @@ async fn verify(
         "users": contents.users,
         "roles": contents.roles,
         "policies": contents.policies,
-        "access_keys": contents.access_keys.len(),
+        "access_keys": contents.access_keys,
         "revoked_since": revoked,
         "audit_events": contents.audit_events,
         "audit_since": audit_since,
@@ -289,7 +290,7 @@ async fn verify(
             contents.users,
             contents.roles,
             contents.policies,
-            contents.access_keys.len()
+            contents.access_keys
         ))?;
         print(&format!(
             "its audit log has {} events, and is complete {}until {}\n",
@@ -297,7 +298,8 @@ async fn verify(
             audit_since.map_or_default(|since| format!("from {since} ")),
             format_millis(coverage.until)
         ))?;
-        print(&revoked.as_ref().map_or_default(RevokedKeys::describe))?;
+        let heading = "These were revoked since the backup, so a restore would block them:";
+        print(&revoked.map_or_default(|revoked| revoked.describe(heading)))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -335,7 +337,7 @@ pub(crate) async fn run(
             let in_safe = |name| safe.as_ref().map(|safe| safe.join(name));
             let cluster_key = cluster_key.or(in_safe("cluster.key")).ok_or("pass --safe")?;
             let sealing_key = sealing_key.or(in_safe("sealing.key"));
-            verify(&selection, &cluster_key, sealing_key.as_deref(), audit_log, globals).await
+            verify(&selection, &cluster_key, sealing_key.as_deref(), &audit_log, globals).await
         }
         BackupCommand::List { location } => list(&location, globals).await,
     }

@@ -18,7 +18,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tidegate_base::text::escape;
 use tidegate_cluster::config::{BackupSettings, NodeConfig, PeerConfig};
-use tidegate_controllers::backup::{self, Backup, BackupError, RestoreOptions, WorkingKey};
+use tidegate_controllers::backup::{self, Backup, BackupError, Blocks, RestoreOptions, WorkingKey};
 use tidegate_files::InputDir;
 use tidegate_model::DirectoryState;
 use tidegate_net::platform::TokioPlatform;
@@ -53,6 +53,9 @@ pub(crate) struct Request {
     /// The differences from the backup's topology.
     pub(crate) description: Description,
     pub(crate) allow_unreadable: bool,
+    pub(crate) blocks: Blocks,
+    /// Identifies the blocks. It is empty if there are none.
+    pub(crate) blocks_fingerprint: String,
 }
 
 /// The access key in a profile that a restore wrote.
@@ -68,6 +71,8 @@ pub(crate) struct ProfileKey {
 #[derive(Default, Deserialize, Serialize)]
 pub(crate) struct Report {
     backup_id: String,
+    #[serde(default)]
+    blocks_fingerprint: String,
     /// The node that has the restored store.
     pub(crate) first_node: u64,
     /// True for the directory of `tidegate serve`.
@@ -148,7 +153,8 @@ impl Draft<'_> {
             self.report.notes.push(format!("{name} is missing, because its user was deleted."));
             return Ok(None);
         };
-        let key = WorkingKey::of(&account, user, &self.request.safe.keys, &TokioPlatform::new())?;
+        let Request { blocks, safe, .. } = self.request;
+        let key = WorkingKey::of(&account, user, blocks, &safe.keys, &TokioPlatform::new())?;
         let topology = &self.plan.topology;
         let profile = Profile {
             access_key_id: key.id.clone(),
@@ -158,12 +164,8 @@ impl Draft<'_> {
             ..Profile::default()
         };
         self.files.add(name, toml::to_string(&profile)?);
-        let notes = &mut self.report.notes;
-        if let Some(old) = key.new.as_ref().and_then(|new| new.replaces.as_ref()) {
-            notes.push(format!("The unusable key {} was deleted to make room.", escape(old)));
-        }
         if key.is_owner_blocked {
-            notes.push(format!("The user of {name} is still quarantined or disabled."));
+            self.report.notes.push(format!("The user of {name} is still quarantined or disabled."));
         }
         self.options.new_keys.extend(key.new.clone());
         self.report.keys.push(ProfileKey {
@@ -292,9 +294,11 @@ async fn stage(layout: &Layout, mut request: Request) -> Result<(), BoxError> {
             groups: plan.groups.clone(),
             spares: plan.spares.clone(),
             new_keys: Vec::new(),
+            blocks: request.blocks.clone(),
         },
         report: Report {
             backup_id: request.backup.header().backup_id.clone(),
+            blocks_fingerprint: request.blocks_fingerprint.clone(),
             first_node: plan.first_node,
             ..Report::default()
         },
@@ -342,8 +346,11 @@ fn stored_report(layout: &Layout) -> Option<Report> {
 pub(crate) async fn restore(layout: &Layout, request: Request) -> Result<(Report, bool), BoxError> {
     let _lock = standalone::lock(&layout.dir)?;
     finish(layout)?;
-    let backup_id = &request.backup.header().backup_id;
-    if let Some(report) = stored_report(layout).filter(|report| report.backup_id == *backup_id) {
+    let is_same = |report: &Report| {
+        report.backup_id == request.backup.header().backup_id
+            && report.blocks_fingerprint == request.blocks_fingerprint
+    };
+    if let Some(report) = stored_report(layout).filter(is_same) {
         return Ok((report, false));
     }
     Box::pin(stage(layout, request)).await?;

@@ -9,7 +9,7 @@ use serde_json::json;
 use tidegate_authn::{SigningError, TokenKey, amz_date, payload_hash, verify_rsa};
 use tidegate_base::UnixMillis;
 
-use crate::LoggedEvent;
+use crate::{AccessChange, LoggedEvent};
 
 /// The digest signature algorithm.
 pub const SIGNATURE_ALGORITHM: &str = "SHA256withRSA";
@@ -72,6 +72,9 @@ pub struct DigestChain {
     /// The log files of the current period.
     pub files: Vec<LogFile>,
     previous: Option<Link>,
+    /// True if one of the files has an [`AccessChange`], which should not wait for its signature.
+    #[serde(default)]
+    pub is_urgent: bool,
 }
 
 /// Returns the fingerprint of a PKCS #1 public key.
@@ -141,7 +144,8 @@ pub struct DigestFile {
     pub previous_digest_s3_object: Option<String>,
     /// The hash of the previous digest.
     pub previous_digest_hash_value: Option<String>,
-    previous_digest_signature: Option<String>,
+    /// The signature of the previous digest.
+    pub previous_digest_signature: Option<String>,
     /// The log files of the period.
     pub log_files: Vec<LogFile>,
 }
@@ -194,6 +198,8 @@ impl DigestChain {
             newest_event_time: UnixMillis(times().max().unwrap_or(time)).to_string(),
             oldest_event_time: UnixMillis(times().min().unwrap_or(time)).to_string(),
         });
+        let mut changes = events.iter().filter(|e| e.event.is_report || !e.event.read_only);
+        self.is_urgent |= changes.any(|e| AccessChange::from_record(&e.record()).is_some());
         if self.start == 0 {
             self.start = time.saturating_sub(1_000);
         }
@@ -243,7 +249,7 @@ impl DigestChain {
             hash,
             signature: signature.clone(),
         };
-        *self = Self { start: end, files: Vec::new(), previous: Some(link) };
+        *self = Self { start: end, files: Vec::new(), previous: Some(link), is_urgent: false };
         Ok(File { key, text, signature })
     }
 }

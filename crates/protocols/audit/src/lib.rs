@@ -20,6 +20,7 @@
 //! - The node that a record names is the one that signed its block.
 //! - Decoding a block takes bounded memory, even if the block is malicious.
 
+mod access_change;
 pub mod alarms;
 mod block;
 mod codec;
@@ -37,6 +38,7 @@ mod record;
 pub mod redaction;
 mod rejection;
 
+pub use access_change::{AccessChange, QuarantineTarget};
 pub use block::{
     Block, BlockContents, BlockId, BlockKind, DecodedBlock, DigestRecord, SinkStatus,
     UnsealedEvents,

@@ -11,6 +11,7 @@
 //!
 //! The header of the directory's part has its writer's settings, sealed with the sealing key.
 
+mod blocks;
 mod credentials;
 mod placements;
 mod read;
@@ -29,9 +30,10 @@ use tidegate_net::blocking;
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 
+pub use blocks::Blocks;
 pub use credentials::{NewKey, WorkingKey};
 pub use placements::{ACCOUNT_MOVED, Placements};
-pub use read::{Backup, BackupAccessKey, BackupContents, BackupError};
+pub use read::{Backup, BackupContents, BackupError};
 pub use restore::{GroupVoters, RestoreError, RestoreOptions, restore};
 
 /// The first line of each part. It ends with the format number; only unreleased builds wrote 1.

@@ -85,6 +85,8 @@ struct SinkCursor {
     round: u64,
     /// True if the round ends with digests that have not all been delivered yet.
     is_closing: bool,
+    /// True if a chain may be [urgent](DigestChain::is_urgent).
+    has_urgent: bool,
     delivered: u64,
     digested: u64,
     /// While the sink is suspended, the value of `row` to return to.
@@ -242,16 +244,18 @@ impl Delivery<'_> {
         let cursor = self.cursor;
         let (events, row) = self.read(cursor.upto, FILE_BYTES_MAX).await?;
         let delivered = if events.is_empty() { cursor.delivered } else { cursor.round };
-        let facts = self.put_log_files(events, cursor.round).await?;
-        self.save(SinkCursor { row, delivered, ..cursor }, facts).await
+        let (facts, is_urgent) = self.put_log_files(events, cursor.round).await?;
+        // A restore reads only the operator's sinks.
+        let has_urgent = cursor.has_urgent || is_urgent && self.sink.account == 0;
+        self.save(SinkCursor { row, has_urgent, delivered, ..cursor }, facts).await
     }
 
-    /// Writes one log file per account, and returns the updated digest chains.
+    /// Writes one log file per account. Returns the updated chains, and whether one is urgent.
     async fn put_log_files(
         &self,
         events: Vec<LoggedEvent>,
         time: u64,
-    ) -> Result<Vec<Fact>, DeliveryError> {
+    ) -> Result<(Vec<Fact>, bool), DeliveryError> {
         let mut accounts: BTreeMap<u64, Vec<LoggedEvent>> = BTreeMap::new();
         for logged in events {
             // A compromised node could name any number of accounts.
@@ -263,7 +267,7 @@ impl Delivery<'_> {
                 .or_default()
                 .push(logged);
         }
-        let mut facts = Vec::new();
+        let (mut facts, mut is_urgent) = (Vec::new(), false);
         for (account, events) in accounts {
             let name = format!("{}{account:012}", self.chain_prefix());
             let (mut chain, status): (DigestChain, _) =
@@ -273,12 +277,14 @@ impl Delivery<'_> {
             });
             let (file, chain) = task.await?;
             self.put(file).await?;
+            is_urgent |= chain.is_urgent;
             facts.push((name, serde_json::to_vec(&chain)?));
         }
-        Ok(facts)
+        Ok((facts, is_urgent))
     }
 
-    /// Ends the round with a digest for each account that has ever had a log file.
+    /// Ends the round with a digest for each account that has ever had a log file. If those are
+    /// not due yet, only urgent chains get one.
     async fn deliver_digests(&mut self, key: &TokenKey) -> Result<(), DeliveryError> {
         let (end, mut after) = (self.cursor.round, String::new());
         loop {
@@ -296,8 +302,9 @@ impl Delivery<'_> {
                 if chain.start > end + CLOCK_SKEW_MAX_MILLIS {
                     chain.start = end.saturating_sub(1_000);
                 }
-                if chain.start >= end || chain.files.is_empty() && !self.log.account_exists(account)
-                {
+                let is_due = self.cursor.is_closing || chain.is_urgent;
+                let is_over = chain.files.is_empty() && !self.log.account_exists(account);
+                if chain.start >= end || is_over || !is_due {
                     continue;
                 }
                 let file = chain.close(&layout(&self.status, account), key, end)?;
@@ -313,10 +320,14 @@ impl Delivery<'_> {
                 });
                 facts.push((name, serde_json::to_vec(&chain)?));
             }
-            self.status.digested = end;
-            self.announce(records, facts).await?;
+            if self.cursor.is_closing || !records.is_empty() {
+                self.status.digested = end;
+                self.announce(records, facts).await?;
+            }
         }
-        self.save(SinkCursor { is_closing: false, digested: end, ..self.cursor }, Vec::new()).await
+        let digested = if self.cursor.is_closing { end } else { self.cursor.digested };
+        let cursor = SinkCursor { is_closing: false, has_urgent: false, digested, ..self.cursor };
+        self.save(cursor, Vec::new()).await
     }
 
     /// Performs the next step of a round of files. Returns true if there is more work.
@@ -352,7 +363,7 @@ impl Delivery<'_> {
             || self.settled_at().is_some_and(|time| (cursor.digested + 1..=round).contains(&time));
         if cursor.row < cursor.upto {
             self.deliver_logs().await?;
-        } else if cursor.is_closing {
+        } else if cursor.is_closing || cursor.has_urgent {
             self.deliver_digests(key).await?;
         } else if is_closing
             || round / settings.file_interval_ms != cursor.round / settings.file_interval_ms
@@ -396,7 +407,7 @@ impl Delivery<'_> {
             transport::post(&self.sink.target, self.egress(), batch).await?;
             Vec::new()
         } else {
-            self.put_log_files(notice, deletion.time / 1_000 * 1_000).await?
+            self.put_log_files(notice, deletion.time / 1_000 * 1_000).await?.0
         };
         self.save(SinkCursor { notified: self.log.now(), ..self.cursor }, facts).await
     }

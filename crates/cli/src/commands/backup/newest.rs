@@ -113,17 +113,14 @@ fn choose(candidates: &[Candidate]) -> Result<Option<&Candidate>, String> {
         }
     }
     if newest.len() > 1 {
-        let mut lines = vec!["found backups of several clusters. The newest of each:".to_owned()];
-        for (label, candidate) in newest {
-            let line = format!("  {label}: {}", candidate.address);
-            lines.push(escape(&line).into_owned());
-        }
-        lines.push(
-            "Pass --cluster-id, or name a file. `tidegate backup verify FILE` shows whether a \
-             cluster is a restored copy, such as a drill"
-                .to_owned(),
-        );
-        return Err(lines.join("\n"));
+        let listed: Vec<_> =
+            newest.iter().map(|(label, found)| format!("{label} in `{}`", found.address)).collect();
+        return Err(format!(
+            "found backups of several clusters, whose newest are: {}. Pass --cluster-id, or name a \
+             file. `tidegate backup verify FILE` shows whether a cluster is a restored copy, such \
+             as a drill",
+            escape(&listed.join("; "))
+        ));
     }
     Ok(candidates.iter().max_by_key(|candidate| candidate.time))
 }
@@ -150,8 +147,9 @@ impl Selection {
         let unknown = candidates.iter().filter(|candidate| candidate.cluster.is_none()).count();
         if unknown > 0 && candidates.len() > 1 {
             notice!(
-                "warning: the cluster of {unknown} backups is unknown, because they are damaged or \
-                 need another cluster key"
+                "warning: the cluster is unknown for {unknown} of the {} backups, because of \
+                 damage or another cluster key",
+                candidates.len()
             );
         }
         let mut subject = "backups".to_owned();
@@ -198,6 +196,7 @@ mod tests {
         for other in ["prod-2026-12-03T00-00-00Z.ba9876543210", "drill-2026-12-03T00-00-00Z"] {
             let error = check(&[production, other]).unwrap_err();
             assert!(error.contains(production) && error.contains(other), "{error}");
+            assert!(!error.contains('\n'), "{error}");
         }
     }
 }

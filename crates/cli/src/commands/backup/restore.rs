@@ -10,21 +10,22 @@ use std::{
 use futures::future::join_all;
 use rustix::fs::Mode;
 use serde_json::{Value, json};
+use tidegate_authn::ClusterKey;
 use tidegate_base::{
     Timeout,
     shell::{self, Command},
 };
 use tidegate_cluster::{config::NodeConfig, read_keys};
 use tidegate_controllers::backup::{
-    self, Backup, BackupContents, BackupHeader, RestoreError, RestoreOptions,
+    self, Backup, BackupHeader, RestoreError, RestoreOptions, WorkingKey,
 };
+use tidegate_net::platform::TokioPlatform;
 
 use super::{
-    format_millis,
-    location::{self, StorageLocation},
+    format_millis, location,
     newest::Selection,
     note_if_restored,
-    revoked::{LogFiles, RevokedKeys},
+    revoked::{AuditLogArgs, Revoked},
     warn_if_unconfirmed,
 };
 use crate::{
@@ -46,6 +47,8 @@ use crate::{
 
 /// The time to find out whether an old node is still listening.
 const PROBE_TIMEOUT: Timeout = Timeout::from_secs(1);
+/// The file in a node's data directory that gets a working key of the operator.
+const OPERATOR_KEY: &str = "operator-key.toml";
 
 /// Arguments of `tidegate restore`.
 #[derive(Debug, clap::Args)]
@@ -73,12 +76,8 @@ pub struct RestoreArgs {
     /// The affected access keys, MFA devices and sinks won't work.
     #[arg(long)]
     allow_unreadable_secrets: bool,
-    /// List the access keys that were revoked since the backup, from an audit sink's files
-    ///
-    /// The directory or `s3://BUCKET/PREFIX` of an operator's sink. The restore does not revoke the
-    /// keys again.
-    #[arg(long, value_name = "LOCATION")]
-    audit_log: Option<StorageLocation>,
+    #[command(flatten)]
+    audit_log: AuditLogArgs,
 }
 
 /// Flags for a cluster that differs from the original.
@@ -146,7 +145,7 @@ struct Restored {
     /// The backup's path or URL.
     address: String,
     header: BackupHeader,
-    contents: BackupContents,
+    revoked: Option<Revoked>,
     /// The fields of the structured output that are specific to the form.
     json: Value,
     /// The operator's next steps.
@@ -164,27 +163,54 @@ fn restore_error(error: RestoreError) -> BoxError {
     error.into()
 }
 
+/// Returns a working key of the operator's root user, if the blocks can cover the operator's key.
+fn spare_key(
+    backup: &Backup,
+    options: &RestoreOptions,
+    key: &ClusterKey,
+) -> Result<Option<WorkingKey>, BoxError> {
+    let operator = backup.directory()?.cluster().map_or(0, |cluster| cluster.operator);
+    if !options.blocks.has_quarantine_in(operator) {
+        return Ok(None);
+    }
+    let account = backup.account(operator)?.ok_or("the backup lacks the operator's account")?;
+    Ok(Some(WorkingKey::of(&account, "", &options.blocks, key, &TokioPlatform::new())?))
+}
+
 /// Writes the store of a node that is already configured.
-async fn restore_store(
-    config: &NodeConfig,
-    selection: &Selection,
-    allow_unreadable: bool,
-) -> Result<Restored, BoxError> {
+async fn restore_store(config: &NodeConfig, args: &RestoreArgs) -> Result<Restored, BoxError> {
     let key = read_keys(config)?;
-    let address = selection.find(&key).await?;
+    let address = args.selection.find(&key).await?;
     let mut reader = BufReader::new(location::open(&address).await?);
     let backup = Backup::read(&mut reader, &key)?;
     note_if_restored(&backup)?;
-    let options = RestoreOptions { allow_unreadable, ..RestoreOptions::default() };
-    let restored = backup::restore(config, backup, reader, &options).await;
-    let (backup, contents) = restored.map_err(restore_error)?;
-    Ok(Restored {
-        address,
-        header: backup.header().clone(),
-        contents,
-        json: json!({ "data": config.data }),
-        text: format!("Start n{} now; the other nodes will replicate from it.\n", config.node),
-    })
+    let revoked = args.audit_log.find(&backup, &key).await?;
+    let mut options = RestoreOptions {
+        allow_unreadable: args.allow_unreadable_secrets,
+        blocks: revoked.as_ref().map_or_default(|revoked| revoked.to_store.clone()),
+        ..RestoreOptions::default()
+    };
+    let spare = spare_key(&backup, &options, &key)?;
+    options.new_keys.extend(spare.as_ref().and_then(|spare| spare.new.clone()));
+    let header = backup.header().clone();
+    backup::restore(config, backup, reader, &options).await.map_err(restore_error)?;
+    let mut text = format!("Start n{} now; the other nodes will replicate from it.\n", config.node);
+    let mut keys = Vec::new();
+    if let Some(WorkingKey { id, secret, new, .. }) = spare {
+        let path = config.data.join(OPERATOR_KEY);
+        let secret = secret.expose();
+        let lines = format!("access_key_id = \"{id}\"\nsecret_access_key = {}\n", json!(secret));
+        files::write_private(&path, &lines)?;
+        let profile = path.display().to_string();
+        let _ = writeln!(
+            text,
+            "{profile} has the working key {id} of the operator's root user. Move it into the \
+             admin profile."
+        );
+        keys.push(ProfileKey { profile, access_key_id: id, created: new.is_some() });
+    }
+    let json = json!({ "data": config.data, "keys": keys });
+    Ok(Restored { address, header, revoked, json, text })
 }
 
 /// Warns if the original cluster may still have the nodes' addresses. A new node could join it.
@@ -271,7 +297,16 @@ async fn restore_directory(
     }
     let header = backup.header().clone();
     let layout = Layout::new(dir);
-    let request = Request { backup, file, safe, description, allow_unreadable };
+    let revoked = args.audit_log.find(&backup, &safe.keys).await?;
+    let request = Request {
+        backup,
+        file,
+        safe,
+        description,
+        allow_unreadable,
+        blocks: revoked.as_ref().map_or_default(|revoked| revoked.to_store.clone()),
+        blocks_fingerprint: revoked.as_ref().map_or_default(Revoked::fingerprint),
+    };
     let (report, is_new) = Box::pin(restored::restore(&layout, request)).await?;
     let topology = layout.topology()?;
     if is_new {
@@ -285,7 +320,7 @@ async fn restore_directory(
         "keys": report.keys,
         "notes": report.notes,
     });
-    Ok(Restored { address, header, contents, json, text: next_steps(&layout, &topology, &report) })
+    Ok(Restored { address, header, revoked, json, text: next_steps(&layout, &topology, &report) })
 }
 
 /// Runs the command.
@@ -298,20 +333,17 @@ pub(crate) async fn restore(
         // The node must not create an empty cluster if it is started after a failed restore.
         bootstrap::remove_permit(config)?;
     }
-    // A wrong location fails before anything is written.
-    let log_files = LogFiles::list(args.audit_log.take()).await?;
-    let Restored { address, header, contents, mut json, text } = if let Some(config) = &config {
-        restore_store(config, &args.selection, args.allow_unreadable_secrets).await?
+    let Restored { address, header, revoked, mut json, text } = if let Some(config) = &config {
+        Box::pin(restore_store(config, &args)).await?
     } else {
         let (safe, dir) = args.safe.take().zip(args.to.take()).ok_or("pass --safe and --to")?;
         Box::pin(restore_directory(&safe, dir, args)).await?
     };
     warn_if_unconfirmed(&header);
-    let revoked = RevokedKeys::find(log_files, &header, &contents.access_keys).await;
     if revoked.is_none() {
         notice!(
-            "warning: access keys that were deleted or deactivated since the backup work again; \
-             list them with `tidegate backup verify --audit-log`"
+            "warning: credentials and principals that were revoked since the backup work again; to \
+             block them, restore with --audit-log"
         );
     }
     let taken = format_millis(header.created_at);
@@ -321,12 +353,13 @@ pub(crate) async fn restore(
         fields.insert("taken".to_owned(), json!(taken));
         fields.insert("revoked_since".to_owned(), json!(revoked));
     }
+    let heading = "These were revoked since the backup, and are blocked:";
     print_result(globals.output, &json, || {
         format!(
             "restored `{}` as of {taken} into a new cluster.\n{text}Audit sinks are paused until \
              you run `tidegate sink resume`.\n{}",
             header.cluster_name,
-            revoked.as_ref().map_or_default(RevokedKeys::describe)
+            revoked.as_ref().map_or_default(|revoked| revoked.describe(heading))
         )
     })?;
     Ok(ExitCode::SUCCESS)

@@ -1,162 +1,75 @@
-//! Finds the access keys of a backup that were revoked later, in the log files of an audit sink.
-//! Also finds later deletions of accounts, and changes to organizations.
+//! Finds the credentials and principals of a backup that were revoked later, in the files of an
+//! audit sink, so that a restore can block them.
+//!
+//! The log can also have the attack or the mistake that led to the restore. A record therefore
+//! counts only if it is verified and a voter has signed it, and it can never cause more than a
+//! block that can be lifted.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod blocks;
+mod entry;
+mod replay;
+mod trail;
 
-use futures::future::join_all;
+use std::time::SystemTime;
+
 use serde::Serialize;
-use serde_json::Value;
-use tidegate_audit::{
-    Outcome, alarms,
-    files::{format_minute, gunzip},
-};
-use tidegate_base::UnixMillis;
-use tidegate_controllers::backup::{BackupAccessKey, BackupHeader};
+use tidegate_audit::AccessChange;
+use tidegate_authn::{ClusterKey, payload_hash};
+use tidegate_base::{UnixMillis, text::escape};
+use tidegate_cluster::config::audit::AuditConfig;
+use tidegate_controllers::backup::{Backup, Blocks};
 
+use self::{
+    blocks::Block,
+    entry::{BackupPoint, Entry, MARGIN_MILLIS, Screened},
+    replay::Snapshot,
+    trail::{SinkFiles, Trail},
+};
 use super::location::StorageLocation;
 use crate::{
-    BoxError,
-    commands::{
-        audit::{minute_from_key, str_at},
-        human::{format_table, new_table, render_table},
-        output::notice,
-    },
+    BoxError, clock,
+    commands::{audit::parse_time, human::format_table, output::notice},
 };
 
-/// Files from this long before the backup are read too, because the nodes' clocks can differ.
-const MARGIN_MILLIS: u64 = 3_600_000;
-const CONCURRENT_READS: usize = 8;
-
-/// The log files of a sink.
-pub(super) struct LogFiles {
-    location: StorageLocation,
-    paths: Vec<String>,
+/// The arguments that name an audit log.
+#[derive(Debug, clap::Args)]
+pub struct AuditLogArgs {
+    /// Find the access that was revoked since the backup in an audit sink's files
+    ///
+    /// The directory or `s3://BUCKET/PREFIX` of an operator's sink. `restore` blocks those
+    /// credentials and principals until they are released, and `backup verify` lists them.
+    #[arg(long, value_name = "LOCATION")]
+    audit_log: Option<StorageLocation>,
+    /// Ignore later changes, such as an attacker's: a date, or a duration such as 2h
+    #[arg(long, value_name = "TIME", requires = "audit_log", value_parser = parse_time)]
+    audit_until: Option<SystemTime>,
 }
 
-impl LogFiles {
-    /// Lists the files of all accounts, if there is a location. Fails if it has none.
-    pub(super) async fn list(location: Option<StorageLocation>) -> Result<Option<Self>, BoxError> {
-        let Some(location) = location else { return Ok(None) };
-        let mut paths = location.list_files("AWSLogs").await?;
-        paths.retain(|path| path.contains("/CloudTrail/") && path.ends_with(".json.gz"));
-        if paths.is_empty() {
-            let address = location.address("AWSLogs");
-            return Err(format!("no log files in `{address}`: check --audit-log").into());
-        }
-        Ok(Some(Self { location, paths }))
-    }
-
-    async fn read(&self, path: &str) -> Result<Vec<Value>, String> {
-        let (bytes, _) = self.location.read(path).await.map_err(|error| error.to_string())?;
-        let file = gunzip(&bytes).and_then(|text| serde_json::from_slice::<Value>(&text).ok());
-        match file.and_then(|mut file| file.get_mut("Records").map(Value::take)) {
-            Some(Value::Array(records)) => Ok(records),
-            _ => Err(format!("`{}` is not a log file", path.escape_debug())),
-        }
-    }
-}
-
-/// A change to an access key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Change {
-    Activated,
-    Deactivated,
-    Deleted,
-}
-
-/// The time of the last change of each kind, by account and key ID. The empty ID stands for all
-/// keys of the root user.
-#[derive(Default)]
-struct Changes(BTreeMap<(u64, String), BTreeMap<Change, u64>>);
-
-fn is_successful_change(record: &Value) -> bool {
-    Outcome::of(record) == Outcome::Succeeded && str_at(record, "/eventCategory") == "Management"
-}
-
-/// The deletion of an account, or a change to an organization that raises an alarm.
-#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
-struct AccountChange {
+/// A change that no block stands for.
+#[derive(Debug, Serialize)]
+struct Row {
     time: String,
     /// The caller's account.
     by_account: String,
     change: String,
+    /// Why the record does not count.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
 }
 
-impl AccountChange {
-    /// Returns a record's change, unless it precedes the second of `since` (Unix milliseconds).
-    fn from_record(record: &Value, since: u64) -> Option<Self> {
-        let text = |pointer| str_at(record, pointer);
-        let time = UnixMillis::parse(text("/eventTime"))?;
-        if !is_successful_change(record) || time.0 / 1_000 < since / 1_000 {
-            return None;
+impl Row {
+    fn new(entry: &Entry, change: &str, reason: Option<String>) -> Self {
+        Self {
+            time: UnixMillis(entry.time).to_string(),
+            by_account: format!("{:012}", entry.account),
+            change: change.to_owned(),
+            reason,
         }
-        let fact = |name| record.get("additionalEventData")?.get(name)?.as_str();
-        let change = match (text("/eventSource"), text("/eventName")) {
-            ("tidegate.dev", "DeleteAccount") => {
-                format!("deleted account {}", text("/requestParameters/accountId"))
-            }
-            _ => fact(alarms::MEMBERSHIP).or_else(|| fact(alarms::GUARDRAIL))?.to_owned(),
-        };
-        let by_account = text("/userIdentity/accountId").to_owned();
-        Some(Self { time: time.to_string(), by_account, change })
     }
 }
 
-impl Changes {
-    /// Notes the record if it is that of a successful change to an access key.
-    fn observe(&mut self, record: &Value) -> Option<()> {
-        let text = |pointer| str_at(record, pointer);
-        if !is_successful_change(record) {
-            return None;
-        }
-        let key = Some(text("/requestParameters/accessKeyId")).filter(|key| !key.is_empty());
-        let (key, change) = match (text("/eventSource"), text("/eventName")) {
-            ("iam.amazonaws.com", "DeleteAccessKey") => (key?, Change::Deleted),
-            ("iam.amazonaws.com", "UpdateAccessKey") => match text("/requestParameters/status") {
-                "Active" => (key?, Change::Activated),
-                _ => (key?, Change::Deactivated),
-            },
-            ("tidegate.dev", "InactiveAccessKeyDeactivated") => {
-                (text("/additionalEventData/accessKeyId"), Change::Deactivated)
-            }
-            ("signin.amazonaws.com", "PasswordRecoveryCompleted") => ("", Change::Deleted),
-            _ => return None,
-        };
-        let account = text("/recipientAccountId").parse().ok()?;
-        let time = UnixMillis::parse(text("/eventTime"))?.0;
-        let last = self.0.entry((account, key.to_owned())).or_default().entry(change).or_default();
-        *last = time.max(*last);
-        Some(())
-    }
-
-    /// Returns the revocation that restoring this key undoes, if any.
-    fn undone(&self, BackupAccessKey { account, key }: &BackupAccessKey) -> Option<RevokedKey> {
-        // Records have whole seconds.
-        let last = |id: &str, change, since: u64| {
-            let time = *self.0.get(&(*account, id.to_owned()))?.get(&change)?;
-            (time / 1_000 >= since / 1_000).then_some(time)
-        };
-        // An older deletion is that of another key, since an ID can be imported again.
-        let deleted = last(&key.id, Change::Deleted, key.created)
-            .or_else(|| last("", Change::Deleted, key.created).filter(|_| key.user.is_empty()));
-        let (change, time) = if let Some(time) = deleted {
-            ("deleted", time)
-        } else {
-            let activated = last(&key.id, Change::Activated, 0).unwrap_or(0);
-            let since = activated.max(key.created).max(key.reactivated);
-            ("deactivated", last(&key.id, Change::Deactivated, since).filter(|_| key.active)?)
-        };
-        Some(RevokedKey {
-            account: format!("{account:012}"),
-            user: key.user.clone(),
-            access_key_id: key.id.clone(),
-            change,
-            time: UnixMillis(time).to_string(),
-        })
-    }
-}
-
-#[derive(Serialize)]
+/// A revoked access key.
+#[derive(Debug, Serialize)]
 struct RevokedKey {
     account: String,
     /// Empty for the root user.
@@ -166,80 +79,173 @@ struct RevokedKey {
     time: String,
 }
 
-/// The keys that were revoked after a backup, and how far the audit log reaches.
-#[derive(Serialize)]
-pub(super) struct RevokedKeys {
+impl RevokedKey {
+    fn from_block(block: &Block) -> Option<Self> {
+        let user = block.arn.rsplit_once('/').map_or("", |(_, name)| name);
+        Some(Self {
+            account: block.account.clone(),
+            user: user.to_ascii_lowercase(),
+            access_key_id: block.access_key_id.clone()?,
+            change: block.change,
+            time: block.time.clone(),
+        })
+    }
+}
+
+/// The access that was revoked after a backup, and what the audit log leaves unknown.
+#[derive(Debug, Serialize)]
+pub(super) struct Revoked {
+    #[serde(skip)]
+    pub(super) to_store: Blocks,
+    blocks: Vec<Block>,
+    /// The blocks of access keys.
     access_keys: Vec<RevokedKey>,
-    /// Oldest first. A set, because several accounts can receive a record of one change.
-    account_changes: BTreeSet<AccountChange>,
-    /// The time of the newest record, if that is after the backup.
+    /// Changes to permissions, accounts and organizations, oldest first.
+    account_changes: Vec<Row>,
+    ignored_changes: Vec<Row>,
+    gaps: Vec<String>,
+    /// The end of the newest verified digest, if that is after the backup.
     known_until: Option<String>,
     unreadable_files: usize,
 }
 
-impl RevokedKeys {
-    /// Searches the files, if there are any. Warns about those that it cannot read.
+/// Returns a gap for each account whose digests end early. Every account gets one in each interval.
+fn short_chains(snapshot: &Snapshot, trail: &Trail, interval: u64) -> Vec<String> {
+    let newest = trail.verified_until.values().copied().max().unwrap_or(0);
+    let expected = newest - newest % interval.max(1);
+    let mut gaps = Vec::new();
+    for account in snapshot.accounts.keys() {
+        match trail.verified_until.get(account) {
+            None => gaps.push(format!("account {account:012} has no signed digest")),
+            Some(end) if *end < expected => gaps.push(format!(
+                "the signed digests of account {account:012} end at {}",
+                UnixMillis(*end)
+            )),
+            Some(_) => {}
+        }
+    }
+    gaps
+}
+
+impl AuditLogArgs {
+    /// Reads the audit log, if there is one, and warns if it has gaps.
     pub(super) async fn find(
-        files: Option<LogFiles>,
-        backup: &BackupHeader,
-        keys: &[BackupAccessKey],
-    ) -> Option<Self> {
-        let mut files = files?;
-        // A backup that no quorum has confirmed can lack changes of any age.
-        if !backup.unconfirmed {
-            let since = format_minute(backup.created_at.saturating_sub(MARGIN_MILLIS));
-            files.paths.retain(|path| minute_from_key(path).is_none_or(|minute| minute >= since));
+        &self,
+        backup: &Backup,
+        key: &ClusterKey,
+    ) -> Result<Option<Revoked>, BoxError> {
+        let Some(location) = self.audit_log.clone() else { return Ok(None) };
+        let files = SinkFiles::list(location).await?;
+        let point = BackupPoint {
+            time: backup.header().created_at,
+            is_confirmed: !backup.header().unconfirmed,
+            indexes: backup.groups().map(|(group, index)| (group.0, index)).collect(),
+        };
+        let snapshot =
+            Snapshot { directory: backup.directory()?, accounts: backup.accounts()?, point };
+        let BackupPoint { time, is_confirmed, .. } = snapshot.point;
+        let since = if is_confirmed { time.saturating_sub(MARGIN_MILLIS) } else { 0 };
+        // Earlier files are those of the cluster that this one was restored from.
+        let since = since.max(snapshot.directory.cluster().map_or(0, |c| c.restored_at));
+        let mut trail = files.trail(&backup.digest_keys(&snapshot.directory), since).await?;
+        // The settings need the sealing key, which `backup verify` may lack.
+        let settings = backup.settings(key).ok().flatten();
+        let audit = settings.map_or_else(AuditConfig::default, |settings| settings.node.audit);
+        trail.gaps.extend(short_chains(&snapshot, &trail, audit.digest_interval_ms));
+        let cutoff = self.audit_until.map_or(u64::MAX, |time| clock::to_millis(time).0);
+        let revoked = Revoked::new(&snapshot, trail, cutoff, clock::now().0);
+        if !revoked.gaps.is_empty() || !revoked.ignored_changes.is_empty() {
+            notice!(
+                "warning: revoked access may work again after a restore (gaps in the audit log: \
+                 {}, ignored changes: {})",
+                revoked.gaps.len(),
+                revoked.ignored_changes.len()
+            );
         }
-        let (mut changes, mut newest, mut unreadable_files) = (Changes::default(), None, 0);
-        let mut account_changes = BTreeSet::new();
-        let since = if backup.unconfirmed { 0 } else { backup.created_at };
-        for paths in files.paths.chunks(CONCURRENT_READS) {
-            for result in join_all(paths.iter().map(|path| files.read(path))).await {
-                let records = result.unwrap_or_else(|error| {
-                    notice!("warning: {error}");
-                    unreadable_files += 1;
-                    Vec::new()
-                });
-                for record in records {
-                    newest = newest.max(UnixMillis::parse(str_at(&record, "/eventTime")));
-                    changes.observe(&record);
-                    account_changes.extend(AccountChange::from_record(&record, since));
-                }
+        Ok(Some(revoked))
+    }
+}
+
+impl Revoked {
+    fn new(snapshot: &Snapshot, trail: Trail, cutoff: u64, now: u64) -> Self {
+        let Screened { trusted, ignored } =
+            entry::screen(trail.entries, &snapshot.directory, &snapshot.point, cutoff);
+        let mut to_store = Blocks::default();
+        let undone = replay::undone(snapshot, &trusted, now);
+        let blocks: Vec<Block> = undone
+            .iter()
+            .filter_map(|found| blocks::add(&mut to_store, snapshot, found, now))
+            .collect();
+        let lost = trusted.iter().filter(|entry| !snapshot.point.includes(entry));
+        let account_changes = lost.filter_map(|entry| match &entry.change {
+            AccessChange::Other(change) => Some(Row::new(entry, change, None)),
+            AccessChange::AccountClosed(account) => {
+                Some(Row::new(entry, &format!("closed or deleted account {account:012}"), None))
             }
+            AccessChange::NodeRevoked(node) => {
+                Some(Row::new(entry, &format!("revoked n{node}"), None))
+            }
+            _ => None,
+        });
+        let ignored = ignored.into_iter();
+        let newest = trail.verified_until.into_values().max();
+        Self {
+            to_store,
+            access_keys: blocks.iter().filter_map(RevokedKey::from_block).collect(),
+            blocks,
+            account_changes: account_changes.collect(),
+            ignored_changes: ignored
+                .map(|(entry, reason)| Row::new(&entry, &entry.summary, Some(reason)))
+                .collect(),
+            gaps: trail.gaps,
+            known_until: newest
+                .filter(|end| *end >= snapshot.point.time)
+                .map(|end| UnixMillis(end).to_string()),
+            unreadable_files: trail.unreadable_files,
         }
-        let newest = newest.filter(|time| time.0 >= backup.created_at);
-        Some(Self {
-            access_keys: keys.iter().filter_map(|key| changes.undone(key)).collect(),
-            account_changes,
-            known_until: newest.map(|time| time.to_string()),
-            unreadable_files,
-        })
     }
 
-    /// Formats the keys as a table, followed by what the search may have missed.
-    pub(super) fn describe(&self) -> String {
-        let mut table = new_table(&["account", "user", "access key", "change", "time"]);
-        for RevokedKey { account, user, access_key_id, change, time } in &self.access_keys {
-            let user = if user.is_empty() { "(root)" } else { user.as_str() };
-            table.add_row([account.as_str(), user, access_key_id.as_str(), *change, time.as_str()]);
+    /// Returns a hash that differs between restores with different blocks. It is empty for none.
+    pub(super) fn fingerprint(&self) -> String {
+        if self.blocks.is_empty() {
+            return String::new();
         }
-        let mut text = if self.access_keys.is_empty() {
-            "Found no access key that was deleted or deactivated since the backup.\n".to_owned()
-        } else {
-            let table = render_table(&table);
-            format!("A restore undoes these changes. Repeat them before clients connect:\n{table}")
-        };
+        payload_hash(&serde_json::to_vec(&self.blocks).unwrap_or_default())
+    }
+
+    /// Formats the blocks under `heading`, followed by what they may have missed.
+    pub(super) fn describe(&self, heading: &str) -> String {
+        let mut text = "\nFound no credential or principal to block.\n".to_owned();
+        if !self.blocks.is_empty() {
+            let rows = self.blocks.iter().map(|block| {
+                let key = block.access_key_id.as_deref().unwrap_or_default();
+                let id = block.quarantine_id.as_deref().unwrap_or("(locked)");
+                [block.kind, key, &block.arn, block.change, &block.time, id]
+            });
+            let table = format_table(&["kind", "key", "of", "change", "time", "quarantine"], rows);
+            text = format!(
+                "\n{heading}\n{table}To release one, run `tidegate quarantine lift`, or `tidegate \
+                 sign-in unlock` for a password.\n"
+            );
+        }
         if !self.account_changes.is_empty() {
             let rows = self.account_changes.iter().map(|c| [&c.time, &c.by_account, &c.change]);
-            text += "Check these changes to accounts and organizations, and repeat lost ones:\n";
+            text += "A restore undoes these changes. Repeat them before clients connect:\n";
             text += &format_table(&["time", "by account", "change"], rows);
         }
+        if !self.ignored_changes.is_empty() {
+            let rows = self.ignored_changes.iter().map(|c| {
+                [c.time.as_str(), &c.by_account, &c.change, c.reason.as_deref().unwrap_or_default()]
+            });
+            text += "These changes block nothing. Check them, and repeat the genuine ones:\n";
+            text += &format_table(&["time", "by account", "change", "reason"], rows);
+        }
+        if !self.gaps.is_empty() {
+            text += "Gaps in the audit log:\n";
+            text.extend(self.gaps.iter().map(|gap| ["  ", &escape(gap), "\n"].concat()));
+        }
         let end = self.known_until.as_deref().unwrap_or("or before the backup");
-        let unreadable = match self.unreadable_files {
-            0 => String::new(),
-            count => format!(", as are those in {count} unreadable files"),
-        };
-        format!("\n{text}The audit log ends at {end}. Later changes are unknown{unreadable}.\n")
+        format!("{text}The verified audit log ends at {end}. Later changes are unknown.\n")
     }
 }
 

@@ -84,6 +84,8 @@ pub fn instance_credentials(
         return Err(ServiceError::denied(message));
     }
     check_not_quarantined(view, state, &role.id, now)?;
+    // A restore quarantines an instance that was deregistered after its backup.
+    check_not_quarantined(view, state, &found.value.name, now)?;
     let seconds = if seconds == 0 { DEFAULT_DURATION_SECONDS } else { seconds };
     if !DURATION_SECONDS_RANGE.contains(&seconds) {
         let message = format!(

@@ -3,7 +3,10 @@
 //! A backup has the sealed secret of every key, so a restore does not depend on profiles that were
 //! saved before the keys were replaced.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use prost::Message as _;
 use tidegate_audit::{
@@ -14,15 +17,15 @@ use tidegate_authn::{ClusterKey, Secret};
 use tidegate_base::AccountId;
 use tidegate_cluster::{audit_outbox, config::NodeConfig, state_machine::read_chunks};
 use tidegate_model::{
-    ACCESS_KEYS_MAX, AccountState, GroupState, Key, ResourceKind, ids,
+    AccountState, GroupState, Key, ResourceKind, ids,
     node_local::{QuarantineSubject, quarantine_claims},
-    record::AccessKey,
+    record::{AccessKey, AccountPlacement},
 };
 use tidegate_net::platform::Platform;
-use tidegate_replica::{Dot, GroupId, Record};
+use tidegate_replica::GroupId;
 use tidegate_store::Batch;
 
-use super::{Backup, BackupError};
+use super::{Backup, BackupError, Blocks, blocks::Addition};
 
 /// An access key that works in the restored cluster.
 #[derive(Debug)]
@@ -35,17 +38,21 @@ pub struct WorkingKey {
     pub is_owner_blocked: bool,
 }
 
-/// An access key that a restore adds.
+/// An access key that a restore adds, even if its user has no room for one.
 #[derive(Clone, Debug)]
 pub struct NewKey {
     account: u64,
     record: AccessKey,
-    /// The unusable key that is deleted to make room for it.
-    pub replaces: Option<String>,
 }
 
 /// Returns true if a quarantine covers requests of `user` with the key `key_id`.
-fn is_quarantined(account: &AccountState, user: &str, key_id: &str, now: u64) -> bool {
+fn is_quarantined(
+    account: &AccountState,
+    blocks: &Blocks,
+    user: &str,
+    key_id: &str,
+    now: u64,
+) -> bool {
     let subject = QuarantineSubject {
         account: account.id().as_u64(),
         is_root: user.is_empty(),
@@ -53,7 +60,8 @@ fn is_quarantined(account: &AccountState, user: &str, key_id: &str, now: u64) ->
         access_key: key_id,
         lineage: &[],
     };
-    quarantine_claims(None, account).any(|(found, _)| found.until > now && found.covers(&subject))
+    let stored = quarantine_claims(None, account).map(|(found, _)| &**found);
+    stored.chain(&blocks.quarantines).any(|found| found.until > now && found.covers(&subject))
 }
 
 fn generate(
@@ -79,10 +87,13 @@ fn generate(
         created: platform.real_wall().0,
         ..AccessKey::default()
     };
-    let is_full = account.own_access_keys(user).count() >= ACCESS_KEYS_MAX;
-    let oldest = account.own_access_keys(user).min_by_key(|old| old.created);
-    let replaces = if is_full { oldest.map(|old| old.id.clone()) } else { None };
-    Ok((NewKey { account: account.id().as_u64(), record, replaces }, Secret::new(secret)))
+    Ok((NewKey { account: account.id().as_u64(), record }, Secret::new(secret)))
+}
+
+/// Returns the Raft group that is sure to have a complete copy of an account. During a migration,
+/// that is the source.
+fn complete_group(placement: &AccountPlacement) -> u32 {
+    if placement.is_in_transit() { placement.previous } else { placement.group }
 }
 
 impl Backup {
@@ -100,9 +111,21 @@ impl Backup {
         let Ok(id) = AccountId::from_u64(id) else { return Ok(None) };
         let directory = self.directory()?;
         let Some(placement) = directory.account(id) else { return Ok(None) };
-        // Only the source of a migration is sure to have a complete copy.
-        let group = if placement.is_in_transit() { placement.previous } else { placement.group };
-        Ok(self.group_state(group)?.account(id).cloned())
+        Ok(self.group_state(complete_group(placement))?.account(id).cloned())
+    }
+
+    /// Returns the state of every account, by ID.
+    pub fn accounts(&self) -> Result<BTreeMap<u64, Arc<AccountState>>, BackupError> {
+        let directory = self.directory()?;
+        let mut accounts = BTreeMap::new();
+        for group in self.images.keys().filter(|group| **group != GroupId::DIRECTORY.0) {
+            for account in self.group_state(*group)?.accounts() {
+                if directory.account(account.id()).map(complete_group) == Some(*group) {
+                    accounts.insert(account.id().as_u64(), Arc::clone(account));
+                }
+            }
+        }
+        Ok(accounts)
     }
 
     /// Returns the host names of the consoles for which users have passkeys.
@@ -122,22 +145,26 @@ impl Backup {
 
 impl WorkingKey {
     /// Returns the newest usable key of `user`, which is empty for the root user. Generates one if
-    /// there is none.
+    /// there is none, or if `blocks` leave none.
     pub fn of(
         account: &AccountState,
         user: &str,
+        blocks: &Blocks,
         key: &ClusterKey,
         platform: &dyn Platform,
     ) -> Result<Self, BackupError> {
         let now = platform.real_wall().0;
-        let is_owner_quarantined = is_quarantined(account, user, "", now);
+        let is_owner_quarantined = is_quarantined(account, blocks, user, "", now);
         let is_disabled = !user.is_empty()
             && account.user_id(user).is_some_and(|id| account.check_user_active(id, now).is_err());
         let is_owner_blocked = is_owner_quarantined || is_disabled;
+        // A quarantine of the owner covers every key, so a new one would not help.
+        let is_key_quarantined =
+            |id: &str| !is_owner_quarantined && is_quarantined(account, blocks, user, id, now);
         let is_usable = |found: &&Arc<AccessKey>| {
             found.active
                 && !account.is_key_expired(found, account.controls(), now)
-                && (is_owner_quarantined || !is_quarantined(account, user, &found.id, now))
+                && !is_key_quarantined(&found.id)
         };
         let opened = account.own_access_keys(user).filter(is_usable).filter_map(|found| {
             let secret = key.open_secret(&found.id, &found.sealed_secret).ok()?;
@@ -152,19 +179,12 @@ impl WorkingKey {
 }
 
 impl NewKey {
-    /// Adds the key to a Raft group's records, if they contain its account.
-    pub(super) fn insert(&self, records: &mut Vec<Record>, dot: Dot) {
-        let copies = records.iter().filter_map(|record| match Key::decode_at(&record.key)? {
-            (epoch, Key::Account(id)) if id == self.account => Some((epoch, record.stamp)),
-            _ => None,
-        });
-        let Some((epoch, stamp)) = copies.max_by_key(|(epoch, _)| *epoch) else { return };
-        let encode = |id: &String| Key::AccessKey(self.account, id.clone()).encode_at(epoch);
-        if let Some(replaced) = self.replaces.as_ref().map(encode) {
-            records.retain(|record| record.key != replaced);
+    pub(super) fn addition(&self) -> Addition {
+        Addition {
+            account: self.account,
+            key: Key::AccessKey(self.account, self.record.id.clone()),
+            value: self.record.encode_to_vec().into(),
         }
-        let value = Some(self.record.encode_to_vec().into());
-        records.push(Record { key: encode(&self.record.id), value, stamp, dot });
     }
 
     /// Returns the outbox row with the alarm about this key, which the node then adds to the audit
@@ -172,8 +192,6 @@ impl NewKey {
     pub(super) fn alarm(&self, config: &NodeConfig, platform: &dyn Platform) -> Batch {
         let AccessKey { id, user, created, .. } = &self.record;
         let owner = if user.is_empty() { "the root user" } else { user };
-        let replaced = self.replaces.as_ref().map(|old| format!(", in place of {old}"));
-        let replaced = replaced.unwrap_or_default();
         let mut event_id = [0; 16];
         platform.entropy(&mut event_id);
         let mut event = Event {
@@ -195,7 +213,7 @@ impl NewKey {
             ..Event::default()
         };
         event.set_fact(alarms::RULE, format!("{:?}", Rule::AdministratorCredentialsChanged));
-        event.set_fact("message", format!("a restore created the key {id} for {owner}{replaced}"));
+        event.set_fact("message", format!("a restore created the key {id} for {owner}"));
         let mut rows = OutboxRowBuilder::default();
         let event = event.encode_to_vec().into();
         rows.push(OutboxEvent { event, node: config.node, ..OutboxEvent::default() });

@@ -3,7 +3,6 @@
 use std::{
     collections::BTreeMap,
     io::{self, Read},
-    sync::Arc,
 };
 
 use bytes::Bytes;
@@ -11,7 +10,7 @@ use prost::Message as _;
 use tidegate_audit::{Block, DecodedBlock};
 use tidegate_authn::{ClusterKey, SealError};
 use tidegate_cluster::state_machine::{AnyGroupState, read_chunks};
-use tidegate_model::{Key, record::AccessKey, version::APPLY_VERSION};
+use tidegate_model::{DirectoryState, Key, version::APPLY_VERSION};
 use tidegate_replica::GroupId;
 
 use super::{
@@ -78,13 +77,8 @@ pub struct Backup {
     pub(super) images: BTreeMap<u32, GroupImage>,
     audit_coverage: Option<AuditCoverage>,
     audit_events: usize,
-}
-
-/// An access key in a backup.
-#[derive(Clone, Debug)]
-pub struct BackupAccessKey {
-    pub account: u64,
-    pub key: Arc<AccessKey>,
+    /// When a node last announced a public key for audit digests, by node and key.
+    digest_keys: BTreeMap<(u64, Vec<u8>), u64>,
 }
 
 /// A summary of a backup's entities.
@@ -95,7 +89,7 @@ pub struct BackupContents {
     pub roles: usize,
     /// Customer managed policies.
     pub policies: usize,
-    pub access_keys: Vec<BackupAccessKey>,
+    pub access_keys: usize,
     pub audit_events: usize,
     /// Access key secrets, MFA seeds and other sealed values.
     pub secrets: usize,
@@ -232,6 +226,7 @@ impl Backup {
                     for encoded in batch.blocks {
                         let block = open_block(encoded)?;
                         part.audit_events += block.index.ids.len();
+                        part.note_digest_keys(&block);
                         visit(block)?;
                     }
                 }
@@ -241,6 +236,24 @@ impl Backup {
             }
         }
         Ok(part)
+    }
+
+    fn note_digest_keys(&mut self, block: &DecodedBlock) {
+        for status in block.contents.statuses.iter().filter(|s| !s.public_key.is_empty()) {
+            let key = (block.block.node, status.public_key.to_vec());
+            let announced = self.digest_keys.entry(key).or_default();
+            *announced = block.block.sealed.max(*announced);
+        }
+    }
+
+    /// Returns the public keys with which the voters in the backup's `directory` sign digests.
+    /// Those of a cluster that this one was restored from are not among them.
+    pub fn digest_keys(&self, directory: &DirectoryState) -> Vec<&[u8]> {
+        let restored_at = directory.cluster().map_or(0, |cluster| cluster.restored_at);
+        let trusted = self.digest_keys.iter().filter(|((node, _), announced)| {
+            directory.is_trusted_voter(*node, GroupId::DIRECTORY) && **announced >= restored_at
+        });
+        trusted.map(|((_, key), _)| key.as_slice()).collect()
     }
 
     /// Adds another node's part.
@@ -260,6 +273,7 @@ impl Backup {
                 return Err(BackupError::MismatchedParts("the audit log appears twice".to_owned()));
             }
             self.audit_events = part.audit_events;
+            self.digest_keys = part.digest_keys;
         }
         for (group, image) in part.images {
             if self.images.insert(group, image).is_some() {
@@ -320,10 +334,8 @@ impl Backup {
                 }
             }
             let AnyGroupState::Accounts(state) = state else { continue };
-            for account in state.accounts() {
-                let (keys, account) = (account.all_access_keys().cloned(), account.id().as_u64());
-                contents.access_keys.extend(keys.map(|key| BackupAccessKey { account, key }));
-            }
+            contents.access_keys +=
+                state.accounts().map(|a| a.all_access_keys().len()).sum::<usize>();
             for secret in state.accounts().flat_map(|account| account.sealed_secrets()) {
                 contents.secrets += 1;
                 contents.unreadable_secrets +=

@@ -34,7 +34,9 @@ use tidegate_store::{
     init_data_directory,
 };
 
-use super::{AuditCoverage, Backup, BackupContents, BackupError, NewKey, read::GroupImage};
+use super::{
+    AuditCoverage, Backup, BackupError, Blocks, NewKey, blocks::Addition, read::GroupImage,
+};
 use crate::bootstrap::nodes;
 
 /// Records per write batch.
@@ -101,6 +103,8 @@ pub struct RestoreOptions {
     pub spares: BTreeMap<u64, Spare>,
     /// The access keys to add. Each raises an alarm.
     pub new_keys: Vec<NewKey>,
+    /// The blocks on access that was revoked after the backup.
+    pub blocks: Blocks,
 }
 
 impl Backup {
@@ -215,6 +219,28 @@ fn rewrite_directory(
     Ok(rewritten)
 }
 
+/// Adds those of `additions` to a Raft group's records whose accounts it contains.
+fn add_records(records: &mut Vec<Record>, additions: impl Iterator<Item = Addition>, dot: Dot) {
+    // A migration can leave a copy from an earlier placement epoch.
+    let mut accounts = BTreeMap::<u64, (u64, Stamp)>::new();
+    for record in records.iter() {
+        if let Some((epoch, Key::Account(id))) = Key::decode_at(&record.key)
+            && accounts.get(&id).is_none_or(|(newest, _)| *newest < epoch)
+        {
+            accounts.insert(id, (epoch, record.stamp));
+        }
+    }
+    let mut added = BTreeMap::new();
+    for Addition { account, key, value } in additions {
+        if let Some(&(epoch, stamp)) = accounts.get(&account) {
+            let key = key.encode_at(epoch);
+            added.insert(key.clone(), Record { key, value: Some(value), stamp, dot });
+        }
+    }
+    records.retain(|record| !added.contains_key(&record.key));
+    records.extend(added.into_values());
+}
+
 /// Writes one group's state and log for its only voter.
 async fn write_group(
     store: &NodeStore,
@@ -235,9 +261,8 @@ async fn write_group(
     let is_session =
         |key| matches!(key, Some((_, Key::Resource(_, ResourceKind::SignInSession, _))));
     records.retain(|record| record.value.is_some() && !is_session(Key::decode_at(&record.key)));
-    for key in &options.new_keys {
-        key.insert(&mut records, dot);
-    }
+    let new_keys = options.new_keys.iter().map(NewKey::addition);
+    add_records(&mut records, new_keys.chain(options.blocks.additions()), dot);
     let is_known =
         |candidate| candidate == origin || past.iter().any(|(past, _)| *past == candidate);
     if let Some(record) = records.iter().find(|record| !is_known(record.dot.origin)) {
@@ -303,7 +328,7 @@ pub async fn restore(
     mut backup: Backup,
     mut reader: impl Read + Seek,
     options: &RestoreOptions,
-) -> Result<(Backup, BackupContents), RestoreError> {
+) -> Result<(), RestoreError> {
     let platform = TokioPlatform::new();
     let key = read_keys(config)?;
     if config.audit.keep == Keep::Window {
@@ -333,10 +358,7 @@ pub async fn restore(
     for placement in directory.placements() {
         let image =
             images.remove(&placement.group).ok_or(BackupError::MissingGroup(placement.group))?;
-        let index = image.index;
         write_group(&store, config, options, placement, image, &cluster).await?;
-        // The caller reports each group's index.
-        backup.images.insert(placement.group, GroupImage { index, ..GroupImage::default() });
     }
     for key in &options.new_keys {
         store.engine().apply(&key.alarm(config, &platform))?;
@@ -351,7 +373,7 @@ pub async fn restore(
     audit_log.finish()?;
     store.committer().sync().await?;
     Untrusted::delete_mark(&*disk)?;
-    Ok((backup, contents))
+    Ok(())
 }
 
 #[cfg(test)]

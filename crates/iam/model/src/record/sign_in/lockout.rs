@@ -7,6 +7,8 @@
 const POOL_ATTEMPTS_MAX: u32 = 5;
 /// Milliseconds after its last failed attempt at which a pool resets.
 pub const LOCK_MILLIS: u64 = 30 * 60_000;
+/// The end of a lockout that lasts until the user is unlocked: the end of the year 9999.
+pub const UNTIL_UNLOCKED: u64 = 253_402_300_799_000;
 
 messages! {
     /// A user's failed sign-in attempts.
@@ -36,6 +38,12 @@ impl AttemptPool {
 }
 
 impl Lockout {
+    /// Returns a lockout of all devices that does not expire.
+    pub fn until_unlocked() -> Self {
+        let pool = || AttemptPool { count: POOL_ATTEMPTS_MAX, until: UNTIL_UNLOCKED };
+        Self { shared: pool(), reserved: pool() }
+    }
+
     /// Returns the number of unexpired failed attempts at `now`.
     pub fn failed_attempts(&self, now: u64) -> u32 {
         self.shared.used(now) + self.reserved.used(now)
