@@ -121,6 +121,17 @@ def test_renewal_changes_only_certificates(init, tmp_path):
     renewed.verify_directly_issued_by(certificate(tmp_path / "prod/safe/ca.pem"))
 
 
+def test_renewal_with_another_ca_replaces_the_keys(init, tmp_path):
+    # Both CAs have the same name.
+    init(*ONE_VOTER)
+    (tmp_path / "prod").rename(tmp_path / "other")
+    init(*ONE_VOTER)
+    before = snapshot(tmp_path / "prod")
+    init("--renew", "--ca-cert", "other/safe/ca.pem", "--ca-key", "other/safe/ca.key")
+    after = snapshot(tmp_path / "prod")
+    assert {name for name in after if before[name] != after[name]} == {"n1/node.pem", "n1/node.key"}
+
+
 def test_adding_needs_the_safe_and_never_reuses_an_id(init, tmp_path):
     init()
     (tmp_path / "prod/safe").rename(tmp_path / "safe")

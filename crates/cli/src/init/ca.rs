@@ -10,7 +10,9 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PublicKeyData, SanType, SerialNumber, string::Ia5String,
 };
-use x509_parser::{parse_x509_certificate, pem::Pem};
+use x509_parser::{
+    oid_registry::OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER, parse_x509_certificate, pem::Pem,
+};
 
 use super::topology::{Node, Topology};
 use crate::{BoxError, files::read};
@@ -47,6 +49,18 @@ pub(super) fn is_valid_for(pem: &str, margin: Duration) -> bool {
     let Some(Ok(pem)) = Pem::iter_from_buffer(pem.as_bytes()).next() else { return false };
     let remaining = pem.parse_x509().ok().and_then(|parsed| parsed.validity().time_to_expiration());
     remaining.is_some_and(|remaining| remaining.unsigned_abs() >= margin)
+}
+
+/// Returns whether two PEM certificates name the same CA and the same key of that CA.
+pub(super) fn have_same_issuer(first: &str, second: &str) -> bool {
+    let issuer = |text: &str| {
+        let pem = Pem::iter_from_buffer(text.as_bytes()).next()?.ok()?;
+        let certificate = pem.parse_x509().ok()?;
+        let key =
+            certificate.get_extension_unique(&OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER).ok()??;
+        Some((certificate.issuer().as_raw().to_vec(), key.value.to_vec()))
+    };
+    issuer(first).is_some_and(|first| issuer(second) == Some(first))
 }
 
 impl Ca {

@@ -194,34 +194,56 @@ impl Layout {
         Ok(node)
     }
 
-    /// Replaces the certificate of every node. A node keeps its key, so that only one file changes;
-    /// a node whose key is neither here nor known from its invitation gets a new one.
+    /// Replaces the certificate of every node. An invited node keeps its key, which only its
+    /// machine has. Any other gets a new key, unless [`Self::reissue`] can keep the old one.
     pub(crate) fn renew(&self, ca: &Ca) -> Result<Topology, BoxError> {
         let topology = self.topology()?;
-        let (mut new_keys, mut certificates) = (NewFiles::new(&self.dir), Vec::new());
+        let mut new_keys = NewFiles::new(&self.dir);
+        let mut replacements = Vec::new();
         for node in &topology.nodes {
-            let name = format!("n{}/node.key", node.id);
-            let path = self.path(&name);
-            if let Some(text) = &node.machine_key {
+            let certificate = if let Some(text) = &node.machine_key {
                 let key = invitation::MachineKey::parse(text)?.certificate_key()?;
-                certificates.push((node.id, ca.issue(&topology, node, &key)?));
-                continue;
-            }
-            let key = if fs::exists(&path)? {
-                KeyPair::from_pem(&read_in(&self.dir, &path)?)
-                    .map_err(|_| format!("`{}` is not a PEM private key", path.display()))?
+                ca.issue(&topology, node, &key)?
+            } else if let Some(certificate) = self.reissue(ca, &topology, node)? {
+                certificate
             } else {
                 let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-                new_keys.add(name, key.serialize_pem());
-                key
+                let name = format!("n{}/node.key", node.id);
+                if fs::exists(self.path(&name))? {
+                    replacements.push((name, key.serialize_pem()));
+                } else {
+                    new_keys.add(name, key.serialize_pem());
+                }
+                ca.issue(&topology, node, &key)?
             };
-            certificates.push((node.id, ca.issue(&topology, node, &key)?));
+            replacements.push((format!("n{}/node.pem", node.id), certificate));
         }
         new_keys.write()?;
-        for (id, certificate) in certificates {
-            replace(&self.dir, &format!("n{id}/node.pem"), &certificate)?;
+        for (name, text) in replacements {
+            replace(&self.dir, &name, &text)?;
         }
         Ok(topology)
+    }
+
+    /// Issues a certificate for a node's existing key, so that only one file changes. Returns
+    /// `None` if the key is not here, or if `ca` did not certify it before: a new CA must shut out
+    /// a thief of the old keys.
+    fn reissue(
+        &self,
+        ca: &Ca,
+        topology: &Topology,
+        node: &Node,
+    ) -> Result<Option<String>, BoxError> {
+        let key_path = self.path(format!("n{}/node.key", node.id));
+        let old_path = self.path(format!("n{}/node.pem", node.id));
+        if !fs::exists(&key_path)? || !fs::exists(&old_path)? {
+            return Ok(None);
+        }
+        let key = KeyPair::from_pem(&read_in(&self.dir, &key_path)?)
+            .map_err(|_| format!("`{}` is not a PEM private key", key_path.display()))?;
+        let certificate = ca.issue(topology, node, &key)?;
+        let is_same_ca = ca::have_same_issuer(&read_in(&self.dir, &old_path)?, &certificate);
+        Ok(is_same_ca.then_some(certificate))
     }
 
     /// Reads a profile without resolving its relative paths.
