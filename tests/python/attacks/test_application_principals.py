@@ -228,6 +228,19 @@ def test_repeated_key_cannot_hide_a_value(env, app):
         assert outcome_with_entries(app, user.arn, entries) == expected, entries
 
 
+def test_empty_list_hides_no_value(env, app):
+    user = env.user(
+        EVERYTHING,
+        deny("aws:CurrentTime", "2020-01-01", "shop:Order", "DateGreaterThan"),
+        deny("aws:MultiFactorAuthPresent", "false", "shop:Pay", "BoolIfExists"),
+    )
+    for action, key in (
+        ("shop:Order", "aws:CurrentTime"),
+        ("shop:Pay", "aws:MultiFactorAuthPresent"),
+    ):
+        assert outcome_with_entries(app, user.arn, [(key, [])], action=action) == EXPLICIT, key
+
+
 def test_decision_to_assume_a_role_drops_no_tag(env, app):
     denies = deny("aws:TagKeys", "admin", operator="ForAnyValue:StringEquals")
     user = env.user(EVERYTHING, denies, deny("aws:RequestTag/env", "prod"))
@@ -340,6 +353,16 @@ def test_supplied_policy_follows_the_account_rules(env, app):
     assert outcome(plain, "", resource_owner=OTHER, **foreign) == FORBIDDEN
 
 
+def test_supplied_policy_with_a_unique_id_ends_with_its_user(env, app):
+    name = env.unique("Ada")
+    user = env.as_root("CreateUser", UserName=name)["User"]
+    shared = policy_document({"Principal": {"AWS": user["UserId"]}, "Action": "*"})
+    assert outcome(app, user["Arn"], resource_policy=shared) == ALLOW
+    env.as_root("DeleteUser", UserName=name)
+    env.as_root("CreateUser", UserName=name)
+    assert outcome(app, user["Arn"], resource_policy=shared) == DENY
+
+
 def test_supplied_policy_never_replaces_records(env, app):
     eve, role, bucket = env.user(), create_role(env, EVERYTHING), "arn:aws:s3:::registered"
     _, account = env.member_account()
@@ -357,6 +380,9 @@ def test_supplied_policy_never_replaces_records(env, app):
         assert outcome(app, eve.arn, *request, resource_policy=public) == INVALID, request
         assert outcome(app, eve.arn, *request, resource_owner=account) == INVALID, request
     assert outcome(app, eve.arn, "s3:GetObject", f"{bucket}/k", resource_owner=ACCOUNT) == DENY
+    guarded = env.user(EVERYTHING, deny("aws:ResourceTag/env", "prod"))
+    tags, fields = [("aws:ResourceTag/env", ["dev", "prod"])], {"action": "s3:GetObject"}
+    assert outcome_with_entries(app, guarded.arn, tags, resource=bucket, **fields) == EXPLICIT
 
 
 def test_audit_log_names_the_subject_but_not_the_token(env, app, issuer):
