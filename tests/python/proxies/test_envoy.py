@@ -238,6 +238,17 @@ def test_session_policies_and_conditions_apply(cluster, iam, get, ada):
     assert status({"IpAddress": {"aws:SourceIp": "192.0.2.1"}}) == 403
 
 
+@pytest.mark.parametrize("key", ["aws:ResourceTag/class", "reports:Class"])
+def test_keys_that_only_the_upstream_knows_are_unknown(cluster, iam, get, key):
+    def status(*statements: dict) -> int:
+        return get("/fixed", token(cluster, create_user(iam, *statements, STS))).status
+
+    deny = READ | {"Effect": "Deny", "Condition": {"StringEquals": {key: "secret"}}}
+    assert status(READ, deny) == 403
+    assert status(READ, deny | {"Action": "reports:Write"}) == 200
+    assert status(READ | {"Condition": {"StringNotEquals": {key: "secret"}}}) == 403
+
+
 @pytest.mark.parametrize("listener", ["map", "raw", "appending"])
 def test_forwarding_headers_count_only_from_a_listed_peer(cluster, iam, get, listener):
     condition = {

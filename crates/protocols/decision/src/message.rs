@@ -22,6 +22,7 @@ pub fn to_request(request: pb::AuthorizationRequest) -> AuthorizationRequest {
         action: request.action,
         resource: request.resource,
         context: request.context.into_iter().map(|entry| (entry.key, entry.values)).collect(),
+        unknown_keys: None,
         subject: request.subject.map(|subject| ExternalSubject {
             id: subject.id,
             attributes: subject.attributes.into_iter().collect(),

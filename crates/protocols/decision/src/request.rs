@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidegate_authn::{ClusterKey, IdentityToken};
 use tidegate_policy::{
-    Budget, Context, SessionContext, Value,
+    Assumption, Budget, Context, SessionContext, UnknownKeys, Value,
     catalog::{ConditionKey, ServiceDefinitions, condition_key},
     global_keys,
 };
@@ -37,6 +37,9 @@ pub struct AuthorizationRequest {
     pub resource: String,
     /// Condition keys with their values.
     pub context: Vec<(String, Vec<String>)>,
+    /// The condition keys that a front end cannot determine. The request is allowed only if it
+    /// would be for any values.
+    pub unknown_keys: Option<Arc<UnknownKeys>>,
     /// A subject that the caller asserts, as a session of the role in `principal`.
     pub subject: Option<ExternalSubject>,
     /// An OIDC token that identifies the subject; empty if there is none.
@@ -93,6 +96,9 @@ impl AuthorizationRequest {
             if !is_subject && !hides_default {
                 context.add(name, typed_value(name, values)?);
             }
+        }
+        if let Some(unknown) = &self.unknown_keys {
+            context.set_unknown_keys(Arc::clone(unknown), Assumption::Worst);
         }
         let Self { principal, action, resource, .. } = self;
         Ok(tidegate_service::AuthorizationRequest {

@@ -3,11 +3,11 @@
 mod path;
 mod route;
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
 use tidegate_net::forwarded::{self, HttpProxies, UnknownClient};
-use tidegate_policy::global_keys;
+use tidegate_policy::{UnknownKeys, global_keys};
 use tidegate_service::{Caller, Reason};
 
 // Public so that they can be fuzzed.
@@ -110,9 +110,14 @@ pub async fn check(cx: &ClusterContext, request: &ClientRequest) -> Result<Verdi
     let Some(resource) = route.resource(&path).filter(|_| caller.account == route.account) else {
         return Ok(forbidden());
     };
-    let action = route.action.to_owned();
-    let request =
-        AuthorizationRequest { as_caller: true, action, resource, context, ..Default::default() };
+    let request = AuthorizationRequest {
+        as_caller: true,
+        action: route.action.to_owned(),
+        resource,
+        context,
+        unknown_keys: Some(Arc::new(unknown_keys(route.action, request.address))),
+        ..AuthorizationRequest::default()
+    };
     match decide(cx, &mut caller, request, &route.consistency).await {
         Ok((outcome, metadata)) if outcome.decision.is_allowed() => {
             Ok(Verdict::Allow { principal: caller.resolved.principal.arn.to_string(), metadata })
@@ -120,6 +125,22 @@ pub async fn check(cx: &ClusterContext, request: &ClientRequest) -> Result<Verdi
         Ok(_) => Ok(forbidden()),
         Err(error) => to_rejection(cx, error, forbidden()),
     }
+}
+
+/// Returns the keys that only the upstream knows: tags, and the keys of the action's service.
+/// Treating them as absent would disable a `Deny` on them.
+fn unknown_keys(action: &str, address: Option<IpAddr>) -> UnknownKeys {
+    let service = action.split_once(':').map_or(action, |(service, _)| service);
+    let mut undetermined = vec![
+        format!("{service}:*"),
+        format!("{}*", global_keys::REQUEST_TAG),
+        format!("{}*", global_keys::RESOURCE_TAG),
+        global_keys::TAG_KEYS.to_owned(),
+    ];
+    if address.is_none() {
+        undetermined.push(global_keys::SOURCE_IP.to_owned());
+    }
+    UnknownKeys { undetermined, inherited: Vec::new() }
 }
 
 fn authenticate(cx: &ClusterContext, token: &str, audience: &str) -> Result<Caller, ApiError> {
