@@ -127,7 +127,7 @@
     tidegate:OverrideDenials, tidegate:PutCorsConfiguration, tidegate:PutPublicAccessBlock,
     tidegate:PutResourcePolicy, tidegate:RecoverCluster, tidegate:RegisterNode,
     tidegate:ReleaseResource, tidegate:RemoveNode, tidegate:RemoveOrganizationMember,
-    tidegate:ResetGroupTime, tidegate:ResumeSinks, tidegate:RetireNode, tidegate:SetClock,
-    tidegate:SetControlMinimum, tidegate:SetIssuing, tidegate:SetQuota, tidegate:SetSpare,
-    tidegate:TransferLeader,
+    tidegate:ReopenAccount, tidegate:ResetGroupTime, tidegate:ResumeSinks, tidegate:RetireNode,
+    tidegate:SetClock, tidegate:SetControlMinimum, tidegate:SetIssuing, tidegate:SetQuota,
+    tidegate:SetSpare, tidegate:TransferLeader,
   ]

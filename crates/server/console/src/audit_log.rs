@@ -79,6 +79,7 @@ const ACCOUNT_EVENTS: &[&str] = &[
     "PutResourcePolicy",
     "ReleaseResource",
     "RemoveOrganizationMember",
+    "ReopenAccount",
     "SetQuota",
 ];
 

@@ -67,6 +67,11 @@ class Organization:
     def account(self) -> str:
         return self.account_request()["AccountId"]
 
+    def closed_account(self) -> str:
+        account = self.account()
+        self.do("CloseAccount", AccountId=account)
+        return account
+
     def policy(self, **changes) -> str:
         created = self.do("CreatePolicy", **self.new_policy() | changes)
         return created["Policy"]["PolicySummary"]["Id"]

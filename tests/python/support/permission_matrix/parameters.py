@@ -450,6 +450,7 @@ def only_grpc(e: Entities) -> dict:
             "organization_id": e.organization.id,
         },
         "AccountService/DeleteAccount": lambda: {"account_id": e.member_account()},
+        "AccountService/ReopenAccount": lambda: {"account_id": e.organization.closed_account()},
         "IamService/ImportHardwareToken": lambda: {
             "serial_number": "Gaht00000001",
             "base32_seed": "A" * 32,

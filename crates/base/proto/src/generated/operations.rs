@@ -73,6 +73,7 @@ pub enum DeclaredMethod {
     GetAccount,
     ListAccounts,
     DeleteAccount,
+    ReopenAccount,
     AddOrganizationMember,
     RemoveOrganizationMember,
     ListQuotas,
@@ -344,6 +345,9 @@ macro_rules! with_declaration {
     };
     (DeleteAccount, $callback:ident, $handler:path) => {
         $callback!("/tidegate.iam.v1.AccountService/DeleteAccount", "iam", unary $handler, Tidegate, DeleteAccount, Write)
+    };
+    (ReopenAccount, $callback:ident, $handler:path) => {
+        $callback!("/tidegate.iam.v1.AccountService/ReopenAccount", "iam", unary $handler, Tidegate, ReopenAccount, Write)
     };
     (AddOrganizationMember, $callback:ident, $handler:path) => {
         $callback!("/tidegate.iam.v1.AccountService/AddOrganizationMember", "iam", unary $handler, Tidegate, AddOrganizationMember, Write)
@@ -1058,6 +1062,17 @@ impl Operation for crate::iam::v1::ListAccountsRequest {
 impl Operation for crate::iam::v1::DeleteAccountRequest {
     const PATH: &str = "/tidegate.iam.v1.AccountService/DeleteAccount";
     type Response = crate::iam::v1::DeleteAccountResponse;
+    fn request_id(&mut self) -> Option<&mut String> {
+        Some(&mut self.request_id)
+    }
+    fn token(response: &Self::Response) -> Option<&str> {
+        Some(response.metadata.as_ref()?.token.as_str())
+    }
+}
+
+impl Operation for crate::iam::v1::ReopenAccountRequest {
+    const PATH: &str = "/tidegate.iam.v1.AccountService/ReopenAccount";
+    type Response = crate::iam::v1::ReopenAccountResponse;
     fn request_id(&mut self) -> Option<&mut String> {
         Some(&mut self.request_id)
     }

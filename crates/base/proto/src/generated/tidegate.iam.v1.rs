@@ -187,7 +187,7 @@ pub struct Account {
     /// Email address of the root user.
     #[prost(string, tag = "3")]
     pub email: ::prost::alloc::string::String,
-    /// `ACTIVE`, `PENDING` (being created) or `CLOSING` (being deleted).
+    /// `ACTIVE`, `PENDING` (being created), `CLOSED` (can be reopened) or `CLOSING` (being deleted).
     #[prost(string, tag = "4")]
     pub state: ::prost::alloc::string::String,
     /// The Raft group that stores the account.
@@ -529,6 +529,23 @@ pub struct DeleteAccountRequest {
 pub struct DeleteAccountResponse {
     /// Consistency token and revision. A node that has reached this token no longer authenticates the
     /// account's principals.
+    #[prost(message, optional, tag = "1")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Request message for `ReopenAccount`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReopenAccountRequest {
+    /// The 12-digit account ID.
+    #[prost(string, tag = "1")]
+    pub account_id: ::prost::alloc::string::String,
+    /// Idempotency key. Retries with the same key take effect only once.
+    #[prost(string, tag = "2")]
+    pub request_id: ::prost::alloc::string::String,
+}
+/// Response message for `ReopenAccount`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReopenAccountResponse {
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
@@ -2406,6 +2423,34 @@ pub mod account_service_client {
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new("tidegate.iam.v1.AccountService", "DeleteAccount"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reopens an account that its organization has closed in the last 90 days, with its credentials
+        /// and the buckets that it still has. Operators only.
+        pub async fn reopen_account(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReopenAccountRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReopenAccountResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.AccountService/ReopenAccount",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("tidegate.iam.v1.AccountService", "ReopenAccount"),
                 );
             self.inner.unary(req, path, codec).await
         }

@@ -28,8 +28,8 @@ pub enum ClaimState {
     /// The resource exists and can be accessed.
     Active = 2,
     /// The bucket's account was closed. Nobody can access the bucket or claim its name until an
-    /// operator reassigns or deletes it. While the account can be reopened, its other resources have
-    /// this state too.
+    /// operator reassigns or deletes it. While the account can be reopened, its other resources
+    /// have this state too.
     Orphaned = 3,
 }
 

@@ -205,6 +205,7 @@ handlers! {
     GetAccount => accounts::get;
     ListAccounts => accounts::list;
     DeleteAccount => accounts::delete;
+    ReopenAccount => accounts::reopen;
     AddOrganizationMember => organization_members::add;
     RemoveOrganizationMember => organization_members::remove;
     ListQuotas => quotas::list;

@@ -271,7 +271,7 @@ impl<'a> DirectoryContext<'a> {
         Ok(placement)
     }
 
-    /// Closes an account, but keeps it and the policies of its resources so that it can be reopened.
+    /// Closes an account, but keeps it and its resource policies so that it can be reopened.
     pub(super) fn suspend_account(&mut self, account: u64) -> ApplyResult {
         let placement = AccountPlacement {
             closing: true,

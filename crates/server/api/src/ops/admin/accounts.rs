@@ -6,7 +6,7 @@
 use tidegate_base::{AccountId, AccountIdError};
 use tidegate_model::{
     Command,
-    command::{CloseAccount, ReserveAccount},
+    command::{CloseAccount, ReopenAccount, ReserveAccount},
     ids,
     record::{AccessKey, AccessRole, AccountPlacement},
 };
@@ -150,6 +150,17 @@ pub(crate) async fn delete(
     let result = cx.commit_to_directory(&caller, close).await?;
     deletion(cx, id, &result).await?;
     Ok(pb::DeleteAccountResponse { metadata: wire::write_metadata(cx, &result)? })
+}
+
+pub(crate) async fn reopen(
+    cx: &Context,
+    request: pb::ReopenAccountRequest,
+) -> Result<pb::ReopenAccountResponse, ApiError> {
+    let id = parse_account_id(&request.account_id)?;
+    let caller = confirm_operator(cx, "tidegate:ReopenAccount", &cx.account_arn(id)).await?;
+    let reopen = Command::ReopenAccount(ReopenAccount { account: id.as_u64() });
+    let result = cx.commit_to_directory(&caller, reopen).await?;
+    Ok(pb::ReopenAccountResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
 /// Authorizes reading an account's settings. Only operators may read those of other accounts.
