@@ -98,6 +98,8 @@ fn repairs(state: &AccountState, reset: ResetTime, time: u64) -> Changes {
         let mut repaired = user.value.clone();
         if let Some(status) = &mut repaired.status {
             clamp(&mut status.enabled, limit);
+            clamp(&mut status.mfa_required_until, limit);
+            clamp(&mut status.service_until, limit);
             if let Some(disabled) = &mut status.disabled {
                 clamp(&mut disabled.time, limit);
             }
