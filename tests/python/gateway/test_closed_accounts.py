@@ -5,6 +5,7 @@ import json
 import pytest
 from botocore.exceptions import ClientError
 
+from support.callers import Connection
 from support.gateway import STORES, Tenant, on_stores, policy, unique
 
 
@@ -30,6 +31,10 @@ class Organization(Tenant):
 
     def close_member(self) -> None:
         self.api.close_account(AccountId=self.member_id)
+
+    def delete_member(self) -> None:
+        request = {"account_id": self.member_id}
+        Connection(self.cluster).operator.call_ok("AccountService/DeleteAccount", **request)
 
     def assert_at_limit(self) -> None:
         with pytest.raises(ClientError, match="closed accounts that still have buckets"):
@@ -70,6 +75,11 @@ def test_bucket_is_inaccessible_until_it_is_reassigned(gateway, tenant):
     assert reads() == {200}
     org.close_member()
     assert reads() == {"NoSuchBucket"}
+    operator(gateway, "account", "reopen", org.member_id)
+    assert reads() == {200}
+    org.close_member()
+    org.delete_member()
+    assert reads() == {"NoSuchBucket"}
     assert gateway.request(org.member, "GET", path).status in (400, 403)
     assert send(gateway, org.root, "PUT", f"/{bucket}") == "BucketAlreadyExists"
     assert send(gateway, org.root, "DELETE", f"/{bucket}") == "NoSuchBucket"
@@ -104,7 +114,7 @@ def test_operator_deletes_a_bucket_with_its_contents(gateway):
     delete = ("gateway", "delete", bucket)
     assert "not a bucket of a closed account" in operator(gateway, *delete, "--force", code=1)
 
-    org.close_member()
+    org.delete_member()
     operator(gateway, *delete, "--force", "--dry-run", code=64)
     output = operator(gateway, *delete, empty, code=1)
     assert f"{bucket}: skipped, not empty" in output

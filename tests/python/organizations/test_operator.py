@@ -138,6 +138,28 @@ def test_closing_a_member_raises_an_alarm(cluster, manager):
     wait_for_alarm(cluster, manager.id, MEMBERSHIP, f"{manager.admin.arn} closed account {member}")
 
 
+def test_a_closed_member_stays_listed_and_can_be_reopened(cluster, manager):
+    def status() -> tuple[str, str]:
+        found = manager.api.describe_account(AccountId=member)["Account"]
+        return found["Status"], found["State"]
+
+    member = create_account(manager.api)["AccountId"]
+    iam = manager.member_iam(member)
+    iam.create_user(UserName="ada")
+    manager.api.close_account(AccountId=member)
+    assert status() == ("SUSPENDED", "CLOSED")
+    assert run(cluster, "account", "get", member)["account"]["state"] == "CLOSED"
+    with pytest.raises(ClientError, match="InvalidClientTokenId"):
+        iam.list_users()
+    with pytest.raises(ClientError, match="AccessDenied"):
+        manager.member_iam(member)
+
+    run(cluster, "account", "reopen", member)
+    assert status() == ("ACTIVE", "ACTIVE")
+    assert manager.member_iam(member).get_user(UserName="ada")["User"]["UserName"] == "ada"
+    cluster.tidegate("account", "reopen", member, code=1)
+
+
 def test_rejected_membership_changes(cluster, manager):
     other, alone = Manager(cluster), Tenant(cluster)
     member = create_account(manager.api)["AccountId"]

@@ -68,6 +68,8 @@ verbs! {
         ] NO_LIST;
     "account" "delete" "Delete an account and everything in it but its buckets (operators only)"
         Account/DeleteAccount [ACCOUNT, YES] NO_LIST;
+    "account" "reopen" "Reopen an account that its organization has closed (operators only)"
+        Account/ReopenAccount [ACCOUNT] NO_LIST;
     "account" "get" "Show an account"
         Account/GetAccount [ACCOUNT] NO_LIST;
     "account" "list" "List accounts (operators only)"
