@@ -10,6 +10,8 @@ pub struct ProviderClaims {
     /// The start of every key, in lowercase.
     prefix: String,
     unknown: Vec<String>,
+    /// Whether `tidegate:Subject` is unknown, because it could stand for another provider's user.
+    pub(crate) is_subject_shared: bool,
 }
 
 impl ProviderClaims {
@@ -23,7 +25,14 @@ impl ProviderClaims {
     /// Describes the claims of the provider with the ARN `provider`. `unknown` has the names of
     /// those that it asserted and the session did not store, without the [prefix](Self::prefix).
     pub fn new(provider: &str, unknown: &[String]) -> Self {
-        Self { prefix: Self::prefix(provider).to_ascii_lowercase(), unknown: unknown.to_vec() }
+        let prefix = Self::prefix(provider).to_ascii_lowercase();
+        Self { prefix, unknown: unknown.to_vec(), is_subject_shared: false }
+    }
+
+    /// Makes `tidegate:Subject` unknown, for a role whose other providers can assert the same one.
+    #[must_use]
+    pub fn with_shared_subject(self) -> Self {
+        Self { is_subject_shared: true, ..self }
     }
 
     /// Returns the start of the condition keys of the provider with the ARN `provider`.

@@ -6,7 +6,7 @@ use tidegate_base::ArnRef;
 
 use crate::{
     AccountId, Action, Budget, Context, Organization, Principal, ProviderClaims,
-    catalog::ServiceDefinitions, key::Key,
+    catalog::ServiceDefinitions, key::Key, template::is_subject,
 };
 
 /// An authorization request: every input to a decision except the policies.
@@ -136,9 +136,9 @@ impl<'a> Request<'a> {
 
     /// Returns `true` if `key` is a claim that the provider asserted and the session did not store.
     pub(crate) fn is_unknown_claim(&self, key: &Key) -> bool {
-        let Key::Context(key) = key else { return false };
         let Some(session) = &self.principal.session else { return false };
         let Some(claims) = session.provider_claims() else { return false };
+        let Key::Context(key) = key else { return claims.is_subject_shared && is_subject(key) };
         let Some(name) = claims.name(key) else { return false };
         self.budget.spend(claims.unknown().len());
         let matches =

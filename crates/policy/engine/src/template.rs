@@ -6,7 +6,7 @@ use std::borrow::Cow;
 
 use smallvec::SmallVec;
 
-pub(crate) use self::subject::SubjectDelimiters;
+pub(crate) use self::subject::{SubjectDelimiters, is_subject};
 use crate::{
     Request,
     injected_bugs::{Bug, bug},

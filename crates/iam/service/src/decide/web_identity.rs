@@ -6,7 +6,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use tidegate_authn::{FederatedIdentity, IdentityToken, JwkSet, OidcError};
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{AccountState, CallerRef, ResolvedCaller, ResourceKind, command::caller_kind};
-use tidegate_policy::{Budget, PrincipalKind, SessionContext};
+use tidegate_policy::{
+    Budget, Principal, PrincipalKind, ProviderClaims, SessionContext, StatementEffect,
+};
 
 use super::{Veto, asserted::role_session, invalid};
 use crate::{
@@ -134,7 +136,8 @@ fn session(
     }
     // The session begins with the token, so that revoking the role's sessions covers it.
     let issued = web.token.issued_at().map_or(0, |time| time.0.min(now.0));
-    let session = to_session(state, role, &name, &assertion, UnixMillis(issued));
+    let is_shared = trusts_other_provider(state, &record.value.name, &provider, budget);
+    let session = to_session(state, role, &name, &assertion, UnixMillis(issued), is_shared);
     let credentials = CallerRef {
         kind: caller_kind::SESSION,
         account: caller.account.as_u64(),
@@ -149,18 +152,44 @@ fn session(
     Ok((session, veto))
 }
 
+/// Returns `true` if the role may trust an OIDC provider besides `provider`. A `sub` is unique only
+/// within its issuer, so it then does not identify a user of the role.
+fn trusts_other_provider(
+    state: &AccountState,
+    role: &str,
+    provider: &str,
+    budget: Budget<'_>,
+) -> bool {
+    let Some(trust) = state.trust(role) else { return true };
+    let kind = ResourceKind::OidcProvider;
+    let arns = state.resources(kind).map(|found| kind.arn(state, "", &found.value.name));
+    arns.filter(|arn| arn != provider).any(|arn| {
+        let other = Principal::federated(&arn);
+        budget.spend(trust.statements().len() * arn.len());
+        trust.statements().iter().any(|statement| {
+            statement.effect == StatementEffect::Allow
+                && statement.match_principal(&other, false).is_some()
+        })
+    })
+}
+
 fn to_session(
     state: &AccountState,
     role: &ResolvedCaller,
     name: &str,
     assertion: &ProviderAssertion<'_>,
     issued: UnixMillis,
+    is_subject_shared: bool,
 ) -> ResolvedCaller {
     let identity = assertion.identity;
     let federation = to_log_record(session_federation(state, assertion));
     let mut context = federation.add_claims(SessionContext::new(issued));
     if let Some(source) = &identity.source_identity {
         context = context.with_source_identity(source);
+    }
+    if is_subject_shared {
+        let claims = context.provider_claims().cloned().map(ProviderClaims::with_shared_subject);
+        context = context.with_provider_claims(claims);
     }
     let context = context.with_claim(SessionContext::SUBJECT_KEY, identity.subject.as_str());
     // The trust policy has allowed `sts:TagSession`, so the token's tags replace the role's.

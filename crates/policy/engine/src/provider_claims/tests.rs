@@ -18,10 +18,15 @@ fn is_allowed(statements: &str, unknown: &str) -> bool {
     let policy = Arc::new(CompiledPolicy::compile(PolicySource::Session(0), &document));
     let set = PolicySet { identity: vec![policy], ..PolicySet::default() };
     let provider = "arn:aws:iam::123456789012:oidc-provider/IdP.test";
+    let mut claims = ProviderClaims::new(provider, &[unknown.to_owned()]);
+    if unknown == SessionContext::SUBJECT_KEY {
+        claims = claims.with_shared_subject();
+    }
     let session = SessionContext::default()
+        .with_claim(SessionContext::SUBJECT_KEY, "ada")
         .with_claim("idp.test:sub", "ada")
         .with_claim("idp.test:amr", vec!["pwd".to_owned(), "sms".to_owned()])
-        .with_provider_claims(Some(ProviderClaims::new(provider, &[unknown.to_owned()])));
+        .with_provider_claims(Some(claims));
     let account = "123456789012".parse().unwrap();
     let principal = Principal::role_session(account, "/", "r", "AROA1", "s").with_session(session);
     let action = Action::parse("docs:Get").unwrap();
@@ -58,6 +63,10 @@ fn a_claim_satisfies_no_allow_and_lifts_no_deny_unless_it_is_tested_whole() {
         ("groups", "Null", "idp.test:roles", "true", yes),
         ("*", "ForAnyValue:StringEquals", "idp.test:roles", "banned", unknown),
         ("*", "StringEquals", "idp.test:sub", "ada", yes),
+        ("*", "StringEquals", "tidegate:Subject", "ada", yes),
+        ("tidegate:Subject", "StringEquals", "tidegate:Subject", "ada", unknown),
+        ("tidegate:Subject", "StringNotEquals", "idp.test:sub", "${tidegate:Subject}", unknown),
+        ("tidegate:Subject", "StringEquals", "idp.test:sub", "ada", yes),
         ("*", "StringEquals", "other.test:roles", "banned", no),
         ("groups", "StringEquals", "idp.test:amr", "sms", unknown),
         ("groups", "StringEquals", "idp.test:amr", "otp", no),

@@ -64,7 +64,7 @@ impl SubjectDelimiters {
     }
 }
 
-fn is_subject(key: &Key) -> bool {
+pub(crate) fn is_subject(key: &Key) -> bool {
     matches!(key, Key::Session(name) if global_keys::is(name, global_keys::TIDEGATE_SUBJECT))
 }
 
