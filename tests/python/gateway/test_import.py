@@ -403,6 +403,40 @@ def test_repeating_an_import_restores_no_access(minio, imported):
     assert attached["AttachedPolicies"] == []
 
 
+def test_repeating_an_import_brings_back_no_deleted_user(minio, imported):
+    iam, (gone, new, group) = (
+        minio.tenant.iam,
+        map(unique, ("deleted_after_import", "new", "group")),
+    )
+    user = {"secretKey": "one-secret", "status": "enabled"}
+    groups = {group: {"status": "enabled", "members": [gone]}}
+    minio.run(export=rewrite(minio, users={gone: user}, groups=groups))
+    iam.delete_access_key(UserName=gone, AccessKeyId=gone)
+    iam.remove_user_from_group(GroupName=group, UserName=gone)
+    iam.delete_user(UserName=gone)
+    iam.delete_group(GroupName=group)
+    lines = minio.run(export=rewrite(minio, users={gone: user, new: user}, groups=groups))
+    assert f"user {gone}: left out, it was deleted or renamed after its import" in lines
+    assert f"group {group}: left out, the import is repeated, and no new user needs it" in lines
+    assert {gone, new} & {found["UserName"] for found in iam.list_users()["Users"]} == {new}
+
+
+def test_repeating_an_import_brings_back_no_deleted_bucket_policy(minio, imported):
+    bucket, export = unique("public"), rewrite(minio)
+    minio.tool("mc", "mb", f"m/{bucket}")
+    minio.store.put(bucket, "a", b"")
+    minio.tool("mc", "anonymous", "set", "download", f"m/{bucket}")
+    assert f"policy of bucket {bucket}: imported" in minio.run("--allow-public", export=export)
+    s3 = minio.gateway.client("s3", minio.tenant.root)
+    s3.delete_bucket_policy(Bucket=bucket)
+    settings = "BlockPublicAcls IgnorePublicAcls BlockPublicPolicy RestrictPublicBuckets"
+    blocked = dict.fromkeys(settings.split(), True)
+    s3.put_public_access_block(Bucket=bucket, PublicAccessBlockConfiguration=blocked)
+    lines = minio.run("--allow-public", export=export)
+    assert f"policy of bucket {bucket}: left out, the bucket's policy was deleted" in lines
+    assert not is_allowed(minio.gateway, None, "GET", f"/{bucket}/a")
+
+
 def rewrite(move: Move, **files: dict) -> pathlib.Path:
     """Returns an export that has only these files' entities."""
     path = move.store.folder / f"{unique('export')}.zip"

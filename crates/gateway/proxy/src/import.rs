@@ -1,7 +1,8 @@
 //! Creates the users, groups and policies of an import plan in an account.
 //!
-//! An import can be repeated, and changes nothing that it did not create. A user has a temporary
-//! path until it is complete, and receives its key only after all of its restrictions.
+//! An import can be repeated. It changes nothing that it did not create, and does not bring back
+//! what was deleted since. A user has a temporary path until it is complete, and receives its key
+//! only after all of its restrictions.
 
 pub(crate) mod requests;
 
@@ -87,6 +88,35 @@ fn service_accounts(step: &Step) -> impl Iterator<Item = &AccessKey> {
     })
 }
 
+/// Returns the policies, groups and users of a plan that an earlier import has dealt with.
+///
+/// A key's ID stays reserved after its deletion, which identifies the users. Policies and groups
+/// precede all users, so they are settled too, unless a new user needs them.
+fn settled_items(plan: &Plan, reserved_keys: &BTreeSet<String>) -> BTreeSet<Item> {
+    let has_reserved_key = |step: &Step| {
+        step.changes.iter().any(|change| {
+            matches!(change, Change::CreateAccessKey(key)
+                if key.service_account.is_none() && reserved_keys.contains(&key.id))
+        })
+    };
+    let is_repeated = plan.steps().into_iter().any(has_reserved_key);
+    let mut settled = BTreeSet::new();
+    let mut needed = BTreeSet::new();
+    for step in plan.steps().into_iter().rev() {
+        let Some((item, _)) = step.items().next() else { continue };
+        let is_settled = match item {
+            Item::Entity(Entity::User(_)) => has_reserved_key(step),
+            _ => is_repeated && !needed.contains(item),
+        };
+        if is_settled {
+            settled.insert(item.clone());
+        } else {
+            needed.extend(step.items().flat_map(|(item, _)| item.parents()));
+        }
+    }
+    settled
+}
+
 fn timestamp(date: UnixMillis) -> prost_types::Timestamp {
     prost_types::Timestamp { seconds: (date.0 / 1000).cast_signed(), nanos: 0 }
 }
@@ -137,12 +167,13 @@ impl<'a> Importer<'a> {
         plan: &Plan,
         mut report: impl FnMut(&str, Outcome),
     ) -> Result<(), ImportError> {
+        let settled = settled_items(plan, &self.reserved_keys().await?);
         let mut skipped = BTreeMap::<Item, &str>::new();
         // The first item of each step is its policy, group or user.
         for step in plan.steps() {
             let dependencies: Vec<_> = step.items().flat_map(|(item, _)| item.parents()).collect();
             let missing = dependencies.iter().find_map(|item| skipped.get(item).copied());
-            let result = self.step(step, missing).await;
+            let result = self.step(step, missing, &settled).await;
             let outcome = result.or_else(|error| rejection(error).map(Outcome::Skipped))?;
             if let (Outcome::Skipped(_), Some((item, _))) = (&outcome, step.items().next()) {
                 skipped.insert(item.clone(), step.subject.as_str());
@@ -166,6 +197,15 @@ impl<'a> Importer<'a> {
         Ok(())
     }
 
+    async fn reserved_keys(&self) -> Result<BTreeSet<String>, CallError> {
+        let request = pb::GetAccountRequest {
+            account_id: self.account.clone(),
+            consistency: Some(STRONG),
+            include_imported_keys: true,
+        };
+        Ok(self.operator.nodes.read(&request).await?.imported_access_key_ids.into_iter().collect())
+    }
+
     async fn has_key(&self, key: &AccessKey) -> Result<bool, CallError> {
         // The largest page contains all of a user's keys.
         let request = pb::ListAccessKeysRequest {
@@ -179,7 +219,12 @@ impl<'a> Importer<'a> {
     }
 
     /// Applies one step. `missing` is the subject of a skipped step that this one depends on.
-    async fn step(&self, step: &Step, missing: Option<&str>) -> Result<Outcome, CallError> {
+    async fn step(
+        &self,
+        step: &Step,
+        missing: Option<&str>,
+        settled: &BTreeSet<Item>,
+    ) -> Result<Outcome, CallError> {
         let skip = |reason: &str| Ok(Outcome::Skipped(reason.to_owned()));
         let writes: Option<Vec<_>> = step.changes.iter().map(|change| self.write(change)).collect();
         let (Some(writes), Some(Change::Create(item, content))) = (writes, step.changes.first())
@@ -203,6 +248,14 @@ impl<'a> Importer<'a> {
                 return skip("the account has a different one with this name");
             }
             (_, Some(subject)) => return skip(&format!("its {subject} is not imported")),
+            (Existing::Part, None) if matches!(item, Item::Entity(Entity::User(_))) => {}
+            (_, None) if settled.contains(item) => {
+                let reason = match item {
+                    Item::Entity(Entity::User(_)) => "it was deleted or renamed after its import",
+                    _ => "the import is repeated, and no new user needs it",
+                };
+                return Ok(Outcome::LeftOut(reason.to_owned()));
+            }
             (_, None) => {}
         }
         if !self.is_dry_run {

@@ -259,7 +259,7 @@ async fn authorization_requests(checker: &mut Checker) {
         .await;
     let unknown = (Code::NotFound, "ACCOUNT_NOT_FOUND", true, "999999999999");
     let account_id = "999999999999".to_owned();
-    let get = GetAccountRequest { account_id, consistency: None };
+    let get = GetAccountRequest { account_id, ..Default::default() };
     checker.check_signed("an unknown account", (GET_ACCOUNT, get), unknown).await;
     let token = |t: &str| Some(Mode::AtLeastAsFresh(AtLeastAsFresh { tokens: vec![t.to_owned()] }));
     let forged = (Code::InvalidArgument, "INVALID_TOKEN", false, "token");

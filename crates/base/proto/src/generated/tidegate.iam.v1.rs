@@ -457,6 +457,9 @@ pub struct GetAccountRequest {
     /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "2")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
+    /// Also return `imported_access_key_ids`.
+    #[prost(bool, tag = "3")]
+    pub include_imported_keys: bool,
 }
 /// Response message for `GetAccount`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -472,6 +475,11 @@ pub struct GetAccountResponse {
     /// The account's use of its share of the audit log.
     #[prost(message, optional, tag = "3")]
     pub audit_share: ::core::option::Option<AuditShare>,
+    /// If requested, the IDs that imports have reserved for the account, even those of deleted keys.
+    #[prost(string, repeated, tag = "4")]
+    pub imported_access_key_ids: ::prost::alloc::vec::Vec<
+        ::prost::alloc::string::String,
+    >,
 }
 /// An account's share of the audit log, as stored on the node that responds.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -323,6 +323,9 @@ pub struct Resource {
     /// True while the bucket must get no new objects, because it is being deleted.
     #[prost(bool, tag = "13")]
     pub uploads_suspended: bool,
+    /// True if a policy has been deleted from this registration, at apply version 3 or later.
+    #[prost(bool, tag = "20")]
+    pub has_deleted_policy: bool,
 }
 /// A bucket's Block Public Access settings. All are set for a new bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

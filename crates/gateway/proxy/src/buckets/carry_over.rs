@@ -27,6 +27,14 @@ const STORE_SETTINGS: [(&str, &str, &str); 2] = [
     ),
 ];
 
+/// The Block Public Access settings of a bucket whose public policy was imported.
+const UNBLOCKED: pb::PublicAccessBlock = pb::PublicAccessBlock {
+    block_public_acls: true,
+    ignore_public_acls: true,
+    block_public_policy: false,
+    restrict_public_buckets: false,
+};
+
 /// Access that the store itself grants to a bucket, and that a gateway does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreAccess {
@@ -49,6 +57,8 @@ pub enum PolicyOutcome {
     Withheld,
     /// The bucket already has a policy in the registry.
     Kept,
+    /// The bucket has had a policy in the registry, and it was deleted.
+    Deleted,
     /// The store's access cannot be imported, for this reason.
     Rejected(String),
 }
@@ -138,6 +148,13 @@ impl Adopter {
         let outcome = match translation.document {
             _ if !resource.policy.is_empty() => PolicyOutcome::Kept,
             None => PolicyOutcome::Private,
+            // Before apply version 3, only an earlier import's settings show that.
+            Some(_)
+                if resource.has_deleted_policy
+                    || resource.public_access_block == Some(UNBLOCKED) =>
+            {
+                PolicyOutcome::Deleted
+            }
             Some(_) if !allow_public => PolicyOutcome::Withheld,
             Some(policy) => {
                 let request = pb::PutResourcePolicyRequest {
@@ -167,17 +184,11 @@ impl Adopter {
         if is_dry_run {
             return Ok(());
         }
-        let block = pb::PublicAccessBlock {
-            block_public_acls: true,
-            ignore_public_acls: true,
-            block_public_policy: false,
-            restrict_public_buckets: false,
-        };
         let unblock = pb::PutPublicAccessBlockRequest {
             arn: request.arn.clone(),
             account_id: request.account_id.clone(),
             claim_id: request.claim_id.clone(),
-            public_access_block: Some(block),
+            public_access_block: Some(UNBLOCKED),
             ..Default::default()
         };
         self.nodes.write(unblock).await?;

@@ -70,6 +70,9 @@ messages! {
         restored_at: u64 = (uint64, tag = "11");
         /// Time until which a bucket gets no new objects because it is being deleted, or 0.
         suspended_until: u64 = (uint64, tag = "12");
+        /// `true` if a policy has been deleted, which an import must not bring back. It is set from
+        /// apply version 3.
+        has_deleted_policy: bool = (bool, tag = "20");
     }
 
     /// The location of a bucket.

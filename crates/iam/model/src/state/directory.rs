@@ -301,7 +301,7 @@ impl DirectoryState {
     }
 
     /// Returns the IDs that an account has reserved, in order.
-    pub(crate) fn keys_of(&self, account: u64) -> impl Iterator<Item = &str> {
+    pub fn keys_of(&self, account: u64) -> impl Iterator<Item = &str> {
         self.reserved_keys.iter().filter(move |(_, owner)| **owner == account).map(|(id, _)| &**id)
     }
 

@@ -491,6 +491,7 @@ fn to_resource(record: &Registration, now: UnixMillis) -> pb::Resource {
         policy: String::new(),
         cors_configuration: String::new(),
         is_public: record.is_public(),
+        has_deleted_policy: record.has_deleted_policy,
         public_access_block: record.public_access_block.map(|block| pb::PublicAccessBlock {
             block_public_acls: block.block_public_acls,
             ignore_public_acls: block.ignore_public_acls,

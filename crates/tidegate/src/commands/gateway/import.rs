@@ -127,6 +127,9 @@ async fn import_bucket(
         PolicyOutcome::Kept => {
             progress.add(policy, Outcome::LeftOut("the bucket already has a policy".to_owned()));
         }
+        PolicyOutcome::Deleted => {
+            progress.add(policy, Outcome::LeftOut("the bucket's policy was deleted".to_owned()));
+        }
         PolicyOutcome::Rejected(reason) => progress.add(policy, Outcome::Skipped(reason)),
     }
     for note in notes {

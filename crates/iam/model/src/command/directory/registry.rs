@@ -12,6 +12,7 @@ use crate::{
         CORS_BYTES_MAX, ClaimState, POLICY_BYTES_MAX, PublicAccessBlock, RESOURCES_MAX,
         Registration, ResourcePolicy, SUSPENSION_MILLIS, StoreBinding, arn::ResourceArn,
     },
+    record::version::SAFE_DEFAULTS_VERSION,
     state::authors,
     validate,
 };
@@ -165,6 +166,7 @@ fn new_claim(time: u64, arn: &ResourceArn<'_>, c: &ChangeRegistration) -> Regist
         cors_configuration: String::new(),
         binding: None,
         restored_at: 0,
+        has_deleted_policy: false,
         suspended_until: 0,
     }
 }
@@ -376,7 +378,10 @@ impl DirectoryContext<'_> {
         policy: &ResourcePolicy,
     ) -> Result<Registration, Rejection> {
         if policy.document.is_empty() {
-            return Ok(Registration { policy: None, ..record });
+            let is_recorded = self.directory.version() >= SAFE_DEFAULTS_VERSION;
+            let has_deleted_policy =
+                record.has_deleted_policy || (is_recorded && record.policy.is_some());
+            return Ok(Registration { policy: None, has_deleted_policy, ..record });
         }
         check_resource_policy(arn, &policy.document)?;
         if policy.is_public && record.public_access_block.is_some_and(|b| b.block_public_policy) {

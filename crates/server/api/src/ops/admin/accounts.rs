@@ -113,7 +113,12 @@ pub(crate) async fn get(
         limit_bytes: share.limit_bytes,
         unknown: false,
     });
+    let mut imported_access_key_ids = Vec::new();
+    if request.include_imported_keys {
+        imported_access_key_ids.extend(view.directory.keys_of(id.as_u64()).map(str::to_owned));
+    }
     Ok(pb::GetAccountResponse {
+        imported_access_key_ids,
         audit_share: Some(share),
         account: Some(describe(&view, placement)),
         consistency_metadata: wire::read_metadata(cx)?,

@@ -18,7 +18,7 @@ use crate::{
 
 pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let request =
-        pb::GetAccountRequest { account_id: ctx.query("name").to_owned(), consistency: None };
+        pb::GetAccountRequest { account_id: ctx.query("name").to_owned(), ..Default::default() };
     let response: pb::GetAccountResponse =
         ctx.grpc(&format!("{SERVICE}/GetAccount"), &request).await?;
     let account = response.account.ok_or_else(decode_error)?;
