@@ -143,6 +143,19 @@ where
     H: Fn(HttpRequest) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = HttpResponse> + Send,
 {
+    let listener: Box<dyn Listener> = match hops {
+        Some(hops) => Box::new(HopLimited(listener, hops)),
+        None => Box::new(listener),
+    };
+    serve_on(listener, handler).await;
+}
+
+/// Like [`serve`], on any listener.
+pub async fn serve_on<H, F>(listener: Box<dyn Listener>, handler: H)
+where
+    H: Fn(HttpRequest) -> F + Clone + Send + Sync + 'static,
+    F: Future<Output = HttpResponse> + Send,
+{
     let mut server = Server::new(Versions::Http1, move |request, peer| {
         let handler = handler.clone();
         async move {
@@ -157,9 +170,5 @@ where
         }
     });
     server.protocols.http1().header_read_timeout(HEADER_TIMEOUT);
-    let listener: Box<dyn Listener> = match hops {
-        Some(hops) => Box::new(HopLimited(listener, hops)),
-        None => Box::new(listener),
-    };
     server.serve(Acceptor::plain(listener, CONNECTIONS_MAX)).await;
 }

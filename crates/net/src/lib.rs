@@ -5,7 +5,7 @@
 //!
 //! | area | modules |
 //! |---|---|
-//! | runtime | [`platform`], [`blocking`], [`held_ports`], [`dual_stack`] |
+//! | runtime | [`platform`], [`blocking`], [`held_ports`], [`dual_stack`], [`local_user`] |
 //! | inbound | [`connection`], [`http_server`], [`tls`], [`proxy_protocol`], [`forwarded`] |
 //! | outbound | [`egress`], [`http_client`], [`fault_injection`] |
 //! | limits | [`budget`], [`slot`], [`fair_limiter`] |
@@ -31,6 +31,7 @@ pub mod held_ports;
 pub mod http_client;
 pub mod http_server;
 mod linger;
+pub mod local_user;
 pub mod log_throttle;
 mod meter;
 pub mod platform;

@@ -18,7 +18,10 @@ use tokio::{
     net::TcpListener,
 };
 
-use crate::held_ports::{self, Lease};
+use crate::{
+    held_ports::{self, Lease},
+    local_user,
+};
 
 /// A boxed future, as returned by this module's dyn-compatible traits.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -153,8 +156,33 @@ impl Listener for TcpListener {
     }
 }
 
+/// A loopback listener that serves only this process's user and root.
+#[derive(Debug)]
+pub struct OwnUser(pub TcpListener);
+
+impl Listener for OwnUser {
+    fn accept(&mut self) -> AcceptFuture<'_> {
+        accept_own_user(&self.0)
+    }
+
+    fn local_address(&self) -> String {
+        self.0.local_address()
+    }
+}
+
+fn accept_own_user(listener: &TcpListener) -> AcceptFuture<'_> {
+    Box::pin(async move {
+        let (stream, from) = local_user::accept(listener).await?;
+        stream.set_nodelay(true)?;
+        Ok((Box::new(stream) as BoxedIo, from.ip().to_canonical()))
+    })
+}
+
 impl Listener for Lease {
     fn accept(&mut self) -> AcceptFuture<'_> {
+        if local_user::is_required() {
+            return accept_own_user(&self.0);
+        }
         Listener::accept(&mut self.0)
     }
 

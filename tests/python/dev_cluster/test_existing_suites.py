@@ -262,3 +262,18 @@ def test_region_is_kept(run):
 def test_well_known_keys_stay_on_this_machine(run, option):
     output = run("--as=role/app", option, "--", "true", code=64)
     assert "loopback" in output or "cannot be used with" in output
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to run a client as another user")
+def test_other_users_of_the_machine_are_not_served(run):
+    script = """
+        call() {
+            "$@" -qsko /dev/null -w '%{http_code} ' --noproxy '*' --user testing:testing \\
+                --aws-sigv4 aws:amz:us-east-1:sts -d 'Action=GetCallerIdentity&Version=2011-06-15' $url
+        }
+        for url in $AWS_ENDPOINT_URL $AWS_ENDPOINT_URL_STS $TEST_SERVER_MODE_ENDPOINT; do
+            statuses=$statuses$(call curl)$(call setpriv --reuid=nobody curl)
+        done
+        echo "[$statuses]"
+    """
+    assert "[200 000 200 000 200 000 ]" in run("--as=role/app", "--", "sh", "-c", script)

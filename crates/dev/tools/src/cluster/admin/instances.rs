@@ -13,6 +13,7 @@ use tidegate_cli::{
 };
 use tidegate_mock_protocol::role_aliases::Instance;
 use tidegate_model::resource::EC2;
+use tidegate_net::platform::OwnUser;
 use tidegate_node::AssumeRoleAsService;
 use tokio::{net::TcpListener, sync::Mutex, task::JoinSet};
 
@@ -106,5 +107,6 @@ async fn serve(listener: TcpListener, cluster: Weak<Mutex<DevCluster>>, instance
             respond(found.map_or_else(CredentialState::Denied, CredentialState::Available))
         }
     };
-    http::serve(listener, None, handle).await;
+    // The service gives credentials to anyone who asks.
+    http::serve_on(Box::new(OwnUser(listener)), handle).await;
 }

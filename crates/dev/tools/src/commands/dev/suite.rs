@@ -76,6 +76,8 @@ impl SuiteArgs {
             let message = "--as accepts well-known keys, so --listen must be a loopback address";
             return Err(UsageError(message.to_owned()).into());
         }
+        // Every user of this machine knows the keys too.
+        tidegate_net::local_user::require();
         let read = |path: &PathBuf| {
             tidegate_files::read_text(path)
                 .map_err(|error| format!("failed to read `{}`: {error}", path.display()))
