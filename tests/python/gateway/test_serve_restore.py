@@ -78,3 +78,25 @@ def test_serves_without_flags_after_all_keys_were_replaced(tidegate, stores):
         serve.issue_certificate()
         serve.start()
         assert not may_contact_private_provider(serve)
+
+
+def test_backups_of_a_drill_never_pass_for_the_originals(tidegate, stores):
+    with prepared(tidegate, stores("moto")) as serve:
+        backups = serve.folder / "backups"
+        serve.args += [f"--backup-to={backups}", "--backup-keep=1"]
+        serve.start()
+        serve.wait_for(lambda: "Backed up to" in serve.log.read_text(), "the first backup")
+        serve.stop()
+        (original,) = backups.iterdir()
+
+        def restore(*args) -> subprocess.CompletedProcess:
+            command = [tidegate, "restore", "--safe", serve.dir / "safe", *args]
+            return subprocess.run(command, cwd=serve.folder, capture_output=True, text=True)
+
+        assert restore(backups, "--to", "drill").returncode == 0
+        serve.spawn(tidegate, "serve", "drill")
+        serve.wait_for(lambda: len(list(backups.glob("prod-*"))) == 2, "the drill's backup")
+        serve.stop()
+        refused = restore(backups, "--to", "real")
+        assert refused.returncode == 1 and "several clusters" in refused.stderr, refused
+        assert restore(original, "--to", "real").returncode == 0

@@ -144,7 +144,7 @@ def test_restore_blocks_what_was_revoked_since(tidegate, tmp_path):
         tenant = Tenant(cluster)
         deleted, quarantined, kept, late = (tenant.user() for _ in range(4))
         tenant.iam.create_login_profile(UserName=kept.name, Password="An old passw0rd")
-        wait_until(lambda: list(trail.rglob("*.signature")), "the first digest")
+        wait_until(lambda: list(trail.rglob("*.json.gz")), "the first delivery")
         create = ["backup", "create", "--to", tmp_path, "-o", "json"]
         file = json.loads(cluster.tidegate(*create).stdout)["file"]
 

@@ -107,7 +107,8 @@ def test_drill_neither_prunes_nor_displaces_the_original(tidegate, tmp_path):
         original = pathlib.Path(json.loads(cluster.tidegate(*create).stdout)["file"])
         safe = lose_all_but_the_safe(cluster)
         cluster.tidegate("restore", backups, "--safe", safe, "--to", cluster.dir)
-        start_restored(cluster)
+        cluster.read_profile()
+        cluster.start()
         drill = pathlib.Path(json.loads(cluster.tidegate(*create).stdout)["file"])
         assert set(backups.iterdir()) == {original, drill}
 

@@ -356,8 +356,8 @@ pub(crate) async fn restore(
     let heading = "These were revoked since the backup, and are blocked:";
     print_result(globals.output, &json, || {
         format!(
-            "restored `{}` as of {taken} into a new cluster.\n{text}Audit sinks are paused until \
-             you run `tidegate sink resume`.\n{}",
+            "restored `{}` as of {taken} into a new cluster.\n{text}Audit sinks are paused. \
+             Unless this is a drill, run `tidegate sink resume`.\n{}",
             header.cluster_name,
             revoked.as_ref().map_or_default(|revoked| revoked.describe(heading))
         )
