@@ -447,7 +447,21 @@ fn summarize(result: &PropagationResult) -> String {
 }
 
 fn propagation_exit_code(result: &PropagationResult) -> ExitCode {
-    if result.covered { ExitCode::SUCCESS } else { ExitCode::from(exit_code::NOT_PROPAGATED) }
+    if result.covered {
+        return ExitCode::SUCCESS;
+    }
+    explain_missing(&result.missing);
+    ExitCode::from(exit_code::NOT_PROPAGATED)
+}
+
+/// Says what to do about the nodes that have not confirmed a change, if there are any.
+pub(crate) fn explain_missing(nodes: &[String]) {
+    if !nodes.is_empty() {
+        notice!(
+            "note: a node that has not confirmed may still allow the old access. Run `tidegate \
+             doctor`. To give up on a node, stop it and run `tidegate cluster decommission N`."
+        );
+    }
 }
 
 /// Implements `--show-token` and `--wait` for the change that `token` covers, if there was one.

@@ -17,7 +17,7 @@ use tidegate_proto::region::v1::{
 use super::{
     BoxError, GlobalOptions,
     call::{truncate_list, wire_duration},
-    client::{format_arrival, format_targets, wait},
+    client::{explain_missing, format_arrival, format_targets, wait},
     human::{new_table, render_table, short_arn},
     invite::parse_node,
     output::{notice, print, print_result, print_structured, print_structured_item, proto_to_json},
@@ -213,15 +213,18 @@ async fn add(
     let to_error = |source| WriteError { source, request_id: request_id.clone() };
     let mut receipts = client.quarantine(request, *globals.timeout).await.map_err(to_error)?;
     let mut covered = false;
+    let mut missing = Vec::new();
     while let Some(update) = receipts.message().await.map_err(to_error)? {
         if let Some(Event::Finished(end)) = &update.event {
             covered = end.covered;
+            missing.clone_from(&end.missing);
         }
         let json = proto_to_json("tidegate.region.v1.QuarantineResponse", &update)?;
         if !print_structured_item(globals.output, &json)? {
             print(&format_event(update))?;
         }
     }
+    explain_missing(&missing);
     Ok(if covered { ExitCode::SUCCESS } else { ExitCode::from(exit_code::NOT_PROPAGATED) })
 }
 
