@@ -5,10 +5,10 @@ use std::{sync::Arc, time::Duration};
 
 use tidegate_audit::alarms::Rule;
 use tidegate_audit_log::AuditLog;
-use tidegate_base::Timeout;
+use tidegate_base::{AccountId, Timeout};
 use tidegate_cluster::Cluster;
 use tidegate_model::{
-    AccountState, Command,
+    AccountState, Command, Envelope,
     command::ImportLocalRecords,
     node_local::{Claim, has_quarantines},
     version::SAFE_DEFAULTS_VERSION,
@@ -125,4 +125,60 @@ fn commands(cluster: &Cluster, full_scan: bool) -> Vec<Import> {
         accounts.extend(with_imports.map(|account| account.id().as_u64()));
     }
     accounts.into_iter().filter_map(import).collect()
+}
+
+/// Sends a revoked node's quarantines and session revocations to their accounts' Raft groups.
+///
+/// Gossip no longer carries them, so a leader that was unreachable until the revocation would never
+/// get them. Only a voter of the directory can propose an import to another Raft group.
+pub(crate) struct RevokedNodeImport;
+
+impl Controller for RevokedNodeImport {
+    const NAME: &'static str = "revoked_node_import";
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
+        let propose = |(group, envelope): (GroupId, Envelope)| async move {
+            if let Err(error) = cluster.propose(group, &envelope, STEP_TIMEOUT.get()).await {
+                tracing::debug!(account = envelope.account, %error, "import failed; will retry");
+            }
+        };
+        futures::future::join_all(stranded_imports(cluster).into_iter().map(propose)).await;
+        Ok(Requeue::Every(FULL_SCAN_INTERVAL))
+    }
+}
+
+/// Returns the imports of the revoked nodes' records that this node still has.
+fn stranded_imports(cluster: &Cluster) -> Vec<(GroupId, Envelope)> {
+    let (view, now) = (cluster.views.load(), cluster.platform.wall().0);
+    let directory = &view.directory;
+    if !directory.has_revoked_nodes()
+        || !directory.is_trusted_voter(cluster.me.0, GroupId::DIRECTORY)
+    {
+        return Vec::new();
+    }
+    let import = |number: u64| {
+        let id = AccountId::from_u64(number).ok()?;
+        let group = view.group_of(id).ok().filter(|group| !cluster.leads(*group))?;
+        let state = view.account(id).ok()?;
+        let has_open_ended = view.apply_version(group) >= SAFE_DEFAULTS_VERSION;
+        let is_trusted = claim_validator(&view, state);
+        let is_stranded = |claim: Claim<'_>| match claim {
+            // Withdrawals are left to the leader.
+            Claim::Imported(_) => true,
+            Claim::Quarantine(q) => {
+                directory.is_revoked(q.node)
+                    && (has_open_ended || !q.is_open_ended())
+                    && is_trusted(claim)
+            }
+            Claim::SessionRevocation(writer, _) => {
+                directory.is_revoked(writer.0) && is_trusted(claim)
+            }
+        };
+        let pending =
+            ImportLocalRecords::pending(state, &view.region, now, BATCH_SIZE, &is_stranded)?;
+        // So is the removal of expired records.
+        let command = ImportLocalRecords { expiry_time: Some(0), ..pending };
+        Some((group, system_envelope(number, Command::ImportLocalRecords(command))))
+    };
+    view.region.accounts().into_iter().filter_map(import).collect()
 }
