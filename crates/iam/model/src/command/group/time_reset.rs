@@ -16,7 +16,10 @@ use crate::{
         mfa::MFA_STEP_MILLIS,
         node_local::{CLOCK_SKEW_MAX_MILLIS, QUARANTINE_MILLIS_MAX, Quarantine, SessionRevocation},
         resource::{Resource, ResourceBody},
-        sign_in::{DAY_MILLIS, FRESH_MILLIS, SignInState, lockout::LOCK_MILLIS},
+        sign_in::{
+            DAY_MILLIS, FRESH_MILLIS, SignInState,
+            lockout::{LOCK_MILLIS, UNTIL_UNLOCKED},
+        },
     },
 };
 
@@ -184,7 +187,10 @@ fn repair_resource(mut resource: Resource, limit: u64, time: u64) -> Option<Reso
 
 fn repair_sign_in_state(state: &mut SignInState, limit: u64, time: u64) {
     for pool in [&mut state.lockout.shared, &mut state.lockout.reserved] {
-        clamp(&mut pool.until, limit.saturating_add(LOCK_MILLIS));
+        // A restore's lock does not depend on a clock.
+        if pool.until != UNTIL_UNLOCKED {
+            clamp(&mut pool.until, limit.saturating_add(LOCK_MILLIS));
+        }
     }
     state.pending.retain(|pending| pending.time <= limit && time < pending.time + FRESH_MILLIS);
     for passkey in &mut state.passkeys {
