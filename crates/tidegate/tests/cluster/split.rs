@@ -62,12 +62,13 @@ async fn doctor_reports_a_recovery_beside_a_partitioned_majority() {
     check_still_counted(&cluster, 4, 5).await;
     let (code, text) = run(&cluster, "--at n4 cluster decommission 5").await;
     assert!(code == 1 && text.contains("still serves clients"), "{text}");
-    succeed(&cluster, "--at n4 cluster remove-node 5").await;
+    cluster.kill_nine(5);
+    succeed(&cluster, "--at n4 cluster decommission 5").await;
     succeed(&cluster, "--at n4 user create grace --wait").await;
 
     // No node that knows of the recovery is left, and n1 has a change that it discarded.
     succeed(&cluster, "--at n1 user create discarded").await;
-    for node in 2..=5 {
+    for node in 2..=4 {
         cluster.kill_nine(node);
     }
     let (code, text) = run(&cluster, "--at n1 cluster recover 1 --yes").await;

@@ -33,8 +33,8 @@ pub(crate) async fn check(
     }
     Err(format!(
         "n{node} is cut off from its peers but still serves clients, so it would keep accepting \
-         revoked credentials. Stop or reconnect it, and retry. If no client can use it, and it has \
-         no vote, `tidegate cluster remove-node {node}` removes it anyway"
+         revoked credentials. Stop or reconnect it, and retry. If it is not under your control, \
+         use `tidegate cluster revoke-node {node}`"
     )
     .into())
 }
