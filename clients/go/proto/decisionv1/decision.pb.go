@@ -178,7 +178,8 @@ type ContextEntry struct {
 
 	// The condition key.
 	Key string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// One value, or several for a multivalued key.
+	// One value, or several. Without a set operator, several values satisfy no allow, and a deny
+	// applies if it would for one of them.
 	Values []string `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
 }
 
@@ -251,7 +252,8 @@ type AuthorizationRequest struct {
 	// The resource's policy, as a JSON document.
 	ResourcePolicy string `protobuf:"bytes,7,opt,name=resource_policy,json=resourcePolicy,proto3" json:"resource_policy,omitempty"`
 	// The 12-digit ID of the account that owns the resource. Defaults to the account in its ARN, or
-	// else to the principal's account.
+	// else to the principal's account. If that is not the principal's account, the resource's policy
+	// must allow the request too.
 	ResourceOwner string `protobuf:"bytes,8,opt,name=resource_owner,json=resourceOwner,proto3" json:"resource_owner,omitempty"`
 	// Include the access denied message in the decision.
 	IncludeMessage bool `protobuf:"varint,9,opt,name=include_message,json=includeMessage,proto3" json:"include_message,omitempty"`
@@ -367,7 +369,8 @@ type ExternalSubject struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The application's ID for the user. Policies refer to it as `tidegate:Subject`.
+	// The application's ID for the user. Policies refer to it as `tidegate:Subject`. An ID that
+	// contains the delimiter after that variable satisfies no allow.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Attributes of the user. Policies refer to them as `aws:PrincipalTag/KEY`.
 	Attributes map[string]string `protobuf:"bytes,2,rep,name=attributes,proto3" json:"attributes,omitempty" protobuf_key:"bytes,1,opt,name=key,proto3" protobuf_val:"bytes,2,opt,name=value,proto3"`
@@ -678,7 +681,7 @@ type QuarantineInfo struct {
 	QuarantineId string `protobuf:"bytes,1,opt,name=quarantine_id,json=quarantineId,proto3" json:"quarantine_id,omitempty"`
 	// The reason given for the quarantine.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Expiry time.
+	// Expiry time. Unset if the quarantine lasts until it is lifted.
 	ExpireDate *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expire_date,json=expireDate,proto3" json:"expire_date,omitempty"`
 }
 

@@ -33,7 +33,8 @@ export type ContextEntry = Message<"tidegate.decision.v1.ContextEntry"> & {
   key: string;
 
   /**
-   * One value, or several for a multivalued key.
+   * One value, or several. Without a set operator, several values satisfy no allow, and a deny
+   * applies if it would for one of them.
    *
    * @generated from field: repeated string values = 2;
    */
@@ -106,7 +107,8 @@ export type AuthorizationRequest = Message<"tidegate.decision.v1.AuthorizationRe
 
   /**
    * The 12-digit ID of the account that owns the resource. Defaults to the account in its ARN, or
-   * else to the principal's account.
+   * else to the principal's account. If that is not the principal's account, the resource's policy
+   * must allow the request too.
    *
    * @generated from field: string resource_owner = 8;
    */
@@ -141,7 +143,8 @@ export const AuthorizationRequestSchema: GenMessage<AuthorizationRequest> = /*@_
  */
 export type ExternalSubject = Message<"tidegate.decision.v1.ExternalSubject"> & {
   /**
-   * The application's ID for the user. Policies refer to it as `tidegate:Subject`.
+   * The application's ID for the user. Policies refer to it as `tidegate:Subject`. An ID that
+   * contains the delimiter after that variable satisfies no allow.
    *
    * @generated from field: string id = 1;
    */
@@ -326,7 +329,7 @@ export type QuarantineInfo = Message<"tidegate.decision.v1.QuarantineInfo"> & {
   reason: string;
 
   /**
-   * Expiry time.
+   * Expiry time. Unset if the quarantine lasts until it is lifted.
    *
    * @generated from field: google.protobuf.Timestamp expire_date = 3;
    */
