@@ -5,7 +5,8 @@ pub struct ContextEntry {
     /// The condition key.
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
-    /// One value, or several for a multivalued key.
+    /// One value, or several. Without a set operator, several values satisfy no allow, and a deny
+    /// applies if it would for one of them.
     #[prost(string, repeated, tag = "2")]
     pub values: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -36,7 +37,8 @@ pub struct AuthorizationRequest {
     #[prost(string, tag = "7")]
     pub resource_policy: ::prost::alloc::string::String,
     /// The 12-digit ID of the account that owns the resource. Defaults to the account in its ARN, or
-    /// else to the principal's account.
+    /// else to the principal's account. If that is not the principal's account, the resource's policy
+    /// must allow the request too.
     #[prost(string, tag = "8")]
     pub resource_owner: ::prost::alloc::string::String,
     /// Include the access denied message in the decision.
@@ -49,7 +51,8 @@ pub struct AuthorizationRequest {
 /// A user of an application who is not an IAM user, such as a customer.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExternalSubject {
-    /// The application's ID for the user. Policies refer to it as `tidegate:Subject`.
+    /// The application's ID for the user. Policies refer to it as `tidegate:Subject`. An ID that
+    /// contains the delimiter after that variable satisfies no allow.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
     /// Attributes of the user. Policies refer to them as `aws:PrincipalTag/KEY`.
@@ -125,7 +128,7 @@ pub struct QuarantineInfo {
     /// The reason given for the quarantine.
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
-    /// Expiry time.
+    /// Expiry time. Unset if the quarantine lasts until it is lifted.
     #[prost(message, optional, tag = "3")]
     pub expire_date: ::core::option::Option<::prost_types::Timestamp>,
 }
