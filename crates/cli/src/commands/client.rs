@@ -456,10 +456,11 @@ fn propagation_exit_code(result: &PropagationResult) -> ExitCode {
 
 /// Says what to do about the nodes that have not confirmed a change, if there are any.
 pub(crate) fn explain_missing(nodes: &[String]) {
-    if !nodes.is_empty() {
+    if let Some(node) = nodes.iter().find_map(|name| name.strip_prefix('n')?.parse::<u64>().ok()) {
         notice!(
             "note: a node that has not confirmed may still allow the old access. Run `tidegate \
-             doctor`. To give up on a node, stop it and run `tidegate cluster decommission N`."
+             doctor`. To give up on n{node}, stop it and run `tidegate cluster decommission \
+             {node}`."
         );
     }
 }

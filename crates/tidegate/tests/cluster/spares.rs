@@ -43,7 +43,7 @@ pub(crate) async fn check_still_counted(cluster: &Cluster, at: u64, node: u64) {
     let backups = cluster.path().join("backups");
     let quarantine = "quarantine add user/before --reason test --timeout 2s";
     for (command, expected) in [
-        ("wait --timeout 2s".to_owned(), format!("not yet propagated to: n{node}")),
+        ("wait --timeout 2s".to_owned(), format!("`tidegate cluster decommission {node}`")),
         (quarantine.to_owned(), format!("not yet propagated to: n{node}")),
         ("audit search --event DeleteRole".to_owned(), format!("n{node}")),
         (format!("backup create --to {}", backups.display()), format!("of n{node} may be missing")),

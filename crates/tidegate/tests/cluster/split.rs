@@ -1,7 +1,7 @@
 //! `doctor` leads with the cause if a restore or a recovery leaves the old voters running.
 
 use tidegate_model::version::APPLY_VERSION;
-use tidegate_proto::cluster::v1::DescribeClusterRequest;
+use tidegate_proto::{cluster::v1::DescribeClusterRequest, iam::v1::CreateAccessKeyRequest};
 
 use crate::{
     harness::{Cluster, eventually, setup, tidegate},
@@ -23,6 +23,22 @@ async fn check_report(cluster: &Cluster, lead: &str, check: &str) {
     })
     .await;
     assert!(run(cluster, "doctor --all").await.1.contains("peer ports"));
+}
+
+/// n5 rejects a key that n4 has created since the partition, but still serves other keys.
+async fn check_that_a_new_key_cannot_decommission_n5(cluster: &Cluster) {
+    let created = setup(&cluster.client(4).await, &CreateAccessKeyRequest::default()).await;
+    let key = created.access_key.unwrap();
+    let text = std::fs::read_to_string(cluster.path().join("profile.toml")).unwrap();
+    let mut profile: toml::Table = text.parse().unwrap();
+    profile.insert("access_key_id".to_owned(), key.access_key.unwrap().access_key_id.into());
+    profile.insert("secret_access_key".to_owned(), key.secret_access_key.into());
+    let path = cluster.path().join("new-key.toml");
+    std::fs::write(&path, profile.to_string()).unwrap();
+    let mut command = tidegate();
+    command.args(["--at", "n4", "cluster", "decommission", "5", "--profile"]).arg(path);
+    let stderr = String::from_utf8(command.output().unwrap().stderr).unwrap();
+    assert!(stderr.contains("still serves clients"), "{stderr}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -62,6 +78,7 @@ async fn doctor_reports_a_recovery_beside_a_partitioned_majority() {
     check_still_counted(&cluster, 4, 5).await;
     let (code, text) = run(&cluster, "--at n4 cluster decommission 5").await;
     assert!(code == 1 && text.contains("still serves clients"), "{text}");
+    check_that_a_new_key_cannot_decommission_n5(&cluster).await;
     cluster.kill_nine(5);
     succeed(&cluster, "--at n4 cluster decommission 5").await;
     succeed(&cluster, "--at n4 user create grace --wait").await;

@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
-use tidegate_client::Client;
+use tidegate_client::{Client, Credentials, Retries};
 use tidegate_proto::propagation::v1::GetReplicationStatusRequest;
 use tokio::time::{sleep, timeout};
 
 use crate::{
     commands::{BoxError, GlobalOptions},
-    profile::{self, Profile},
+    profile::{self, Endpoint, Profile},
 };
 
 /// How long the node has to respond, and then to get in touch with its peers.
@@ -46,16 +46,35 @@ async fn is_silent(client: &Client, node: u64) -> bool {
     })
 }
 
+/// Returns true if `node` completes a TLS handshake.
+///
+/// What it then answers proves nothing. A node that still serves other clients rejects a key that
+/// was created after the cut, and is slow or not ready if it needs a voter to verify one.
 async fn responds(profile: &Profile, node: u64) -> bool {
+    let Some(endpoint) = profile.endpoints.iter().find(|e| e.id() == Some(node)) else {
+        return false;
+    };
+    let anonymous = Credentials {
+        access_key_id: String::new(),
+        secret_access_key: String::new(),
+        session_token: None,
+    };
+    let endpoints = [endpoint];
+    let connect = profile::connect_with(profile, &endpoints, anonymous, Retries::default());
+    let is_running = timeout(RESPONSE_TIMEOUT, connect).await.is_ok_and(|result| result.is_ok());
+    is_running && !is_another_node(profile, endpoint).await
+}
+
+/// Returns true if another node says that it has taken over the endpoint's address.
+async fn is_another_node(profile: &Profile, endpoint: &Endpoint) -> bool {
     // A read replica could reuse a session.
-    let has_session = profile.login.is_some() || profile.session_token.is_some();
-    let mut endpoints = profile.endpoints.iter().filter(|e| !(has_session && e.untrusted));
-    let Some(endpoint) = endpoints.find(|e| e.id() == Some(node)) else { return false };
+    if endpoint.untrusted && (profile.login.is_some() || profile.session_token.is_some()) {
+        return false;
+    }
     let query = async {
         let client = profile::connect_for_status(profile, endpoint).await.ok()?;
         client.send(&GetReplicationStatusRequest {}).await.ok()
     };
     let status = timeout(RESPONSE_TIMEOUT, query).await.ok().flatten();
-    // Another node may have taken over a lost one's address.
-    status.is_some_and(|status| status.node == endpoint.node)
+    status.is_some_and(|status| status.node != endpoint.node)
 }
