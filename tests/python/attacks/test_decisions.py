@@ -174,14 +174,12 @@ def test_a_missing_principal_is_never_the_caller(env):
     request = {"action": "docs:Read", "resource": prefix}
     own = request | {"as_caller": True}
     for invalid in (request, own | {"principal": service.arn}):
-        for method in ("Authorize", "Explain", "PlanResources"):
+        for method in ("Authorize", "AuthorizeStream", "Explain", "PlanResources"):
             response = env.call(service, f"DecisionService/{method}", request=invalid)
             assert response.code == "VALIDATION_ERROR", (method, response)
-        streamed = env.assert_allowed(service, "DecisionService/AuthorizeStream", request=invalid)
         batch = env.assert_allowed(
             service, "DecisionService/BatchAuthorize", requests=[invalid, own]
         )
         rejected, allowed = batch["decisions"]
         assert allowed["effect"] == "EFFECT_ALLOW"
-        for decision in (rejected, streamed["decision"]):
-            assert "effect" not in decision and "as_caller" in decision["error"]["message"]
+        assert "effect" not in rejected and "as_caller" in rejected["error"]["message"]

@@ -91,7 +91,7 @@ READS = {
 }
 # Commands that get hostile text as every required argument. Most fail, and quote it.
 ECHOES = {
-    "account": "create delete join-organization leave-organization quotas set-quota",
+    "account": "create delete join-organization leave-organization quotas set-quota reopen",
     "compliance exception": "delete",
     "compliance review": "assign cancel keep revoke sign-off",
     "group": "add-user attach create delete delete-policy detach policies put-policy remove-user",
