@@ -43,7 +43,8 @@ def test_a_wait_at_a_replica_is_exact(cluster):
         at(cluster, node, "user", "get", "everywhere")
     cluster.kill(9)
     result = at(cluster, 10, "user", "create", "partly", "--wait", "--timeout", "5s", code=3)
-    missing = (result.stdout + result.stderr).strip().splitlines()[-1]
+    lines = (result.stdout + result.stderr).splitlines()
+    (missing,) = (line for line in lines if "not yet propagated to" in line)
     assert "n9" in missing and "n8" not in missing, result
     cluster.start(9)
 
