@@ -177,9 +177,7 @@ def test_a_missing_principal_is_never_the_caller(env):
         for method in ("Authorize", "AuthorizeStream", "Explain", "PlanResources"):
             response = env.call(service, f"DecisionService/{method}", request=invalid)
             assert response.code == "VALIDATION_ERROR", (method, response)
-        batch = env.assert_allowed(
-            service, "DecisionService/BatchAuthorize", requests=[invalid, own]
-        )
-        rejected, allowed = batch["decisions"]
+        batch = env.call(service, "DecisionService/BatchAuthorize", requests=[invalid, own])
+        rejected, allowed = batch.body["decisions"]
         assert allowed["effect"] == "EFFECT_ALLOW"
         assert "effect" not in rejected and "as_caller" in rejected["error"]["message"]
