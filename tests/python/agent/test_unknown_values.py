@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import pytest
 from botocore.credentials import Credentials
-from tidegate import AtLeast, Client, Request, Subject
+from tidegate import AtLeast, Client, Request, Subject, TidegateError
 
 from support import authzen
 from support.agent import SERVICE
@@ -234,6 +234,9 @@ def test_the_account_in_the_arn_owns_the_resource(create_role, service):
         kind = service.plan("docs:Read", prefix, **options).kind
         assert kind == ("always" if is_allowed else "never")
     assert not service.check("iam:GetUser", "arn:aws:iam::222222222222:user/a", principal=principal)
+    for method in (service.check, service.explain, service.plan):
+        with pytest.raises(TidegateError, match="must be 12 digits"):
+            method("docs:Read", "arn:aws:docs::22222222222:document/", principal=principal)
 
 
 def test_the_account_in_the_arn_owns_the_resource_in_authzen(create_role, evaluate):

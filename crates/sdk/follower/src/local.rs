@@ -123,7 +123,7 @@ impl<'a> Decider<'a> {
             (&self.checkpoint.replica, &*self.inputs);
         let request = to_request(request.clone());
         let validated = request.validate(global_keys, budget)?;
-        request.check_context(caller.state.service_definitions())?;
+        request.check_supplied(caller.state.service_definitions())?;
         if let Some(reason) = replica.needs_node(&validated) {
             return Err(needs_node(reason));
         }

@@ -273,7 +273,7 @@ impl Api {
                 provider_keys,
                 budget,
             )?;
-            request.check_context(caller.state.service_definitions())?;
+            request.check_supplied(caller.state.service_definitions())?;
             validated.omit_message = request.omit_message && !is_audited;
             let decide =
                 || tidegate_service::decide(view, caller, detail_level, &validated, now, budget);
@@ -350,7 +350,7 @@ fn explain_with_keys(
     let global_keys = api.global_keys.for_decisions(&api.cluster);
     let validated =
         request.validate_with_keys(cx.cluster_key(), &global_keys, keys, limit.budget())?;
-    request.check_context(caller.state.service_definitions())?;
+    request.check_supplied(caller.state.service_definitions())?;
     let explain = || explain_request(view, caller, &validated, cx.now(), limit.budget());
     let is_denied = |(outcome, _): &(AuthorizationResponse, _)| !outcome.decision.is_allowed();
     limit_guesses(api, view, caller, &validated, explain, is_denied)

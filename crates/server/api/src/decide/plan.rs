@@ -75,7 +75,7 @@ impl Api {
         let global_keys = self.global_keys.for_decisions(cluster);
         let validated =
             request.validate_with_keys(cluster.cluster_key(), &global_keys, keys, budget)?;
-        request.check_context(caller.state.service_definitions())?;
+        request.check_supplied(caller.state.service_definitions())?;
         let plan = plan_resources(&view.view, caller, &validated, absent_keys, now, budget)?;
         budget.check()?;
         // Anyone can present a rejected token, which is no use of the role.
