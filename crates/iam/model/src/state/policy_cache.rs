@@ -4,21 +4,25 @@
 //! account are idle, so the state holds only documents. Compilation is a pure function of a
 //! document, so the contents of the cache affect no result.
 
-use core::sync::atomic::{AtomicU64, Ordering};
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
+use core::{
+    convert::Infallible,
+    sync::atomic::{AtomicU64, Ordering},
 };
+use std::sync::{Arc, LazyLock};
 
-use parking_lot::Mutex;
+use quick_cache::{Weighter, sync::Cache};
 use tidegate_policy::CompiledPolicy;
 
 /// Estimated size of an entry without its policy.
 const ENTRY_BYTES: usize = 128;
 /// Maximum estimated size of all entries.
-const CACHE_BYTES_MAX: usize = 64 << 20;
+const CACHE_BYTES_MAX: u64 = 64 << 20;
+/// The library makes at most one shard per 32 estimated items, and caches no policy that exceeds a
+/// shard. This estimate limits it to eight shards, however many cores the machine has.
+const ESTIMATED_ITEMS: usize = 8 * 32;
 
-static CACHE: Mutex<Cache> = Mutex::new(Cache::new(CACHE_BYTES_MAX));
+static CACHE: LazyLock<Cache<CacheKey, Compiled, EstimatedBytes>> =
+    LazyLock::new(|| Cache::with_weighter(ESTIMATED_ITEMS, CACHE_BYTES_MAX, EstimatedBytes));
 
 /// A compiled policy, or `None` if its document cannot be parsed.
 type Compiled = Option<Arc<CompiledPolicy>>;
@@ -27,7 +31,7 @@ type Compiled = Option<Arc<CompiledPolicy>>;
 ///
 /// A record that changes a document creates a new key, so entries are never invalidated, and an
 /// older view keeps finding its own version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct CacheKey(u64);
 
 impl CacheKey {
@@ -37,65 +41,20 @@ impl CacheKey {
         Self(NEXT.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Returns the cached policy, or else calls `compile` without holding the cache's lock.
+    /// Returns the cached policy, or else calls `compile`. Concurrent callers share one call.
     pub(super) fn get_or_compile(self, compile: impl FnOnce() -> Compiled) -> Compiled {
-        let cached = CACHE.lock().get(self);
-        cached.unwrap_or_else(|| {
-            let policy = compile();
-            let weight = ENTRY_BYTES + policy.as_ref().map_or(0, |p| p.estimated_bytes());
-            CACHE.lock().insert(self, policy, weight)
-        })
-    }
-}
-
-#[derive(Debug)]
-struct Entry {
-    policy: Compiled,
-    weight: usize,
-    /// `true` if the entry was read since eviction last passed over it.
-    is_referenced: bool,
-}
-
-/// A cache with second-chance (CLOCK) eviction.
-#[derive(Debug)]
-struct Cache {
-    entries: BTreeMap<CacheKey, Entry>,
-    /// The keys, in the order in which eviction considers them.
-    queue: VecDeque<CacheKey>,
-    bytes: usize,
-    bytes_max: usize,
-}
-
-impl Cache {
-    const fn new(bytes_max: usize) -> Self {
-        Self { entries: BTreeMap::new(), queue: VecDeque::new(), bytes: 0, bytes_max }
-    }
-
-    fn get(&mut self, key: CacheKey) -> Option<Compiled> {
-        let entry = self.entries.get_mut(&key)?;
-        entry.is_referenced = true;
-        Some(entry.policy.clone())
-    }
-
-    /// Adds a policy and returns it, unless another thread has already added one for `key`.
-    fn insert(&mut self, key: CacheKey, policy: Compiled, weight: usize) -> Compiled {
-        if let Some(existing) = self.get(key) {
-            return existing;
-        }
-        self.entries.insert(key, Entry { policy: policy.clone(), weight, is_referenced: false });
-        self.queue.push_back(key);
-        self.bytes += weight;
-        while self.bytes > self.bytes_max
-            && let Some(oldest) = self.queue.pop_front()
-        {
-            let entry = self.entries.get_mut(&oldest);
-            if entry.is_some_and(|entry| core::mem::take(&mut entry.is_referenced)) {
-                self.queue.push_back(oldest);
-            } else if let Some(evicted) = self.entries.remove(&oldest) {
-                self.bytes -= evicted.weight;
-            }
-        }
+        let Ok(policy) = CACHE.get_or_insert_with(&self, || Ok::<_, Infallible>(compile()));
         policy
+    }
+}
+
+/// The weight of an entry.
+#[derive(Clone, Debug)]
+struct EstimatedBytes;
+
+impl Weighter<CacheKey, Compiled> for EstimatedBytes {
+    fn weight(&self, _: &CacheKey, policy: &Compiled) -> u64 {
+        (ENTRY_BYTES + policy.as_ref().map_or(0, |policy| policy.estimated_bytes())) as u64
     }
 }
 
@@ -106,18 +65,33 @@ mod tests {
     use super::*;
     use crate::validate::compile_policy;
 
+    /// Returns a policy whose estimate is about 260 bytes per wildcard.
+    fn policy(wildcards: usize) -> Compiled {
+        let resource = format!("arn:aws:s3:::{}", "?".repeat(wildcards));
+        let text =
+            format!(r#"{{"Statement":{{"Effect":"Allow","Action":"*","Resource":"{resource}"}}}}"#);
+        compile_policy(&text, PolicyKind::Identity, PolicySource::Session(0))
+    }
+
     #[test]
-    fn evicts_unreferenced_entries_first() {
-        let mut cache = Cache::new(30);
-        let [hot, cold, warm, new, oversized] = [(); 5].map(|()| CacheKey::unique());
-        for key in [hot, cold, warm] {
-            cache.insert(key, None, 10);
+    fn bounds_the_bytes_and_keeps_a_busy_policy() {
+        let policy = policy(10).unwrap();
+        let bytes_max = 80 * (ENTRY_BYTES + policy.estimated_bytes()) as u64;
+        let cache = Cache::with_weighter(ESTIMATED_ITEMS, bytes_max, EstimatedBytes);
+        let busy = CacheKey::unique();
+        cache.insert(busy, Some(Arc::clone(&policy)));
+        for _ in 0..1_000 {
+            assert!(cache.get(&busy).is_some());
+            cache.insert(CacheKey::unique(), Some(Arc::clone(&policy)));
+            assert!(cache.len() <= 80);
         }
-        assert!(cache.get(hot).is_some());
-        cache.insert(new, None, 10);
-        assert!(cache.entries.keys().eq(&[hot, warm, new]));
-        cache.insert(oversized, None, 31);
-        assert_eq!((cache.bytes, cache.entries.len(), cache.queue.len()), (0, 0, 0));
+    }
+
+    #[test]
+    fn a_shard_holds_a_policy_of_the_largest_size() {
+        let weight = EstimatedBytes.weight(&CacheKey::unique(), &policy(10_240));
+        assert!(weight > 2 << 20, "the policy is valid");
+        assert!(2 * weight < CACHE.shard_capacity());
     }
 
     #[test]
