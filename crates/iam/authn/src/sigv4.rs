@@ -23,13 +23,11 @@ mod params;
 mod relay_header;
 mod relayed;
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use aws_lc_rs::{digest, hmac};
 use parking_lot::Mutex;
+use quick_cache::sync::Cache;
 use tidegate_base::UnixMillis;
 
 use crate::{IssuerSignature, Secret, VerifiedSignatures};
@@ -55,7 +53,7 @@ const GRPC_SERVICE: &str = "tidegate";
 const STATUS_SERVICE: &str = "tidegate-status";
 /// Maximum number of signed headers in a request to a node.
 const SIGNED_HEADERS_MAX: usize = 64;
-/// Maximum number of cached signing keys. The oldest is evicted first.
+/// Maximum number of cached signing keys.
 const KEYS_MAX: usize = 4_096;
 /// Maximum number of keys granted by voters that are cached per day. Further grants are dropped.
 const GRANTS_MAX: usize = 65_536;
@@ -204,17 +202,24 @@ fn derive_key_bytes(secret: &Secret, date: &str, region: &str, service: &str) ->
 }
 
 /// A cache of derived signing keys, so that verifying a request costs one HMAC.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct SigningKeyCache {
-    derived_keys: Mutex<DerivedKeys>,
+    derived_keys: Cache<String, SigningKey>,
     /// Session signatures that have been verified.
-    verified_sessions: Mutex<VerifiedSignatures>,
+    verified_sessions: VerifiedSignatures,
     /// Keys granted by voters, by date and then by cache key.
     granted: Mutex<BTreeMap<String, BTreeMap<String, SigningKey>>>,
 }
 
-/// The cache keys in insertion order, and the signing keys.
-type DerivedKeys = (VecDeque<String>, BTreeMap<String, SigningKey>);
+impl Default for SigningKeyCache {
+    fn default() -> Self {
+        Self {
+            derived_keys: Cache::new(KEYS_MAX),
+            verified_sessions: VerifiedSignatures::default(),
+            granted: Mutex::default(),
+        }
+    }
+}
 
 impl SigningKeyCache {
     /// Returns the signing key for a signature whose access key has the secret `version`. On a
@@ -230,8 +235,8 @@ impl SigningKeyCache {
             return Ok(CachedKey::uncached(SigningKey::derive(&secret()?, request_signature)));
         }
         let name = cache_key(request_signature, &request_signature.date, version);
-        if let Some(key) = self.derived_keys.lock().1.get(&name) {
-            return Ok(CachedKey { key: key.clone(), cache_key: None });
+        if let Some(key) = self.derived_keys.get(&name) {
+            return Ok(CachedKey { key, cache_key: None });
         }
         if let Some(key) = self
             .granted
@@ -267,29 +272,14 @@ impl SigningKeyCache {
 
     /// Verifies a session's issuer signature, caching successful results.
     pub fn is_issuer_valid(&self, issuer: &IssuerSignature, public: &[u8]) -> bool {
-        let name = issuer.digest(public);
-        if self.verified_sessions.lock().contains(&name) {
-            return true;
-        }
-        let is_valid = issuer.is_valid(public);
-        if is_valid {
-            self.verified_sessions.lock().insert(name);
-        }
-        is_valid
+        self.verified_sessions.is_valid(&issuer.digest(public), || issuer.is_valid(public))
     }
 
     /// Caches a key after it has verified a signature. Caching earlier would let a client that only
     /// knows an access key id fill the cache with arbitrary dates and regions.
     pub fn insert(&self, cached: CachedKey) {
-        let Some(name) = cached.cache_key else { return };
-        let (order, keys) = &mut *self.derived_keys.lock();
-        if keys.insert(name.clone(), cached.key).is_none() {
-            order.push_back(name);
-        }
-        if order.len() > KEYS_MAX
-            && let Some(oldest) = order.pop_front()
-        {
-            keys.remove(&oldest);
+        if let Some(name) = cached.cache_key {
+            self.derived_keys.insert(name, cached.key);
         }
     }
 }

@@ -1,35 +1,36 @@
 //! A cache of verified signatures.
 
-use std::collections::BTreeSet;
+use quick_cache::sync::Cache;
 
 use crate::merkle::Hash;
 
-/// Capacity of one generation.
-const GENERATION_MAX: usize = 4_096;
+const SIGNATURES_MAX: usize = 8_192;
 
-/// A bounded set of verified signatures. It has two generations; the older is dropped when the
-/// newer fills up.
-///
-/// Each entry must be a hash of everything that was verified: signer, purpose, message and
-/// signature.
-#[derive(Debug, Default)]
-pub struct VerifiedSignatures {
-    current: BTreeSet<Hash>,
-    previous: BTreeSet<Hash>,
+/// A bounded set of verified signatures.
+#[derive(Debug)]
+pub struct VerifiedSignatures(Cache<Hash, ()>);
+
+impl Default for VerifiedSignatures {
+    fn default() -> Self {
+        Self(Cache::new(SIGNATURES_MAX))
+    }
 }
 
 impl VerifiedSignatures {
-    /// Returns true if the signature is in the cache.
-    pub fn contains(&self, digest: &Hash) -> bool {
-        self.current.contains(digest) || self.previous.contains(digest)
-    }
-
-    /// Records a verified signature.
-    pub fn insert(&mut self, digest: Hash) {
-        if self.current.len() >= GENERATION_MAX {
-            self.previous = core::mem::take(&mut self.current);
+    /// Returns true if the signature is in the cache, or else if `verify` accepts it.
+    ///
+    /// `digest` must be a hash of everything that `verify` checks: signer, purpose, message and
+    /// signature.
+    pub fn is_valid(&self, digest: &Hash, verify: impl FnOnce() -> bool) -> bool {
+        // With `get_or_insert_with`, copies of one forged signature would block each other.
+        if self.0.get(digest).is_some() {
+            return true;
         }
-        self.current.insert(digest);
+        let is_valid = verify();
+        if is_valid {
+            self.0.insert(*digest, ());
+        }
+        is_valid
     }
 }
 
@@ -38,19 +39,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn retains_two_generations() {
-        let mut verified = VerifiedSignatures::default();
+    fn retains_a_bounded_number_of_valid_signatures() {
+        let verified = VerifiedSignatures::default();
         let digest = |n: usize| crate::merkle::leaf([&n.to_be_bytes()[..]]);
-        for n in 0..3 * GENERATION_MAX {
-            assert!(!verified.contains(&digest(n)));
-            verified.insert(digest(n));
-            assert!(verified.contains(&digest(n)));
+        for n in 0..2 * SIGNATURES_MAX {
+            assert!(!verified.is_valid(&digest(n), || false));
+            assert!(!verified.is_valid(&digest(n), || false), "a failure is not cached");
+            assert!(verified.is_valid(&digest(n), || true));
+            assert!(verified.is_valid(&digest(n), || false), "a success is cached");
         }
-        assert!(
-            verified.contains(&digest(3 * GENERATION_MAX - GENERATION_MAX)),
-            "the previous generation is retained"
-        );
-        assert!(!verified.contains(&digest(0)));
-        assert!(verified.current.len() + verified.previous.len() <= 2 * GENERATION_MAX);
+        assert!(verified.0.len() <= SIGNATURES_MAX);
     }
 }

@@ -83,7 +83,7 @@ pub struct Attestation {
     freshness: Arc<Freshness>,
     /// Recent state hashes of the groups in which this node votes, by position.
     states: Mutex<BTreeMap<GroupId, BTreeMap<u64, Hash>>>,
-    verified: Mutex<VerifiedSignatures>,
+    verified: VerifiedSignatures,
     /// Configured peers that are trusted to send the directory without a verifiable signature. Only
     /// set while the node has no directory or was started with `--resync`.
     bootstrap_peers: Mutex<BTreeSet<u64>>,
@@ -123,7 +123,7 @@ impl Attestation {
             platform,
             freshness,
             states: Mutex::default(),
-            verified: Mutex::default(),
+            verified: VerifiedSignatures::default(),
             bootstrap_peers: Mutex::default(),
             unknown_signer: Mutex::default(),
             suspects: Mutex::default(),

@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::Mutex;
 use tidegate_audit_log::AuditLog;
 use tidegate_authn::{SigningKeyCache, VerifiedSignatures};
 use tidegate_base::{AccountId, Tenancy};
@@ -52,7 +51,7 @@ pub struct Api {
     /// Set only by `tidegate serve`.
     pub serve_status: OnceLock<Arc<ServeStatus>>,
     /// The bearer tokens whose signatures have been verified.
-    pub(crate) bearer_signatures: Mutex<VerifiedSignatures>,
+    pub(crate) bearer_signatures: VerifiedSignatures,
     pub(crate) recovery_challenge: Challenge,
     is_draining: watch::Sender<bool>,
     is_shut_down: watch::Sender<bool>,
@@ -86,7 +85,7 @@ impl Api {
             history: OnceLock::new(),
             dummy_keys: OnceLock::new(),
             serve_status: OnceLock::new(),
-            bearer_signatures: Mutex::default(),
+            bearer_signatures: VerifiedSignatures::default(),
             recovery_challenge: Challenge::default(),
             is_draining: watch::Sender::new(false),
             is_shut_down: watch::Sender::new(false),

@@ -331,13 +331,11 @@ impl Attestation {
             root,
             signature,
         ]);
-        if self.verified.lock().contains(&cache_key) {
-            return Ok(());
-        }
-        if !verify_signature(&signing_key.public, purpose, &[&cluster_bytes, root], signature) {
+        let verify =
+            || verify_signature(&signing_key.public, purpose, &[&cluster_bytes, root], signature);
+        if !self.verified.is_valid(&cache_key, verify) {
             return forged(format!("invalid signature from n{node}"));
         }
-        self.verified.lock().insert(cache_key);
         Ok(())
     }
 }

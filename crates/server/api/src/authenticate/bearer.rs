@@ -70,14 +70,7 @@ pub fn verify_bearer(
     let parsed = BearerToken::parse(token, audience, cluster.cluster_key(), now)?;
     let is_signed_by = |jwk: &str| {
         let digest = merkle::leaf([jwk.as_bytes(), token.as_bytes()]);
-        if api.bearer_signatures.lock().contains(&digest) {
-            return true;
-        }
-        let is_valid = parsed.is_signed_by(jwk);
-        if is_valid {
-            api.bearer_signatures.lock().insert(digest);
-        }
-        is_valid
+        api.bearer_signatures.is_valid(&digest, || parsed.is_signed_by(jwk))
     };
     let caller = parsed.authenticate(&cluster.views.load(), is_signed_by, now, context)?;
     api.usage.record_bearer(&caller, now);
