@@ -4,11 +4,9 @@ mod agent;
 mod env_failure;
 mod gateway;
 mod help;
-mod join;
 mod node;
 mod serve;
 mod serve_settings;
-mod sim;
 
 use std::{ffi::OsString, io::Write, process::ExitCode};
 
@@ -82,9 +80,6 @@ enum Command {
     Check(check::CheckArgs),
     #[command(flatten)]
     Admin(cli::AdminCommand),
-    /// Deprecated: run `cargo xtask sim` in the source tree
-    #[command(hide = true)]
-    Sim(sim::SimArgs),
     #[command(flatten)]
     Client(client::ClientCommand),
     /// Print the gRPC API as a protobuf descriptor set
@@ -242,7 +237,6 @@ async fn dispatch(
         Command::Demo(args) => demo::run(&args).await,
         Command::Check(args) => check::run(args, globals).await,
         Command::Admin(command) => cli::run_admin(command, globals).await,
-        Command::Sim(args) => sim::run(args).await,
         Command::Client(command) => client::run(command, globals).await,
         Command::Protocol => {
             std::io::stdout().write_all(tidegate_proto::FILE_DESCRIPTORS)?;

@@ -64,7 +64,7 @@ fn check_machine_key(text: &str) {
 
 fn check_token(text: &str) {
     let Ok(token) = JoinToken::from_text(text) else { return };
-    assert!(JoinToken::has_prefix(text) && !token.addresses.is_empty());
+    assert!(text.trim_start().starts_with("tidegate-join-") && !token.addresses.is_empty());
     assert!(JoinToken::from_text(&token.to_text()).is_ok_and(|again| again == token));
     let without_secrets = JoinToken {
         addresses: token.addresses.clone(),

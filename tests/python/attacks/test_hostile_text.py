@@ -127,7 +127,7 @@ OTHERS = {
     "prints only valid bucket names": "gateway adopt, gateway delete",
     "is a server, whose log is escaped": "agent, metadata, node, serve",
     "does not read a tenant's data": "check, completions, demo, policy export-script, protocol, "
-    "gateway probe, sim",
+    "gateway probe",
 }
 # The pages that need a query, or that no link leads to. The others are found by following links.
 PAGES = (

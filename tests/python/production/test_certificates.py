@@ -11,6 +11,7 @@ import pytest
 from support.agent import running_agent
 from support.authority import Authority, expiration, presented
 from support.gateway import Identity, running_gateway, running_store
+from support.members import add
 from support.production import ONE_VOTER, production_cluster
 from support.wait import wait_until
 
@@ -126,10 +127,8 @@ def test_a_public_certificate_serves_only_its_names(tidegate):
         profile.write_text(text)
         assert cluster.tidegate("--profile", profile, "whoami", env=system, code=None).returncode
 
-        # The token names the voter by its public name, which the new node has no CA for.
-        token = cluster.tidegate("cluster", "create-join-token", 2, "eu-central-1").stdout
-        cluster.init("--add-replica", "eu-central-1")
-        cluster.start(2, args=["--join", re.search(r"tidegate-join-\S+", token)[0]])
+        # The invitation names the voter by its public name, which the new node has no CA for.
+        add(cluster, 2, "--replica", "eu-central-1")
 
         for label, stem, port in ("client", "public", "aws"), ("console", "console", "console"):
             renewed = write(folder, stem, public.issue("localhost", days=90))

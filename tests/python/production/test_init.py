@@ -132,7 +132,7 @@ def test_renewal_with_another_ca_replaces_the_keys(init, tmp_path):
     assert {name for name in after if before[name] != after[name]} == {"n1/node.pem", "n1/node.key"}
 
 
-def test_adding_needs_the_safe_and_never_reuses_an_id(init, tmp_path):
+def test_adding_needs_the_safe(init, tmp_path):
     init()
     (tmp_path / "prod/safe").rename(tmp_path / "safe")
     before = snapshot(tmp_path)
@@ -141,10 +141,16 @@ def test_adding_needs_the_safe_and_never_reuses_an_id(init, tmp_path):
     (tmp_path / "safe").rename(tmp_path / "prod/safe")
     init("--add-replica", "b")
     assert not (tmp_path / "prod/n2/sealing.key").exists()
-    init("--remove-node", "2")
-    assert "register-node 3 b 127.0.0.1:7503 127.0.0.1:7403" in init("--add-standby", "b")
-    [group] = json.loads((tmp_path / "prod/admin/targets.json").read_text())
-    assert group["targets"] == ["127.0.0.1:7601", "127.0.0.1:7603"]
+    assert "register-node 3 b 127.0.0.1:7503 127.0.0.1:7403" in init("--add-replica", "b")
+
+
+def test_adding_never_reuses_an_id(tidegate):
+    with production_cluster(tidegate, ONE_VOTER) as cluster:
+        cluster.init("--add-replica", "b")
+        cluster.tidegate("cluster", "decommission", 2)
+        assert "register-node 3 b " in cluster.init("--add-replica", "b").stdout
+        [group] = json.loads((cluster.dir / "admin/targets.json").read_text())
+        assert group["targets"] == [cluster.address(node, "metrics") for node in (1, 3)]
 
 
 def test_cluster_with_an_existing_ca_serves_and_grows(tidegate, init, tmp_path):

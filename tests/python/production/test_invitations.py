@@ -52,6 +52,19 @@ def test_an_invitation_works_once_and_only_on_its_machine(cluster, tmp_path):
     assert "cluster.key" not in files(clone)
 
 
+def test_a_node_restarts_with_its_used_invitation(tidegate):
+    with production_cluster(tidegate, ONE_VOTER) as cluster:
+        cluster.tidegate("user", "create", "ada")
+        node, file = invite(cluster, machine_key(cluster, cluster.node_dir(2)), "--replica", HOME)
+        cluster.start(node, env={"TIDEGATE_JOIN": file}, wait=False)
+        wait_until(cluster.config_path(node).exists, "the node's settings")
+        cluster.wait_ready(node)
+        cluster.kill(node)
+        cluster.start(node, env={"TIDEGATE_JOIN": file})
+        get_user = ["user", "get", "ada", "--at", f"n{node}"]
+        wait_until(lambda: cluster.tidegate(*get_user, code=None).returncode == 0, "ada on n2")
+
+
 @pytest.mark.parametrize("action", ["decommission", "revoke-node", "invite again"])
 def test_an_unused_invitation_can_be_withdrawn(cluster, tmp_path, action):
     key = machine_key(cluster, tmp_path)

@@ -21,7 +21,7 @@ def test_a_node_without_the_sealing_key_stays_a_learner(cluster, has_wrong_key):
         result = cluster.tidegate("cluster", *command, "--timeout", "1s", code=None)
         return "has not reported the sealing key" in result.stderr
 
-    node = cluster.add_node("replica", "eu-central-1")
+    node = cluster.add_replica("eu-central-1")
     assert is_rejected("add-group", node)
     cluster.tidegate("cluster", "change-voters", node, "--timeout", "5s", code=3)
     wrong_key = cluster.folder / "wrong.key"
@@ -48,7 +48,7 @@ def test_a_node_that_could_never_vote_is_rejected(cluster):
     def error(*command) -> str:
         return cluster.tidegate("cluster", *command, code=None).stderr
 
-    node = cluster.add_node("voter", "eu-central-1")
+    node = cluster.add_replica("eu-central-1")
     Connection(cluster).operator.call_ok("ClusterService/SetIssuing", id=node, revoke=True)
     assert "permanently revoked" in error("change-voters", node)
     for address in ("host", ":1", "host:65536", "https://host:1", "a b:1", "user@host:1"):

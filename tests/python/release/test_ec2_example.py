@@ -25,11 +25,12 @@ def test_deploys_on_a_new_cluster_under_its_generated_policy(tidegate, tmp_path)
     }
 
     def run(*args: str) -> None:
-        command = [tidegate, "dev", "run", "--fail-on-findings", *args]
+        command = [tidegate, "dev", "run", *args]
         result = subprocess.run(command, cwd=folder, env=env, capture_output=True, text=True)
         print(result.stdout, result.stderr)
         assert result.returncode == 0
         assert all(text in result.stdout for text in ("18 added", "5 passed", "18 destroyed"))
+        assert "No findings in the deployed resources" in result.stderr
         # Terraform ignores some denials.
         assert "user/deployer: " not in result.stderr
 

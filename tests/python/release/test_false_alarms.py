@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from support.members import add
 from support.production import ONE_VOTER, THREE_VOTERS, production_cluster
 
 # Several replicas in each region, so that they relay frames and serve each other's catch-ups.
@@ -36,8 +37,9 @@ def test_new_cluster(tidegate, voters):
 def test_voter_changes(tidegate):
     def scenario():
         with production_cluster(tidegate, ONE_VOTER + REPLICAS) as cluster:
-            added = cluster.add_node("voter", "eu-central-1")
-            cluster.start(added)
+            added = cluster.nodes[-1] + 1
+            add(cluster, added, "--voter", "eu-central-1")
+            cluster.read_profile()
             for voter in (added, 1, added):
                 cluster.tidegate("cluster", "change-voters", voter, "--timeout", "2m")
                 cluster.wait_healthy()

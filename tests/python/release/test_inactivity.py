@@ -2,7 +2,7 @@
 
 import pytest
 
-from support.callers import Key, policy_document, trust_policy
+from support.callers import Connection, Key, policy_document, trust_policy
 from support.cluster import dev_cluster
 from support.inactivity import Account, advance_days, all_in, works
 from support.sign_in import ConsoleCluster
@@ -70,10 +70,8 @@ def test_evicting_a_silent_node_restarts_all_periods(cluster):
     cluster.tidegate("cluster", "partition", cluster.endpoint("n5")["region"])
     advance_days(cluster, 14)
     account.wait_for(all_in("blocked", idle))
-    wait_until(
-        lambda: cluster.tidegate("cluster", "evict", "5", "--at", "n1", code=None).returncode == 0,
-        "n5 is evicted",
-    )
+    operator = Connection(cluster, "n1").operator
+    wait_until(lambda: operator.call("MembershipService/EvictNode", {"id": 5}).ok, "n5 is evicted")
     account.wait_for({})
     assert account.cause("idle") == "" and "data_lost_until" in account.listing()
     advance_days(cluster, 76)

@@ -85,9 +85,9 @@ class ProductionCluster(Profile):
     def console_url(self, node: int | str) -> str:
         return self.endpoint(node)["console"]
 
-    def add_node(self, role: str, region: str) -> int:
-        """Writes and registers a voter, standby or replica, but does not start it."""
-        self.init(f"--add-{role}", region)
+    def add_replica(self, region: str) -> int:
+        """Writes and registers a read replica, but does not start it."""
+        self.init("--add-replica", region)
         node = self.nodes[-1]
         addresses = self.address(node, "peer"), self.address(node, "grpc")
         self.tidegate("cluster", "register-node", node, region, *addresses)

@@ -348,7 +348,6 @@ pub(super) async fn run_on(
     matches: &ArgMatches,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    verb.warn_if_deprecated();
     if let Some(path) = &globals.save_profile {
         credentials::check_can_save(verb, path)?;
     }

@@ -11,7 +11,7 @@ use tidegate_base::shell::{self, Command};
 use super::{
     BoxError, GlobalOptions,
     human::{new_table, render_table},
-    output::{notice, print_result},
+    output::print_result,
     report::UsageError,
 };
 use crate::{
@@ -89,18 +89,9 @@ struct NewCluster {
 #[derive(Debug, clap::Args)]
 #[group(id = "change", multiple = false)]
 struct Change {
-    /// Write the files of one more voter
-    #[arg(long, value_name = "REGION[=HOST]", hide = true)]
-    add_voter: Option<NodeSpec>,
-    /// Write the files of one more standby
-    #[arg(long, value_name = "REGION[=HOST]", hide = true)]
-    add_standby: Option<NodeSpec>,
     /// Write the files of one more read replica, for Kubernetes
     #[arg(long, value_name = "REGION[=HOST]")]
     add_replica: Option<NodeSpec>,
-    /// Drop a node that has left the cluster from the admin profile
-    #[arg(long, value_name = "NODE", hide = true)]
-    remove_node: Option<u64>,
     /// Give a cluster's only node a host that other nodes can reach
     #[arg(long, value_name = "HOST")]
     set_host: Option<String>,
@@ -145,22 +136,9 @@ pub fn run(args: InitArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError
     let layout = Layout::new(dir);
     let ca = ca_cert.zip(ca_key).map(|(certificate, key)| Ca::load(&certificate, &key));
     let ca = ca.transpose()?;
-    if change.add_voter.is_some() || change.add_standby.is_some() {
-        notice!("warning: --add-voter and --add-standby are deprecated; use `tidegate invite`");
-    }
-    if change.remove_node.is_some() {
-        notice!("warning: --remove-node is deprecated; use `tidegate cluster decommission`");
-    }
-    let added = (change.add_voter.map(|spec| (Role::Voter, spec)))
-        .or(change.add_standby.map(|spec| (Role::Standby, spec)))
-        .or(change.add_replica.map(|spec| (Role::Replica, spec)));
-    let text = if let Some((role, spec)) = added {
-        let node = layout.add_node(role, spec, &ca.map_or_else(|| layout.ca(), Ok)?)?;
+    let text = if let Some(spec) = change.add_replica {
+        let node = layout.add_replica(spec, &ca.map_or_else(|| layout.ca(), Ok)?)?;
         added_message(&layout, &node)
-    } else if let Some(id) = change.remove_node {
-        layout.remove_node(id)?;
-        let dir = shell_path(&layout.path(format!("n{id}")));
-        format!("Removed n{id} from the admin profile. Delete {dir}, which contains keys.\n")
     } else if let Some(host) = &change.set_host {
         let node = layout.set_host(host, &ca.map_or_else(|| layout.ca(), Ok)?)?;
         format!("Moved n{} to {}. Restart it, and then invite other nodes.\n", node.id, node.host)
@@ -261,14 +239,10 @@ fn register_command(node: &Node) -> String {
 
 fn added_message(layout: &Layout, node: &Node) -> String {
     let (Node { id, role, .. }, register) = (node, register_command(node));
-    let mut text = format!(
+    format!(
         "Wrote {} for a new {role}, and added n{id} to the admin profile. Register and start \
          it:\n  {register}\n{}",
         shell_path(&layout.path(format!("n{id}"))),
         node_command("tidegate node", layout, node)
-    );
-    if *role == Role::Voter {
-        text += "It votes once you include it in `tidegate cluster change-voters`.\n";
-    }
-    text
+    )
 }

@@ -295,7 +295,7 @@ pub(super) async fn register(
 
 /// Connects to the first reachable voter of a token. Only the CAs in the file `ca` are trusted,
 /// even if the voters also have public certificates.
-pub async fn connect(token: &JoinToken, ca: &Path) -> Result<Client, BoxError> {
+async fn connect(token: &JoinToken, ca: &Path) -> Result<Client, BoxError> {
     let credentials = Credentials {
         access_key_id: token.access_key_id.clone(),
         secret_access_key: token.secret_access_key.clone(),
@@ -323,6 +323,6 @@ pub async fn connect(token: &JoinToken, ca: &Path) -> Result<Client, BoxError> {
 
 /// Describes a failed call of a joining node.
 #[expect(clippy::needless_pass_by_value, reason = "used with `map_err`")]
-pub fn join_error(error: CallError) -> BoxError {
+fn join_error(error: CallError) -> BoxError {
     format!("failed to join the cluster: {error}").into()
 }

@@ -1,5 +1,4 @@
-//! Takes a node out permanently: `cluster decommission`, `cluster revoke-node` and
-//! `cluster remove-node`.
+//! Takes a node out permanently: `cluster decommission` and `cluster revoke-node`.
 //!
 //! Each command first reads how far the node has got, so repeating it finishes the job.
 
@@ -44,7 +43,7 @@ enum Standing {
 }
 
 pub(super) fn handles(verb: &Verb) -> bool {
-    verb.noun == "cluster" && matches!(verb.name, "decommission" | "revoke-node" | "remove-node")
+    verb.noun == "cluster" && matches!(verb.name, "decommission" | "revoke-node")
 }
 
 async fn standing(client: &Client, node: u64) -> Standing {
@@ -87,18 +86,18 @@ pub(super) async fn run(
     matches: &ArgMatches,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let node = match verb.name {
-        "decommission" => call::request::<RetireNodeRequest>(verb, matches, globals)?.id,
-        "revoke-node" => call::request::<SetIssuingRequest>(verb, matches, globals)?.id,
-        _ => call::request::<RemoveNodeRequest>(verb, matches, globals)?.id,
+    let is_revocation = verb.name == "revoke-node";
+    let node = if is_revocation {
+        call::request::<SetIssuingRequest>(verb, matches, globals)?.id
+    } else {
+        call::request::<RetireNodeRequest>(verb, matches, globals)?.id
     };
     let client = connect_without(node, globals).await?;
-    if verb.name == "decommission" {
+    if !is_revocation {
         Box::pin(cut_off::check(&client, node, globals)).await?;
     }
     let mut standing = standing(&client, node).await;
     if standing == Standing::NeverJoined
-        && verb.name != "remove-node"
         && let Some(invited) = find_invited(node, globals)?
     {
         claim_id(&client, &invited).await?;
@@ -108,30 +107,29 @@ pub(super) async fn run(
     let send = || Box::pin(call::run_on(&client, verb, matches, globals));
     let finished = || print_result(globals.output, &serde_json::json!({}), String::new);
     let mut code = ExitCode::SUCCESS;
-    match (verb.name, standing) {
-        ("revoke-node", _) => {
+    match standing {
+        _ if is_revocation => {
             let quarantines = revoked_node::written_by(&client, node).await;
             code = send().await?;
             revoked_node::report(&client, node, quarantines).await;
             remove_revoked(&client, node).await;
         }
-        (_, Standing::Removed) => {
+        Standing::Removed => {
             notice!("n{node} has already left the cluster.");
             finished()?;
         }
-        ("decommission", Standing::Evicted | Standing::Withdrawn) => {
+        Standing::Evicted | Standing::Withdrawn => {
             remove(&client, node).await?;
             notice!("n{node} has left the cluster.");
             finished()?;
         }
-        ("decommission", _) => {
+        _ => {
             code = send().await?;
             if code == ExitCode::SUCCESS && !wait_until_gone(&client, node, *globals.timeout).await
             {
                 code = ExitCode::from(exit_code::NOT_PROPAGATED);
             }
         }
-        _ => code = send().await?,
     }
     refresh::after_change(&client, &globals.profile).await;
     Ok(code)

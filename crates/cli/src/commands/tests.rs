@@ -50,12 +50,13 @@ fn verbs_match_protobuf_descriptors() {
 #[test]
 fn every_rpc_has_a_command() {
     let pool = output::descriptor_pool().unwrap();
-    // `tidegate whoami`, `tidegate backup create` and `tidegate key token`.
+    // `tidegate whoami`, `backup create`, `key token` and `cluster decommission`.
     let handwritten = [
         "GetCallerIdentity",
         "CreateBackup",
         "RecordBackup",
         "EnableOutboundWebIdentityFederation",
+        "RemoveNode",
     ];
     for service in [
         "tidegate.iam.v1.IamService",

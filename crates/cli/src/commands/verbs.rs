@@ -3,7 +3,6 @@
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
-use super::output::notice;
 use crate::names::{Kind, Name};
 
 /// How a request field appears on the command line.
@@ -75,27 +74,7 @@ pub(crate) enum NameUse {
     New,
 }
 
-/// The commands that have become steps of larger ones, and the commands that replace them.
-const DEPRECATED: &[(&str, &str, &str)] = &[
-    ("cluster", "create-join-token", "tidegate invite"),
-    ("cluster", "evict", "tidegate cluster decommission"),
-    ("cluster", "remove-node", "tidegate cluster decommission"),
-];
-
 impl Verb {
-    /// Returns the command to use instead, if this one is deprecated.
-    fn successor(&self) -> Option<&'static str> {
-        let found =
-            DEPRECATED.iter().find(|(noun, name, _)| (*noun, *name) == (self.noun, self.name));
-        found.map(|(_, _, successor)| *successor)
-    }
-
-    pub(crate) fn warn_if_deprecated(&self) {
-        if let Some(successor) = self.successor() {
-            notice!("warning: `{} {}` is deprecated; use `{successor}`", self.noun, self.name);
-        }
-    }
-
     /// Returns the form and the type of the entity that a field names, if it is a [`Name`].
     pub(crate) fn name_use(&self, field: &VerbField) -> Option<(NameUse, &'static [Kind])> {
         let bare = if self.name == "create" { NameUse::New } else { NameUse::Existing };
@@ -225,7 +204,7 @@ pub(crate) fn commands() -> Vec<Command> {
             Some(_) => argument(field).value_parser(clap::value_parser!(Name)),
             None => argument(field),
         });
-        let command = Command::new(v.name).args(arguments).hide(v.successor().is_some());
+        let command = Command::new(v.name).args(arguments);
         match v.about.split_once("\n\n") {
             Some((summary, _)) => command.about(summary).long_about(v.about),
             None => command.about(v.about),

@@ -141,10 +141,10 @@ impl Layout {
         files.write()
     }
 
-    /// Writes the directory of one more node, and adds the node to the topology and the profile.
-    pub(crate) fn add_node(&self, role: Role, spec: NodeSpec, ca: &Ca) -> Result<Node, BoxError> {
+    /// Writes the directory of one more read replica, and adds it to the topology and the profile.
+    pub(crate) fn add_replica(&self, spec: NodeSpec, ca: &Ca) -> Result<Node, BoxError> {
         let mut topology = self.topology()?;
-        let node = topology.add(role, spec, &mut crate::ports::free_ports)?;
+        let node = topology.add(Role::Replica, spec, &mut crate::ports::free_ports)?;
         topology.check()?;
         let mut profile = self.profile(PROFILE)?;
         let safe = |name: &str| {
@@ -153,7 +153,7 @@ impl Layout {
         };
         let keys = NodeKeys {
             cluster: safe("cluster.key")?,
-            sealing: role.has_sealing_key().then(|| safe("sealing.key")).transpose()?,
+            sealing: None,
             recovery_public: KeyPair::from_pem(&safe("recovery.pem")?)?.public_key_pem(),
         };
         let mut files = NewFiles::new(&self.dir);
@@ -163,14 +163,6 @@ impl Layout {
         profile.endpoints.push(render::endpoint(&topology, &node));
         self.save(&topology, &profile)?;
         Ok(node)
-    }
-
-    /// Removes a node from the topology and the profile. Its directory is left in place.
-    pub(crate) fn remove_node(&self, id: u64) -> Result<(), BoxError> {
-        let (mut topology, mut profile) = (self.topology()?, self.profile(PROFILE)?);
-        topology.remove(id)?;
-        profile.endpoints.retain(|endpoint| endpoint.node != format!("n{id}"));
-        self.save(&topology, &profile)
     }
 
     /// Moves a cluster's only node to `host`, in its settings, its certificate and the profile.

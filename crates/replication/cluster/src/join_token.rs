@@ -35,18 +35,10 @@ impl fmt::Debug for JoinToken {
 
 /// The error for a malformed join token.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "invalid join token: it must start with `{PREFIX}`; create one with `tidegate cluster \
-     create-join-token`"
-)]
+#[error("invalid join token")]
 pub struct InvalidJoinToken;
 
 impl JoinToken {
-    /// Returns whether `text` is meant as a token.
-    pub fn has_prefix(text: &str) -> bool {
-        text.trim_start().starts_with(PREFIX)
-    }
-
     /// Encodes the token as text.
     pub fn to_text(&self) -> String {
         let payload = serde_json::to_vec(self).unwrap_or_default();

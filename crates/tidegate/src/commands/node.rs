@@ -1,11 +1,6 @@
 //! `tidegate node`: runs one node until it receives a shutdown signal.
 
-use std::{
-    fmt,
-    path::{Path, PathBuf},
-    process::ExitCode,
-    sync::Arc,
-};
+use std::{fmt, path::PathBuf, process::ExitCode, sync::Arc};
 
 use futures::FutureExt as _;
 use rustix::fs::Mode;
@@ -14,12 +9,12 @@ use tidegate_cli::{
     BoxError,
     commands::{GlobalOptions, join, output::print, settings, shutdown_signal},
 };
-use tidegate_cluster::{config::NodeConfig, join_token::JoinToken};
+use tidegate_cluster::config::NodeConfig;
 use tidegate_net::platform::TokioPlatform;
 use tidegate_node::{Node, NodeFailure, StartError};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::{init_telemetry, join::join_with_token};
+use super::init_telemetry;
 
 /// How long a shutdown may take. The systemd unit allows 20 seconds.
 const SHUTDOWN_TIMEOUT: Timeout = Timeout::from_secs(15);
@@ -35,9 +30,9 @@ pub(crate) struct NodeArgs {
     /// First accept an invitation, as `tidegate join` does
     ///
     /// The node's files are written to the directory of --config. A node that has already joined
-    /// starts normally. A token from `cluster create-join-token` also works, but is deprecated.
+    /// starts normally.
     #[arg(long, value_name = "FILE", env = "TIDEGATE_JOIN", hide_env_values = true)]
-    join: Option<String>,
+    join: Option<PathBuf>,
     /// Fetch the cluster metadata (the directory) again from the configured peers
     ///
     /// Pass this flag once if the node missed a recovery, and the recovery key was changed since.
@@ -104,12 +99,10 @@ pub(crate) async fn run(args: NodeArgs, globals: &GlobalOptions) -> Result<ExitC
     let hangups = signal(SignalKind::hangup())?;
     // The node's files contain secrets, so make them private to the user.
     rustix::process::umask(Mode::from_raw_mode(0o077));
-    let (token, invitation) = match args.join {
-        Some(text) if JoinToken::has_prefix(&text) => (Some(text), None),
-        file => (None, file),
-    };
-    if let Some(file) = invitation.filter(|_| !args.print_config) {
-        join::before_start(args.settings.config.as_deref(), Path::new(&file)).await?;
+    if let Some(file) = &args.join
+        && !args.print_config
+    {
+        join::before_start(args.settings.config.as_deref(), file).await?;
     }
     let mut config = settings::load(args.settings.config.as_deref(), &args.settings.set)?;
     config.resync = args.resync;
@@ -119,9 +112,6 @@ pub(crate) async fn run(args: NodeArgs, globals: &GlobalOptions) -> Result<ExitC
         return Ok(ExitCode::SUCCESS);
     }
     let _telemetry = init_telemetry(&globals.log, true, &config.telemetry);
-    if let Some(token) = &token {
-        join_with_token(&mut config, token).await?;
-    }
     if config.resync && config.peers.is_empty() {
         return Err(
             "--resync requires `peers` in the config, listing current members of the cluster"

@@ -23,7 +23,7 @@ fn init_permits_only_the_first_voter_of_a_new_cluster() {
     let dir = temporary.path();
     check(dir, INIT, 0, "Created", &[1]);
     fs::remove_dir_all(dir.join("prod/n1/data")).unwrap();
-    check(dir, "init prod --add-voter a", 0, "n5", &[]);
+    check(dir, "init prod --add-replica a", 0, "n5", &[]);
     check(dir, "init prod --renew", 0, "Reissued", &[]);
 }
 

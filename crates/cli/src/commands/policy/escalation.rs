@@ -47,7 +47,7 @@ pub(super) struct EscalationArgs {
     #[arg(long, default_value = "*", requires = "action")]
     resource: String,
     /// Account of an export in which paths must end [default: any]
-    #[arg(long, alias = "resource-account", value_name = "ACCOUNT")]
+    #[arg(long, value_name = "ACCOUNT")]
     in_account: Option<AccountId>,
     /// Search only from this principal (repeatable)
     #[arg(long)]

@@ -24,13 +24,6 @@ verbs! {
             f("node.client_address", "CLIENT_ADDRESS", ArgKind::Required,
                 "Address for clients (host:port)"),
         ] NO_LIST;
-    "cluster" "create-join-token" "Create a token for `tidegate node --join`"
-        Membership/CreateJoinToken [
-            f("id", "NODE", ArgKind::Required, "Node ID; must never have been used"),
-            f("region", "REGION", ArgKind::Required, "Node region"),
-            f("lifetime", "lifetime", ArgKind::Option,
-                "Token lifetime, such as 30m [default: 15m]"),
-        ] NO_LIST;
     "cluster" "change-voters"
         "Change the voters of Raft groups\n\nWaits until the new voters have taken over. Exits \
          with 3 if the change is still pending after --timeout."
@@ -41,8 +34,6 @@ verbs! {
             f("home_region", "home", ArgKind::Option,
                 "Region in which the leaders prefer to be [default: unchanged]"),
         ] NO_LIST;
-    "cluster" "remove-node" "Permanently remove a node"
-        Cluster/RemoveNode [NODE] NO_LIST;
     "cluster" "members" "List nodes and their membership state"
         Membership/DescribeMembership []
         ("nodes", &["id", "region", "state", "voter_of", "role"]);
@@ -72,10 +63,6 @@ verbs! {
             NODE,
             f("replacement", "replacement", ArgKind::Option, "Node that replaces it as a voter"),
         ] NO_LIST;
-    "cluster" "evict"
-        "Remove an offline node\n\nIf the node returns, it transfers the records that only it \
-         has, then resyncs."
-        Membership/EvictNode [NODE] NO_LIST;
     "cluster" "transfer-leader"
         "Transfer Raft leadership to a voter\n\nA voter outside the home region soon hands it \
          back. To move the home region, use `change-voters --home`."

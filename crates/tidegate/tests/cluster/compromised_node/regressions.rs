@@ -150,7 +150,7 @@ async fn cannot_bloat_version_vector(cluster: &mut Cluster) {
 
 /// In this attack, n4 is the compromised node.
 async fn cannot_forge_records_on_rejoin(cluster: &Cluster, bob: &Credentials) {
-    run_cli(cluster, "cluster evict 4");
+    run_cli(cluster, "cluster decommission 4 --timeout 2m");
     let frames = vec![quarantine(2, 9, &bob.access_key_id, ROOT).encode()];
     as_node(cluster, 4, 1)
         .await

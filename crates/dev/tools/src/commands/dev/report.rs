@@ -28,7 +28,6 @@ use crate::cluster::{DevCluster, findings::Finding};
 
 /// The options of `tidegate dev run` that concern its report.
 #[derive(Debug, clap::Args)]
-#[command(group = clap::ArgGroup::new("checks").args(["check", "fail_on_findings"]))]
 pub(super) struct ReportArgs {
     /// Fail unless the run shows that the policies work
     ///
@@ -44,11 +43,8 @@ pub(super) struct ReportArgs {
     #[arg(long, value_name = "ACTION[=RESOURCE]")]
     expect_denial: Vec<Expectation>,
     /// Also exit with 6 if a reference was not checked, or an operation by its action only
-    #[arg(long, requires = "checks")]
+    #[arg(long, requires = "check")]
     strict: bool,
-    /// Deprecated: use --check
-    #[arg(long, hide = true)]
-    fail_on_findings: bool,
     /// Write a least-privilege policy for each principal to this directory
     ///
     /// A policy allows the requests that were forwarded. Use --audit-only to forward all of them.
@@ -59,14 +55,11 @@ pub(super) struct ReportArgs {
 }
 
 impl ReportArgs {
-    /// Rejects options that would have no effect, and warns about deprecated ones.
+    /// Rejects options that would have no effect.
     pub(super) fn validate(&self) -> Result<(), UsageError> {
         if self.write_policies.is_none() && self.generator != GeneratorArgs::default() {
             let options = "--key-prefix, --wildcard-suffixes and --include-denied";
             return Err(UsageError(format!("{options} need --write-policies DIR")));
-        }
-        if self.fail_on_findings {
-            output::eprint("warning: `--fail-on-findings` is deprecated; use `--check`\n");
         }
         Ok(())
     }
@@ -78,22 +71,19 @@ impl ReportArgs {
         wrong: &[Finding],
         unchecked: &[Finding],
     ) -> (u8, Vec<&'static str>) {
-        if !self.check && !self.fail_on_findings {
+        if !self.check {
             return (0, Vec::new());
         }
-        let (mut failures, mut gaps) = (Vec::new(), Vec::new());
-        if self.check {
-            failures = coverage.failures();
-            gaps = coverage.gaps();
-            if unchecked.iter().any(|finding| finding.kind == "search") {
-                gaps.push("the search for findings is incomplete");
-            }
-            if unchecked.iter().any(|finding| finding.kind == "request") {
-                gaps.push("a request did not reach the gateway");
-            }
-            if unchecked.iter().any(|finding| finding.kind == "deployment") {
-                gaps.push("a deployer's permissions for a stack's own calls were not checked");
-            }
+        let mut failures = coverage.failures();
+        let mut gaps = coverage.gaps();
+        if unchecked.iter().any(|finding| finding.kind == "search") {
+            gaps.push("the search for findings is incomplete");
+        }
+        if unchecked.iter().any(|finding| finding.kind == "request") {
+            gaps.push("a request did not reach the gateway");
+        }
+        if unchecked.iter().any(|finding| finding.kind == "deployment") {
+            gaps.push("a deployer's permissions for a stack's own calls were not checked");
         }
         if !wrong.is_empty() {
             failures.push("there are findings");
