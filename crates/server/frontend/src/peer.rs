@@ -16,7 +16,7 @@ use tidegate_cluster::{
     Cluster, health, peer_authz,
     peers::{
         PEER_MESSAGE_MAX,
-        dial::{WRONG_CLUSTER_KEY, check_key, claimed_cluster},
+        dial::{WRONG_CLUSTER_KEY, WRONG_PROTOCOL, check_key, claimed_cluster},
         mode_code,
     },
     rosters,
@@ -111,6 +111,10 @@ fn same_cluster(
         let Err(error) = checked else { return Ok(request) };
         if throttle.is_due() {
             let peer = request.extensions().get::<PeerIdentity>().map(|peer| peer.address);
+            if error.message().starts_with(WRONG_PROTOCOL) {
+                tracing::warn!(?peer, reason = error.message(), "rejected a peer's build");
+                return Err(error);
+            }
             if error.message().starts_with(WRONG_CLUSTER_KEY) {
                 tracing::warn!(
                     ?peer,

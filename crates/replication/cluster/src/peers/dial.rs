@@ -18,11 +18,13 @@ use http::Uri;
 use hyper_util::rt::TokioIo;
 use tidegate_authn::CLUSTER_KEYS_MAX;
 use tidegate_base::Timeout;
+use tidegate_model::DirectoryState;
 use tidegate_net::{
     platform::{BoxFuture, BoxedIo, Platform},
     tls::NodeTls,
 };
 use tidegate_replica::NodeId;
+use tidegate_service::View;
 use tonic::{
     Status,
     metadata::MetadataMap,
@@ -67,18 +69,34 @@ const KEY_PREFIX: &str = "key/";
 /// The version of the peer protocol. It is part of the key check because all builds compare that,
 /// so builds with different protocols reject each other in both directions.
 const PROTOCOL: &str = "v3-";
+/// Replaces [`PROTOCOL`] while [`is_exclusive`], so that versions 0.1 and 0.2 reject the caller.
+const EXCLUSIVE_PROTOCOL: &str = "v3x-";
+/// A word in the user agent that versions 0.1 and 0.2 do not send.
+const BUILD_MARK: &str = "since/0.3";
+/// The start of the error message for a caller whose build cannot work with this one.
+pub const WRONG_PROTOCOL: &str = "incompatible peer protocol";
 /// The start of the error message for a caller with incompatible cluster keys.
 pub const WRONG_CLUSTER_KEY: &str = "cluster key mismatch";
 
+/// Returns true if this build must not talk to older ones, because a peer may be of version 0.1.
+/// Its requests look like those of 0.2. From apply version 2, it takes itself out of service.
+fn is_exclusive(directory: &DirectoryState) -> bool {
+    directory.version() == 1 && directory.nodes().any(|node| node.apply_version_max == 1)
+}
+
 /// Returns the key check in a request, or an error if the caller speaks another protocol version.
-fn key_check_of(metadata: &MetadataMap) -> Result<Option<&str>, Status> {
+fn key_check_of(metadata: &MetadataMap, is_exclusive: bool) -> Result<Option<&str>, Status> {
     let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
-    let token =
-        agent.and_then(|agent| agent.split(' ').find_map(|token| token.strip_prefix(KEY_PREFIX)));
-    let incompatible = || {
-        Status::failed_precondition("incompatible peer protocol: run the same build on both nodes")
+    let words = || agent.unwrap_or_default().split(' ');
+    let Some(token) = words().find_map(|word| word.strip_prefix(KEY_PREFIX)) else {
+        return Ok(None);
     };
-    token.map(|token| token.strip_prefix(PROTOCOL).ok_or_else(incompatible)).transpose()
+    let incompatible = |advice| Status::failed_precondition(format!("{WRONG_PROTOCOL}: {advice}"));
+    if is_exclusive && !words().any(|word| word == BUILD_MARK) {
+        return Err(incompatible("to upgrade from 0.1, stop all nodes and start the new build"));
+    }
+    let check = token.strip_prefix(PROTOCOL).or_else(|| token.strip_prefix(EXCLUSIVE_PROTOCOL));
+    check.map(Some).ok_or_else(|| incompatible("run the same build on both nodes"))
 }
 
 /// Returns why two nodes cannot open each other's tokens, if so. Each needs the other's active key.
@@ -94,14 +112,17 @@ fn key_mismatch(caller: &[u32], receiver: &[u32]) -> Option<String> {
 /// Rejects a caller with a different protocol version or incompatible cluster keys. This detects
 /// misconfiguration; peers are authenticated by their certificates.
 pub fn check_key(peers: &Peers, metadata: &MetadataMap) -> Result<(), Status> {
-    let Some(theirs) = key_check_of(metadata)? else { return Ok(()) };
+    let view = peers.dialer.views.load();
+    let Some(theirs) = key_check_of(metadata, is_exclusive(&view.directory))? else {
+        return Ok(());
+    };
     let theirs = theirs.splitn(CLUSTER_KEYS_MAX, '.').map(|id| u32::from_str_radix(id, 16));
     let theirs: Vec<u32> = theirs
         .collect::<Result<_, _>>()
         .map_err(|_| Status::failed_precondition("malformed cluster key ids"))?;
     let Some(reason) = key_mismatch(&theirs, &peers.dialer.key_ids) else { return Ok(()) };
     // Before bootstrap, neither key is authoritative.
-    let has_cluster = peers.dialer.views.load().directory.cluster().is_some();
+    let has_cluster = view.directory.cluster().is_some();
     Err(Status::failed_precondition(if has_cluster {
         format!("{WRONG_CLUSTER_KEY}: {reason}")
     } else {
@@ -131,6 +152,14 @@ impl ClaimedCluster {
         }
         Ok(())
     }
+}
+
+/// Returns the user agent of this node's requests.
+fn user_agent(view: &View, key_ids: &[u32]) -> String {
+    let id = view.cluster_id();
+    let protocol = if is_exclusive(&view.directory) { EXCLUSIVE_PROTOCOL } else { PROTOCOL };
+    let keys: Vec<String> = key_ids.iter().map(|key| format!("{key:08x}")).collect();
+    format!("{AGENT_PREFIX}{id} {KEY_PREFIX}{protocol}{} {BUILD_MARK}", keys.join("."))
 }
 
 impl Dialer {
@@ -220,10 +249,8 @@ impl Dialer {
             Box::pin(async move { dialer.dial(node, &address).await.map(TokioIo::new) })
                 as BoxFuture<io::Result<TokioIo<BoxedIo>>>
         });
-        let id = self.views.load().cluster_id().to_owned();
-        let keys: Vec<String> = self.key_ids.iter().map(|key| format!("{key:08x}")).collect();
-        let endpoint = Endpoint::from_static("http://peer")
-            .user_agent(format!("{AGENT_PREFIX}{id} {KEY_PREFIX}{PROTOCOL}{}", keys.join(".")))?;
+        let agent = user_agent(&self.views.load(), &self.key_ids);
+        let endpoint = Endpoint::from_static("http://peer").user_agent(agent)?;
         let endpoint = endpoint
             .connect_timeout(CONNECT_TIMEOUT.get())
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
@@ -238,7 +265,56 @@ impl Dialer {
 
 #[cfg(test)]
 mod tests {
+    use prost::Message;
+    use tidegate_model::{
+        Key,
+        record::{ApplyVersion, Node},
+    };
+    use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
+
     use super::*;
+
+    fn put(view: &mut View, key: &Key, value: &impl Message) {
+        let origin = Origin::Group { group: GroupId::DIRECTORY, generation: 0 };
+        let record = Record {
+            key: key.encode(),
+            value: Some(value.encode_to_vec().into()),
+            stamp: Stamp { epoch: 0, revision: 1 },
+            dot: Dot { origin, sequence: 1 },
+        };
+        view.directory.apply_record(&record).unwrap();
+    }
+
+    /// Returns the view of a cluster at `version`, whose only node has `announced` a version.
+    fn view_at(version: u32, announced: u32) -> View {
+        let mut view = View::default();
+        put(&mut view, &Key::ApplyVersion(0), &ApplyVersion { version });
+        let node = Node { id: 1, apply_version_max: announced, ..Node::default() };
+        put(&mut view, &Key::Node(1), &node);
+        view
+    }
+
+    fn accepts(receiver: &View, agent: &str) -> bool {
+        let mut metadata = MetadataMap::new();
+        metadata.insert("user-agent", agent.parse().unwrap());
+        key_check_of(&metadata, is_exclusive(&receiver.directory)).is_ok()
+    }
+
+    #[test]
+    fn older_builds_are_refused_in_both_directions_while_one_may_be_of_version_0_1() {
+        let older_agent = "tidegate-cluster/id key/v3-000000ff tonic/0";
+        for (version, announced, is_refused) in
+            [(1, 1, true), (1, 0, false), (1, 2, false), (2, 1, false), (2, 2, false)]
+        {
+            let view = view_at(version, announced);
+            let own_agent = user_agent(&view, &[0xff]);
+            assert_eq!(accepts(&view, older_agent), !is_refused, "{version} {announced}");
+            // Older builds accept only this protocol.
+            assert_eq!(own_agent.contains(" key/v3-000000ff "), !is_refused, "{own_agent}");
+            assert!(accepts(&view_at(1, 1), &own_agent), "{own_agent}");
+            assert!(accepts(&view_at(3, 3), &own_agent), "{own_agent}");
+        }
+    }
 
     #[test]
     fn accepts_only_adjacent_rotation_steps() {
@@ -256,7 +332,7 @@ mod tests {
             let mut metadata = MetadataMap::new();
             metadata
                 .insert("user-agent", format!("{AGENT_PREFIX}id {key} tonic/0").parse().unwrap());
-            let found = key_check_of(&metadata).map_err(|status| status.code());
+            let found = key_check_of(&metadata, false).map_err(|status| status.code());
             found.map(|found| found.map(str::to_owned))
         };
         assert_eq!(check(&format!("{KEY_PREFIX}{PROTOCOL}00ff")), Ok(Some("00ff".to_owned())));
