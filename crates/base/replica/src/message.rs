@@ -38,7 +38,7 @@ pub enum Message {
         published: Clock,
         /// The sender's state digest of each group at its published position.
         digests: Vec<(GroupId, [u8; 32])>,
-        /// Set in a cluster with hubs. Version 0.1 ignores it.
+        /// Set in a cluster with hubs.
         exchange: Option<Box<Exchange>>,
     },
     /// A request for the writes of `origin` after `after`.

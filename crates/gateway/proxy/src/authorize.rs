@@ -27,7 +27,7 @@ pub(crate) use self::upload::reauthorize;
 use crate::{
     config::{PARTITION, bucket_name},
     limits::overloaded,
-    state::{Gateway, RequestContext, entity_of, now, tenancy_of},
+    state::{Gateway, RequestContext, now, tenancy_of},
     tags,
 };
 
@@ -388,7 +388,7 @@ async fn call(
         // Until it is verified, an imported ID cannot be told from a misplaced secret.
         cx.record.access_key_id = signature.map(|found| found.credential.access_key_id.clone());
         let tenancy = *cx.tenancy.insert(tenancy_of(signer).ok_or_else(invalid_response)?);
-        cx.slot.assign(tenancy, entity_of(signer));
+        cx.slot.assign(tenancy, &signer.entity_id);
         // The signer's `Deny` statements would name another partition, and so would never match.
         if ArnRef::parse(&signer.arn).is_none_or(|arn| arn.partition != PARTITION) {
             let message = format!("The gateway serves only accounts in the {PARTITION} partition");

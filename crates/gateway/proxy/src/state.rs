@@ -158,16 +158,6 @@ pub(crate) fn tenancy_of(signer: &Signer) -> Option<Tenancy> {
     Some(Tenancy { account, sponsor, is_operator: signer.operator_account })
 }
 
-/// Returns the ID of the client's user or role. A node of version 0.1 does not send it, but
-/// `aws:userid` starts with it, except for a federated user.
-pub(crate) fn entity_of(signer: &Signer) -> &str {
-    if signer.entity_id.is_empty() {
-        signer.user_id.split(':').next().unwrap_or_default()
-    } else {
-        &signer.entity_id
-    }
-}
-
 /// Returns the name of a lock that lets a sponsor, and all its members together, do one piece of
 /// `work` at a time. Anonymous clients share a lock.
 pub(crate) fn tenant_lock(work: &str, tenancy: Option<Tenancy>) -> String {

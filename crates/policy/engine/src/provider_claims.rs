@@ -18,8 +18,7 @@ impl ProviderClaims {
     /// The name that stands for every claim that a session does not store.
     pub const ALL: &'static str = "*";
 
-    /// The session key that names the unknown claims. To version 0.1 it is an ordinary key, so
-    /// those nodes accept it and pass it on.
+    /// The session key that names the unknown claims.
     pub const UNKNOWN_KEY: &'static str = "tidegate:UnknownClaims";
 
     /// Describes the claims of the provider with the ARN `provider`. `unknown` has the names of

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tidegate_model::{record::Placement, version::SPANNING_VERSION};
+use tidegate_model::record::Placement;
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::View;
 
@@ -12,10 +12,10 @@ use crate::cluster::Cluster;
 const MESH_NODES_MAX: usize = 5;
 
 /// Returns the voters, the standbys, and the nodes that this one is getting the directory from.
-/// Returns `None` if the cluster is small, or may still contain nodes of version 0.1.
+/// Returns `None` if the cluster is small.
 pub fn select(cluster: &Cluster, view: &View) -> Option<BTreeSet<NodeId>> {
     let directory = &view.directory;
-    if directory.version() < SPANNING_VERSION || directory.nodes().count() <= MESH_NODES_MAX {
+    if directory.nodes().count() <= MESH_NODES_MAX {
         return None;
     }
     let voters = directory.placements().flat_map(Placement::members);

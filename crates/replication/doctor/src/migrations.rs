@@ -14,8 +14,7 @@ pub fn describe_migration(migration: &AccountMigration) -> String {
     } else {
         format!("moving from g{from} to g{to}, with writes paused")
     };
-    // A node of version 0.1 does not report the condition.
-    if waiting_for.is_empty() { progress } else { format!("{progress}: waiting for {waiting_for}") }
+    format!("{progress}: waiting for {waiting_for}")
 }
 
 /// Returns what an operator can do about a migration that does not advance.

@@ -102,8 +102,7 @@ impl Listing {
 
     /// Returns whether this comes from the cluster with this ID. An unknown, empty ID matches any.
     pub fn is_from(&self, cluster_id: &str) -> bool {
-        let own = &self.response.cluster_id;
-        own.is_empty() || cluster_id.is_empty() || own == cluster_id
+        cluster_id.is_empty() || self.response.cluster_id == cluster_id
     }
 }
 

@@ -324,7 +324,6 @@ impl Investigation {
     ) -> Result<bool, StoreError> {
         let group = self.group;
         // The voters may be the ones that lost writes, in which case this copy must be kept.
-        // Version 0.1 sends its histories only in this exchange.
         rollback_detection::exchange_histories(cluster, counters).await;
         let ours = Report::from(handle(cluster, AccountDigestsRequest { group: group.0 })?);
         if self.fenced_at == 0 && !fences.accounts(group).is_empty() {

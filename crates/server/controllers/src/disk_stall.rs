@@ -15,7 +15,7 @@ use tidegate_cluster::{Cluster, health::list};
 use tidegate_consensus::Group;
 use tidegate_model::record::node_state;
 use tidegate_proto::peer::v1::{ReadVoterStatusRequest, ReadVoterStatusResponse};
-use tidegate_replica::{GroupId, NodeId};
+use tidegate_replica::NodeId;
 
 use crate::{
     error::ControllerError,
@@ -68,7 +68,7 @@ async fn yield_groups(cluster: &Cluster) {
     }
     let mut yielded = Vec::new();
     for group in &groups {
-        let successors = successors(group.id(), &voter_sets(group), &statuses);
+        let successors = successors(&voter_sets(group), &statuses);
         if successors.is_empty() {
             continue;
         }
@@ -104,11 +104,8 @@ async fn read_statuses(cluster: &Cluster, groups: &[Group]) -> Statuses {
 }
 
 /// Returns the other voters that can write, or nothing unless they form a quorum.
-fn successors(group: GroupId, voter_sets: &[BTreeSet<NodeId>], statuses: &Statuses) -> Vec<NodeId> {
-    let can_write = |node: &&NodeId| {
-        // Version 0.1 does not report `writable`.
-        statuses.get(*node).is_some_and(|s| s.writable.unwrap_or(s.available.contains(&group.0)))
-    };
+fn successors(voter_sets: &[BTreeSet<NodeId>], statuses: &Statuses) -> Vec<NodeId> {
+    let can_write = |node: &&NodeId| statuses.get(*node).is_some_and(|s| s.writable == Some(true));
     let has_quorum = |set: &BTreeSet<NodeId>| 2 * set.iter().filter(can_write).count() > set.len();
     if !voter_sets.iter().all(has_quorum) {
         return Vec::new();
@@ -137,20 +134,18 @@ async fn transfer(cluster: &Cluster, group: &Group, successors: &[NodeId]) {
 mod tests {
     use super::*;
 
-    const FAST: (Option<bool>, &[u32]) = (Some(true), &[]);
-    const SLOW: (Option<bool>, &[u32]) = (Some(false), &[1]);
+    const FAST: bool = true;
+    const SLOW: bool = false;
 
-    /// Returns the successors of n1 in g1. `responses` are those of n2, n3 and so on.
-    fn check(voter_sets: &[&[u64]], responses: &[(Option<bool>, &[u32])]) -> String {
+    /// Returns the successors of n1. `responses` are those of n2, n3 and so on.
+    fn check(voter_sets: &[&[u64]], responses: &[bool]) -> String {
         let voter_sets: Vec<BTreeSet<NodeId>> =
             voter_sets.iter().map(|set| set.iter().copied().map(NodeId).collect()).collect();
         let mut statuses = Statuses::new();
-        for (node, (writable, available)) in (2..).zip(responses) {
-            let status = statuses.entry(NodeId(node)).or_default();
-            status.writable = *writable;
-            status.available = available.to_vec();
+        for (node, writable) in (2..).zip(responses) {
+            statuses.entry(NodeId(node)).or_default().writable = Some(*writable);
         }
-        list(&successors(GroupId(1), &voter_sets, &statuses))
+        list(&successors(&voter_sets, &statuses))
     }
 
     #[test]
@@ -168,11 +163,5 @@ mod tests {
     fn a_joint_change_needs_both_quorums() {
         assert_eq!(check(&[&[1, 2, 3], &[2, 3, 4]], &[FAST, FAST, FAST]), "n2, n3, n4");
         assert_eq!(check(&[&[1, 2, 3], &[2, 3, 4]], &[FAST, SLOW, FAST]), "");
-    }
-
-    #[test]
-    fn a_voter_of_version_0_1_counts_where_it_is_available() {
-        assert_eq!(check(&[&[1, 2, 3]], &[FAST, (None, &[1])]), "n2, n3");
-        assert_eq!(check(&[&[1, 2, 3]], &[FAST, (None, &[2])]), "");
     }
 }

@@ -107,7 +107,7 @@ async fn receive(
             return preflight();
         }
     } else if kubernetes::cluster_path(&parts).is_some() || authzen::is_authzen(&parts) {
-        // A gateway can be public while this port is not. Version 0.1 relays these paths.
+        // A gateway can be public while this port is not.
         return reject(api, &parts, &ApiError::invalid("a gateway may relay only AWS requests"));
     }
     let body = pipeline::read_aws_body(api, &parts, body, &source).await;

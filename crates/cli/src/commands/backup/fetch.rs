@@ -112,8 +112,8 @@ impl Fetcher<'_> {
             let request = CreateBackupRequest { groups, ..CreateBackupRequest::default() };
             let part = self.fetch_part(&format!("Raft group g{first}"), voters, request).await?;
             remaining.retain(|group, _| !part.groups.contains(group));
-            // A node of version 0.1 sends no hash, and one without a quorum can stay behind.
-            if self.is_complete && !part.placements_hash.is_empty() {
+            // A node without a quorum can stay behind.
+            if self.is_complete {
                 hashes.insert(part.placements_hash);
             }
         }

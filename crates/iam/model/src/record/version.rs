@@ -35,15 +35,13 @@ use crate::{Key, record};
 /// The highest version that a production node announces and applies.
 pub const APPLY_VERSION: u32 = 3;
 
-/// The version from which voters can span regions, accounts get a chosen home region, and read
-/// replicas contact only hubs.
+/// The version from which voters can span regions, and accounts get a chosen home region.
 pub const SPANNING_VERSION: u32 = 2;
 
 /// The apply version from which a node that is evicted during its decommissioning cannot rejoin.
 pub const RETIREMENT_VERSION: u32 = 2;
 
-/// The version from which an account migration is first a request that can be canceled, and a
-/// backup can contain a migration.
+/// The version from which an account migration is first a request that can be canceled.
 pub const MIGRATION_REQUEST_VERSION: u32 = 2;
 
 /// The version from which a sign-in provider can have a userinfo endpoint and a method for its

@@ -49,7 +49,7 @@ fn rejection_from_status(status: &Status) -> ServiceError {
     let entry = |key: &str| status.metadata().get(key)?.to_str().ok();
     let number = |key: &str| entry(key)?.parse::<i32>().ok();
     let Some(reason) = number(REASON_KEY).and_then(Reason::from_number) else {
-        // Version 0.1 sends no reason, and its message can name a quarantine for any signature.
+        // Without a known reason, the message may not be meant for the client.
         let message = "the signature does not match the request";
         return ServiceError::new(Reason::SignatureDoesNotMatch, message);
     };

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use tidegate_base::Timeout;
 use tidegate_cluster::Cluster;
-use tidegate_model::{DirectoryState, version::MIGRATION_REQUEST_VERSION};
+use tidegate_model::DirectoryState;
 use tidegate_replica::{GroupId, sha256};
 use tidegate_service::{Reason, ServiceError};
 
@@ -24,23 +24,9 @@ pub struct Placements(BTreeMap<u64, (u64, bool)>);
 
 impl Placements {
     /// Reads the placements at the start of a part.
-    ///
-    /// # Errors
-    ///
-    /// Fails during a migration if nodes of version 0.1 may write other parts, or read the backup.
-    pub fn read(directory: &DirectoryState) -> Result<Self, ServiceError> {
-        if directory.version() < MIGRATION_REQUEST_VERSION
-            && let Some(placement) = directory.migrating().next()
-        {
-            let message = format!(
-                "the migration of account {:012} blocks backups until the voters are upgraded; \
-                 `tidegate cluster migrations` shows what it is waiting for",
-                placement.account
-            );
-            return Err(ServiceError::new(Reason::NotReady, message));
-        }
+    pub fn read(directory: &DirectoryState) -> Self {
         let migrated = directory.accounts().filter(|placement| placement.epoch > 0);
-        Ok(Self(migrated.map(|p| (p.account, (p.epoch, p.is_in_transit()))).collect()))
+        Self(migrated.map(|p| (p.account, (p.epoch, p.is_in_transit()))).collect())
     }
 
     /// Returns a hash, which the client compares between parts.
@@ -70,7 +56,7 @@ impl Placements {
             let message = format!("{} is still catching up with the directory", cluster.me);
             return Err(ServiceError::new(Reason::NotReady, message));
         }
-        if Self::read(&cluster.views.load().directory)? != *self {
+        if Self::read(&cluster.views.load().directory) != *self {
             return Err(ServiceError::new(Reason::NotReady, format!("{ACCOUNT_MOVED}; retry")));
         }
         Ok(())

@@ -17,7 +17,7 @@ pub(super) struct Report {
     positions: Clock,
     /// The digest of each account.
     accounts: BTreeMap<u64, Bytes>,
-    /// Only a full voter reports its log, and never one of version 0.1.
+    /// Only a full voter reports its log.
     log: Option<AppliedLog>,
 }
 
@@ -200,14 +200,9 @@ impl Tally {
         reports.values().map(agreeing_with).find(|nodes| self.is_majority(nodes.len()))
     }
 
-    /// Returns true if a hash that `voter` signed can stand in for a comparison. Voters of version
-    /// 0.1 cannot be compared while writes continue, so it is enough that none is known to differ.
+    /// Returns true if a hash that `voter` signed can stand in for a comparison.
     pub(super) fn supports(&self, voter: NodeId) -> bool {
-        match self.reports.get(&voter).map(|report| self.verdict(report)) {
-            Some(Verdict::Agrees) => true,
-            Some(Verdict::Inconclusive) => self.is_majority(self.reports.len()),
-            _ => false,
-        }
+        self.reports.get(&voter).is_some_and(|report| self.verdict(report) == Verdict::Agrees)
     }
 }
 

@@ -93,7 +93,7 @@ impl ResolvedCaller {
     }
 
     /// Returns this caller without the rules for [claims](tidegate_policy::ProviderClaims), which
-    /// only the serving node checks. Version 0.1 lacks them, and voters must reach the same result.
+    /// only the serving node checks. Stored logs were applied without them.
     pub(crate) fn for_apply(self: Arc<Self>) -> Arc<Self> {
         match self.principal.session.as_deref() {
             Some(session) if session.provider_claims().is_some() => {

@@ -115,7 +115,7 @@ async fn raft_groups(
             cx.node()
         )));
     }
-    let placements = backup::Placements::read(&cluster.views.load().directory)?;
+    let placements = backup::Placements::read(&cluster.views.load().directory);
     let is_unconfirmed = catch_up(&cluster, &groups).await.is_none();
     if is_unconfirmed && !request.unconfirmed {
         let node = cx.node();

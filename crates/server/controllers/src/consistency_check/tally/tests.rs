@@ -31,7 +31,7 @@ fn busy(states: &str) -> Report {
     Report { log: idle(states).log, ..Report::default() }
 }
 
-/// Returns the report of a read replica, or of a voter of version 0.1.
+/// Returns the report of a read replica.
 fn without_log(states: &str) -> Report {
     Report { log: None, ..idle(states) }
 }
@@ -123,5 +123,5 @@ fn signer_needs_the_support_of_a_majority() {
     assert!(!decided.supports(NodeId(1)));
     assert!(decided.supports(NodeId(2)));
     assert!(!tally(3, &[busy("a")]).supports(NodeId(1)));
-    assert!(tally(3, &[without_log("a"), without_log("ab")]).supports(NodeId(1)));
+    assert!(!tally(3, &[without_log("a"), without_log("ab")]).supports(NodeId(1)));
 }

@@ -122,7 +122,7 @@ fn federated_session_has_session_tags_and_provider_claims() {
     assert_eq!((session.get("saml:sub"), session.get("aws:FederatedProvider")), (None, None));
 }
 
-/// Voters of version 0.1 treat an unknown claim as absent, and all voters must agree.
+/// Stored logs were applied with unknown claims as absent, and must replay to the same state.
 #[test]
 fn applying_a_command_ignores_unknown_claims() {
     let mut world = World::new();
