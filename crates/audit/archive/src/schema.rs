@@ -47,8 +47,7 @@ mod tests {
 
     #[test]
     fn other_schemas_are_rejected_and_left_unmodified() {
-        // Unreleased builds wrote versions 1 to 4 without an application id.
-        let markers = [(0, 0), (0, 1), (0, 2), (0, 3), (0, 4), (7, VERSION), (APPLICATION_ID, 2)];
+        let markers = [(0, 0), (0, VERSION), (7, VERSION), (APPLICATION_ID, 2)];
         for ((id, version), crashed) in markers.into_iter().flat_map(|m| [(m, false), (m, true)]) {
             let directory = tempfile::tempdir().unwrap();
             let file = directory.path().join("trail");

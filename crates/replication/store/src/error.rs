@@ -20,12 +20,12 @@ pub enum StoreError {
     /// The store was written by another version.
     #[error("the store has format {found}, but this build requires {expected}")]
     Format { found: u32, expected: u32 },
-    /// The data directory is from before the first release.
+    /// The data directory has data, but no format that a release wrote.
     #[error(
-        "`{path}` was written by an unreleased build whose format is no longer supported, and was \
-         left untouched: use that build, or start a new cluster in an empty directory"
+        "`{path}` has data without a valid `FORMAT` file, and was left untouched: if you moved the \
+         directory, move that file too"
     )]
-    ObsoleteFormat { path: String },
+    UnknownFormat { path: String },
     /// The data directory has a format that this build does not know yet.
     #[error(
         "`{path}` has format {found} according to its `FORMAT` file, which is newer than this \

@@ -2,7 +2,7 @@
 //!
 //! Opening either database writes to its files, so the format is recorded separately and checked
 //! first. The file is durable before any data is written: a directory with data but no such file
-//! is from an unreleased build, never from an interrupted first start.
+//! is never from an interrupted first start.
 
 use std::{fs, io, os::unix::fs::MetadataExt as _, path::Path};
 
@@ -14,8 +14,7 @@ use crate::{
     manifest::MANIFEST_FILE,
 };
 
-/// The format of version 0.1, which is also that of an empty directory and of an audit log's. Only
-/// unreleased builds wrote 1 and 2, and they wrote no [`FILE`].
+/// The format of version 0.1, which is also that of an empty directory and of an audit log's.
 pub(crate) const FIRST_FORMAT: u32 = 3;
 /// The format of a store that has a manifest. Version 0.1 would delete its journals.
 const FORMAT: u32 = 4;
@@ -55,7 +54,6 @@ fn is_initialized(directory: &Path) -> Result<bool, StoreError> {
         Err(error) => return Err(io_error(directory, &error)),
     };
     let has_data = entries.iter().any(|entry| is_data(&entry.name));
-    // No unreleased build wrote a manifest.
     let has_manifest = entries.iter().any(|entry| entry.name == MANIFEST_FILE);
     let (file, path) = (directory.join(FILE), directory.display().to_string());
     let found = match fs::read(&file) {
@@ -64,13 +62,13 @@ fn is_initialized(directory: &Path) -> Result<bool, StoreError> {
             return Err(io_error(&file, &error));
         }
         Err(_) if has_manifest => None,
-        Err(_) if has_data => return Err(StoreError::ObsoleteFormat { path }),
+        Err(_) if has_data => return Err(StoreError::UnknownFormat { path }),
         Err(_) => return Ok(false),
     };
     match found {
         Some(FIRST_FORMAT | FORMAT) => Ok(true),
         Some(found) if found > FORMAT => Err(StoreError::NewerFormat { path, found }),
-        Some(_) if !has_manifest => Err(StoreError::ObsoleteFormat { path }),
+        Some(_) if !has_manifest => Err(StoreError::UnknownFormat { path }),
         _ => Err(StoreError::Corrupt(format!(
             "`{}` is missing or invalid; if this build wrote the directory, write \
              `{FORMAT}` to that file, and otherwise replace this node's disk",
@@ -157,14 +155,14 @@ mod tests {
     fn data_without_a_format_file_is_rejected_and_left_untouched() {
         for name in ["db", "conf", "journal-1", "trail.sqlite"] {
             let error = rejection(&[(name, "data")]);
-            assert!(matches!(error, StoreError::ObsoleteFormat { .. }), "{name}: {error}");
+            assert!(matches!(error, StoreError::UnknownFormat { .. }), "{name}: {error}");
         }
     }
 
     #[test]
     fn another_format_is_rejected_and_left_untouched() {
         let with = |format: &str| rejection(&[("db", "data"), (FILE, format)]);
-        assert!(matches!(with("2\n"), StoreError::ObsoleteFormat { .. }));
+        assert!(matches!(with("2\n"), StoreError::UnknownFormat { .. }));
         let newer = with(&format!("{}\n", FORMAT + 1));
         assert!(matches!(newer, StoreError::NewerFormat { found, .. } if found == FORMAT + 1));
         assert!(matches!(with(""), StoreError::Corrupt(_)));

@@ -36,7 +36,7 @@ pub use placements::{ACCOUNT_MOVED, Placements};
 pub use read::{Backup, BackupContents, BackupError};
 pub use restore::{GroupVoters, RestoreError, RestoreOptions, restore};
 
-/// The first line of each part. It ends with the format number; only unreleased builds wrote 1.
+/// The first line of each part. It ends with the format number.
 const MAGIC: &[u8] = b"tidegate backup 2\n";
 /// The start of that line in every format.
 const MAGIC_PREFIX: &[u8] = b"tidegate backup ";

@@ -71,12 +71,6 @@ pub enum StartError {
         /// The highest supported version.
         max: u32,
     },
-    /// The store was written before logs had their own Raft IDs.
-    #[error(
-        "the store was written by a build from before version 0.1: create a backup with that \
-         build, and restore it with this one"
-    )]
-    NoRaftIds,
     /// A running node already uses this node's ID.
     #[error(
         "another node is already running as {0}: each node needs its own ID and store, and a \

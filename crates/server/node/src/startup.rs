@@ -145,9 +145,6 @@ fn check_stored_state(Storage { config, view, .. }: &Storage) -> Result<(), Star
     if let Some((group, version)) = upgrade::find_unsupported_group(view, max) {
         return Err(StartError::Version { group, version, max });
     }
-    if view.directory.placements().any(|placement| placement.logs.is_empty()) {
-        return Err(StartError::NoRaftIds);
-    }
     node_revocation::check(config, view).map_err(StartError::RevokeNode)?;
     tidegate_api::sign_in::check_console_name(config, view).map_err(StartError::ConsoleName)
 }

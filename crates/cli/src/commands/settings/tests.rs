@@ -127,5 +127,5 @@ fn obsolete_data_is_reported_before_obsolete_settings() {
     let data = directory.path().display();
     std::fs::write(&file, format!("data = '{data}'\n[raft]\napply_version_max = 10")).unwrap();
     let error = super::load(Some(&file), &[]).unwrap_err().to_string();
-    assert!(error.contains("no longer supported"), "{error}");
+    assert!(error.contains("without a valid `FORMAT` file"), "{error}");
 }

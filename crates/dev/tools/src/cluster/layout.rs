@@ -510,6 +510,6 @@ mod tests {
         fs::create_dir_all(&store).unwrap();
         fs::write(store.join("db"), "data").unwrap();
         let error = layout.prepare().unwrap_err().to_string();
-        assert!(error.contains("n5/store") && error.contains("no longer supported"), "{error}");
+        assert!(error.contains("n5/store") && error.contains("`FORMAT` file"), "{error}");
     }
 }

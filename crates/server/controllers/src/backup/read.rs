@@ -27,12 +27,6 @@ pub enum BackupError {
     /// The file is not a backup.
     #[error("not a Tidegate backup file")]
     NotABackup,
-    /// The format of builds from before the first release.
-    #[error(
-        "the backup was written by an unreleased build whose format is no longer supported: \
-         restore it with that build, or create a new cluster"
-    )]
-    ObsoleteFormat,
     /// A format that this build does not know yet.
     #[error("the backup was written in a newer format: use a newer build")]
     NewerFormat,
@@ -118,7 +112,6 @@ fn read_magic(reader: &mut impl Read, is_first: bool) -> Result<bool, BackupErro
     match read_exact_or_eof(reader, &mut magic) {
         Ok(true) if magic == MAGIC => Ok(true),
         Ok(true) if !magic.starts_with(MAGIC_PREFIX) => Err(BackupError::NotABackup),
-        Ok(true) if magic.ends_with(b" 1\n") => Err(BackupError::ObsoleteFormat),
         Ok(true) => Err(BackupError::NewerFormat),
         Err(BackupError::Truncated) if is_first => Err(BackupError::NotABackup),
         other => other,

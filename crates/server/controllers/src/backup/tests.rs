@@ -84,7 +84,6 @@ fn rejects_other_formats() {
         let file = [first_line.as_bytes(), &file(1, "one")[MAGIC.len()..]].concat();
         Backup::read(&*file, &key()).unwrap_err()
     };
-    assert!(matches!(read("tidegate backup 1\n"), BackupError::ObsoleteFormat));
     assert!(matches!(read("tidegate backup 3\n"), BackupError::NewerFormat));
     assert!(matches!(read("tidegate backup 10\n"), BackupError::NewerFormat));
     assert!(matches!(read("something else entirely\n"), BackupError::NotABackup));
