@@ -10,7 +10,7 @@ import pytest
 from support.aws import (
     assert_error,
 )
-from support.cluster import ACCOUNT, dev_cluster
+from support.cluster import ACCOUNT
 from support.identity_providers import SamlProvider, federated_trust
 from support.production import ONE_VOTER, production_cluster
 
@@ -243,11 +243,3 @@ def test_provider_can_be_deleted(iam, provider):
     ]
     iam.delete_saml_provider(SAMLProviderArn=arn)
     assert_error("NoSuchEntity", 404, iam.get_saml_provider, SAMLProviderArn=arn)
-
-
-def test_wrapped_metadata_waits_until_no_node_can_be_of_version_0_1(tidegate, provider):
-    with dev_cluster(tidegate, nodes=1, values={"apply_version_max": 1}) as cluster:
-        create = cluster.client("iam").create_saml_provider
-        request = {"Name": "corp", "SAMLMetadataDocument": entities(provider.metadata)}
-        assert "Finish the upgrade" in assert_error("InvalidInput", 400, create, **request)
-        create(Name="corp", SAMLMetadataDocument=provider.metadata)

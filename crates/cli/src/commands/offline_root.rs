@@ -17,10 +17,12 @@ use serde_json::json;
 use tidegate_authn::{RecoveryKey, hash_password, normalize_password, recovery_public_key};
 use tidegate_base::{AccountId, text::escape};
 use tidegate_cluster::{OpenError, Storage, config::NodeConfig, read_keys};
-use tidegate_controllers::root_recovery::{FIRST_VERSION, Request, file_name};
+use tidegate_controllers::root_recovery::{Request, file_name};
 use tidegate_files::Replacement;
 use tidegate_model::{
-    AccountState, DirectoryState, ids, record::AccountPlacement, sign_in::RecoverRootOffline,
+    AccountState, Command, DirectoryState, Envelope, ids,
+    record::AccountPlacement,
+    sign_in::{RecoverRootOffline, SignIn, SignInStep},
 };
 use tidegate_net::platform::TokioPlatform;
 use tidegate_replica::NodeId;
@@ -223,11 +225,9 @@ fn write_request(
     let node = NodeId(config.node);
     let id = Request::verify(&contents, &public_key)?.check(&view.directory, node, now)?;
     let state = view.account(id)?;
-    if view.directory.version() < FIRST_VERSION {
-        return Err(
-            format!("the upgrade from 0.1 is not complete: start {node} to finish it").into()
-        );
-    }
+    let step = Some(SignInStep::RecoverRootOffline(request.step));
+    let command = Some(Command::SignIn(Box::new(SignIn { step })));
+    Envelope { command, ..Envelope::default() }.supported_command(view.directory.version())?;
     if state.sign_in_state("").is_some_and(|root| root.recovery.requested_at >= now) {
         return Err("the account's last recovery is dated in the future: check the clock".into());
     }

@@ -20,17 +20,14 @@ use tidegate_consensus::ENTRY_MAX;
 use tidegate_files::{InputDir, Limits};
 use tidegate_model::{
     AccountState, Command, Envelope, TargetResource,
-    command::RaiseVersion,
     sign_in::{RecoverRootOffline, SignIn, SignInStep},
 };
 use tidegate_replica::GroupId;
 use tidegate_service::ServiceError;
 
 pub use self::request::{InvalidRequest, Request, file_name};
-use crate::bootstrap::system_envelope;
+use crate::{bootstrap::system_envelope, upgrade};
 
-/// The first apply version that has offline recoveries.
-pub const FIRST_VERSION: u32 = 2;
 /// The timeout of an election, or of a proposal.
 const STEP_TIMEOUT: Timeout = Timeout::from_secs(30);
 /// The limits on reading the data directory.
@@ -115,12 +112,8 @@ async fn apply(cluster: &Cluster, audit_log: &AuditLog, contents: &[u8]) -> Resu
     if request.step.requested_at <= latest {
         return Err(Failure::Used);
     }
-    // A group from version 0.1 gets the directory's version a few seconds late. Its only
-    // voter supports that version, or it would not have started.
-    if view.apply_version(group) < FIRST_VERSION && view.directory.version() >= FIRST_VERSION {
-        let raise = Command::RaiseVersion(RaiseVersion { version: FIRST_VERSION });
-        cluster.propose(group, &system_envelope(0, raise), STEP_TIMEOUT.get()).await?;
-    }
+    // The node may have stopped after it raised the directory's version, and before this group's.
+    upgrade::raise_if_due(cluster, &view, group).await?;
     let event = event(cluster, audit_log, account, &request.step.key_id);
     let step = SignInStep::RecoverRootOffline(reseal(cluster, &request.step)?);
     let command = Command::SignIn(Box::new(SignIn { step: Some(step) }));

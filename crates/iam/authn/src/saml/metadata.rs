@@ -82,8 +82,6 @@ pub struct SamlMetadata {
     pub keys: Vec<SamlKey>,
     /// The URL of the single sign-on service with the HTTP-Redirect binding.
     pub sign_in_url: Option<String>,
-    /// True if the provider is inside an `EntitiesDescriptor`, which version 0.1 cannot read.
-    pub is_wrapped: bool,
 }
 
 /// The reason why a document was not accepted as an identity provider's metadata.
@@ -151,7 +149,6 @@ impl SamlMetadata {
             valid_until: valid_until(entity)?,
             keys,
             sign_in_url,
-            is_wrapped: entity != root,
         })
     }
 }

@@ -119,13 +119,8 @@ impl Provider {
         let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
         let key = SamlKey::Ec(pair.public_key().as_ref().to_vec());
         let entity_id = "https://idp.example.com/saml".to_owned();
-        let metadata = SamlMetadata {
-            sign_in_url: None,
-            entity_id,
-            valid_until: None,
-            keys: vec![key],
-            is_wrapped: false,
-        };
+        let metadata =
+            SamlMetadata { sign_in_url: None, entity_id, valid_until: None, keys: vec![key] };
         Self { pair, metadata }
     }
 

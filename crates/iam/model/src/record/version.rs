@@ -48,10 +48,6 @@ pub const MIGRATION_REQUEST_VERSION: u32 = 2;
 /// client secret, and a sign-in session a display name.
 pub const OIDC_OPTIONS_VERSION: u32 = 2;
 
-/// The version from which SAML metadata can be wrapped in an `EntitiesDescriptor`. Applying a
-/// command does not parse metadata, so the serving node checks this.
-pub const WRAPPED_METADATA_VERSION: u32 = 2;
-
 /// The version from which a revocation lasts until it is lifted, and commands take the safe choice
 /// where earlier versions could allow too much or lose data.
 pub const SAFE_DEFAULTS_VERSION: u32 = 3;

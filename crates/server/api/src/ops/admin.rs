@@ -19,7 +19,7 @@ mod serve;
 pub(crate) mod spares;
 
 use tidegate_controllers::sealing_keys::can_decrypt_secrets;
-use tidegate_model::{Command, version::SPANNING_VERSION};
+use tidegate_model::Command;
 use tidegate_proto::common::v1::ResponseMetadata;
 use tidegate_service::{Caller, Reason, ServiceError};
 
@@ -89,18 +89,6 @@ fn check_can_vote(cx: &Context, nodes: &[u64], promotion: Promotion) -> Result<(
         return Err(ServiceError::new(Reason::ValidationError, message));
     }
     Ok(())
-}
-
-/// Rejects a chosen home region while voters of version 0.1, which would ignore it, may remain.
-fn check_home_region(cx: &Context, home_region: &str) -> Result<(), ServiceError> {
-    if home_region.is_empty() || cx.current_view()?.directory.version() >= SPANNING_VERSION {
-        return Ok(());
-    }
-    let message = format!(
-        "choosing a home region requires apply version {SPANNING_VERSION}; finish the upgrade of \
-         the voters, and try again"
-    );
-    Err(ServiceError::new(Reason::ValidationError, message))
 }
 
 /// Declares that the request disconnects `node` from the cluster. If that is this node, its peers

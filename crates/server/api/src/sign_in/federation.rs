@@ -36,7 +36,7 @@ use crate::{
     ops::{
         federation::saml_metadata,
         iam::support::name_in,
-        sign_in::providers::{find_in_iam, has_oidc_options, redirect_url, scope},
+        sign_in::providers::{find_in_iam, redirect_url, scope},
     },
     text::before,
 };
@@ -300,15 +300,13 @@ impl SelectedProvider {
         if self.state.resource(ResourceKind::UsedAssertion, &name).is_some() {
             return self.reject(req, asserted, denied(ALREADY_USED));
         }
-        let mut owner = SignInSession {
+        let owner = SignInSession {
             entity: credentials.role_id.clone(),
             subject: subject.clone(),
             provider: self.name.clone(),
+            display_name: asserted.display_name.clone(),
             ..SignInSession::default()
         };
-        if has_oidc_options(&req.cluster.views.load(), self.state.id()) {
-            owner.display_name.clone_from(&asserted.display_name);
-        }
         let new_session = match NewSession::prepare(req, credentials, owner) {
             Ok(new_session) => new_session,
             Err(error) => return self.reject(req, asserted, error),

@@ -16,9 +16,7 @@ fn service_provider() -> String {
 
 #[test]
 fn wrappers_and_other_entities_do_not_change_the_provider() {
-    let plain = SamlMetadata::parse(PROVIDER).unwrap();
-    assert!(!plain.is_wrapped);
-    let expected = SamlMetadata { is_wrapped: true, ..plain };
+    let expected = SamlMetadata::parse(PROVIDER).unwrap();
     let service = service_provider();
     let expired = wrap(r#"validUntil="2001-01-01T00:00:00Z""#, &service);
     for content in [

@@ -21,7 +21,7 @@ declare! {
     RegisterNode(_) => since(1, []),
     AnnounceNode(_) => since(1, []),
     RemoveNode(_) => since(1, []),
-    ChangeVoters(_) => since(1, []),
+    ChangeVoters(c) => since(if c.home_region.is_empty() { 1 } else { 2 }, []),
     VotersChanged(_) => since(1, []),
     ClaimLogs(_) => since(1, []),
     RecordRoster(_) => since(1, []),
@@ -35,7 +35,7 @@ declare! {
     SetControlMinimum(_) => since(1, []),
     ChangeMembership(c) => membership_change(c.change.as_ref()?),
 
-    ReserveAccount(_) => since(1, []),
+    ReserveAccount(c) => since(if c.home_region.is_empty() { 1 } else { 2 }, []),
     ActivateAccount(_) => since(1, []),
     CloseAccount(_) => since(1, []),
     ForgetAccount(_) => since(1, []),
@@ -116,6 +116,7 @@ fn organization_change(manager: u64, change: &OrganizationChange) -> Declaration
         Change::Tags(_) => since(1, []),
         Change::RemoveAccount(id) => since(1, [Effect::RemovesMember(*id, ManagedBy(manager))]),
         Change::CloseAccount(id) => since(1, [Effect::ClosesMember(*id, ManagedBy(manager))]),
+        Change::SuspendAccount(id) => since(3, [Effect::ClosesMember(*id, ManagedBy(manager))]),
         Change::UpdatePolicy(update) if update.document.is_none() => since(1, []),
         Change::UpdatePolicy(update) => {
             let text = format!("replaced the document of the organization's policy {}", update.id);

@@ -60,7 +60,9 @@ impl ApplyToDirectory for ChangeOrganization {
             Change::DeleteUnit(id) => editor.delete_unit(id),
             Change::MoveAccount(request) => editor.move_account(request),
             Change::RemoveAccount(account) => editor.remove_account(*account),
-            Change::CloseAccount(account) => editor.close_account(*account),
+            Change::CloseAccount(account) | Change::SuspendAccount(account) => {
+                editor.close_account(*account)
+            }
             Change::CreatePolicy(new) => editor.create_policy(new, &self.authors),
             Change::UpdatePolicy(update) => editor.update_policy(update, &self.authors),
             Change::DeletePolicy(id) => editor.delete_policy(id),
@@ -105,6 +107,7 @@ impl OrganizationChange {
             Self::MoveAccount(_)
             | Self::RemoveAccount(_)
             | Self::CloseAccount(_)
+            | Self::SuspendAccount(_)
             | Self::DeletePolicy(_)
             | Self::DisablePolicyType(_)
             | Self::EnableServiceAccess(_)

@@ -240,6 +240,14 @@ fn oidc_options_and_display_names_need_version_2() {
 }
 
 #[test]
+fn a_member_is_suspended_only_by_a_version_that_would_not_delete_it() {
+    let command = Some(OrganizationChange::SuspendAccount(2).by(1));
+    let envelope = Envelope { command, ..Envelope::default() };
+    assert!(envelope.supported_command(3).is_ok());
+    assert!(envelope.supported_command(2).is_err());
+}
+
+#[test]
 fn a_command_that_is_too_new_is_rejected_like_an_unknown_one() {
     let check = |command, version| {
         Envelope { command, ..Envelope::default() }.supported_command(version).map(drop)

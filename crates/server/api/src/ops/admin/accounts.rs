@@ -14,7 +14,7 @@ use tidegate_proto::iam::v1 as pb;
 use tidegate_replica::GroupId;
 use tidegate_service::{Caller, ServiceError, View, creators_in_account, policy_authors};
 
-use super::{check_home_region, confirm_operator};
+use super::confirm_operator;
 use crate::{
     context::{CommitResult, Context},
     error::ApiError,
@@ -62,7 +62,6 @@ pub(crate) async fn create(
     if request.validate_only {
         return Err(ApiError::invalid("CreateAccount does not support validate_only"));
     }
-    check_home_region(cx, &request.home_region)?;
     let reserve = Command::ReserveAccount(ReserveAccount {
         placement: Some(placement),
         member: None,

@@ -103,7 +103,6 @@ pub(crate) async fn change_voters(
 ) -> Result<pb::ChangeVotersResponse, ApiError> {
     let caller = check_new_voters(cx, &request.voters, Promotion::AfterCatchUp).await?;
     let pb::ChangeVotersRequest { groups, voters, home_region, .. } = request;
-    super::check_home_region(cx, &home_region)?;
     let command = Command::ChangeVoters(ChangeVoters { groups, voters, home_region });
     let result = cx.commit_to_directory(&caller, command).await?;
     Ok(pb::ChangeVotersResponse { metadata: wire::write_metadata(cx, &result)? })

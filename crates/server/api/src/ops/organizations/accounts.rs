@@ -12,7 +12,6 @@ use tidegate_model::{
         new_creation_id,
     },
     record::AccountPlacement,
-    version::SAFE_DEFAULTS_VERSION,
 };
 use tidegate_service::View;
 
@@ -167,11 +166,6 @@ pub(crate) async fn remove(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 
 pub(crate) async fn close(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let (access, id) = (Access::write(cx, input).await?, account_id(input)?);
-    // Earlier apply versions would delete the account at once.
-    if access.view.directory.version() < SAFE_DEFAULTS_VERSION {
-        let message = "Accounts cannot be closed until the cluster's upgrade has finished.";
-        return Err(ApiError::invalid(message));
-    }
-    access.commit(OrganizationChange::CloseAccount(id.as_u64())).await?;
+    access.commit(OrganizationChange::SuspendAccount(id.as_u64())).await?;
     Ok(Fields::new())
 }

@@ -8,11 +8,10 @@ use tidegate_model::{
     AccountState, ResourceKind,
     resource::{OidcProvider, Resource, ResourceBody},
     sign_in::{SecretMethod, SignInProvider},
-    version::OIDC_OPTIONS_VERSION,
 };
 use tidegate_net::egress::Credentials;
 use tidegate_proto::iam::v1 as pb;
-use tidegate_service::{Reason, ServiceError, View};
+use tidegate_service::{Reason, ServiceError};
 
 use crate::{
     context::Context,
@@ -73,21 +72,13 @@ pub(crate) fn scope(provider: &SignInProvider) -> String {
     all.collect::<Vec<_>>().join(" ")
 }
 
-/// Returns `true` if the Raft group of `account` can store display names and secret methods.
-pub(crate) fn has_oidc_options(view: &View, account: AccountId) -> bool {
-    view.group_of(account).is_ok_and(|group| view.apply_version(group) >= OIDC_OPTIONS_VERSION)
-}
-
 /// Chooses how to send a client secret to the provider.
-fn secret_method(cx: &Context, discovery: &Discovery) -> Result<SecretMethod, ApiError> {
+fn secret_method(discovery: &Discovery) -> Result<SecretMethod, ApiError> {
     let has_basic = discovery.offers_client_authentication("client_secret_basic");
     let has_post = discovery.offers_client_authentication("client_secret_post");
-    let view = cx.current_view()?;
     match (has_basic, has_post) {
-        (true, true) if has_oidc_options(&view, cx.caller()?.account) => {
-            Ok(SecretMethod::BasicOrPost)
-        }
-        (true, _) => Ok(SecretMethod::Basic),
+        (true, true) => Ok(SecretMethod::BasicOrPost),
+        (true, false) => Ok(SecretMethod::Basic),
         (false, true) => Ok(SecretMethod::Post),
         (false, false) => Err(ApiError::invalid(
             "The provider offers neither client_secret_basic nor client_secret_post. Enable one of \
@@ -122,7 +113,7 @@ pub(super) async fn resolve_endpoints(
                 provider.userinfo_url = userinfo_url(&discovery, is_development)?;
             }
             if !request.client_secret.trim().is_empty() {
-                provider.secret_method = secret_method(cx, &discovery)?.into();
+                provider.secret_method = secret_method(&discovery)?.into();
             }
             let endpoints = discovery.authorization_endpoint.zip(discovery.token_endpoint);
             (provider.sign_in_url, provider.token_url) = endpoints.ok_or_else(|| {

@@ -37,7 +37,8 @@ pub enum OrganizationChange {
     /// Removes a member. It still counts against the limit of the account that created it.
     #[prost(uint64, tag = "8")]
     RemoveAccount(u64),
-    /// Closes a member, which can then be reopened. Returns `Reply::AccountPlacement`.
+    /// Like [`Self::SuspendAccount`], but deletes the member before apply version 3. Stored logs
+    /// contain it.
     #[prost(uint64, tag = "9")]
     CloseAccount(u64),
     /// Creates a policy. Returns `Reply::ControlPolicy`, without the document.
@@ -77,6 +78,9 @@ pub enum OrganizationChange {
     /// Sets and removes tags.
     #[prost(message, tag = "21")]
     Tags(TagUpdate),
+    /// Closes a member, which can then be reopened. Returns `Reply::AccountPlacement`.
+    #[prost(uint64, tag = "22")]
+    SuspendAccount(u64),
 }
 
 impl OrganizationChange {
@@ -98,7 +102,7 @@ messages! {
         account: u64 = (uint64, tag = "1");
         change: Option<OrganizationChange> = (
             oneof = "OrganizationChange",
-            tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
+            tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
         );
         /// The caller's lineage, which a change to a policy or its attachments records.
         authors: Vec<String> = (string, repeated, tag = "30");

@@ -40,9 +40,12 @@ fn version_1_keeps_the_rules_of_release_0_1() {
     run(&mut directory, change(&[1], &[1, 2, 5])).unwrap_err();
     run(&mut directory, add_group(&[5, 1, 2])).unwrap_err();
     run(&mut directory, add_group(&[5])).unwrap();
-    run(&mut directory, move_home(1, &[1], "away")).unwrap();
+    let refusal = run(&mut directory, move_home(1, &[1], "away")).unwrap_err();
+    assert!(refusal.contains("apply version 1"), "{refusal}");
+    assert_eq!(reserve(&mut directory, 9, "away"), Err(refusal));
+    run(&mut directory, move_home(1, &[1], "")).unwrap();
     assert_eq!(home_of(&directory, 1), "home");
-    assert_eq!(reserve(&mut directory, 9, "away"), Ok(1));
+    assert_eq!(reserve(&mut directory, 9, ""), Ok(1));
 }
 
 #[test]

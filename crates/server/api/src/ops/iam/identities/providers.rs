@@ -6,7 +6,6 @@ use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, Rejection, ResourceKind,
     resource::{OidcProvider, Resource, ResourceBody, ResourceChange, SamlProvider},
-    version::WRAPPED_METADATA_VERSION,
 };
 
 use crate::{
@@ -144,12 +143,6 @@ fn saml_body(
     let parsed_metadata = SamlMetadata::parse(&document).map_err(|reason| {
         ApiError::new(Code::InvalidInput, format!("Could not parse metadata: {reason}."))
     })?;
-    let version = cx.current_view()?.apply_version_of(cx.caller()?.account);
-    if parsed_metadata.is_wrapped && version < WRAPPED_METADATA_VERSION {
-        let message = "Nodes of version 0.1 cannot read an EntitiesDescriptor. Finish the upgrade \
-                       of the cluster, or upload only the provider's EntityDescriptor.";
-        return Err(ApiError::new(Code::InvalidInput, message));
-    }
     let default_expiry = cx.now().0 + METADATA_LIFETIME_MS;
     let valid_until = parsed_metadata.valid_until.map_or(default_expiry, |until| until.0);
     let metadata = saml_metadata::compress(&document);

@@ -135,7 +135,7 @@ fn closed_member_can_be_reopened_until_it_expires() {
         assert_eq!(f.run(SYSTEM, Command::RaiseVersion(RaiseVersion { version })), "");
     }
     let open = f.directory.account(id(MEMBER)).cloned();
-    f.change([Change::CloseAccount(MEMBER)]);
+    f.change([Change::SuspendAccount(MEMBER)]);
     assert_eq!(f.run(SYSTEM, expire()), "DeleteConflict");
     assert_eq!(f.run(SYSTEM, forget(MEMBER)), "DeleteConflict");
     assert_eq!(f.run(OPERATOR, reopen()), "");
