@@ -1,14 +1,13 @@
 """A rolling upgrade from the real previous release, with the steps of docs/guides/upgrade.md.
 
 `tidegate check` from each version verifies the consistency guarantees throughout. The upgraded
-cluster then uses the features that the previous release lacks. After every step, `Application`
+cluster then changes its voters and loses a region. After every step, `Application`
 verifies that all sessions and tokens issued so far still work everywhere.
 """
 
 import contextlib
 
 from support.checker import running_checker
-from support.gateway import Identity
 from support.members import roles, voters
 from support.upgrade import MARKS, REPLICA, SNAPSHOT_EVERY, STANDBY, Operator, previous_cluster
 from support.upgrade_application import Application, running_application
@@ -85,20 +84,22 @@ def test_rolling_upgrade(tidegate, previous, tmp_path):
         gateway = application.gateway
         agent = application.agent
 
-        # The followers of 0.1's checker decide only if its account owns this bucket.
-        root = Identity(*cluster.keys)
-        assert gateway.request(root, "PUT", "/tidegate-check").status == 200
-
-        # Followers are upgraded after the nodes, so only the previous checker has any. They stop
-        # deciding when the apply version rises, so only the current checker runs until the end.
+        # The previous checker's followers stop deciding when the apply version rises, so only the
+        # current checker runs until the end.
         previous_checker = stack.enter_context(
             running_checker(previous, cluster, tmp_path / "previous", "--clients=4")
         )
         current_checker = stack.enter_context(
-            running_checker(tidegate, cluster, tmp_path / "current", "--clients=4", "--followers=0")
+            running_checker(tidegate, cluster, tmp_path / "current", "--clients=4")
         )
         operator.wait_for_writes(1, 3 * SNAPSHOT_EVERY)
         application.verify("start the previous release")
+
+        agent.process.terminate()
+        assert agent.process.wait(90) == 0
+        agent.command[0] = tidegate
+        agent.start()
+        application.verify("upgrade the agent")
 
         for node in (REPLICA, STANDBY, 1):
             operator.upgrade(node)
@@ -119,22 +120,12 @@ def test_rolling_upgrade(tidegate, previous, tmp_path):
         gateway.launch(tidegate)
         application.verify("upgrade the gateway")
 
-        agent.process.terminate()
-        assert agent.process.wait(90) == 0
-        agent.command[0] = tidegate
-        agent.start()
-        application.verify("upgrade the agent")
-
         print_report("previous checker", previous_checker.finish())
         cluster.program = tidegate
         operator.raise_apply_version()
         application.verify("let the apply version rise")
         print_report("current checker", current_checker.finish())
 
-        assert gateway.request(root, "DELETE", "/tidegate-check").status == 204
-        with running_checker(tidegate, cluster, tmp_path / "final") as final_checker:
-            operator.wait_for_writes(1, 10 * SNAPSHOT_EVERY)
-            print_report("current checker with followers", final_checker.finish())
         application.verify_audit_log(node=1)
 
         replace_a_voter_with_a_spare(operator, application)

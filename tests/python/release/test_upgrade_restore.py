@@ -23,7 +23,7 @@ def test_cluster_returns_from_a_backup_and_the_safe(tidegate, previous, tmp_path
         cluster.program = tidegate
         cluster.tidegate("backup", "verify", backups, "--safe", safe)
         result = cluster.tidegate("restore", backups, "--safe", safe, "--to", cluster.dir)
-        assert "has no settings" in result.stdout
+        assert "has no settings" not in result.stdout
         start_restored(cluster)
         assert cluster.keys == keys
         assert voters(cluster) == {(1, 2, 3)}

@@ -1,10 +1,5 @@
-"""Going back to the previous release on one node, before the apply version has risen.
+"""Going back to the previous release on one node, which works until the apply version rises."""
 
-The previous release refuses a data directory that the current version has opened, and changes
-nothing. It does run on an empty directory, as docs/guides/upgrade.md says.
-"""
-
-import shutil
 import subprocess
 
 import pytest
@@ -17,7 +12,6 @@ from support.upgrade import (
     REPLICA,
     STANDBY,
     Operator,
-    file_states,
     previous_cluster,
 )
 from support.upgrade_application import Grant, running_application
@@ -47,16 +41,6 @@ def application(operator):
         yield application
 
 
-def assert_previous_release_refuses(operator: Operator, node: int) -> None:
-    folder = operator.cluster.node_dir(node)
-    before = file_states(folder)
-    command = [operator.previous, "node", "--config", operator.cluster.config_path(node)]
-    result = subprocess.run(command, capture_output=True, text=True, timeout=90)
-    assert result.returncode == 1, result
-    assert f"`{folder / 'data'}` {REFUSAL}" in result.stderr
-    assert file_states(folder) == before
-
-
 def assert_starts_alone(operator: Operator, node: int, reader: Identity, grants: list[Grant]):
     """Starts a node while all others are stopped, so that it cannot fetch what it has lost."""
     cluster = operator.cluster
@@ -69,42 +53,42 @@ def assert_starts_alone(operator: Operator, node: int, reader: Identity, grants:
 
 
 @on_each_role
-def test_previous_release_refuses_the_data_and_changes_nothing(operator, application, node):
+def test_previous_release_runs_on_the_data_until_the_version_rises(operator, application, node):
     cluster = operator.cluster
     # A read replica that is alone can verify a session, but not an access key.
     role = application.tenant.role({"Action": "iam:ListUserPolicies"})
     reader = application.assume(role, node=1)
 
     operator.stop(node)
-    assert_previous_release_refuses(operator, node)
-    operator.start(node)
-    operator.wait_for(node, "voter")
-    application.verify("try the previous release after a clean stop")
-
-    # A crash leaves journals that have not been flushed.
-    cluster.kill()
-    assert_previous_release_refuses(operator, node)
-    assert_starts_alone(operator, node, reader, application.grants)
-    for other in set(cluster.nodes) - {node}:
-        operator.start(other)
-    cluster.wait_ready(path="/readyz?voter")
-    application.verify("try the previous release after a crash")
-    application.verify_audit_log(node=1)
-
-
-@on_each_role
-def test_previous_release_rejoins_with_an_empty_directory(operator, application, node):
-    cluster = operator.cluster
-    operator.stop(node)
-    shutil.rmtree(cluster.node_dir(node) / "data")
     operator.upgraded.remove(node)
     operator.start(node)
     operator.wait_for(node, "voter")
     if node == VOTER:
         operator.lead_from(node)
-    application.verify("go back with an empty directory")
+    application.verify("go back after a clean stop")
 
     operator.upgrade(node)
     application.verify("upgrade again")
+
+    # A crash leaves journals that have not been flushed.
+    cluster.kill()
+    operator.upgraded.remove(node)
+    assert_starts_alone(operator, node, reader, application.grants)
+    for other in set(cluster.nodes) - {node}:
+        operator.start(other)
+    cluster.wait_ready(path="/readyz?voter")
+    application.verify("go back after a crash")
     application.verify_audit_log(node=1)
+
+    operator.upgrade(node)
+    operator.raise_apply_version()
+    operator.stop(node)
+    command = [operator.previous, "node", "--config", cluster.config_path(node)]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=90)
+    assert result.returncode == 1, result
+    assert REFUSAL in result.stderr
+
+    operator.start(node)
+    operator.wait_for(node, "voter")
+    application.verify_node(node)
     cluster.wait_healthy()

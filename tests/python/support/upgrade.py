@@ -2,9 +2,7 @@
 
 import contextlib
 import filecmp
-import hashlib
 import json
-import pathlib
 import re
 import subprocess
 from collections.abc import Iterator, Sequence
@@ -19,12 +17,10 @@ from support.wait import wait_until
 # The limit does not include the first build of the previous release.
 MARKS = [pytest.mark.upgrade, pytest.mark.timeout(1800, func_only=True)]
 
-PREVIOUS_RELEASE = "0.1"
-PREVIOUS_APPLY_VERSION = 1
-# What the previous release says about a data directory that the current version has opened.
-REFUSAL = (
-    "has format 4, which is newer than this build, and was left untouched: start a newer build"
-)
+PREVIOUS_RELEASE = "0.2"
+PREVIOUS_APPLY_VERSION = 2
+# The previous release says this about a data directory after the apply version has risen.
+REFUSAL = f"but this node supports at most {PREVIOUS_APPLY_VERSION}: start a newer build"
 
 # Nodes 1 to 3 are the voters.
 STANDBY = 4
@@ -41,16 +37,6 @@ def build_previous(current: str) -> str:
     path = subprocess.check_output(command, text=True).strip()
     assert not filecmp.cmp(path, current, shallow=False), "both versions are the same binary"
     return path
-
-
-def file_states(folder: pathlib.Path) -> dict[pathlib.Path, tuple]:
-    """Returns the mode, modification time and contents of a folder and of everything in it."""
-    states = {}
-    for path in [folder, *folder.rglob("*")]:
-        status = path.stat()
-        contents = hashlib.sha256(path.read_bytes()).hexdigest() if path.is_file() else None
-        states[path] = (status.st_mode, status.st_mtime_ns, contents)
-    return states
 
 
 def current_apply_version() -> int:
@@ -149,6 +135,9 @@ class Operator:
         assert self.apply_versions(HOLDER) == {PREVIOUS_APPLY_VERSION}
         self.holds_apply_version = False
         self.upgrade(HOLDER)
+        self.wait_for_current_apply_version()
+
+    def wait_for_current_apply_version(self) -> None:
         for node in self.cluster.nodes:
             wait_until(
                 lambda node=node: self.apply_versions(node) == {current_apply_version()},
