@@ -1,10 +1,12 @@
 //! JSON and YAML output, and the functions through which all output passes. They escape whatever
 //! could control a terminal. Human-readable output is in `human.rs`.
 
-use std::io::Write as _;
+use std::{io::Write as _, sync::LazyLock};
 
 use prost::Message;
-use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, SerializeOptions};
+use prost_reflect::{
+    DescriptorError, DescriptorPool, DynamicMessage, MessageDescriptor, SerializeOptions,
+};
 use serde_json::Value;
 use tidegate_base::text::{escape, escape_multiline};
 
@@ -24,7 +26,10 @@ pub enum OutputFormat {
 
 /// Returns the descriptors of the gRPC API.
 pub(crate) fn descriptor_pool() -> Result<DescriptorPool, BoxError> {
-    Ok(DescriptorPool::decode(tidegate_proto::FILE_DESCRIPTORS)?)
+    // Decoding takes milliseconds, and a list needs the descriptors for each of its items.
+    static POOL: LazyLock<Result<DescriptorPool, DescriptorError>> =
+        LazyLock::new(|| DescriptorPool::decode(tidegate_proto::FILE_DESCRIPTORS));
+    Ok(POOL.as_ref().map_err(ToString::to_string)?.clone())
 }
 
 /// Converts a message to JSON, including fields that have default values.
