@@ -1,6 +1,6 @@
 //! The listener: HTTP/2 settings, and the services for unauthenticated clients.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use futures::future::BoxFuture;
 use http::{Request, Response};
@@ -33,6 +33,10 @@ const REFLECTION_BYTES: usize = 512 << 10;
 const HEALTH: &str = "/grpc.health.v1.";
 const REFLECTION: &str = "/grpc.reflection.";
 
+/// Built on first use, because that decodes every descriptor twice, and few clients need it.
+static REFLECTION_ROUTES: LazyLock<Routes> =
+    LazyLock::new(|| with_reflection(Routes::default()).prepare());
+
 /// Serves clients until `stop` becomes true.
 pub fn serve(
     api: Arc<Api>,
@@ -48,7 +52,7 @@ pub fn serve(
         let shared = Arc::new(Shared {
             api: Arc::clone(&api),
             proxies,
-            standard_services: with_reflection(Routes::new(health_service)).prepare(),
+            health_routes: Routes::new(health_service).prepare(),
         });
         let server = Server::new(Versions::Http2, move |request, peer| {
             let shared = Arc::clone(&shared);
@@ -85,7 +89,7 @@ fn with_reflection(routes: Routes) -> Routes {
 struct Shared {
     api: Arc<Api>,
     proxies: HttpProxies,
-    standard_services: Routes,
+    health_routes: Routes,
 }
 
 /// Sends a request to the pipeline or to a standard service.
@@ -105,7 +109,8 @@ async fn route(shared: &Shared, request: Request<Body>, peer: &PeerIdentity) -> 
         slot.hold(REFLECTION_BYTES);
     }
     if is_standard {
-        let Ok(response) = shared.standard_services.clone().call(request).await;
+        let service = if is_reflection { &*REFLECTION_ROUTES } else { &shared.health_routes };
+        let Ok(response) = service.clone().call(request).await;
         response
     } else if is_envoy {
         Box::pin(super::run_codec(&shared.api, EXT_AUTHZ, envoy::CheckCodec, request, source)).await
