@@ -2,21 +2,24 @@
 
 Usage: python check_api.py [REPOSITORY]
 
+A stable method can only grow. So can an administrative one, unless the changelog names it in bold.
+Internal methods are not checked.
+
 `buf breaking` compares whole files. This script therefore reduces a release to the methods of one
 level and the messages that they use, and compares only those with the current API.
 """
 
 import json
 import pathlib
+import re
 import subprocess
 import sys
 import tempfile
 
 OPTION = "[tidegate.options.v1.stability]"
-STABLE, INTERNAL = "STABILITY_STABLE", "STABILITY_INTERNAL"
-# buf's rules for each level, from the strongest promise to the weakest. Nobody else generates code
-# from internal methods, so only their encoding matters.
-RULES = {STABLE: "FILE", "STABILITY_ADMINISTRATIVE": "FILE", INTERNAL: "WIRE"}
+STABLE, ADMINISTRATIVE = "STABILITY_STABLE", "STABILITY_ADMINISTRATIVE"
+# From the strongest promise to the weakest.
+LEVELS = [STABLE, ADMINISTRATIVE, "STABILITY_INTERNAL"]
 
 
 def build(source, *flags):
@@ -35,58 +38,38 @@ def methods(api):
 
 def stability(method):
     level = method.get("options", {}).get(OPTION)
-    if level not in RULES:
+    if level not in LEVELS:
         sys.exit(f"{method['name']} has no stability level")
     return level
 
 
-def embedded(api):
-    """Yields the messages that nothing refers to, because they are sent in `bytes` fields."""
-    text = json.dumps(api)
-    for file in api["file"]:
-        for message in file.get("messageType", []):
-            name = f"{file['package']}.{message['name']}"
-            if name.startswith("tidegate.") and f'".{name}"' not in text:
-                yield name
-
-
-def drop_deprecated(node):
-    """Removes the deprecated methods, fields and enum values from a descriptor."""
-    for key in node.keys() & {"method", "field", "value"}:
-        node[key] = [item for item in node[key] if not item.get("options", {}).get("deprecated")]
-    if "oneofDecl" in node:
-        # An empty oneof is invalid.
-        members = [field for field in node["field"] if "oneofIndex" in field]
-        used = sorted({field["oneofIndex"] for field in members})
-        node["oneofDecl"] = [node["oneofDecl"][index] for index in used]
-        for field in members:
-            field["oneofIndex"] = used.index(field["oneofIndex"])
-    for key in ["file", "service", "messageType", "nestedType", "enumType"]:
-        for child in node.get(key, []):
-            drop_deprecated(child)
+def announced_breaks(changelog: str, version: str) -> set[str]:
+    """Returns the names in backticks within the bold text above the sections of a minor version."""
+    newer = re.split(rf"(?m)^## {re.escape(version)}\.", changelog)[0]
+    bold = re.findall(r"\*\*(.+?)\*\*", newer, re.DOTALL)
+    return set(re.findall(r"`([^`]+)`", " ".join(bold)))
 
 
 def check(repository, levels, release, level):
     """Yields the broken promises to the users of a release's methods with one level."""
     api = build(release)
-    types = list(embedded(api)) if level == INTERNAL else []
-    if level != STABLE:
-        drop_deprecated(api)
     promised = {name: method for name, method in methods(api) if stability(method) == level}
-    sufficient = list(RULES)[: list(RULES).index(level) + 1]
+    if level == ADMINISTRATIVE:
+        breaks = announced_breaks((repository / "CHANGELOG.md").read_text(), release.parent.name)
+        promised = {name: m for name, m in promised.items() if m["name"] not in breaks}
+    sufficient = LEVELS[: LEVELS.index(level) + 1]
     for name, method in promised.items():
         if levels.get(name) not in sufficient:
             yield f"{name} is now {levels.get(name, 'removed')}"
         # Otherwise the definitions in options.proto would count as part of the method.
         method["options"] = {k: v for k, v in method["options"].items() if not k.startswith("[")}
-    types += promised
-    if not types:
+    if not promised:
         return
     with tempfile.TemporaryDirectory() as folder:
         image = pathlib.Path(folder, "api.json")
         image.write_text(json.dumps(api))
-        image.write_text(json.dumps(build(image, *(f"--type={name}" for name in types))))
-        config = {"version": "v2", "breaking": {"use": [RULES[level]]}}
+        image.write_text(json.dumps(build(image, *(f"--type={name}" for name in promised))))
+        config = {"version": "v2", "breaking": {"use": ["FILE"]}}
         config["modules"] = [{"path": "proto"}]
         command = ["buf", "breaking", "--against", image, "--config", json.dumps(config)]
         result = subprocess.run(command, cwd=repository, capture_output=True, text=True)
@@ -101,8 +84,7 @@ def main(repository):
     )
     levels = {name: stability(method) for name, method in methods(build(repository))}
     # Only the promise for stable methods lasts longer than one release.
-    checks = [(release, STABLE) for release in releases[:-1]]
-    checks += [(releases[-1], level) for level in RULES]
+    checks = [(release, STABLE) for release in releases] + [(releases[-1], ADMINISTRATIVE)]
     errors = [
         f"{level} in {release.parent.name}: {error}"
         for release, level in checks

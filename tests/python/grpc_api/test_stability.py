@@ -18,15 +18,26 @@ import "tidegate/options/v1/options.proto";
 service Service {
   rpc Decide(Request) returns (Request) { STABLE }
   rpc GetReport(Report) returns (Report) { ADMINISTRATIVE }
-  rpc Retire(Note) returns (Note) { ADMINISTRATIVE option deprecated = true; }
+  rpc Retire(Note) returns (Note) { ADMINISTRATIVE }
+  rpc Annotate(Note) returns (Note) { ADMINISTRATIVE }
   rpc Gossip(Rumor) returns (Rumor) { INTERNAL }
 }
 message Request { string action = 1; Shared shared = 2; }
-message Shared { string token = 1; string legacy = 2 [deprecated = true]; }
-message Report { string title = 1; Shared shared = 2; optional bool old = 3 [deprecated = true]; }
-message Note { string text = 1; }
-message Rumor { uint64 clock = 1; bytes plan = 2; string hint = 3; }
-message Plan { uint32 voter = 1; }
+message Shared { string token = 1; string legacy = 2; }
+message Report { string title = 1; Shared shared = 2; }
+message Note { string text = 1; string color = 2; }
+message Rumor { uint64 clock = 1; }
+"""
+CHANGELOG = """
+## Unreleased
+
+- `GetReport` is faster. **`Decide` needs no action.**
+- **`Retire` is removed, and
+  `Annotate` has no color.** Use `GetReport`.
+
+## 0.9.0
+
+- **`GetReport` needs a title.**
 """
 
 
@@ -37,6 +48,7 @@ def repository(tmp_path, monkeypatch):
     require("buf")
     shutil.copy(REPOSITORY / "buf.yaml", tmp_path)
     shutil.copytree(REPOSITORY / "proto/tidegate/options", tmp_path / "proto/tidegate/options")
+    (tmp_path / "CHANGELOG.md").write_text(CHANGELOG)
     edit(tmp_path, {})
     release(tmp_path, "0.9")
     return tmp_path
@@ -74,9 +86,6 @@ def test_broken_promises_are_reported(repository):
         ("STABLE", "ADMINISTRATIVE", "STABLE.*Decide is now STABILITY_ADMINISTRATIVE"),
         ("string title = 1;", "reserved 1;", 'ADMINISTRATIVE.*"title".*deleted'),
         ("ADMINISTRATIVE }\n  rpc Retire", "INTERNAL }\n  rpc Retire", "GetReport is now"),
-        ("rpc Gossip.*", "", "INTERNAL.*Gossip is now removed"),
-        ("uint64 clock", "string clock", 'INTERNAL.*"clock".*changed type'),
-        ("voter = 1", "voter = 2", 'INTERNAL.*"voter".*deleted'),
     ]
     edit(repository, {old: new for old, new, _ in cases})
     errors = check(repository)
@@ -87,14 +96,20 @@ def test_allowed_changes_pass(repository):
     changes = {
         "string action = 1;": "string action = 1; string added = 3;",
         "rpc Retire.*": "rpc Added(Request) returns (Request) { STABLE }",
-        "message Note.*": "",
-        r"optional bool old .*?;": "reserved 3;",
-        "ADMINISTRATIVE }": "STABLE }",
-        "uint64 clock": "uint64 renamed",
-        "string hint = 3;": "reserved 3;",
+        "string color = 2;": "reserved 2;",
+        r"(GetReport.*)ADMINISTRATIVE": r"\1STABLE",
+        "rpc Gossip.*": "",
+        "uint64 clock": "string renamed",
     }
     edit(repository, changes)
     assert check(repository) == ""
+
+
+def test_an_administrative_break_needs_the_changelog(repository):
+    edit(repository, {"rpc Retire.*": "", "string color = 2;": "reserved 2;"})
+    (repository / "CHANGELOG.md").write_text(CHANGELOG.replace("`Annotate`", "a note"))
+    (error,) = check(repository).splitlines()
+    assert re.search('ADMINISTRATIVE.*"color".*deleted', error)
 
 
 def test_only_stable_promises_outlast_a_release(repository):

@@ -32,9 +32,9 @@ const (
 	Stability_STABILITY_UNSPECIFIED Stability = 0
 	// For applications. Stays compatible in every 0.x and 1.x release.
 	Stability_STABILITY_STABLE Stability = 1
-	// For operators. Can change after a minor release has deprecated it.
+	// For operators. Can change, with an upgrade step in the changelog.
 	Stability_STABILITY_ADMINISTRATIVE Stability = 2
-	// For Tidegate's own programs. Works from one minor release to the next.
+	// For Tidegate's own programs. Can change without notice.
 	Stability_STABILITY_INTERNAL Stability = 3
 )
 

@@ -167,14 +167,14 @@ export enum Stability {
   STABLE = 1,
 
   /**
-   * For operators. Can change after a minor release has deprecated it.
+   * For operators. Can change, with an upgrade step in the changelog.
    *
    * @generated from enum value: STABILITY_ADMINISTRATIVE = 2;
    */
   ADMINISTRATIVE = 2,
 
   /**
-   * For Tidegate's own programs. Works from one minor release to the next.
+   * For Tidegate's own programs. Can change without notice.
    *
    * @generated from enum value: STABILITY_INTERNAL = 3;
    */
