@@ -212,7 +212,7 @@ pub(crate) const RELEASE: &[Step] = &[
     },
     Step {
         name: "packages",
-        script: "use_release; cd tests/python; pytest packages",
+        script: "use_release; cd tests/python; pytest packages --ignore packages/test_git.py",
         requires: &[
             TEST_TOOLS,
             Requirement { description: "maturin", probe: "maturin --version" },
@@ -227,6 +227,11 @@ pub(crate) const RELEASE: &[Step] = &[
                 probe: "[ $(id -u) = 0 ] && unshare --net ip link add type bridge",
             },
         ],
+    },
+    Step {
+        name: "git-install",
+        script: "cd tests/python; pytest packages/test_git.py",
+        requires: &[TEST_TOOLS, Requirement { description: "Git", probe: "hash git" }],
     },
     Step {
         name: "terraform",
