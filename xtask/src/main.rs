@@ -99,9 +99,11 @@ fn check_soak_percent() -> bool {
 fn main() -> ExitCode {
     let root = root();
     let deny_skips = env::var_os("CI").is_some_and(|value| !value.is_empty());
+    let runner =
+        |fail_fast| Runner { root: &root, background: tiers::BACKGROUND, fail_fast, deny_skips };
     let run = |lists: &[&[Step]], only: &[String], fail_fast| {
         let steps: Vec<&Step> = lists.iter().copied().flatten().collect();
-        Runner { root: &root, fail_fast, deny_skips }.run(&steps, only)
+        runner(fail_fast).run(&steps, only)
     };
     let success = match Cli::parse().command {
         Command::Check => run(&[tiers::QUICK], &[], true),
@@ -110,8 +112,7 @@ fn main() -> ExitCode {
         Command::ReleaseChecks { steps } => run(&[tiers::RELEASE], &steps, false),
         Command::Soak { steps } => check_soak_percent() && run(&[tiers::SOAK], &steps, false),
         Command::Sim { args } => {
-            let runner = Runner { root: &root, fail_fast: true, deny_skips };
-            return runner.simulate(&args).map_or(ExitCode::FAILURE, ExitCode::from);
+            return runner(true).simulate(&args).map_or(ExitCode::FAILURE, ExitCode::from);
         }
         Command::Bench { args } => runner::run_script(&root.join("tests/bench/run"), &args),
         Command::Dist { args } => runner::run_script(&root.join("deploy/dist"), &args),

@@ -4,6 +4,8 @@ use std::{
     env, fmt,
     path::Path,
     process::{Command, Stdio},
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
     time::{Duration, Instant},
 };
 
@@ -52,12 +54,22 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// Runs steps in order. A failed step is never retried.
+/// A row of the summary.
+#[derive(Debug)]
+struct Report {
+    name: &'static str,
+    elapsed: Duration,
+    outcome: Outcome,
+}
+
+/// Starts steps in order. A failed step is never retried.
 #[derive(Debug)]
 pub(crate) struct Runner<'a> {
     /// The workspace root.
     pub(crate) root: &'a Path,
-    /// Stop at the first failure.
+    /// The names of the steps that run beside the later ones, on the cores that those leave idle.
+    pub(crate) background: &'a [&'a str],
+    /// Start no step after a failure.
     pub(crate) fail_fast: bool,
     /// Count a skipped step as a failure, as CI does.
     pub(crate) deny_skips: bool,
@@ -73,32 +85,13 @@ impl Runner<'_> {
             eprintln!("unknown step `{unknown}`; expected one of: {}", names.join(", "));
             return false;
         }
-        let mut results = Vec::new();
-        let mut success = true;
-        for step in steps.iter().filter(|s| only.is_empty() || only.iter().any(|n| n == s.name)) {
-            let started = Instant::now();
-            let outcome =
-                if success || !self.fail_fast { self.run_step(step) } else { Outcome::NotReached };
-            success &= match outcome {
-                Outcome::Passed => true,
-                Outcome::Skipped(_) => !self.deny_skips,
-                Outcome::Failed | Outcome::NotReached => false,
-            };
-            results.push((step.name, started.elapsed(), outcome));
-        }
-        println!("== summary");
-        for (name, elapsed, outcome) in &results {
-            println!("{name:<20}{:>13}  {outcome}", format_duration(*elapsed));
-        }
-        let count = |wanted| results.iter().filter(|(.., outcome)| *outcome == wanted).count();
-        let (passed, failed) = (count(Outcome::Passed), count(Outcome::Failed));
-        println!(
-            "{:<20}{:>13}  {passed} passed, {failed} failed, {} not run",
-            "total",
-            format_duration(results.iter().map(|(_, elapsed, _)| *elapsed).sum()),
-            results.len() - passed - failed
-        );
-        success
+        let is_selected = |step: &&Step| only.is_empty() || only.iter().any(|n| n == step.name);
+        let selected: Vec<&Step> = steps.iter().copied().filter(is_selected).collect();
+
+        let started = Instant::now();
+        let reports = self.run_steps(&selected);
+        print_summary(&reports, started.elapsed());
+        !reports.iter().any(|report| self.is_failure(&report.outcome))
     }
 
     /// Builds the simulator as the integration tier does, and runs it in the workspace root.
@@ -108,15 +101,68 @@ impl Runner<'_> {
         command.arg("sim").args(args).status().ok()?.code()?.try_into().ok()
     }
 
+    /// Starts each step when the foreground steps before it have ended, and waits for all of them.
+    fn run_steps(&self, steps: &[&Step]) -> Vec<Report> {
+        let has_failed = AtomicBool::new(false);
+        let mut reports: Vec<Report> = steps
+            .iter()
+            .map(|step| Report {
+                name: step.name,
+                elapsed: Duration::ZERO,
+                outcome: Outcome::NotReached,
+            })
+            .collect();
+        let run = |step: &Step, report: &mut Report| {
+            let started = Instant::now();
+            report.outcome = self.run_step(step);
+            report.elapsed = started.elapsed();
+            has_failed.fetch_or(self.is_failure(&report.outcome), Ordering::Relaxed);
+        };
+        thread::scope(|scope| {
+            for (step, report) in steps.iter().zip(&mut reports) {
+                if self.fail_fast && has_failed.load(Ordering::Relaxed) {
+                    break;
+                }
+                if self.background.contains(&step.name) {
+                    scope.spawn(|| run(step, report));
+                } else {
+                    run(step, report);
+                }
+            }
+        });
+        reports
+    }
+
     fn run_step(&self, step: &Step) -> Outcome {
         println!("== {}", step.name);
         let is_met = |requirement: &Requirement| {
             succeeds(self.bash(requirement.probe).stdout(Stdio::null()).stderr(Stdio::null()))
         };
-        match step.requires.iter().find(|requirement| !is_met(requirement)) {
-            Some(missing) => Outcome::Skipped(missing.description),
-            None if succeeds(&mut self.bash(step.script)) => Outcome::Passed,
-            None => Outcome::Failed,
+        if let Some(missing) = step.requires.iter().find(|requirement| !is_met(requirement)) {
+            return Outcome::Skipped(missing.description);
+        }
+        let has_passed = if self.background.contains(&step.name) {
+            self.run_on_idle_cores(step)
+        } else {
+            succeeds(&mut self.bash(step.script))
+        };
+        if has_passed { Outcome::Passed } else { Outcome::Failed }
+    }
+
+    /// Runs a step at the lowest priority, and prints its output in one piece when it ends.
+    fn run_on_idle_cores(&self, step: &Step) -> bool {
+        let script = format!("exec 2>&1; renice -n 19 -p $$ >/dev/null\n{}", step.script);
+        self.bash(&script).output().is_ok_and(|output| {
+            print!("== {} has ended\n{}", step.name, String::from_utf8_lossy(&output.stdout));
+            output.status.success()
+        })
+    }
+
+    fn is_failure(&self, outcome: &Outcome) -> bool {
+        match outcome {
+            Outcome::Passed => false,
+            Outcome::Skipped(_) => self.deny_skips,
+            Outcome::Failed | Outcome::NotReached => true,
         }
     }
 
@@ -152,6 +198,21 @@ fn remove_package_variables(command: &mut Command) {
             command.env_remove(name);
         }
     }
+}
+
+fn print_summary(reports: &[Report], total: Duration) {
+    println!("== summary");
+    for Report { name, elapsed, outcome } in reports {
+        println!("{name:<20}{:>13}  {outcome}", format_duration(*elapsed));
+    }
+    let count = |wanted| reports.iter().filter(|report| report.outcome == wanted).count();
+    let (passed, failed) = (count(Outcome::Passed), count(Outcome::Failed));
+    println!(
+        "{:<20}{:>13}  {passed} passed, {failed} failed, {} not run",
+        "total",
+        format_duration(total),
+        reports.len() - passed - failed
+    );
 }
 
 fn succeeds(command: &mut Command) -> bool {

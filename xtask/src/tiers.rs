@@ -106,6 +106,9 @@ pub(crate) const INTEGRATION: &[Step] = &[
     },
 ];
 
+/// The steps that use the cores while the later ones wait. Their results must not depend on time.
+pub(crate) const BACKGROUND: &[&str] = &["simulator"];
+
 /// The standard release checks. Their budget is one hour after a release build, plus fuzzing.
 pub(crate) const RELEASE: &[Step] = &[
     Step { name: "build", script: "use_release", requires: &[] },

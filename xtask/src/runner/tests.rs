@@ -16,7 +16,8 @@ const SKIP: Step = Step {
 fn run(steps: &[&Step], only: &[&str], fail_fast: bool, deny_skips: bool) -> (bool, String) {
     let root = tempfile::tempdir().unwrap();
     let only: Vec<String> = only.iter().map(ToString::to_string).collect();
-    let success = Runner { root: root.path(), fail_fast, deny_skips }.run(steps, &only);
+    let runner = Runner { root: root.path(), background: &["background"], fail_fast, deny_skips };
+    let success = runner.run(steps, &only);
     (success, fs::read_to_string(root.path().join("log")).unwrap_or_default())
 }
 
@@ -48,4 +49,17 @@ fn a_skipped_step_fails_only_when_skips_are_denied() {
 fn steps_are_selected_by_name() {
     assert_eq!(run(&[&FAIL, &PASS], &["pass"], true, false), (true, "pass\n".into()));
     assert_eq!(run(&[&PASS], &["pass", "typo"], true, false), (false, String::new()));
+}
+
+#[test]
+fn a_background_step_runs_beside_the_later_ones_and_is_awaited() {
+    let script = "timeout 60 sh -c 'until grep -qs pass log; do :; done'; nice >>log";
+    let waiting = Step { name: "background", script, requires: &[] };
+    assert_eq!(run(&[&waiting, &PASS], &[], true, false), (true, "pass\n19\n".into()));
+}
+
+#[test]
+fn a_failed_background_step_fails_the_run() {
+    let failing = Step { name: "background", ..FAIL };
+    assert_eq!(run(&[&PASS, &failing], &[], true, false), (false, "pass\nfail\n".into()));
 }
