@@ -115,6 +115,9 @@ struct Live {
 impl Live {
     async fn read(client: Client) -> Result<Self, BoxError> {
         let members = client.send(&ListEndpointsRequest {}).await?;
+        if members.cluster_id.is_empty() {
+            return Err("the node did not send its cluster's ID; run this build on it".into());
+        }
         if members.endpoints.is_empty() {
             return Err("an invitation must come from a voter or standby; change --at".into());
         }
@@ -306,9 +309,6 @@ async fn invite_new(
         (None, Role::Spare) => Assignment::Spare,
         (None, _) => Assignment::Member,
     };
-    if assignment != Assignment::Member && live.members.cluster_id.is_empty() {
-        return Err("--replace and --spare need nodes of version 0.2; finish the upgrade".into());
-    }
     let has_moved = live.register_new_host(&topology).await?;
     let has_withdrawn = live.withdraw_earlier(&topology, key, role, &spec).await?;
     if has_moved || has_withdrawn {

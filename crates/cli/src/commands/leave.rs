@@ -38,7 +38,7 @@ enum Standing {
     NeverJoined,
     /// The node never joined, and this command has just registered its ID.
     Withdrawn,
-    /// The responding node runs version 0.1, or cannot tell.
+    /// The responding node cannot tell.
     Unknown,
 }
 
@@ -52,8 +52,6 @@ async fn standing(client: &Client, node: u64) -> Standing {
         Standing::Removed
     } else if list.evicted.contains(&node) {
         Standing::Evicted
-    } else if list.cluster_id.is_empty() {
-        Standing::Unknown
     } else if list.endpoints.is_empty()
         || list.untrusted.contains(&node)
         || list.endpoints.iter().any(|endpoint| endpoint.id == node)

@@ -138,8 +138,7 @@ pub(super) async fn run(
     };
     check_principals(&principals, &results)?;
     if let Some((mut baseline, path)) = baseline.zip(args.baseline.as_ref()) {
-        let surface =
-            results.surface.take().ok_or("the node does not support baselines; upgrade it")?;
+        let surface = results.surface.take().ok_or("the node's response is incomplete")?;
         if args.update_baseline {
             baseline.update(&results, &surface, args.accept_unknown, path)?;
             notice!("wrote `{}`", path.display());
