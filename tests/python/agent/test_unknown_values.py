@@ -235,7 +235,7 @@ def test_the_account_in_the_arn_owns_the_resource(create_role, service):
         assert kind == ("always" if is_allowed else "never")
     assert not service.check("iam:GetUser", "arn:aws:iam::222222222222:user/a", principal=principal)
     for method in (service.check, service.explain, service.plan):
-        with pytest.raises(TidegateError, match="must be 12 digits"):
+        with pytest.raises(TidegateError, match="expected 12 digits"):
             method("docs:Read", "arn:aws:docs::22222222222:document/", principal=principal)
 
 

@@ -34,6 +34,15 @@ impl AccountId {
         Self::digits_in_arn(arn)?.parse().ok()
     }
 
+    /// Rejects an ARN whose account ID is damaged, as by the loss of a leading zero. It would name
+    /// no owner, so the resource would count as the principal's own. AWS itself puts words such as
+    /// `aws` in that field, but never other digits.
+    pub fn check_in_arn(arn: &str) -> Result<(), AccountIdError> {
+        let field = arn.strip_prefix("arn:").and_then(|rest| rest.split(':').nth(3));
+        let field = field.unwrap_or_default();
+        if field.contains(char::is_numeric) { field.parse::<Self>().map(drop) } else { Ok(()) }
+    }
+
     /// Returns the account ID field of an ARN if it has 12 digits.
     pub fn digits_in_arn(arn: &str) -> Option<&str> {
         let mut colons = arn.bytes().enumerate().filter(|(_, byte)| *byte == b':');
@@ -94,6 +103,19 @@ mod tests {
             assert_eq!(found.as_ref().map(AccountId::as_str), account, "{arn}");
             let split = arn.split(':').nth(4).and_then(|text| text.parse().ok());
             assert_eq!(found, split, "{arn}");
+        }
+    }
+
+    #[test]
+    fn rejects_a_damaged_id_in_an_arn() {
+        let is_accepted =
+            |account| AccountId::check_in_arn(&format!("arn:aws:shop::{account}:order/17")).is_ok();
+        for account in ["", "aws", "022222222222"] {
+            assert!(is_accepted(account), "{account}");
+        }
+        for account in ["22222222222", " 222222222222", "2222-2222-2222", "2.2e+11", "２２２２"]
+        {
+            assert!(!is_accepted(account), "{account}");
         }
     }
 

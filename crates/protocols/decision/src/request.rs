@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tidegate_authn::{ClusterKey, IdentityToken};
-use tidegate_base::{AccountId, ArnRef};
+use tidegate_base::AccountId;
 use tidegate_policy::{
     Assumption, Budget, Context, SessionContext, UnknownKeys, Value,
     catalog::{ConditionKey, ServiceDefinitions, condition_key},
@@ -144,7 +144,8 @@ impl AuthorizationRequest {
     /// `ValidationError` if the resource's account ID is malformed, or if a value does not have its
     /// key's type or would replace another one.
     pub fn check_supplied(&self, services: &ServiceDefinitions) -> Result<(), ServiceError> {
-        check_resource_account(&self.resource)?;
+        AccountId::check_in_arn(&self.resource)
+            .map_err(|error| invalid(format!("the resource's ARN has an {error}")))?;
         self.check_repeated_keys()?;
         self.context.iter().try_for_each(|(name, values)| {
             services.condition_key(name).map_or(Ok(()), |key| check_values(key, values))
@@ -209,19 +210,6 @@ impl AuthorizationRequest {
     }
 }
 
-/// Rejects an ARN whose account ID is damaged, as by the loss of a leading zero. It would name no
-/// owner, so the resource would count as the principal's own. AWS itself puts words such as `aws`
-/// in that field, but never other digits.
-fn check_resource_account(resource: &str) -> Result<(), ServiceError> {
-    let Some(ArnRef { account, .. }) = ArnRef::parse(resource) else { return Ok(()) };
-    if account.contains(|c: char| c.is_ascii_digit()) && AccountId::in_arn(resource).is_none() {
-        return Err(invalid(format!(
-            "the account ID `{account:.QUOTED_CHARS$}` in the resource's ARN must be 12 digits"
-        )));
-    }
-    Ok(())
-}
-
 /// Checks values against the type of their key. Applications pass on what their users wrote, and a
 /// value that no policy can parse could bypass a deny.
 fn typed_value(name: &str, values: &[String]) -> Result<Value, ServiceError> {
@@ -260,18 +248,6 @@ mod tests {
         let request = AuthorizationRequest { as_caller: true, context, ..Default::default() };
         let validated = request.validate(&Arc::default(), Budget::UNLIMITED);
         validated.map(drop).map_err(|error| error.reason)
-    }
-
-    #[test]
-    fn a_damaged_account_id_is_rejected() {
-        let is_accepted =
-            |account| check_resource_account(&format!("arn:aws:shop::{account}:order/17")).is_ok();
-        for account in ["", "aws", "022222222222"] {
-            assert!(is_accepted(account), "{account}");
-        }
-        for account in ["22222222222", " 222222222222", "2222-2222-2222", "2.2e+11"] {
-            assert!(!is_accepted(account), "{account}");
-        }
     }
 
     #[test]

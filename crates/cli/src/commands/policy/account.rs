@@ -170,8 +170,14 @@ pub(super) fn require_organization(account: &Account) -> Result<(), BoxError> {
         .map_err(|unknown| usage_error(unknown.to_string()))
 }
 
-/// Fails if `--resource-account` contradicts the account in the ARN `resource`.
+/// Fails if the account in the ARN or pattern `resource` is damaged, or `--resource-account`
+/// contradicts it.
 pub(super) fn check_owner(resource: &str, owner: Option<AccountId>) -> Result<(), BoxError> {
+    // A wildcard up to the account can stand for missing digits, or for whole fields.
+    if !resource.split(':').take(5).any(|field| field.contains(['*', '?'])) {
+        AccountId::check_in_arn(resource)
+            .map_err(|error| usage_error(format!("`{resource}` has an {error}")))?;
+    }
     match owner.zip(AccountId::in_arn(resource)) {
         Some((owner, named)) if owner != named => {
             Err(usage_error(format!("--resource-account {owner} does not own `{resource}`")))

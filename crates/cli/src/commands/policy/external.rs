@@ -19,7 +19,7 @@ use tidegate_policy_analysis::{
 };
 
 use super::{
-    account::{AccountContextArgs, compile_policy},
+    account::{AccountContextArgs, check_owner, compile_policy},
     assumptions::Assumptions,
     compare::{truncated_list, witness_json},
     decision::statement_json,
@@ -174,6 +174,7 @@ fn add_resource_policies(
         }
     };
     for (resource, file) in &args.resource_policy {
+        check_owner(resource, None)?;
         let source = PolicySource::Resource(resource.as_str().into());
         add(resource, compile_policy(Path::new(file), PolicyKind::Resource, source)?.into())?;
     }

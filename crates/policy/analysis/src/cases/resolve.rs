@@ -88,6 +88,8 @@ impl ResolvedCase {
         }
         let targets = expand_targets(case)?;
         for (_, resource) in &targets {
+            AccountId::check_in_arn(resource)
+                .map_err(|error| format!("`{resource}` has an {error}"))?;
             if let Some((named, stated)) = other_account(resource, &principal).zip(resource_account)
                 && named != stated
             {

@@ -204,6 +204,10 @@ fn incomplete_case_fails() {
              expect: allowed",
             "the account 111122223333 does not own",
         ),
+        (
+            "action: a:b\nresource: arn:aws:a::22222222222:b\nexpect: allowed",
+            "`arn:aws:a::22222222222:b` has an invalid account ID",
+        ),
         ("expect: allowed", "the case has no `action`"),
         ("action: get\nexpect: allowed", "invalid action `get`"),
         ("action: []\nexpect: allowed", "a case must have 1 to 10000 requests, but this one has 0"),
