@@ -20,7 +20,7 @@ from botocore.exceptions import ClientError
 from support.audit import FAST_DELIVERY, delivered_records, sink_settings
 from support.gateway import Tenant
 from support.production import ONE_VOTER, production_cluster
-from support.sign_in import Browser
+from support.sign_in import Browser, totp
 from support.wait import wait_until
 
 LAST_BACKUP = "tidegate_last_backup_timestamp_seconds"
@@ -133,6 +133,20 @@ def test_backup_and_restore(tidegate, tmp_path):
         wait_until(lambda: expected <= {r["eventName"] for r in delivered_records(drill)}, "files")
 
 
+def add_device(iam, user: str) -> tuple[str, str]:
+    """Gives a user an MFA device, and returns its serial number and seed."""
+    device = iam.create_virtual_mfa_device(VirtualMFADeviceName=user)["VirtualMFADevice"]
+    serial, seed = device["SerialNumber"], device["Base32StringSeed"].decode()
+    now = time.time()
+    iam.enable_mfa_device(
+        UserName=user,
+        SerialNumber=serial,
+        AuthenticationCode1=totp(seed, now - 30),
+        AuthenticationCode2=totp(seed, now),
+    )
+    return serial, seed
+
+
 def test_restore_blocks_what_was_revoked_since(tidegate, tmp_path):
     trail = tmp_path / "trail"
     with production_cluster(tidegate, ONE_VOTER, start=False) as cluster:
@@ -144,6 +158,7 @@ def test_restore_blocks_what_was_revoked_since(tidegate, tmp_path):
         tenant = Tenant(cluster)
         deleted, quarantined, kept, late = (tenant.user() for _ in range(4))
         tenant.iam.create_login_profile(UserName=kept.name, Password="An old passw0rd")
+        serial, seed = add_device(tenant.iam, late.name)
         wait_until(lambda: list(trail.rglob("*.json.gz")), "the first delivery")
         create = ["backup", "create", "--to", tmp_path, "-o", "json"]
         file = json.loads(cluster.tidegate(*create).stdout)["file"]
@@ -152,6 +167,7 @@ def test_restore_blocks_what_was_revoked_since(tidegate, tmp_path):
         with pytest.raises(ClientError, match="NoSuchEntity"):
             tenant.iam.delete_access_key(UserName=deleted.name, AccessKeyId=kept.key_id)
         tenant.iam.update_login_profile(UserName=kept.name, Password="A new passw0rd")
+        tenant.iam.deactivate_mfa_device(UserName=late.name, SerialNumber=serial)
         cluster.tidegate("quarantine", "add", quarantined.arn, "--reason=leaked")
         first_key, new_profile = cluster.keys, cluster.dir / "admin/new.toml"
         cluster.tidegate("key", "create", "--save-profile", new_profile, "--wait")
@@ -163,11 +179,11 @@ def test_restore_blocks_what_was_revoked_since(tidegate, tmp_path):
         def find() -> dict:
             return json.loads(cluster.tidegate(*verify).stdout)["revoked_since"]
 
-        wait_until(lambda: len(find()["blocks"]) == 4, "the signed records")
+        wait_until(lambda: len(find()["blocks"]) == 5, "the signed records")
         cutoff = max(block["time"] for block in find()["blocks"])
         wait_until(lambda: time.strftime("%FT%TZ", time.gmtime()) > cutoff, "the next second")
         tenant.iam.delete_access_key(UserName=late.name, AccessKeyId=late.key_id)
-        wait_until(lambda: len(find()["blocks"]) == 5, "the last signed record")
+        wait_until(lambda: len(find()["blocks"]) == 6, "the last signed record")
         cluster.stop()
 
         def identify(keys) -> str:
@@ -200,6 +216,11 @@ def test_restore_blocks_what_was_revoked_since(tidegate, tmp_path):
         root.write_text(profile.replace(cluster.keys[1], tenant.root.secret))
         cluster.tidegate("--profile", root, "sign-in", "unlock", kept.name)
         assert Browser(cluster).can_sign_in(*sign_in)
+        sts = cluster.client("sts", keys=late.keys)
+        with pytest.raises(ClientError, match="AccessDenied"):
+            sts.get_session_token(SerialNumber=serial, TokenCode=totp(seed, time.time() + 30))
+        cluster.tidegate("--profile", root, "sign-in", "unlock", late.name)
+        sts.get_session_token(SerialNumber=serial, TokenCode=totp(seed, time.time() + 30))
         (block,) = (b for b in revoked["blocks"] if b["access_key_id"] == deleted.key_id)
         cluster.tidegate("--profile", root, "quarantine", "lift", block["quarantine_id"])
         assert identify(deleted.keys) == deleted.arn

@@ -225,7 +225,7 @@ impl Revoked {
             let table = format_table(&["kind", "key", "of", "change", "time", "quarantine"], rows);
             text = format!(
                 "\n{heading}\n{table}To release one, run `tidegate quarantine lift`, or `tidegate \
-                 sign-in unlock` for a password.\n"
+                 sign-in unlock` for a password or MFA device.\n"
             );
         }
         if !self.account_changes.is_empty() {

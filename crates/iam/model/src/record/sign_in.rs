@@ -48,6 +48,9 @@ messages! {
         recovered_keys: Vec<String> = (string, repeated, tag = "10");
         /// The lineage of the caller who set the root user's password.
         password_creators: Vec<String> = (string, repeated, tag = "11");
+        /// The names of MFA devices and the IDs of passkeys that a restore has brought back. They
+        /// are rejected until the user is unlocked.
+        blocked_factors: Vec<String> = (string, repeated, tag = "12");
     }
 
     /// A sign-in that has completed some of its steps.
@@ -261,6 +264,12 @@ impl SignInState {
     /// Returns `true` if the user has signed in from the device with this cookie hash.
     pub fn is_known_device(&self, device: &[u8]) -> bool {
         self.devices.iter().any(|known| known == device)
+    }
+
+    /// Returns `true` if a restore has blocked the MFA device with this name, or the passkey with
+    /// this ID.
+    pub fn is_factor_blocked(&self, factor: &str) -> bool {
+        self.blocked_factors.iter().any(|blocked| blocked == factor)
     }
 
     /// Returns the unexpired pending sign-in with this ticket hash.

@@ -1,5 +1,7 @@
 //! The reversible blocks that a restore puts on access that was revoked after its backup.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use prost::Message as _;
 use tidegate_model::{
@@ -21,7 +23,8 @@ pub(super) struct Addition {
 #[derive(Clone, Debug, Default)]
 pub struct Blocks {
     pub(super) quarantines: Vec<Quarantine>,
-    locks: Vec<Addition>,
+    /// The states with a locked password or a blocked factor, by account and unique ID.
+    sign_in_states: BTreeMap<(u64, String), SignInState>,
 }
 
 impl Blocks {
@@ -32,20 +35,26 @@ impl Blocks {
 
     /// Locks the password of `user`, which is empty for the root user, until it is unlocked.
     pub fn lock_password(&mut self, account: &AccountState, user: &str) {
-        let Some(entity) = account.user_id(user) else { return };
-        let kind = ResourceKind::SignInState;
-        let state = SignInState {
-            lockout: Lockout::until_unlocked(),
-            ..account.sign_in_state(user).cloned().unwrap_or_default()
-        };
-        let resource = Resource {
-            name: entity.to_owned(),
-            body: Some(ResourceBody::SignInState(Box::new(state))),
-            ..Resource::default()
-        };
-        let account = account.id().as_u64();
-        let key = Key::Resource(account, kind, entity.to_ascii_lowercase());
-        self.locks.push(Addition { account, key, value: resource.encode_to_vec().into() });
+        if let Some(state) = self.sign_in_state(account, user) {
+            state.lockout = Lockout::until_unlocked();
+        }
+    }
+
+    /// Blocks the MFA device of `user` with this name, or the passkey with this ID, until the user
+    /// is unlocked.
+    pub fn block_factor(&mut self, account: &AccountState, user: &str, factor: &str) {
+        if let Some(state) = self.sign_in_state(account, user)
+            && !state.is_factor_blocked(factor)
+        {
+            state.blocked_factors.push(factor.to_owned());
+        }
+    }
+
+    /// Returns the sign-in state that the restore stores for `user`, if that user exists.
+    fn sign_in_state(&mut self, account: &AccountState, user: &str) -> Option<&mut SignInState> {
+        let key = (account.id().as_u64(), account.user_id(user)?.to_owned());
+        let stored = || account.sign_in_state(user).cloned().unwrap_or_default();
+        Some(self.sign_in_states.entry(key).or_insert_with(stored))
     }
 
     /// Returns true if a quarantine is in this account.
@@ -59,6 +68,16 @@ impl Blocks {
             key: Key::ImportedQuarantine(quarantine.account, quarantine.id.clone()),
             value: quarantine.encode_to_vec().into(),
         });
-        quarantines.chain(self.locks.iter().cloned())
+        let states = self.sign_in_states.iter().map(|((account, entity), state)| {
+            let resource = Resource {
+                name: entity.clone(),
+                body: Some(ResourceBody::SignInState(Box::new(state.clone()))),
+                ..Resource::default()
+            };
+            let key =
+                Key::Resource(*account, ResourceKind::SignInState, entity.to_ascii_lowercase());
+            Addition { account: *account, key, value: resource.encode_to_vec().into() }
+        });
+        quarantines.chain(states)
     }
 }

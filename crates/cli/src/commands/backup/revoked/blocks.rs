@@ -22,12 +22,12 @@ const ID_DIGITS: usize = 32;
 pub(super) struct Block {
     pub(super) account: String,
     pub(super) kind: &'static str,
-    /// The ARN of the subject, or of the owner of a key or password.
+    /// The ARN of the subject, or of the owner of a key, password or MFA device.
     pub(super) arn: String,
     pub(super) access_key_id: Option<String>,
     pub(super) change: &'static str,
     pub(super) time: String,
-    /// `None` for a locked password.
+    /// `None` for a password or MFA device.
     pub(super) quarantine_id: Option<String>,
     /// `None` if the block lasts until it is lifted.
     pub(super) expires: Option<String>,
@@ -40,6 +40,7 @@ impl Cause {
             Self::Deactivated => "deactivated",
             Self::Disabled => "disabled",
             Self::Replaced => "changed or deleted",
+            Self::Removed => "removed",
             Self::MfaDeviceRemoved => "MFA device removed",
             Self::Quarantined { .. } => "quarantined",
         }
@@ -53,6 +54,7 @@ impl Subject {
             Self::User(_) | Self::Root => "user",
             Self::Role(_) => "role",
             Self::Password(_) => "password",
+            Self::Factor { .. } => "MFA device",
             Self::Instance(_) => "instance",
             Self::Account => "account",
             Self::Tenant => "tenant",
@@ -66,14 +68,14 @@ fn user_arn(state: &AccountState, name: &str) -> String {
     arn.unwrap_or_else(|| state.root_arn())
 }
 
-/// Returns the target that covers a subject. That of a password is its user.
+/// Returns the target that covers a subject. That of a password or factor is its user.
 fn target(state: &AccountState, revocation: &Revocation) -> Option<Target> {
     let (kind, id, arn) = match &revocation.subject {
         Subject::Key(id) => {
             let owner = state.access_key(id).map_or("", |key| key.user.as_str());
             (target_kind::ACCESS_KEY, id.clone(), user_arn(state, owner))
         }
-        Subject::User(name) | Subject::Password(name) => {
+        Subject::User(name) | Subject::Password(name) | Subject::Factor { user: name, .. } => {
             (target_kind::PRINCIPAL, state.user_id(name)?.to_owned(), user_arn(state, name))
         }
         Subject::Role(name) => {
@@ -120,6 +122,10 @@ pub(super) fn add(
     };
     if let Subject::Password(user) = subject {
         blocks.lock_password(state, user);
+        return Some(block);
+    }
+    if let Subject::Factor { user, name } = subject {
+        blocks.block_factor(state, user, name);
         return Some(block);
     }
     // One record can revoke several subjects. A repeated restore must choose the same IDs.

@@ -33,6 +33,11 @@ pub(super) enum Subject {
     Root,
     /// The password of a user, or of the root user if the name is empty.
     Password(String),
+    /// An MFA device by its exact name, or a passkey by its ID.
+    Factor {
+        user: String,
+        name: String,
+    },
     Instance(String),
     Account,
     /// The tenant that the account sponsors.
@@ -46,6 +51,7 @@ pub(super) enum Cause {
     Deactivated,
     Disabled,
     Replaced,
+    Removed,
     MfaDeviceRemoved,
     Quarantined {
         id: String,
@@ -60,6 +66,17 @@ pub(super) struct Revocation {
     pub(super) account: u64,
     pub(super) subject: Subject,
     pub(super) cause: Cause,
+}
+
+/// Returns the name of the MFA device with this serial number, or the ID of that passkey, if `user`
+/// has it in the backup.
+fn factor_name(account: &AccountState, user: &str, serial: &str) -> Option<String> {
+    let mut passkeys = account.passkeys(user).iter();
+    if let Some(passkey) = passkeys.find(|key| serial.ends_with(&format!("-{}", key.id))) {
+        return Some(passkey.id.clone());
+    }
+    let (resource, device) = account.mfa_device(serial)?;
+    (device.user.as_deref() == Some(user)).then(|| resource.name.clone())
 }
 
 struct Replay<'a> {
@@ -97,7 +114,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Revokes the root user's password and its keys, except `new_key` and later ones.
+    /// Revokes the root user's password, its factors and its keys, except `new_key` and later ones.
     fn revoke_root_credentials(
         &mut self,
         entry: &'a Entry,
@@ -108,7 +125,12 @@ impl<'a> Replay<'a> {
         let keys = account.access_keys("");
         let keys = keys.filter(|key| key.id != new_key && key.created < entry.time + 1_000);
         let password = Subject::Password(String::new());
-        for subject in keys.map(|key| Subject::Key(key.id.clone())).chain([password]) {
+        let devices = account.mfa_devices_of("").map(|(device, _)| device.name.clone());
+        let passkeys = account.passkeys("").iter().map(|passkey| passkey.id.clone());
+        let factors =
+            devices.chain(passkeys).map(|name| Subject::Factor { user: String::new(), name });
+        for subject in keys.map(|key| Subject::Key(key.id.clone())).chain([password]).chain(factors)
+        {
             self.revoke(entry, account.id().as_u64(), subject, cause.clone());
         }
     }
@@ -198,19 +220,11 @@ impl<'a> Replay<'a> {
             }
             AccessChange::MfaDeviceRemoved { user, serial } => {
                 let user = self.user(account, user)?;
-                let mut passkeys = account.passkeys(&user).iter();
-                // A passkey signs in despite a locked password.
-                let is_passkey = passkeys.any(|key| serial.ends_with(&format!("-{}", key.id)));
-                let subject = if is_passkey && !user.is_empty() {
-                    Subject::User(user)
-                } else if is_passkey && entry.account != self.snapshot.operator() {
-                    Subject::Root
-                } else if is_passkey || account.mfa_device(serial).is_some() {
-                    Subject::Password(user)
-                } else {
-                    return None;
-                };
-                (subject, Cause::MfaDeviceRemoved)
+                let name = factor_name(account, &user, serial)?;
+                let factor = Subject::Factor { user: user.clone(), name };
+                self.revoke(entry, entry.account, factor, Cause::Removed);
+                // The removal also ended the recovery codes, which work only with the password.
+                (Subject::Password(user), Cause::MfaDeviceRemoved)
             }
             AccessChange::InstanceDeregistered(id) => {
                 (Subject::Instance(id.to_ascii_lowercase()), Cause::Deleted)
@@ -285,6 +299,7 @@ impl<'a> Replay<'a> {
                     key.service_account.as_ref().is_some_and(|own| own.owner_keys.contains(id))
                 }),
             },
+            Subject::Factor { .. } => true,
             Subject::User(name) => state.user(name).is_some(),
             Subject::Role(name) => state.role(name).is_some(),
             Subject::Password(user) => state.password(user).is_some(),

@@ -10,6 +10,7 @@ use tidegate_model::{
     DirectoryState, GroupState, Key, ResourceKind,
     record::{AccessKey, Account, Cluster, Placement, Role, User},
     resource::{LoginProfile, Resource, ResourceBody},
+    sign_in::{Passkey, SignInState},
 };
 use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
 
@@ -45,10 +46,15 @@ fn snapshot() -> Snapshot {
         Role { name: "deploy".into(), path: "/".into(), id: "AROA".into(), ..Role::default() };
     let body = Some(ResourceBody::LoginProfile(LoginProfile::default()));
     let password = Resource { name: "ada".into(), body, ..Resource::default() };
+    let passkeys = vec![Passkey { id: "P".into(), ..Passkey::default() }];
+    let sign_in = Box::new(SignInState { passkeys, ..SignInState::default() });
+    let body = Some(ResourceBody::SignInState(sign_in));
+    let root = Resource { name: "root".into(), body, ..Resource::default() };
     let mut group = GroupState::new(GroupId(1));
     for record in [
         record(&Key::Account(OPERATOR), &Account::default()),
         key(OPERATOR, "ROOT", ""),
+        record(&Key::Resource(OPERATOR, ResourceKind::SignInState, "root".into()), &root),
         record(&Key::Account(TENANT), &Account::default()),
         record(&Key::User(TENANT, "ada".into()), &ada),
         key(TENANT, "KEY", "ada"),
@@ -180,7 +186,13 @@ fn repeats_quarantines_that_are_still_in_effect() {
 #[test]
 fn never_blocks_the_operators_root_user() {
     let root = json!({ "principalArn": "arn:aws:iam::000000000001:root" });
-    check(&[quarantine(&root, 3_600)], "access key quarantined");
+    check(&[quarantine(&root, 3_600)], "access key quarantined, MFA device quarantined");
+    let passkey = json!({ "serialNumber": "arn:aws:iam::000000000001:u2f/root/laptop-P" });
+    let removal = changed(event(1, "DeactivateMFADevice", &passkey), |event| {
+        event.account = OPERATOR;
+        event.identity.kind = "Root".into();
+    });
+    check(&[removal], "MFA device removed");
     check(&[event(1, "DeleteAccount", &json!({ "accountId": "000000000001" }))], "");
 }
 

@@ -360,6 +360,7 @@ impl ApplyContext<'_> {
                 true
             }
             Some(Factor::Passkey(used)) => {
+                require(!state.is_factor_blocked(&used.id))?;
                 let passkey = state
                     .passkeys
                     .iter_mut()

@@ -114,7 +114,9 @@ impl Apply for UseMfaCode {
 
     fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
         let (resource, mut device) = cx.mfa_device(&self.name, &self.id)?;
-        if !device.valid_steps(cx.time).contains(&self.step) {
+        let owner = device.user.as_deref().and_then(|user| cx.account.sign_in_state(user));
+        let is_blocked = owner.is_some_and(|state| state.is_factor_blocked(&resource.name));
+        if is_blocked || !device.valid_steps(cx.time).contains(&self.step) {
             return Err(invalid_code());
         }
         device.last_step = self.step;

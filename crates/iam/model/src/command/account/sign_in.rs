@@ -110,7 +110,10 @@ impl Apply for ChangeSignIn {
                 cx.set_root_password(&mut state, hash);
                 cx.untrust_other_devices(&mut state, cx.access_key);
             }
-            SignInChange::Unlock(_) => state.lockout = Lockout::default(),
+            SignInChange::Unlock(_) => {
+                state.lockout = Lockout::default();
+                state.blocked_factors.clear();
+            }
             SignInChange::RevokeSignIns(request) => {
                 cx.revoke(entity, request, cx.access_key)?;
                 // A pending sign-in could otherwise still complete and create a session.
@@ -209,7 +212,7 @@ pub enum SignInChange {
     /// Sets the hash of the root user's password.
     #[prost(string, tag = "20")]
     SetRootPassword(String),
-    /// Clears all failed attempts.
+    /// Clears all failed attempts, and releases the factors that a restore has blocked.
     #[prost(bool, tag = "21")]
     Unlock(bool),
     /// Ends sessions.
