@@ -267,7 +267,8 @@ def test_a_stale_node_is_not_used(custom, tidegate):
 
 def test_a_name_does_not_change_hands_while_a_node_has_the_old_owner(custom, tidegate):
     with dev_cluster(tidegate, args=["--in-memory"]) as cluster:
-        old, new = Tenant(cluster).root, Tenant(cluster).root
+        successor = Tenant(cluster)
+        old, new = Tenant(cluster).root, successor.root
         home, stale = custom(cluster=cluster), custom(cluster=cluster)
         home.launch()
         stale.launch(at="n5")
@@ -280,14 +281,25 @@ def test_a_name_does_not_change_hands_while_a_node_has_the_old_owner(custom, tid
             return response.code or response.status
 
         wait_until(lambda: send(stale, old, "GET") == 200, "the bucket has reached the node")
+        released = home.create_bucket(old)
+        Connection(cluster, "n5").sync()
         cluster.tidegate("cluster", "partition", cluster.endpoint("n5")["region"])
         results = [send(home, old, method) for method in ("DELETE", "PUT", "DELETE", "DELETE")]
         assert results == [204, 200, 204, "NoSuchBucket"]
         assert send(home, new, "PUT") == "OperationAborted"
 
+        call, arn = Connection(cluster).operator.call_ok, f"arn:aws:s3:::{released}"
+        found = call("ResourceService/GetResource", arn=arn)["resource"]
+        claim = {field: found[field] for field in ("arn", "account_id", "claim_id")}
+        call("ResourceService/ReleaseResource", **claim)
+        adopt = ("--at", "n1", "gateway", "adopt", released, "--upstream", home.store.url)
+        adopt += ("--account", successor.id)
+        assert "former owner" in cluster.tidegate(*adopt, code=1, env=home.variables).stderr
+
         cluster.tidegate("cluster", "heal")
         wait_until(lambda: send(home, new, "PUT") == 200, "the name is free")
         assert send(home, new, "PUT", "/secret") == 200
+        assert f"{released}: adopted" in cluster.tidegate(*adopt, env=home.variables).stdout
         assert send(stale, old, "GET", "/secret") in ("AccessDenied", "NoSuchBucket")
 
 

@@ -10,7 +10,7 @@ use tidegate_gateway_protocol::{
 };
 use tidegate_net::tls::Reloader;
 use tidegate_proto::resource::v1::{
-    AdoptResourceRequest, GetResourceRequest, ListResourcesRequest, Resource,
+    AdoptResourceRequest, GetResourceRequest, ListResourcesRequest, ListResourcesResponse, Resource,
 };
 
 use super::registry::{self, is_active, is_orphaned};
@@ -26,6 +26,8 @@ use crate::{
 
 /// Time that counting the unregistered buckets may delay the startup.
 const COUNT_TIMEOUT: Timeout = Timeout::from_secs(5);
+/// Time that an adoption waits for every node to know the bucket's registration.
+const PROPAGATION_WAIT: Timeout = Timeout::from_secs(10);
 
 /// The result of adopting one bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,6 +68,13 @@ pub enum AdoptError {
          and create buckets"
     )]
     Upstream(#[from] Error),
+    /// A node may still have an earlier owner of the bucket with this name.
+    #[error(
+        "`{0}` was not adopted, because a node that has not confirmed the latest changes could \
+         still give a former owner access: run `tidegate doctor`, and reconnect or decommission \
+         that node (the wait needs tidegate:WaitForPropagation)"
+    )]
+    NotPropagated(String),
     /// The cluster is unavailable or rejected a call.
     #[error(transparent)]
     Cluster(#[from] CallError),
@@ -88,8 +97,8 @@ impl fmt::Debug for Adopter {
 
 impl Adopter {
     /// Connects to the upstream. The credentials must be an operator's, with the permissions
-    /// `tidegate:GetResource` and `tidegate:AdoptResource`. Buckets that are not
-    /// [named](Self::by_name) also need `tidegate:ListResources`.
+    /// `tidegate:GetResource`, `tidegate:ListResources`, `tidegate:WaitForPropagation` and
+    /// `tidegate:AdoptResource`.
     pub async fn connect(
         cluster: &ClusterConfig,
         upstream: &UpstreamConfig,
@@ -122,11 +131,22 @@ impl Adopter {
         Self { is_by_name, ..self }
     }
 
-    /// Returns whether the registry has kept every owner that it has ever had.
-    async fn has_full_history(&self) -> Result<bool, CallError> {
+    /// Reads the registry's history and consistency token, with a strong read.
+    async fn read_registry(&self) -> Result<ListResourcesResponse, CallError> {
         let request =
             ListResourcesRequest { page_size: 1, consistency: Some(STRONG), ..Default::default() };
-        Ok(self.nodes.read(&request).await?.has_full_history)
+        self.nodes.read(&request).await
+    }
+
+    /// Waits until no node can have a former owner of the bucket `name`. A release leaves no
+    /// record, so this is needed even for a bucket that seems never to have had an owner.
+    async fn require_propagated(&self, name: &str) -> Result<(), AdoptError> {
+        let metadata = self.read_registry().await?.consistency_metadata;
+        let token = metadata.map_or_default(|metadata| metadata.token);
+        if token.is_empty() || !self.nodes.has_propagated(&token, PROPAGATION_WAIT.get()).await {
+            return Err(AdoptError::NotPropagated(name.to_owned()));
+        }
+        Ok(())
     }
 
     /// Returns whether the account's bucket may be bound to this store, although it is not yet.
@@ -190,7 +210,7 @@ impl Adopter {
         }
         // An unfinished claim does not show whose bucket the store has.
         let has_owner = current.as_ref().is_some_and(is_active);
-        if !has_owner && !self.is_by_name && !self.has_full_history().await? {
+        if !has_owner && !self.is_by_name && !self.read_registry().await?.has_full_history {
             return Ok(AdoptOutcome::UnknownOwner);
         }
         if !is_dry_run {
@@ -208,6 +228,7 @@ impl Adopter {
                     == (&request.store_id, &request.store_creation_date, None)
             });
             if !is_recorded {
+                self.require_propagated(name).await?;
                 // The registry rejects this if another account has claimed the name since.
                 nodes.write(request).await?;
             }
