@@ -67,6 +67,28 @@ def test_a_gateway_that_was_paused_does_not_return_the_next_owners_object(
     assert results == [204, 200, 200]
 
 
+@on_stores("minio")
+def test_a_gateway_that_was_paused_does_not_read_a_bucket_that_was_created_again(
+    gateway, delayed, tenant, other_tenant
+):
+    ada, bob, results = tenant.root, other_tenant.root, []
+    bucket = gateway.create_bucket(ada)
+
+    def create_again():
+        delayed.process.send_signal(signal.SIGSTOP)
+        try:
+            # The name's detour through another account outlasts the request's lease.
+            for who, method in (ada, "DELETE"), (bob, "PUT"), (bob, "DELETE"), (ada, "PUT"):
+                results.append(send(gateway, who, method, bucket))
+            results.append(send(gateway, ada, "PUT", f"{bucket}/key", b"secret"))
+        finally:
+            delayed.process.send_signal(signal.SIGCONT)
+
+    delayed.store.once("before", "GET", f"{bucket}/key", create_again)
+    assert send(delayed, ada, "GET", f"{bucket}/key") == "NoSuchBucket"
+    assert results == [204, 200, 204, 200, 200]
+
+
 @on_stores("seaweedfs")
 def test_no_upload_succeeds_that_is_deleted_with_its_bucket(gateway, delayed, tenant):
     ada, results = tenant.root, []

@@ -75,7 +75,7 @@ impl<'a> Lease<'a> {
         age_clock_now().saturating_sub(self.started)
     }
 
-    /// Fails if the lease has run out, and a bucket has changed hands or may have lost the upload.
+    /// Fails if the lease has run out, and a bucket was replaced or may have lost the upload.
     async fn check(&self, buckets: &[BucketBinding]) -> Result<(), Error> {
         if self.age() < LEASE_DURATION {
             return Ok(());
@@ -85,14 +85,18 @@ impl<'a> Lease<'a> {
             let current = Box::pin(bucket_lookups.read(nodes, &decided.arn)).await?;
             let current = current.filter(|current| current.account_id == decided.account_id);
             let current = current.ok_or_else(no_such_bucket)?;
+            let is_changed = current.store_creation_date != decided.store_creation_date;
             if self.upload_target.as_ref() == Some(&decided.arn) {
                 if !is_active(&current) {
                     return Err(no_such_bucket());
                 }
-                let is_replaced = current.store_creation_date != decided.store_creation_date;
-                if current.uploads_suspended || is_replaced {
+                if current.uploads_suspended || is_changed {
                     return Err(bucket::conflict());
                 }
+            }
+            // The same account has created the bucket again, without the policy that allowed this.
+            if is_changed && is_active(&current) && !decided.store_creation_date.is_empty() {
+                return Err(no_such_bucket());
             }
         }
         Ok(())
