@@ -8,6 +8,6 @@ mod fetch;
 mod proxy;
 mod trust;
 
-pub use address::is_loopback;
+pub use address::{is_loopback, is_private};
 pub use fetch::{Credentials, FetchError, Fetcher};
 pub use proxy::{HostPattern, ProxyConfig, ProxyUrl};

@@ -51,6 +51,17 @@ pub(super) fn classify(ip: IpAddr) -> AddressClass {
     }
 }
 
+/// Returns whether a URL host is a private address literal, or a name that the public DNS cannot
+/// have, such as that of a container or a Kubernetes service. Does not use DNS.
+pub fn is_private(host: &str) -> bool {
+    const SUFFIXES: [&str; 5] = [".home.arpa", ".internal", ".local", ".localhost", ".svc"];
+    if let Ok(ip) = host.trim_matches(['[', ']']).parse() {
+        return classify(ip) == AddressClass::Private;
+    }
+    let name = host.trim_end_matches('.').to_ascii_lowercase();
+    !name.contains('.') || SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
+}
+
 /// Returns whether a URL host is `localhost` or a loopback address literal. Does not use DNS.
 pub fn is_loopback(host: &str) -> bool {
     let bare = host.trim_start_matches('[').trim_end_matches(']');

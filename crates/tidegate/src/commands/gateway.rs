@@ -28,7 +28,7 @@ use tidegate_cli::{
 use tidegate_gateway::{
     AccessLogTarget, ClusterConfig, Config, ListenerConfig, Server, TlsIdentity, UpstreamConfig,
 };
-use tidegate_net::{forwarded::HttpProxies, proxy_protocol::TrustedProxies};
+use tidegate_net::{egress::is_private, forwarded::HttpProxies, proxy_protocol::TrustedProxies};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Open files for a client's connection, its upstream connection and its temporary file.
@@ -205,12 +205,29 @@ struct UpstreamArgs {
     /// CA certificate of an HTTPS upstream [default: the system's CAs]
     #[arg(long, value_name = "FILE", env = "TIDEGATE_GATEWAY_UPSTREAM_CA")]
     upstream_ca: Option<PathBuf>,
+    /// Allow plain HTTP to an upstream whose name or address is not a private one
+    #[arg(long, env = "TIDEGATE_GATEWAY_UPSTREAM_ALLOW_HTTP")]
+    upstream_allow_http: bool,
 }
 
 impl UpstreamArgs {
+    /// Returns the upstream's URL, unless its traffic could cross the internet unencrypted.
+    fn url(&self) -> Result<Uri, BoxError> {
+        let url = self.address.clone().ok_or("--upstream is required")?;
+        let host = url.host().unwrap_or_default();
+        if url.scheme_str() == Some("http") && !is_private(host) && !self.upstream_allow_http {
+            return Err(UsageError(format!(
+                "plain HTTP to {host} could expose objects to the internet; use an https URL, or \
+                 pass --upstream-allow-http if the route is private"
+            ))
+            .into());
+        }
+        Ok(url)
+    }
+
     fn config(&self) -> Result<UpstreamConfig, BoxError> {
         Ok(UpstreamConfig {
-            url: self.address.clone().ok_or("--upstream is required")?,
+            url: self.url()?,
             kind: self.upstream_kind.map(Into::into),
             profile: self.upstream_profile.clone(),
             region: self.upstream_region.clone(),
@@ -421,4 +438,37 @@ pub(super) async fn serve(
     }
     server.shutdown(*args.shutdown_delay, *args.shutdown_timeout).await;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::FromArgMatches as _;
+
+    use super::*;
+
+    fn is_accepted(arguments: &str) -> bool {
+        let command = UpstreamArgs::augment_args(clap::Command::new("gateway"));
+        let line = format!("gateway --upstream {arguments}");
+        let matches = command.try_get_matches_from(line.split(' ')).unwrap();
+        UpstreamArgs::from_arg_matches(&matches).unwrap().url().is_ok()
+    }
+
+    #[test]
+    fn plain_http_reaches_only_a_private_upstream() {
+        for arguments in [
+            "http://127.0.0.1:3900",
+            "http://10.0.0.7",
+            "http://[fd00::7]:3900",
+            "http://garage:3900",
+            "http://garage.storage.svc:3900",
+            "http://garage.storage.svc.cluster.local.",
+            "https://s3.example.org",
+            "http://s3.example.org --upstream-allow-http",
+        ] {
+            assert!(is_accepted(arguments), "{arguments}");
+        }
+        for url in ["http://s3.example.org", "HTTP://svc.example.org", "http://203.0.113.7"] {
+            assert!(!is_accepted(url), "{url}");
+        }
+    }
 }
