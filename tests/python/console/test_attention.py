@@ -55,6 +55,7 @@ def account(shared_cluster) -> Account:
     account.share("attention-blocked", "*", restrict_public_buckets=True)
     account.share("attention-shared", {"AWS": ACCOUNT})
     account.share("attention-private", own)
+    account.share("attention-cdn", {"Service": "cloudfront.amazonaws.com"})
     account.trusting("open", {"AWS": "*"})
     external_id = {"StringEquals": {"sts:ExternalId": "x"}}
     account.trusting("vendor", {"AWS": ACCOUNT}, Condition=external_id)
@@ -90,6 +91,7 @@ def test_findings(account):
         "attention-site": "Public",
         "open": "Public",
         "attention-shared": "Outside access",
+        "attention-cdn": "Outside access",
         "vendor": "Outside access",
         "ci": "Outside access",
         "Root user": "No MFA",
@@ -97,6 +99,7 @@ def test_findings(account):
         "climber": "No MFA",
     }, found
     assert f"account {ACCOUNT} (with conditions)" in found["vendor"]
+    assert "outsiders through cloudfront.amazonaws.com" in found["attention-cdn"]
     assert found["open"] == "Public. Role open to any account."
 
 

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
 use tidegate_policy_analysis::{
     reachability::{CallerKind, Exposure, ExternalAccess, TrustZone, Verdict, external_callers},
+    review::mark_services_for_outsiders,
     snapshot::Account,
 };
 
@@ -95,6 +96,8 @@ impl Search<'_> {
         };
         let zone = TrustZone { accounts: [self.account.id].into(), ..TrustZone::default() };
         let mut result = external_callers(&self.account, &zone, arn, &policy, self.should_continue);
+        self.account.resource_policies = [(arn.to_owned(), policy.into())].into();
+        mark_services_for_outsiders(&self.account, &zone, arn, &mut result);
         if result.unknown.iter().any(|(_, exposure, _)| *exposure <= Exposure::Account) {
             self.report.undecided.push(name.to_owned());
         }
@@ -125,6 +128,7 @@ fn describe(access: &ExternalAccess) -> String {
     let caller = match access.caller.kind {
         CallerKind::Anonymous => "anonymous clients".to_owned(),
         CallerKind::AnyAccount => "any account".to_owned(),
+        CallerKind::Service => format!("outsiders through {name}"),
         CallerKind::Provider => format!("users of {}", provider_name(name)),
         _ => access
             .caller
