@@ -73,7 +73,7 @@ def test_revoking_a_node_keeps_its_quarantines_until_they_are_lifted(cluster, co
     refused = root.call("QuarantineService/LiftQuarantine", {"revoked_node": 5})
     assert refused.code == "ACCESS_DENIED", refused
 
-    cluster.tidegate(*lift_all)
+    assert "lifted 1 quarantine of n5" in cluster.tidegate(*lift_all).stdout
     wait_until(lambda: ada.call("iam CreateGroup", {"GroupName": "back"}).ok, "ada can write")
     assert not works(bob), "another node's quarantine stays"
     wait_until(lambda: kept in alarms(root, "Quarantine"), "the account learns of the end")

@@ -352,6 +352,10 @@ async fn lift(
     request: LiftQuarantineRequest,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
+    let lifted = match request.revoked_node {
+        0 => "lifted".to_owned(),
+        node => Box::pin(revoked_node::describe_lift(client, node)).await,
+    };
     let response = client.send(&request).await.inspect_err(|error| {
         if request.account_id.is_empty() && error.reason() == "NO_SUCH_ENTITY" {
             notice!("to lift a quarantine in another account, pass --account ID");
@@ -361,7 +365,7 @@ async fn lift(
         response.map_err(|source| WriteError { source, request_id: request.request_id })?;
     let json = proto_to_json("tidegate.region.v1.LiftQuarantineResponse", &response)?;
     if !print_structured(globals.output, &json)? {
-        print("lifted; takes effect on each node as it propagates\n")?;
+        print(&format!("{lifted}; takes effect on each node as it propagates\n"))?;
     }
     wait(client, response.metadata.map(|metadata| metadata.token), globals).await
 }

@@ -212,7 +212,11 @@ fn resolve(
                      to an imported key that has reached this node",
                 )
             })?;
-            let state = view.account(account)?;
+            let state = view.account(account).map_err(|error| match error.reason {
+                // The caller has named only the key, and any text of its shape encodes an account.
+                Reason::AccountNotFound => not_found("access key", id),
+                _ => error,
+            })?;
             let long_term = state.access_key(id);
             // Sessions are not stored, and they outlive a deleted key. The account encoded in the
             // key id is sufficient.

@@ -68,6 +68,15 @@ pub(in crate::commands) async fn report(
     }
 }
 
+/// Returns the result of lifting all quarantines of `node`. Call it before they are lifted.
+pub(super) async fn describe_lift(client: &Client, node: u64) -> String {
+    match written_by(client, node).await.map(|listed| listed.quarantines.len()) {
+        Ok(1) => format!("lifted 1 quarantine of n{node}"),
+        Ok(count) => format!("lifted {count} quarantines of n{node}"),
+        Err(error) => format!("lifted all quarantines of n{node} (cannot count them: {error})"),
+    }
+}
+
 fn print_lines(quarantines: &[Quarantine]) {
     for quarantine in quarantines.iter().take(LINES_MAX) {
         let Quarantine { quarantine_id, reason, .. } = quarantine;

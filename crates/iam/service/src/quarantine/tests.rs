@@ -259,6 +259,7 @@ fn resolves_targets_to_unique_ids() {
         (arn("arn:aws:sts::123456789012:assumed-role/worker/s"), Reason::ValidationError),
         (arn("ada"), Reason::ValidationError),
         (QuarantineTarget::AccessKey("AKIA".into()), Reason::ValidationError),
+        (QuarantineTarget::AccessKey("AKIAAAAAAAAAAAAAAAAA".into()), Reason::NoSuchEntity),
         (QuarantineTarget::Account("1".into()), Reason::ValidationError),
         (QuarantineTarget::Account("000000000009".into()), Reason::AccountNotFound),
     ] {
