@@ -96,7 +96,7 @@ fn to_json(Report { split, outage, findings, causes }: &Report<'_>) -> serde_jso
             "check": f.check,
             "subject": f.subject,
             "message": f.message,
-            "advice": f.advice,
+            "advice": f.advice_for_subject(),
             "caused_by": cause.map(reference),
         })
     };
@@ -151,7 +151,9 @@ fn render(Report { split, outage, findings, causes }: &Report<'_>, all: bool) ->
     };
     let mut table = new_table(&["", "check", "subject", "details", "suggested fix"]);
     for (f, subjects) in &rows {
-        table.add_row([f.level.as_str(), f.check, subjects, &f.message, f.advice]);
+        let advice =
+            if *subjects == f.subject { f.advice_for_subject() } else { f.advice.to_owned() };
+        table.add_row([f.level.as_str(), f.check, subjects, &f.message, &advice]);
     }
     let table = if rows.is_empty() { String::new() } else { render_table(&table) };
     let count = |level| findings.iter().filter(|f| f.level == level).count();

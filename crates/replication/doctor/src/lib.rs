@@ -74,6 +74,16 @@ pub struct Finding {
     pub advice: &'static str,
 }
 
+impl Finding {
+    /// Returns the advice with the subject's ID in place of a command's `N`, if it is a node.
+    pub fn advice_for_subject(&self) -> String {
+        match self.subject.strip_prefix('n').and_then(|id| id.parse::<u64>().ok()) {
+            Some(id) => self.advice.replace(" N`", &format!(" {id}`")),
+            None => self.advice.to_owned(),
+        }
+    }
+}
+
 /// A node's self-reported state. Timestamps are in Unix milliseconds.
 #[derive(Clone, Debug, Default)]
 pub struct NodeInfo {

@@ -212,9 +212,10 @@ fn unreachable_voter_loses_quorum() {
 fn does_not_suggest_restarting_an_evicted_node() {
     let unreachable = ["n2", "n3"].map(|name| (name.to_owned(), "gone".to_owned()));
     let findings = diagnose(Some(&cluster()), &[sample(1)], &[], &unreachable, NOW);
-    let advice = |name: &str| findings.iter().find(|f| f.subject == name).unwrap().advice;
+    let advice =
+        |name: &str| findings.iter().find(|f| f.subject == name).unwrap().advice_for_subject();
     assert!(advice("n2").contains("restart it"), "{findings:?}");
-    assert!(advice("n3").contains("decommission"), "{findings:?}");
+    assert!(advice("n3").contains("decommission 3`"), "{findings:?}");
 }
 
 #[test]
