@@ -14,7 +14,7 @@ use crate::clock;
 /// The characters of the cluster's ID in a file name.
 const ID_CHARS: usize = 12;
 
-/// What takes a backup. Each prunes only its own.
+/// The command that takes a backup. Each prunes only its own backups.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Creator {
     /// `tidegate backup create`.

@@ -48,8 +48,8 @@ async fn is_silent(client: &Client, node: u64) -> bool {
 
 /// Returns true if `node` completes a TLS handshake.
 ///
-/// What it then answers proves nothing. A node that still serves other clients rejects a key that
-/// was created after the cut, and is slow or not ready if it needs a voter to verify one.
+/// Its response to a request proves nothing. A node that still serves other clients rejects a key
+/// that was created after the cut, and is slow or not ready if it needs a voter to verify one.
 async fn responds(profile: &Profile, node: u64) -> bool {
     let Some(endpoint) = profile.endpoints.iter().find(|e| e.id() == Some(node)) else {
         return false;

@@ -9,7 +9,7 @@
 use super::{Context, Value};
 use crate::{catalog::ConditionKey, global_keys, key::Key};
 
-/// What a context records about the application's values.
+/// A context's facts about the values that the application supplied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Supplied {
     /// The lowercase keys of the lists.

@@ -26,7 +26,7 @@ const META_ARGUMENTS: [&str; 4] = ["count", "depends_on", "for_each", "provider"
 /// empty for the root module.
 pub type ModuleFiles = BTreeMap<String, Vec<String>>;
 
-/// What is known or assumed about the code of a resource or data source.
+/// The facts and assumptions about the code of a resource or data source.
 #[derive(Clone, Default)]
 pub(super) struct BlockCode {
     /// The top-level blocks that may be `dynamic`, with an unknown `for_each`.

@@ -24,7 +24,7 @@ pub(super) struct SinkFiles {
     logs: BTreeSet<String>,
 }
 
-/// What a sink's files have since some time.
+/// The changes and gaps in a sink's files since some time.
 #[derive(Default)]
 pub(super) struct Trail {
     pub(super) entries: Vec<Entry>,

@@ -57,7 +57,7 @@ pub(in crate::plan) enum Flow {
     Computed,
 }
 
-/// What is known about the result of an expression.
+/// The known facts about the result of an expression.
 #[derive(Clone, Copy, Default)]
 struct Facts {
     flow: Flow,

@@ -20,7 +20,7 @@ const OWN_S3_SETTINGS: [&str; 6] = [
 ];
 const STATE_FILE: &str = "terraform.tfstate";
 
-/// What a command does with state.
+/// A command's use of Terraform's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Use {
     None,
