@@ -5,12 +5,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tidegate_base::UnixMillis;
 
 /// Returns the current time.
-pub(crate) fn now() -> UnixMillis {
+pub fn now() -> UnixMillis {
     to_millis(SystemTime::now())
 }
 
 /// Converts a time to milliseconds. It saturates at the epoch and at the largest value.
-pub(crate) fn to_millis(time: SystemTime) -> UnixMillis {
+pub fn to_millis(time: SystemTime) -> UnixMillis {
     let elapsed = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     UnixMillis(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX))
 }

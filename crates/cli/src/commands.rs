@@ -95,7 +95,7 @@ pub struct GlobalOptions {
     wait: Option<call::WaitScope>,
     /// Request timeout, including retries; applies separately to connecting and to --wait
     #[arg(long, global = true, default_value = "30s")]
-    pub timeout: humantime::Duration,
+    pub timeout: tidegate_base::HumanDuration,
     /// Validate the change without applying it
     #[arg(long, global = true)]
     pub dry_run: bool,

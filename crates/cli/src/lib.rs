@@ -7,7 +7,7 @@
 // Output goes through `commands::output`, which escapes it.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-mod clock;
+pub mod clock;
 pub mod commands;
 pub mod export;
 pub mod faults;

@@ -7,6 +7,7 @@
 mod account;
 mod age_clock;
 mod arn;
+pub mod duration;
 mod percent;
 pub mod session_claims;
 pub mod shell;
@@ -20,6 +21,7 @@ pub mod xml;
 pub use account::{AccountId, AccountIdError};
 pub use age_clock::AgeClock;
 pub use arn::{Arn, ArnError, ArnRef, PARTITIONS, path_and_name};
+pub use duration::HumanDuration;
 pub use percent::{URI_RESERVED, has_valid_escapes, percent_decode};
 pub use tenancy::{Tenancy, TenantPart};
 pub use time::{UnixMillis, parse_date};

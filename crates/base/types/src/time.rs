@@ -1,6 +1,11 @@
 //! Timestamps, and the date format of policies.
 
-use time::{Date, Month, UtcDateTime};
+use core::time::Duration;
+
+use jiff::civil::{Date, DateTime, datetime};
+
+/// The Unix epoch in UTC. A `jiff::Timestamp` cannot represent the last day of the year 9999.
+const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
 
 /// Milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -12,18 +17,23 @@ impl UnixMillis {
         u64::try_from(parse_date(text)?).ok().map(Self)
     }
 
-    /// Returns the date and time in UTC, to the second. It saturates at the end of the year 9999.
-    pub fn to_utc(self) -> UtcDateTime {
-        UtcDateTime::from_unix_timestamp((self.0 / 1000).cast_signed()).unwrap_or(UtcDateTime::MAX)
+    /// Parses a time in UTC that has a `strftime` format. It accepts some variations, such as a
+    /// missing leading zero, and rejects a time before 1970.
+    pub fn parse_with_format(format: &str, text: &str) -> Option<Self> {
+        let time = DateTime::strptime(format, text).ok()?;
+        u64::try_from(time.duration_since(EPOCH).as_millis()).ok().map(Self)
+    }
+
+    /// Returns the date and time in UTC. It saturates at the end of the year 9999.
+    pub fn to_utc(self) -> DateTime {
+        EPOCH.saturating_add(Duration::from_millis(self.0))
     }
 }
 
 impl core::fmt::Display for UnixMillis {
     /// RFC 3339 in UTC, to the second.
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        let time = self.to_utc();
-        let (hour, minute, second) = time.as_hms();
-        write!(f, "{}T{hour:02}:{minute:02}:{second:02}Z", time.date())
+        write!(f, "{:.0}Z", self.to_utc())
     }
 }
 
@@ -41,13 +51,12 @@ pub fn parse_date(text: &str) -> Option<i64> {
     };
     let mut parts = date.splitn(3, '-');
     let year = digits(parts.next()?, 4)?;
-    let month: u8 = parts.next().map_or(Some(1), |month| digits(month, 2))?;
+    let month = parts.next().map_or(Some(1), |month| digits(month, 2))?;
     let day = parts.next().map_or(Some(1), |day| digits(day, 2))?;
     if time.is_some() && date.len() < 10 {
         return None;
     }
-    let date = Date::from_calendar_date(year, Month::try_from(month).ok()?, day).ok()?;
-    let midnight = date.midnight().as_utc().unix_timestamp();
+    let midnight = Date::new(year, month, day).ok()?.duration_since(EPOCH.date()).as_secs();
     Some(midnight * 1000 + time.map_or(Some(0), time_of_day)?)
 }
 
@@ -144,6 +153,18 @@ mod tests {
         ] {
             assert_eq!(parse_date(text), None, "{text}");
         }
+    }
+
+    #[test]
+    fn parses_and_prints_strftime_formats() {
+        let parse = |text| UnixMillis::parse_with_format("%Y%m%dT%H%M%SZ", text);
+        assert_eq!(parse("20130630T000001Z"), Some(UnixMillis(1_372_550_401_000)));
+        assert_eq!(parse("20130631T000000Z"), None);
+        assert_eq!(parse("19691231T235959Z"), None);
+
+        let time = UnixMillis(61_050).to_utc();
+        assert_eq!(format!("{time:.3}"), "1970-01-01T00:01:01.050");
+        assert_eq!(time.strftime("%b %-d, %Y %-I:%M:%S %p").to_string(), "Jan 1, 1970 12:01:01 AM");
     }
 
     #[test]

@@ -146,7 +146,7 @@ impl EventFilters {
 
 /// Parses a date, or a duration relative to now.
 pub(super) fn parse_time(text: &str) -> Result<SystemTime, &'static str> {
-    if let Ok(ago) = humantime::parse_duration(text) {
+    if let Ok(ago) = tidegate_base::duration::parse(text) {
         return Ok(SystemTime::now().checked_sub(ago).unwrap_or(UNIX_EPOCH).max(UNIX_EPOCH));
     }
     clock::parse_date(text)

@@ -51,7 +51,9 @@ pub(crate) fn parse_consistency(text: &str) -> Result<ConsistencyArg, BoxError> 
         Some(("at-least-as-fresh", consistency_token)) => Mode::AtLeastAsFresh(AtLeastAsFresh {
             tokens: consistency_token.split(',').map(str::to_owned).collect(),
         }),
-        Some(("bounded", age)) => Mode::Bounded(wire_duration(humantime::parse_duration(age)?)),
+        Some(("bounded", age)) => {
+            Mode::Bounded(wire_duration(tidegate_base::duration::parse(age)?))
+        }
         _ => return Err("expected eventual, strong, bounded:2s or at-least-as-fresh:TOKEN".into()),
     };
     Ok(ConsistencyArg(Some(Consistency { mode: Some(mode) })))
@@ -106,8 +108,8 @@ fn parse_value(kind: &FieldKind, name: &str, text: &str) -> Result<Value, BoxErr
         FieldKind::Double => Value::F64(text.parse().map_err(|_| invalid("number"))?),
         FieldKind::Bool => Value::Bool(text == "true"),
         FieldKind::Message(descriptor) if descriptor.full_name() == "google.protobuf.Duration" => {
-            let time =
-                humantime::parse_duration(text).map_err(|_| invalid("duration such as 40ms"))?;
+            let time = tidegate_base::duration::parse(text)
+                .map_err(|_| invalid("duration such as 40ms"))?;
             let bytes = wire_duration(time).encode_to_vec();
             Value::Message(DynamicMessage::decode(descriptor.clone(), bytes.as_slice())?)
         }

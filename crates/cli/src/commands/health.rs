@@ -29,7 +29,7 @@ pub struct HealthArgs {
     check: Check,
     /// Repeat the check until it passes, for at most this long, such as `2m`
     #[arg(long = "wait", value_name = "DURATION")]
-    wait_for: Option<humantime::Duration>,
+    wait_for: Option<tidegate_base::HumanDuration>,
     /// Not used. clap omits the global `--wait` only from commands with an argument of the same ID.
     #[arg(id = "wait", long = "wait-scope", hide = true, value_parser = parse_wait_scope)]
     _global_wait: Option<WaitScope>,

@@ -55,7 +55,7 @@ pub struct InviteArgs {
     replace: Option<u64>,
     /// Time until the invitation expires; at least 15m
     #[arg(long, default_value = "15m")]
-    lifetime: humantime::Duration,
+    lifetime: tidegate_base::HumanDuration,
     /// File to write [default: nNODE.invitation]
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,

@@ -91,10 +91,10 @@ pub struct ServeArgs {
     instance_type: String,
     /// Lifetime of the credentials, from 15 minutes to 6 hours
     #[arg(long, default_value = "1h")]
-    duration: humantime::Duration,
+    duration: tidegate_base::HumanDuration,
     /// How often to refresh the credentials [default: half their lifetime]
     #[arg(long)]
-    rotate_every: Option<humantime::Duration>,
+    rotate_every: Option<tidegate_base::HumanDuration>,
     /// IP hop limit of responses; add one for each container bridge
     #[arg(long, default_value_t = 1)]
     hop_limit: u8,

@@ -84,7 +84,7 @@ pub struct AddArgs {
     reason: String,
     /// Duration, from 1m to 7days [default: until lifted for an access key, otherwise 1day]
     #[arg(long = "for", value_name = "TIME")]
-    duration: Option<humantime::Duration>,
+    duration: Option<tidegate_base::HumanDuration>,
 }
 
 /// Returns the target for text that can only be an account ID or an access key ID.

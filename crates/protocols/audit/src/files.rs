@@ -172,7 +172,7 @@ impl DigestFile {
 impl Layout<'_> {
     fn key(&self, kind: &str, time: u64, rest: &str) -> String {
         let Self { prefix, region, account, .. } = self;
-        let day = UnixMillis(time).to_utc().date().to_string().replace('-', "/");
+        let day = UnixMillis(time).to_utc().strftime("%Y/%m/%d");
         let slash = if prefix.is_empty() { "" } else { "/" };
         format!(
             "{prefix}{slash}AWSLogs/{account:012}/{kind}/{region}/{day}/\

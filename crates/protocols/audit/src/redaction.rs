@@ -37,11 +37,9 @@ pub fn member_name(member: &str) -> String {
 
 /// Formats a time as IAM records do. STS records have an extra comma.
 pub fn format_date(time: UnixMillis, service: &str) -> Value {
-    let time = time.to_utc();
-    let ((year, month, day), (hour, minute, second)) = (time.to_calendar_date(), time.as_hms());
-    let comma = if service == "sts" { "," } else { "" };
-    let (hour, half) = ((hour + 11) % 12 + 1, if hour < 12 { "AM" } else { "PM" });
-    json!(format!("{month:.3} {day}, {year}{comma} {hour}:{minute:02}:{second:02} {half}"))
+    let format =
+        if service == "sts" { "%b %-d, %Y, %-I:%M:%S %p" } else { "%b %-d, %Y %-I:%M:%S %p" };
+    json!(time.to_utc().strftime(format).to_string())
 }
 
 /// Passes allowlisted strings through, and tracks the others so that error messages cannot leak

@@ -67,7 +67,8 @@ impl FromStr for PropagationModel {
     type Err = UnknownPropagationModel;
 
     fn from_str(name: &str) -> Result<Self, UnknownPropagationModel> {
-        let fixed = name.strip_prefix("fixed:").and_then(|t| humantime::parse_duration(t).ok());
+        let fixed =
+            name.strip_prefix("fixed:").and_then(|t| tidegate_base::duration::parse(t).ok());
         let fixed = fixed.filter(|time| *time <= FIXED_MAX).map(Self::Fixed);
         let named = || NAMED_MODELS.iter().find(|(_, n)| *n == name).map(|(model, _)| *model);
         fixed.or_else(named).ok_or_else(|| UnknownPropagationModel(name.to_owned()))
@@ -77,7 +78,7 @@ impl FromStr for PropagationModel {
 impl fmt::Display for PropagationModel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Self::Fixed(time) = self {
-            return write!(f, "fixed:{}", humantime::format_duration(*time));
+            return write!(f, "fixed:{}", tidegate_base::duration::format(*time));
         }
         let name =
             NAMED_MODELS.iter().find(|(model, _)| model == self).map_or("", |(_, name)| name);

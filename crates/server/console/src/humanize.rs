@@ -41,9 +41,7 @@ pub(crate) fn is_old(then: UnixMillis, now: UnixMillis) -> bool {
 
 /// Formats a time, such as `2026-03-14 22:41:07 UTC`.
 pub(crate) fn date(time: UnixMillis) -> String {
-    let time = time.to_utc();
-    let (hour, minute, second) = time.as_hms();
-    format!("{} {hour:02}:{minute:02}:{second:02} UTC", time.date())
+    time.to_utc().strftime("%F %T UTC").to_string()
 }
 
 /// Formats a timestamp of a response like [`date`], or as `unknown` if it is missing.

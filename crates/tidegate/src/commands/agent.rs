@@ -34,7 +34,7 @@ pub(crate) struct AgentArgs {
     token_file: Option<PathBuf>,
     /// Stop deciding locally if the state may be older than this
     #[arg(long, value_name = "DURATION", default_value = "5m")]
-    max_staleness: humantime::Duration,
+    max_staleness: tidegate_base::HumanDuration,
     /// Name in the list of followers [default: the host name]
     #[arg(long)]
     name: Option<String>,

@@ -136,7 +136,7 @@ pub(super) struct SharedArgs {
     allow_signature_v2: bool,
     /// Fail requests if no node has state this recent [default: the nodes' limit]
     #[arg(long, value_name = "DURATION", env = "TIDEGATE_GATEWAY_MAX_STALENESS")]
-    max_staleness: Option<humantime::Duration>,
+    max_staleness: Option<tidegate_base::HumanDuration>,
     /// Client connections; each one adds 96 KiB to the memory that clients share
     #[arg(
         long,
@@ -158,7 +158,7 @@ pub(super) struct SharedArgs {
         env = "TIDEGATE_GATEWAY_SHUTDOWN_DELAY",
         default_value = "0s"
     )]
-    shutdown_delay: humantime::Duration,
+    shutdown_delay: tidegate_base::HumanDuration,
     /// Time that requests in progress get to finish at shutdown
     #[arg(
         long,
@@ -166,7 +166,7 @@ pub(super) struct SharedArgs {
         env = "TIDEGATE_GATEWAY_SHUTDOWN_TIMEOUT",
         default_value = "25s"
     )]
-    shutdown_timeout: humantime::Duration,
+    shutdown_timeout: tidegate_base::HumanDuration,
     /// Print `ready` and the URL once a node has answered
     #[arg(long, env = "TIDEGATE_GATEWAY_PRINT_READY")]
     print_ready: bool,

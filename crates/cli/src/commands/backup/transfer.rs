@@ -41,7 +41,7 @@ fn is_set(options: &ClientOptions, key: ClientConfigKey) -> bool {
 }
 
 fn duration(options: &ClientOptions, key: ClientConfigKey) -> Result<Duration, BoxError> {
-    Ok(humantime::parse_duration(&options.get_config_value(&key).unwrap_or_default())?)
+    Ok(tidegate_base::duration::parse(&options.get_config_value(&key).unwrap_or_default())?)
 }
 
 impl Connector {

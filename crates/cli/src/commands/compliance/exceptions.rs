@@ -61,7 +61,7 @@ pub struct CreateArgs {
     reason: String,
     /// Time until it expires, such as 30d; at most 366 days
     #[arg(long = "for", value_name = "DURATION", group = "expiry")]
-    duration: Option<humantime::Duration>,
+    duration: Option<tidegate_base::HumanDuration>,
     /// Date on which it expires, such as 2027-03-31
     #[arg(long, value_name = "DATE", group = "expiry", value_parser = parse_date)]
     until: Option<SystemTime>,

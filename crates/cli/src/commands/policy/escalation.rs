@@ -75,7 +75,7 @@ pub(super) struct EscalationArgs {
     work_limit: Option<usize>,
     /// Stop searching an export after this long, such as 5m; unfinished principals are unknown
     #[arg(long, value_name = "DURATION", conflicts_with = "update_baseline")]
-    deadline: Option<humantime::Duration>,
+    deadline: Option<tidegate_base::HumanDuration>,
     #[command(flatten)]
     context: AccountContextArgs,
     #[command(flatten)]

@@ -38,7 +38,7 @@ impl Progress {
         if elapsed >= self.next_message.get() {
             self.next_message.set(elapsed + self.interval);
             let seconds = Duration::from_secs(elapsed.as_secs());
-            notice!("{} after {}", status(), humantime::format_duration(seconds));
+            notice!("{} after {}", status(), tidegate_base::duration::format(seconds));
         }
     }
 }

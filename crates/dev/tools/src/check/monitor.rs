@@ -72,8 +72,8 @@ async fn print_progress(shared: &WorkloadState, duration: Duration) {
         let counts = shared.recorder.request_totals();
         eprintln!(
             "{} of {}: {} requests succeeded, {} expected refusals, {} outage errors",
-            humantime::format_duration(Duration::from_secs(start.elapsed().as_secs())),
-            humantime::format_duration(duration),
+            tidegate_base::duration::format(Duration::from_secs(start.elapsed().as_secs())),
+            tidegate_base::duration::format(duration),
             counts.succeeded,
             counts.refusal_count(),
             counts.outage_count(),

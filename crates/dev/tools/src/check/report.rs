@@ -126,7 +126,7 @@ impl CheckReport {
     }
 
     fn started_at(&self) -> String {
-        humantime::format_rfc3339_millis(self.started_at).to_string()
+        format!("{:.3}Z", tidegate_cli::clock::to_millis(self.started_at).to_utc())
     }
 
     /// Returns the facts about the run, as pairs of a label and a value.
@@ -135,7 +135,7 @@ impl CheckReport {
             "{} on {} for {}, seed {}; times count from {}",
             count(self.clients.into(), "session"),
             count(self.nodes.len() as u64, "node"),
-            humantime::format_duration(Duration::from_secs(self.duration.as_secs())),
+            tidegate_base::duration::format(Duration::from_secs(self.duration.as_secs())),
             self.seed,
             self.started_at(),
         );

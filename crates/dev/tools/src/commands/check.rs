@@ -42,7 +42,7 @@ use crate::check::{
 pub struct CheckArgs {
     /// How long to run the workload
     #[arg(long, default_value = "1m")]
-    duration: humantime::Duration,
+    duration: tidegate_base::HumanDuration,
     /// Number of concurrent client sessions
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..))]
     clients: u32,
@@ -53,7 +53,7 @@ pub struct CheckArgs {
     followers: u64,
     /// Average pause between a session's operations
     #[arg(long, default_value = "50ms")]
-    pause: humantime::Duration,
+    pause: tidegate_base::HumanDuration,
     /// Faults to inject
     ///
     /// standard selects all that the cluster supports. kill and pause require --local or --pids.
@@ -73,7 +73,7 @@ pub struct CheckArgs {
     pids: Vec<(u64, u32)>,
     /// How long to wait for the nodes to converge after the last fault
     #[arg(long, default_value = "60s")]
-    settle: humantime::Duration,
+    settle: tidegate_base::HumanDuration,
     /// Seed for the workload and faults [default: random]
     #[arg(long)]
     seed: Option<u64>,

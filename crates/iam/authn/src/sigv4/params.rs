@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use percent_encoding::percent_decode_str;
 use tidegate_base::UnixMillis;
-use time::{UtcDateTime, macros::format_description};
 
 use super::{ALGORITHM, Query, RequestSignature, SignatureKind};
 
@@ -202,8 +201,6 @@ pub fn parse_hex(text: &str) -> Option<[u8; 32]> {
 
 /// Parses a time that is exactly as [`amz_date`](super::amz_date) would format it.
 fn parse_amz_date(text: &str) -> Option<UnixMillis> {
-    let format = format_description!("[year][month][day]T[hour][minute][second]Z");
-    // The length excludes a year with a sign.
-    let time = UtcDateTime::parse(text, format).ok().filter(|_| text.len() == 16)?;
-    u64::try_from(time.unix_timestamp() * 1000).ok().map(UnixMillis)
+    UnixMillis::parse_with_format("%Y%m%dT%H%M%SZ", text)
+        .filter(|time| super::amz_date(*time) == text)
 }

@@ -59,7 +59,7 @@ pub(super) struct BackupArgs {
         env = "TIDEGATE_SERVE_BACKUP_INTERVAL",
         default_value = "12h"
     )]
-    interval: humantime::Duration,
+    interval: tidegate_base::HumanDuration,
     /// Number of scheduled backups to keep
     #[arg(
         long = "backup-keep",

@@ -156,7 +156,7 @@ impl Usage {
             return;
         }
         let parsed = serde_json::from_slice::<Record>(line).ok().and_then(|record| {
-            let time = humantime::parse_rfc3339(&record.time).ok()?;
+            let time = crate::clock::parse_date(&record.time)?;
             Some((record, time))
         });
         let Some((record, time)) = parsed else {

@@ -106,7 +106,7 @@ fn deserialize_duration<'de, D: Deserializer<'de>>(
             "invalid duration `{text}`: expected a value such as 40ms or 2h"
         ))
     };
-    humantime::parse_duration(&text).map(Some).map_err(invalid)
+    tidegate_base::duration::parse(&text).map(Some).map_err(invalid)
 }
 
 /// A parsed admin request.
@@ -167,7 +167,7 @@ pub(super) fn parse(method: &str, path: &str, body: &[u8]) -> Result<AdminComman
 }
 
 fn format_duration(duration: prost_types::Duration) -> String {
-    humantime::format_duration(from_proto(duration)).to_string()
+    tidegate_base::duration::format(from_proto(duration))
 }
 
 fn link_json(link: &Link) -> Value {

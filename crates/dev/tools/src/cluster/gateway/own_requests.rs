@@ -1,7 +1,5 @@
 //! Describes the decisions and the IAM and STS requests that nodes serve as access log records.
 
-use std::time::SystemTime;
-
 use tidegate_gateway_protocol::access_log::{Effect, Outcome, PermissionRecord, Record, Statement};
 use tidegate_node::{ApiError, AuthorizationResponse, ObservedRequest, ServiceError};
 use tidegate_policy::{Decision, Effect as PolicyEffect};
@@ -17,7 +15,7 @@ pub(super) fn record(request: &ObservedRequest<'_>) -> Record {
         ..permission(&check.action, &check.resource, &check.decision)
     });
     Record {
-        time: humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
+        time: tidegate_cli::clock::now().to_string(),
         request_id: request.request_id.to_owned(),
         source_ip: request.address.to_string(),
         principal: request.principal.map(str::to_owned),

@@ -58,7 +58,7 @@ pub(super) struct RacesArgs {
     /// Also hide the write from the call's retries for this long, such as 30s
     ///
     /// Use it to test the limit of a retry. By default, only one attempt misses the write.
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = tidegate_base::duration::parse)]
     hide_for: Option<Duration>,
     /// Run the command at most this many times; calls that are left untested are unknown
     #[arg(long, default_value = "50", value_name = "NUMBER")]

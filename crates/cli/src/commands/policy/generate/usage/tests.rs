@@ -91,7 +91,7 @@ fn ignores_earlier_requests_and_reports_gaps() {
     early["time"] = "2026-01-01T23:59:59Z".into();
     let mut late = record(ADA, "forwarded", &[("s3:B", "allow")]);
     late["lost_records"] = 7.into();
-    let since = humantime::parse_rfc3339("2026-01-02T00:00:00.5Z").ok();
+    let since = crate::clock::parse_date("2026-01-02T00:00:00.5Z");
     let found = report(Usage { since, ..ada(false) }, &[early, json!("ready"), late, json!({})]);
     assert_eq!(actions(&found), json!(["s3:B"]));
     let expected = [
