@@ -1,5 +1,6 @@
 """Fixtures and hooks shared by all suites."""
 
+import gc
 import os
 import pathlib
 
@@ -14,6 +15,18 @@ from support.tools import REPOSITORY, isolate_environment  # noqa: E402
 
 def pytest_configure():
     isolate_environment()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Keeps the garbage collector from scanning the modules and tests, which live until the end."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.collect()
+        gc.freeze()
+        gc.enable()
 
 
 def fail_if_skipped_in_ci(report) -> None:
@@ -71,7 +84,13 @@ def memory_cluster(request):
 
 
 @pytest.fixture
-def empty_cluster(memory_cluster):
-    """A cluster without any state from earlier tests. Much cheaper than starting another."""
-    memory_cluster.reset()
-    return memory_cluster
+def empty_cluster(request):
+    """A cluster without any state from earlier tests. Mark a test `replicated` to get five nodes."""
+    if request.node.get_closest_marker("replicated"):
+        # Five nodes take as long to reset as to start, and would use CPU between the tests.
+        with module_cluster(request, args=["--in-memory"]) as started:
+            yield started
+    else:
+        shared = request.getfixturevalue("memory_cluster")
+        shared.reset()
+        yield shared

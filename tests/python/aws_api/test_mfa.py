@@ -20,9 +20,6 @@ from support.aws import (
 from support.cluster import ACCOUNT, NODES
 from support.wait import wait_until
 
-pytestmark = pytest.mark.replicated
-
-
 HARDWARE_SERIAL = "GAHT12345678"
 
 
@@ -193,6 +190,7 @@ def test_invalid_codes_and_serial_numbers_are_rejected(cluster, keys, step, seri
     )
 
 
+@pytest.mark.replicated
 def test_code_is_accepted_once_across_all_nodes(cluster, iam, step, session):
     # A node that has not yet received the device would reject the code for the wrong reason.
     for node in NODES:
@@ -290,6 +288,7 @@ def hardware_token(cluster, hardware_seed):
     return run
 
 
+@pytest.mark.replicated
 def test_hardware_token_import_is_validated(hardware_token, hardware_seed):
     hardware_token("import GAHT1 -", error="the serial number must be")
     for wrong in (hardware_seed[:16], b"A" * 112, b"no seed!"):
@@ -310,6 +309,7 @@ def test_virtual_device_operations_exclude_hardware_tokens(iam, hardware_token):
     create(VirtualMFADeviceName=HARDWARE_SERIAL)
 
 
+@pytest.mark.replicated
 def test_hardware_token_lifecycle(cluster, iam, keys, step, hardware_token, hardware_seed):
     hardware_token(f"import {HARDWARE_SERIAL} - --at n4", hardware_seed.lower() + b"\n")
     iam.create_virtual_mfa_device(VirtualMFADeviceName=HARDWARE_SERIAL)

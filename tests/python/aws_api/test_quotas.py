@@ -12,9 +12,6 @@ from support.aws import (
 )
 from support.cluster import ACCOUNT, Profile
 
-pytestmark = pytest.mark.replicated
-
-
 MEMBER = "111122223333"
 
 
@@ -46,6 +43,7 @@ def test_quota_has_an_upper_bound(cluster, member):
     assert "between 10 and 25" in account(cluster, f"set-quota {MEMBER} PoliciesPerRole 26", 1)
 
 
+@pytest.mark.replicated
 def test_raised_quotas_apply_to_one_account(cluster, member, pki):
     for quota in ("PoliciesPerRole 11", "ACLSizePerRole 4096", "ServerCertificatesPerAccount 21"):
         account(cluster, f"set-quota {MEMBER} {quota} --at n4 --wait=all")

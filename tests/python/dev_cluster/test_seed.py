@@ -21,6 +21,12 @@ from support.wait import wait_until
 
 @pytest.fixture(scope="module")
 def cluster(tidegate, tmp_path_factory):
+    with seeded_cluster(tidegate, tmp_path_factory.mktemp("seeded"), nodes=1) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def five_nodes(tidegate, tmp_path_factory):
     with seeded_cluster(tidegate, tmp_path_factory.mktemp("seeded")) as cluster:
         yield cluster
 
@@ -39,31 +45,32 @@ def s3_url():
     server.stop()
 
 
-@pytest.mark.parametrize("node", NODES)
-def test_seeded_ids_work_at_every_node(fresh, node):
-    identity = fresh.client("sts", keys=ADA, node=node).get_caller_identity()
-    assert identity["Arn"] == "arn:aws:iam::111122223333:user/ada"
+def test_seeded_ids_work_at_every_node(five_nodes):
+    five_nodes.reset()
+    for node in NODES:
+        identity = five_nodes.client("sts", keys=ADA, node=node).get_caller_identity()
+        assert identity["Arn"] == "arn:aws:iam::111122223333:user/ada", node
     assert (
-        fresh.client("sts", keys=ADA).get_access_key_info(AccessKeyId=ADA[0])["Account"]
+        five_nodes.client("sts", keys=ADA).get_access_key_info(AccessKeyId=ADA[0])["Account"]
         == "111122223333"
     )
 
 
-def test_reset_restores_the_seeded_state(cluster):
+def test_reset_restores_the_seeded_state(five_nodes):
     for _ in range(3):
-        cluster.reset()
-        iam = cluster.client("iam", keys=ADA)
+        five_nodes.reset()
+        iam = five_nodes.client("iam", keys=ADA)
         assert [user["UserName"] for user in iam.list_users()["Users"]] == ["ada"]
         iam.create_user(UserName="left-behind")
-        organizations = cluster.client("organizations")
+        organizations = five_nodes.client("organizations")
         assert_error("AWSOrganizationsNotInUseException", 400, organizations.describe_organization)
         organizations.create_organization()
 
 
-def test_groups_have_the_current_apply_version_before_their_accounts_exist(cluster):
+def test_groups_have_the_current_apply_version_before_their_accounts_exist(five_nodes):
     for _ in range(3):
-        cluster.reset()
-        node = Connection(cluster)
+        five_nodes.reset()
+        node = Connection(five_nodes)
         with node.channel:
             groups = node.operator.call_ok("ClusterService/DescribeCluster")["groups"]
             accounts = node.operator.call_ok("AccountService/ListAccounts")["accounts"]

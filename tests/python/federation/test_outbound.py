@@ -17,9 +17,6 @@ from support.cluster import ACCOUNT
 from support.identity_providers import federated_trust
 from support.wait import wait_until
 
-pytestmark = pytest.mark.replicated
-
-
 REQUEST = {"Audience": ["https://api.example.com"], "SigningAlgorithm": "ES384"}
 
 
@@ -118,16 +115,16 @@ def test_invalid_requests_are_rejected(sts, issuer):
     )
 
 
-@pytest.mark.parametrize("node", ["n2", "n5"])
-def test_other_nodes_publish_the_keys(cluster, issuer, context, node):
-    url = f"{cluster.endpoint(node)['aws']}/oidc/{ACCOUNT}/.well-known/jwks.json"
-
-    def published():
+@pytest.mark.replicated
+def test_other_nodes_publish_the_keys(cluster, issuer, context):
+    def published(node: str):
+        url = f"{cluster.endpoint(node)['aws']}/oidc/{ACCOUNT}/.well-known/jwks.json"
         with contextlib.suppress(urllib.error.HTTPError):
             with urllib.request.urlopen(url, context=context) as response:
                 return json.load(response)
 
-    assert len(wait_until(published, f"{node} publishes the keys")["keys"]) == 2
+    for node in ("n2", "n5"):
+        assert len(wait_until(lambda: published(node), f"{node} publishes the keys")["keys"]) == 2
 
 
 def test_account_can_trust_its_own_issuer_by_thumbprint(cluster, iam, sts, issuer, verify):

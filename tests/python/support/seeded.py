@@ -31,10 +31,10 @@ class SeededCluster(Profile):
 
 
 @contextlib.contextmanager
-def seeded_cluster(program: str, folder: pathlib.Path) -> Iterator[SeededCluster]:
+def seeded_cluster(program: str, folder: pathlib.Path, nodes: int = 5) -> Iterator[SeededCluster]:
     command = [program, "dev", "--seed", SEED, "--data", folder, "--base-port", "0"]
     with subprocess.Popen(
-        [*command, "--print-ready"], stdout=subprocess.PIPE, text=True
+        [*command, "--nodes", str(nodes), "--print-ready"], stdout=subprocess.PIPE, text=True
     ) as process:
         try:
             assert process.stdout.readline() == "ready\n"
