@@ -11,6 +11,8 @@ from playwright.sync_api import expect, sync_playwright
 from support.sign_in import Browser
 from support.tools import require
 
+# Chromium without its user interface. A page costs half the CPU time of one in the full browser.
+PROGRAM = "chromium-headless-shell"
 TIMEOUT_MS = 90_000
 # If set, the folder that receives a screenshot of every page that is checked.
 SCREENSHOTS = os.environ.get("SCREENSHOTS")
@@ -18,10 +20,10 @@ SCREENSHOTS = os.environ.get("SCREENSHOTS")
 
 @contextlib.contextmanager
 def launch_chromium():
-    require("chromium")
+    require(PROGRAM)
     expect.set_options(timeout=TIMEOUT_MS)
     with sync_playwright() as playwright:
-        path = shutil.which("chromium")
+        path = shutil.which(PROGRAM)
         yield playwright.chromium.launch(executable_path=path, args=["--no-sandbox"])
 
 
