@@ -120,7 +120,8 @@ def client_command(name: str, folder: pathlib.Path) -> list:
     # Running a source file needs a JDK.
     require("javac")
     (folder / "Client.java").write_text(JAVA)
-    return ["java", folder / "Client.java"]
+    # The optimizing compiler would only double the CPU time of so short a program.
+    return ["java", "-XX:TieredStopAtLevel=1", folder / "Client.java"]
 
 
 def run(command: list, ca, urls: list[str]) -> subprocess.CompletedProcess:

@@ -50,7 +50,7 @@ class OidcIssuer:
         self.used_ports.add(self.server.server_port)
         self.url = f"http://127.0.0.1:{self.server.server_port}"
         self.name = self.url.removeprefix("http://")
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+        threading.Thread(target=self.server.serve_forever, args=[0.01], daemon=True).start()
 
     def close(self):
         self.server.shutdown()
