@@ -88,7 +88,8 @@ def _update_environment(variables: dict[str, str | None]) -> None:
         else:
             os.environ[name] = value
     # `boto3.client` caches credentials in the default session.
-    if boto3 := sys.modules.get("boto3"):
+    boto3: Any = sys.modules.get("boto3")
+    if boto3:
         boto3.DEFAULT_SESSION = None
 
 
