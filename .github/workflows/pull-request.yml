@@ -21,7 +21,7 @@ jobs:
         # to be in exactly one.
         include:
           - name: Lints
-            steps: tidy rustfmt dependencies book buf ruff clippy
+            steps: tidy rustfmt dependencies book buf lint clippy
           - name: Unit and cluster tests
             steps: test cluster disk-faults
           - name: Simulator

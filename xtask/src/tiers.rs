@@ -12,6 +12,10 @@ const TEST_TOOLS: Requirement = Requirement {
     description: "the pinned test tools (run tests/install-tools)",
     probe: "tests/install-tools --check",
 };
+const LINTERS: Requirement = Requirement {
+    description: "actionlint, Go, a JDK, ShellCheck and Terraform",
+    probe: "hash actionlint go gofmt javac shellcheck terraform",
+};
 const LOOP_DEVICES: Requirement = Requirement {
     description: "root, loop devices and mkfs.ext4",
     probe: "[ $(id -u) = 0 ] && losetup --find && command -v mkfs.ext4",
@@ -39,7 +43,7 @@ pub(crate) const TEST_FOLDERS: [(&str, &[&str]); 2] = [
     ),
 ];
 
-/// Checks that take seconds and compile nothing.
+/// Checks that take seconds and compile no Rust.
 pub(crate) const QUICK: &[Step] = &[
     Step { name: "tidy", script: "cargo xtask tidy", requires: &[] },
     Step { name: "rustfmt", script: "cargo fmt --all --check", requires: &[] },
@@ -59,13 +63,7 @@ pub(crate) const QUICK: &[Step] = &[
                  python3 tests/compatibility/check_api.py",
         requires: &[TEST_TOOLS],
     },
-    Step {
-        name: "ruff",
-        script: "cd tests/python; folders=(. ../compatibility ../../{examples,deploy,clients})
-                 ruff format --check --quiet ${folders[@]}; ruff check --quiet ${folders[@]}
-                 cd ../../clients/python; mypy --cache-dir /dev/null",
-        requires: &[TEST_TOOLS],
-    },
+    Step { name: "lint", script: "python3 xtask/lint", requires: &[TEST_TOOLS, LINTERS] },
 ];
 
 /// The rest of the integration tier. All steps test the same optimized binaries.
@@ -122,14 +120,6 @@ pub(crate) const RELEASE: &[Step] = &[
                 probe: "cargo deny fetch db",
             },
         ],
-    },
-    Step {
-        name: "workflows",
-        script: "actionlint && shellcheck crates/cli/src/export/*.sh tests/fuzz/run",
-        requires: &[Requirement {
-            description: "actionlint and ShellCheck",
-            probe: "hash actionlint shellcheck",
-        }],
     },
     Step {
         name: "fuzz",
@@ -343,11 +333,7 @@ pub(crate) const FIX: &[Step] = &[
         requires: &[],
     },
     Step { name: "rustfmt", script: "cargo fmt --all", requires: &[] },
-    Step {
-        name: "ruff",
-        script: "cd tests/python; ruff check --fix .; ruff format .",
-        requires: &[TEST_TOOLS],
-    },
+    Step { name: "lint", script: "python3 xtask/lint --fix", requires: &[TEST_TOOLS, LINTERS] },
 ];
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-"""The Go client's own tests and static checks."""
+"""The Go client's own tests and its generated code."""
 
 import subprocess
 
@@ -10,9 +10,8 @@ def test_unit_tests():
     go("test", "-vet=all", ".")
 
 
-def test_formatting():
-    require("gofmt")
-    assert subprocess.check_output(["gofmt", "-d", MODULE], text=True) == ""
+def test_driver_passes_vet():
+    go("vet", "./testdata/driver")
 
 
 def test_generated_code_is_current(tmp_path):
