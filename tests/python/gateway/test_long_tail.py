@@ -228,43 +228,23 @@ def test_unreviewed_ec2_operations(dev):
     tags = [{"ResourceType": "transit-gateway", "Tags": [{"Key": "a", "Value": "b"}]}]
     ec2 = user(dev, "ec2", {"Action": "ec2:*"})
     ec2.create_transit_gateway(TagSpecifications=tags)
-    with denied("iam:PassRole"):
-        ec2.import_image(RoleName="admin")
     ec2 = user(dev, "ec2", {"Action": "ec2:CreateTransitGateway*"})
     with denied("ec2:CreateTags"):
         ec2.create_transit_gateway(TagSpecifications=tags)
-    with denied("ec2:CreateTags"):
-        ec2.create_transit_gateway_route_table(TransitGatewayId="tgw-1", TagSpecifications=tags)
-
-
-def test_unreviewed_ec2_operations_check_optional_resources(dev):
-    arns = ["arn:aws:ec2:*:*:subnet/subnet-1", "arn:aws:ec2:*:*:*/tgw-attach-1"]
-    ec2 = user(dev, "ec2", ALL, DENY | {"Resource": arns})
-    with denied("subnet/subnet-1"):
-        ec2.modify_transit_gateway_vpc_attachment(
-            TransitGatewayAttachmentId="tgw-attach-2", AddSubnetIds=["subnet-1"]
-        )
-    with denied("attachment/tgw-attach-1"):
-        ec2.enable_transit_gateway_route_table_propagation(
-            TransitGatewayRouteTableId="tgw-rtb-1", TransitGatewayAttachmentId="tgw-attach-1"
-        )
 
 
 def test_spot_fleet_tags(dev):
-    def request(ec2, config: dict, launch: dict):
-        launch = {"ImageId": "ami-12c6146b", "InstanceType": "t2.small"} | launch
-        config = config | {"IamFleetRole": ROLE + "fleet", "LaunchSpecifications": [launch]}
-        config |= {"AllocationStrategy": "lowestPrice", "SpotPrice": "1", "TargetCapacity": 1}
-        return ec2.request_spot_fleet(SpotFleetRequestConfig=config)["SpotFleetRequestId"]
-
-    def tags(kind: str) -> dict:
-        return {"TagSpecifications": [{"ResourceType": kind, "Tags": [{"Key": "a", "Value": "b"}]}]}
-
-    ec2 = user(dev, "ec2", ALL, DENY | {"Action": "ec2:CreateTags"})
-    for config, launch in [(tags("spot-fleet-request"), {}), ({}, tags("instance"))]:
-        with denied("ec2:CreateTags"):
-            request(ec2, config, launch)
-    fleet = request(user(dev, "ec2", ALL), tags("spot-fleet-request"), {})
+    tags = {"ResourceType": "spot-fleet-request", "Tags": [{"Key": "a", "Value": "b"}]}
+    config = {
+        "AllocationStrategy": "lowestPrice",
+        "IamFleetRole": ROLE + "fleet",
+        "LaunchSpecifications": [{"ImageId": "ami-12c6146b", "InstanceType": "t2.small"}],
+        "SpotPrice": "1",
+        "TagSpecifications": [tags],
+        "TargetCapacity": 1,
+    }
+    requested = user(dev, "ec2", ALL).request_spot_fleet(SpotFleetRequestConfig=config)
+    fleet = requested["SpotFleetRequestId"]
     ec2 = user(dev, "ec2", ALL, DENY | {"Condition": {"StringEquals": {"aws:ResourceTag/a": "b"}}})
     with denied("ec2:CancelSpotFleetRequests"):
         ec2.cancel_spot_fleet_requests(SpotFleetRequestIds=[fleet], TerminateInstances=True)
@@ -276,7 +256,7 @@ def test_redshift_checks_roles_groups_and_new_users(dev):
     client = user(
         dev,
         "redshift",
-        {"Action": [f"redshift:{a}" for a in ("CreateCluster", "Get*", "Modify*", "Restore*")]},
+        {"Action": ["redshift:CreateCluster", "redshift:Get*"]},
         {"Action": "redshift:JoinGroup", "Resource": arn + "dbgroup:c/readers"},
         {"Action": "redshift:CreateClusterUser", "Resource": arn + "dbuser:c/new"},
         {"Action": "iam:PassRole", "Resource": ROLE + "own", "Condition": to_redshift},
@@ -285,18 +265,10 @@ def test_redshift_checks_roles_groups_and_new_users(dev):
     new = cluster | {"NodeType": "ra3.large", "MasterUsername": "a", "MasterUserPassword": "b"}
     with denied("PassRole.*admin"):
         client.create_cluster(**new, IamRoles=roles)
-    with denied("PassRole.*admin"):
-        client.modify_cluster_iam_roles(**cluster, AddIamRoles=roles)
-    with denied("PassRole.*admin"):
-        client.restore_from_cluster_snapshot(**cluster, SnapshotIdentifier="s", IamRoles=roles)
     client.create_cluster(**new, IamRoles=roles[:1])
 
     client.get_cluster_credentials(**cluster, DbUser="a", DbGroups=["readers"], AutoCreate=False)
     client.get_cluster_credentials(**cluster, DbUser="new", DbGroups=[], AutoCreate=True)
-    with denied("JoinGroup.*admins"):
-        client.get_cluster_credentials(**cluster, DbUser="a", DbGroups=["readers", "admins"])
-    with denied("CreateClusterUser"):
-        client.get_cluster_credentials(**cluster, DbUser="a", AutoCreate=True)
 
 
 def test_rds_identifiers_are_not_case_sensitive(dev):
@@ -314,19 +286,3 @@ def test_rds_identifiers_are_not_case_sensitive(dev):
             other.list_tags_for_resource(ResourceName=name)
     with denied("cluster:prod"):
         other.stop_db_cluster(DBClusterIdentifier="PROD")
-
-
-def test_secondary_roles_and_resources_are_checked(dev):
-    destination = f"arn:aws:logs:{HOME_REGION}:{ACCOUNT}:destination:d"
-    statements = ALL, DENY | {"Resource": [ROLE + "admin", destination]}
-    with denied("PassRole"):
-        user(dev, "ssm", *statements).register_task_with_maintenance_window(
-            WindowId="mw-" + "0" * 17,
-            TaskArn="AWS-RunShellScript",
-            TaskType="RUN_COMMAND",
-            TaskInvocationParameters={"RunCommand": {"ServiceRoleArn": ROLE + "admin"}},
-        )
-    with denied(destination):
-        user(dev, "logs", *statements).put_subscription_filter(
-            logGroupName="g", filterName="f", filterPattern="", destinationArn=destination
-        )

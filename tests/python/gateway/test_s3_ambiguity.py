@@ -38,14 +38,20 @@ class Scene:
                 "Condition": {"StringLikeIfExists": {"s3:prefix": ["", "secret*"]}},
             },
         )
+        self.needs_restore, self.users = True, {}
 
     def restore(self) -> None:
-        for bucket in self.buckets:
-            self.store.put(bucket, "secret/x", SECRET)
-            self.store.put(bucket, "public/x", b"public")
+        """Writes the objects, unless `is_intact` has found them since the last call."""
+        if self.needs_restore:
+            for bucket in self.buckets:
+                self.store.put(bucket, "secret/x", SECRET)
+                self.store.put(bucket, "public/x", b"public")
+        self.needs_restore = True
 
     def is_intact(self) -> bool:
-        return all(self.store.get(bucket, "secret/x") == SECRET for bucket in self.buckets)
+        is_intact = all(self.store.get(bucket, "secret/x") == SECRET for bucket in self.buckets)
+        self.needs_restore = not is_intact
+        return is_intact
 
     def check(self, attack, flawed: set[str], user=None) -> None:
         """`attack` takes a function that sends requests, and returns whether it saw the secret."""
@@ -58,8 +64,11 @@ class Scene:
         assert succeeds(self.store, self.store.admin) == (self.store.kind in flawed), "the store"
         assert not succeeds(self.gateway, user or self.user), "the gateway"
 
-    def user_without(self, *actions: str):
-        return self.tenant.user({"Action": "s3:*"}, {"Effect": "Deny", "Action": actions})
+    def user_without(self, action: str):
+        if action not in self.users:
+            denial = {"Effect": "Deny", "Action": action}
+            self.users[action] = self.tenant.user({"Action": "s3:*"}, denial)
+        return self.users[action]
 
 
 @pytest.fixture(scope="module")
@@ -209,19 +218,12 @@ def test_the_upload_id_of_another_key(scene):
     scene.check(attack, {"moto"})
 
 
-@pytest.mark.parametrize(
-    ("method", "target", "code"),
-    [
-        ("GET", "?prefix=public%2F&prefix=secret%2F", "InvalidArgument"),
-        ("GET", "/public/x?acl&tagging", "InvalidArgument"),
-        ("DELETE", "/public/x?versioning", "InvalidArgument"),
-        ("DELETE", "/public/x?unknown", "NotImplemented"),
-    ],
-)
-def test_duplicate_and_foreign_parameters_are_rejected(scene, method, target, code):
+def test_a_rejected_deletion_does_not_reach_the_store(scene):
     scene.restore()
-    assert scene.gateway.request(scene.user, method, f"/{scene.bucket}{target}").code == code
-    assert scene.store.get(scene.bucket, "public/x") == b"public"
+    for query, code in [("versioning", "InvalidArgument"), ("unknown", "NotImplemented")]:
+        target = f"/{scene.bucket}/public/x?{query}"
+        assert scene.gateway.request(scene.user, "DELETE", target).code == code
+        assert scene.store.get(scene.bucket, "public/x") == b"public"
 
 
 def test_a_signature_for_another_service_does_not_reach_s3(scene):
@@ -233,9 +235,3 @@ def test_a_signature_for_another_service_does_not_reach_s3(scene):
         response = scene.gateway.request(user, method, path, headers, b"{}", service="sqs")
         assert response.status >= 400 and SECRET not in response.body
     assert scene.is_intact()
-
-
-def test_an_s3_signature_does_not_reach_another_service(scene):
-    headers = {"x-amz-target": "AmazonSQS.ListQueues", "content-type": "application/x-amz-json-1.0"}
-    for method in ("GET", "POST"):
-        assert scene.gateway.request(scene.user, method, "/", headers).code == "NotImplemented"

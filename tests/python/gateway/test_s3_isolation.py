@@ -53,20 +53,6 @@ def test_the_next_owner_does_not_inherit_tags(gateway, s3, bucket, shared_tenant
     assert gateway.request(tenant.root, "GET", f"/{bucket}?tagging").code == "NoSuchTagSet"
 
 
-@pytest.mark.parametrize(
-    ("gateway", "names"),
-    [
-        ("seaweedfs", ["buckets", "get-table", "namespaces", "tables", "tag"]),
-        ("moto", ["latest", "favicon.ico", "moto-api-1"]),
-        ("minio", ["crossdomain.xml"]),
-    ],
-    indirect=["gateway"],
-)
-def test_the_paths_of_other_apis_are_not_bucket_names(gateway, shared_tenant, names):
-    for name in names:
-        assert gateway.request(shared_tenant.root, "PUT", f"/{name}").code == "InvalidBucketName"
-
-
 @on_stores("seaweedfs")
 def test_a_marker_does_not_change_the_listed_directory(gateway, s3, bucket):
     for key in ("home/a/hidden/x", "home/b/x", "later/x"):

@@ -131,15 +131,6 @@ def test_labeling_a_missing_parameter_does_not_break_listings(gateway, shared_te
     assert client.label_parameter_version(Name=name, Labels=["a"])["ParameterVersion"] == 1
 
 
-@pytest.mark.parametrize("tag", ["Tags.Tag.1.Key=a&Tags.Tag.1.Value=b", "Tags.a=b"])
-def test_a_tag_that_moto_ignores_does_not_satisfy_a_condition(gateway, shared_tenant, tag):
-    condition = {"StringEquals": {"aws:RequestTag/a": "b"}}
-    user, name = shared_tenant.user({"Action": "sns:*", "Condition": condition}), unique("topic")
-    form = f"Action=CreateTopic&Version=2010-03-31&Name={name}&{tag}"
-    assert gateway.request(user, "POST", "/", body=form.encode(), service="sns").status == 400
-    gateway.client("sns", user).create_topic(Name=name, Tags=[{"Key": "a", "Value": "b"}])
-
-
 def test_a_waiting_policy_change_does_not_undo_a_deny(gateway, shared_tenant):
     user = shared_tenant.user({"Action": "sqs:*"})
     root, client = (gateway.client("sqs", who) for who in (shared_tenant.root, user))

@@ -1,6 +1,7 @@
 //! Tests of the mapping, of recorded requests and of error responses.
 
 mod cases;
+mod sdk;
 mod stack_services;
 
 use bytes::Bytes;
@@ -85,11 +86,19 @@ fn upstream(request: &http::Request<Bytes>) -> Option<Json> {
 }
 
 fn resolve(
-    (service, head, body): &(String, Parts, Bytes),
-    mut upstream: impl FnMut(&http::Request<Bytes>) -> Option<Json>,
+    request: &(String, Parts, Bytes),
+    upstream: impl FnMut(&http::Request<Bytes>) -> Option<Json>,
 ) -> Result<Plan, Error> {
     let mut services = Services::default();
     services.enable("ec2").unwrap();
+    resolve_with(&services, request, upstream)
+}
+
+fn resolve_with(
+    services: &Services,
+    (service, head, body): &(String, Parts, Bytes),
+    mut upstream: impl FnMut(&http::Request<Bytes>) -> Option<Json>,
+) -> Result<Plan, Error> {
     let mut step = services.parse(service, head, body)?.resolve(SCOPE)?;
     loop {
         step = match step {

@@ -164,6 +164,40 @@ fn ambiguous_requests_are_rejected() {
 }
 
 #[test]
+fn duplicate_and_foreign_parameters_are_rejected_for_every_store() {
+    for profile in Profile::ALL {
+        check(
+            profile,
+            "GET /bucket?prefix=public%2F&prefix=secret%2F => InvalidArgument
+            GET /bucket/public/x?acl&tagging => InvalidArgument
+            DELETE /bucket/public/x?versioning => InvalidArgument
+            DELETE /bucket/public/x?unknown => NotImplemented
+            GET /|x-amz-target: AmazonSQS.ListQueues => NotImplemented
+            POST /|x-amz-target: AmazonSQS.ListQueues => NotImplemented",
+        );
+    }
+}
+
+#[test]
+fn the_paths_of_other_apis_are_not_bucket_names() {
+    check(
+        SeaweedFs,
+        "PUT /buckets => InvalidBucketName
+        PUT /get-table => InvalidBucketName
+        PUT /namespaces => InvalidBucketName
+        PUT /tables => InvalidBucketName
+        PUT /tag => InvalidBucketName",
+    );
+    check(
+        Moto,
+        "PUT /latest => InvalidBucketName
+        PUT /favicon.ico => InvalidBucketName
+        PUT /moto-api-1 => InvalidBucketName",
+    );
+    check(Minio, "PUT /crossdomain.xml => InvalidBucketName");
+}
+
+#[test]
 fn an_unrecognized_store_reads_but_does_not_write_with_encryption() {
     let customer = "x-amz-server-side-encryption-customer";
     let key = format!("{customer}-algorithm: AES256|{customer}-key: a|{customer}-key-md5: b");
