@@ -1,7 +1,6 @@
 """DynamoDB, SQS, SNS, Lambda, KMS, Secrets Manager and SSM through a gateway in front of moto."""
 
 import contextlib
-import functools
 import json
 import urllib.parse
 
@@ -283,7 +282,8 @@ def test_an_upstream_with_one_namespace_serves_one_account_and_region(gateway, o
 
 def test_moto_with_a_fixed_account_serves_only_that_account(gateway, owner, external, tmp_path):
     store = Store(tmp_path, "moto")
-    store.spawn = functools.partial(store.spawn, env={"MOTO_ACCOUNT_ID": owner.id})
+    spawn, fixed = store.spawn, {"MOTO_ACCOUNT_ID": owner.id}
+    store.spawn = lambda *command, env: spawn(*command, env=env | fixed)
     with contextlib.ExitStack() as stack:
         stack.callback(store.stop)
         store.start()

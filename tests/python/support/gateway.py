@@ -22,6 +22,7 @@ import pathlib
 import re
 import ssl
 import subprocess
+import sys
 import tempfile
 import urllib.parse
 
@@ -30,6 +31,7 @@ from botocore.auth import S3SigV4Auth, SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
+from support.callers import Connection
 from support.cluster import ACCOUNT, RUNNING, Cluster, aws_client
 from support.pki import openssl
 from support.tools import free_port, require
@@ -37,6 +39,7 @@ from support.wait import wait_until
 
 STORES = ("moto", "garage", "seaweedfs", "minio", "rclone")
 REGION = "us-east-1"
+SUPPORT = pathlib.Path(__file__).parent
 
 _numbers = itertools.count(1)
 
@@ -88,12 +91,23 @@ class Identity:
         return Credentials(self.key_id, self.secret, self.token)
 
 
+def create_account(cluster: Cluster, name: str) -> tuple[str, tuple[str, str]]:
+    """Like `Cluster.create_account`, but starts no process if there is one node to wait for."""
+    if not isinstance(cluster, Cluster) or len(cluster.node_names) > 1:
+        return cluster.create_account(name)
+    connection = Connection(cluster)
+    with connection.channel:
+        root, account = connection.create_account(name)
+        connection.sync()
+    return account, (root.key.id, root.key.secret)
+
+
 class Tenant:
     """A new account: its `id`, its `root` user, and an `iam` client for that user at n1."""
 
     def __init__(self, cluster: Cluster):
         self.cluster = cluster
-        self.id, keys = cluster.create_account(unique("tenant"))
+        self.id, keys = create_account(cluster, unique("tenant"))
         self.root = Identity(*keys, arn=f"arn:aws:iam::{self.id}:root")
         self.iam = cluster.client("iam", keys=keys)
 
@@ -298,7 +312,11 @@ class Store(Server):
 
     def _start_moto(self) -> None:
         require("moto_server")
-        self.spawn("moto_server", "--host", "127.0.0.1", "--port", self.port)
+        # By default, moto creates over 1,000 images for each account and region that uses EC2.
+        settings = {"MOTO_AMIS_PATH": str(SUPPORT / "moto_images.json")}
+        # `-P` keeps the modules next to the script, such as `grpc`, off the import path.
+        command = (sys.executable, "-P", SUPPORT / "moto_server.py")
+        self.spawn(*command, "--host", "127.0.0.1", "--port", self.port, env=settings)
 
     def _start_garage(self) -> None:
         require("garage")
@@ -410,7 +428,9 @@ class Gateway(Server):
         """Waits for the access log record of a request."""
 
         def find():
-            return next((r for r in self.records() if r.get("request_id") == request_id), None)
+            lines = self.access_log.read_text().split("\n")[:-1]
+            found = (json.loads(line) for line in lines if request_id in line)
+            return next((r for r in found if r.get("request_id") == request_id), None)
 
         return wait_until(find, f"the access log record of {request_id}")
 

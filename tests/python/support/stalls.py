@@ -188,6 +188,8 @@ def flood(stack: contextlib.ExitStack, stall: Stall):
     """Opens the connections of a stall, which `stack` closes. Yields the index of each."""
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+    # Key exchanges take most of a flood's time, and this one is the cheapest.
+    tls.set_ecdh_curve("X25519")
     tls.set_alpn_protocols([stall.protocol or "http/1.1"])
     connected = 0
     for index, address in zip(range(stall.count), itertools.cycle(stall.addresses)):
