@@ -28,19 +28,35 @@ key = [{{ id = "{ADA[0]}", secret = "{ADA[1]}" }}]
 
 
 @pytest.fixture(scope="module")
-def seeded(tidegate, tmp_path_factory):
+def arguments(tmp_path_factory):
     seed = tmp_path_factory.mktemp("seed") / "seed.toml"
     seed.write_text(SEED)
     # A reset deletes moto's data, so this module cannot use the shared one.
     with running_store("moto") as moto:
         args = ["--upstream", moto.url, "--seed", seed, "--ignore-acls", "--allow-signature-v2"]
-        args += ["--domain", "s3.example"]
-        with dev_cluster(tidegate, cls=DevGateway, args=args) as cluster:
-            yield cluster
+        yield [*args, "--domain", "s3.example"]
+
+
+@pytest.fixture(scope="module")
+def seeded(tidegate, arguments):
+    with dev_cluster(tidegate, cls=DevGateway, args=arguments) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def one_node(tidegate, arguments):
+    with dev_cluster(tidegate, nodes=1, cls=DevGateway, args=arguments) as cluster:
+        yield cluster
 
 
 @pytest.fixture
-def dev(seeded):
+def dev(one_node):
+    one_node.reset()
+    return one_node
+
+
+@pytest.fixture
+def five_nodes(seeded):
     seeded.reset()
     return seeded
 
@@ -117,7 +133,8 @@ def test_reset_clears_moto_and_the_log(dev):
     assert dev.gateway_client("sqs", keys=ADA).list_queues()["QueueUrls"]
 
 
-def test_policies_propagate_late_but_buckets_do_not(dev):
+def test_policies_propagate_late_but_buckets_do_not(five_nodes):
+    dev = five_nodes
     s3 = dev.gateway_client("s3", "n5", keys=ADA)
     dev.tidegate("cluster", "set-propagation", "fixed:10m")
     try:
@@ -180,7 +197,8 @@ def test_generate_reads_the_log_of_answered_requests(dev):
     assert "truncated or malformed lines skipped: 1" in piped.stderr
 
 
-def test_generated_policy_allows_the_next_deployment(dev):
+def test_generated_policy_allows_the_next_deployment(five_nodes):
+    dev = five_nodes
     admin = dev.client("iam", keys=ADA)
     admin.create_user(UserName="deployer")
     key = admin.create_access_key(UserName="deployer")["AccessKey"]
@@ -237,7 +255,7 @@ def test_other_upstream_keeps_its_data_and_leaves_no_stale_address(tidegate, sto
     monkeypatch.setenv("TIDEGATE_UPSTREAM_ACCESS_KEY_ID", store.admin.key_id)
     monkeypatch.setenv("TIDEGATE_UPSTREAM_SECRET_ACCESS_KEY", store.admin.secret)
     args = ["--in-memory", "--upstream", store.url]
-    with dev_cluster(tidegate, cls=DevGateway, args=args) as dev:
+    with dev_cluster(tidegate, nodes=1, cls=DevGateway, args=args) as dev:
         create_bucket(dev.gateway_client("s3"), "kept-by-reset")
         assert "tidegate gateway adopt" in dev.tidegate("dev", "reset").stdout
         store.client("s3", store.admin).head_bucket(Bucket="kept-by-reset")

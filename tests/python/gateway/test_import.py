@@ -2,6 +2,7 @@
 
 import dataclasses
 import datetime
+import io
 import json
 import pathlib
 import subprocess
@@ -128,6 +129,23 @@ def minio(gateway_cluster):
         yield move
 
 
+def add_minio_users(store: Store, secrets: dict, policies: dict) -> None:
+    """Adds users and attaches policies. With `mc`, each step spends a second on Argon2."""
+
+    def put(target: str, body=b"") -> None:
+        response = store.request(store.admin, "PUT", f"/minio/admin/v3/{target}", body=body)
+        assert response.status == 200, response
+
+    users = {name: {"secretKey": secret, "status": "enabled"} for name, secret in secrets.items()}
+    with zipfile.ZipFile(upload := io.BytesIO(), "w") as archive:
+        archive.writestr("iam-assets/users.json", json.dumps(users))
+    put("import-iam", upload.getvalue())
+    for name, attached in policies.items():
+        if attached:
+            names = attached.replace(" ", "%2C")
+            put(f"set-user-or-group-policy?isGroup=false&policyName={names}&userOrGroup={name}")
+
+
 def populate_minio(move: Move) -> None:
     data = move.buckets[0]
     prefix = {"StringLike": {"s3:prefix": ["${aws:username}/*"]}}
@@ -189,10 +207,7 @@ def populate_minio(move: Move) -> None:
         "disabled": "readwrite",
         "suspended": "readwrite",
     }
-    for name, attached in users.items():
-        admin("user", "add", "m", *key(name))
-        if attached:
-            admin("policy", "attach", "m", *attached.split(), "--user", name)
+    add_minio_users(move.store, dict(map(key, users)), users)
     for name, member in (("staff", "staff"), ("interns", "intern"), ("closed", "suspended")):
         admin("group", "add", "m", name, member)
     admin("policy", "attach", "m", "readwrite", "no-secrets", "--group", "staff")
@@ -382,8 +397,7 @@ def test_dry_run_reports_notifications_and_replication(minio, imported):
     limited = document(statement("Allow", "s3:*", "*"), statement("Deny", settings, "*"))
     (minio.store.folder / "p.json").write_text(json.dumps(limited))
     minio.tool("mc", "admin", "policy", "create", "m", "limited", "p.json")
-    minio.tool("mc", "admin", "user", "add", "m", *key.keys)
-    minio.tool("mc", "admin", "policy", "attach", "m", "limited", "--user", key.key_id)
+    add_minio_users(minio.store, {key.key_id: key.secret}, {key.key_id: "limited"})
     text = "\n".join(minio.run("--dry-run", export=export, key=key))
     for setting in ("notification", "replication"):
         assert f"bucket {copy}: warning, may have {setting} rules" in text

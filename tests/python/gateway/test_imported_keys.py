@@ -76,12 +76,18 @@ def events(tenant, **attributes) -> list[dict]:
     return lookup_records(tenant.cluster, keys=tenant.root.keys, **attributes)
 
 
-@pytest.mark.parametrize(
-    "key_id", ["bob", "a.b+c@example.com", "GK31c2f218a2e44f485b94239e", "AKIAIOSFODNN7IMPORTS"]
-)
-def test_an_imported_key_works_like_any_other(gateway, shared_tenant, key_id):
-    tenant, cluster = shared_tenant, gateway.cluster
-    key = new_key(tenant, key_id)
+def test_an_imported_key_works_like_any_other(gateway, shared_tenant):
+    ids = ["bob", "a.b+c@example.com", "GK31c2f218a2e44f485b94239e", "AKIAIOSFODNN7IMPORTS"]
+    keys = [new_key(shared_tenant, key_id) for key_id in ids]
+    # Uses are recorded periodically, so all keys share one wait.
+    urls = [import_and_use(gateway, shared_tenant, key) for key in keys]
+    for key, url in zip(keys, urls, strict=True):
+        check_use_and_delete(gateway, shared_tenant, key, url)
+
+
+def import_and_use(gateway, tenant, key: Identity) -> str:
+    """Returns a URL that the key has signed."""
+    cluster, key_id = gateway.cluster, key.key_id
     assert imports(tenant, key, "--at", "n5")
     assert {whoami(cluster, key, node) for node in NODES} == {key.arn}
     bucket, s3 = gateway.create_bucket(key), gateway.client("s3", key)
@@ -90,6 +96,11 @@ def test_an_imported_key_works_like_any_other(gateway, shared_tenant, key_id):
     url = s3.generate_presigned_url("get_object", {"Bucket": bucket, "Key": "a"})
     assert gateway.request(None, "GET", url).body == b"text"
     assert cluster.client("sts").get_access_key_info(AccessKeyId=key_id)["Account"] == tenant.id
+    return url
+
+
+def check_use_and_delete(gateway, tenant, key: Identity, url: str) -> None:
+    cluster, key_id = gateway.cluster, key.key_id
 
     def last_used() -> dict:
         return tenant.iam.get_access_key_last_used(AccessKeyId=key_id)["AccessKeyLastUsed"]
