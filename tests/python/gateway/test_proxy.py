@@ -13,7 +13,7 @@ import urllib.parse
 import pytest
 
 from support.callers import Connection
-from support.cluster import ACCOUNT, dev_cluster
+from support.cluster import ACCOUNT, TIMEOUT_FACTOR, dev_cluster
 from support.gateway import (
     REGION,
     STORES,
@@ -27,8 +27,6 @@ from support.gateway import (
     unique,
 )
 from support.wait import wait_until
-
-pytestmark = pytest.mark.replicated
 
 
 def admin(gateway: Gateway, path: str) -> tuple[int, str]:
@@ -224,9 +222,15 @@ def test_without_a_node_the_gateway_is_unready_and_fails_closed(custom, shared_t
         gateway.wait_for_readiness(503)
 
 
+@pytest.fixture(scope="module")
+def five_nodes(tidegate):
+    with dev_cluster(tidegate, timeout_factor=TIMEOUT_FACTOR, args=["--in-memory"]) as cluster:
+        yield cluster
+
+
 @pytest.mark.parametrize("mode", ["closed", "hung"])
-def test_requests_fail_over_to_another_node(custom, shared_tenant, mode):
-    gateway, root = custom(), shared_tenant.root
+def test_requests_fail_over_to_another_node(custom, five_nodes, mode):
+    gateway, root = custom(cluster=five_nodes), Tenant(five_nodes).root
     with contextlib.closing(gateway.link("n1")) as link:
         gateway.launch(at="n1,n2,n3")
         gateway.wait_for_readiness()
