@@ -12,8 +12,8 @@ CASES = [{"name": str(number)} for number in range(1_000)]
 @pytest.mark.parametrize(
     ("command", "text", "message"),
     [
-        ("lint", f"Id: &a {LONG}\nStatement: [{ALIASES}]", "aliases expand to over 64 MiB"),
-        ("test", f"cases: [{{name: &a {LONG}, identity: [{ALIASES}]}}]", "aliases expand"),
+        ("lint", f"Id: &a {LONG}\nStatement: [{ALIASES}]", "too large or too complex"),
+        ("test", f"cases: [{{name: &a {LONG}, identity: [{ALIASES}]}}]", "too large"),
         ("test", json.dumps({"defaults": {"action": LONG}, "cases": CASES}), "`defaults` is too"),
     ],
     ids=["policy", "cases", "defaults"],

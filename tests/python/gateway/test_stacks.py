@@ -392,8 +392,9 @@ def test_templates_have_limits_and_only_s3_urls(account):
         (parent_of(account.upload("large", template({}) + " " * 2**20)), "exceeds 1 MiB"),
         (parent_of(account.upload("t-loop", parent_of(url + "-loop"))), "8 levels deep"),
         (template({f"N{i}": nested(url) for i in range(201)}), "over 200 nested templates"),
-        (parent_of(account.upload("aliases", aliases)), "expands to over 4 MiB"),
-        ("[" * 20_000, "brackets"),
+        (parent_of(account.upload("aliases", aliases)), "too large or too complex"),
+        ("- " * 20_000, "too large or too complex"),
+        ("[" * 20_000, "Template format error"),
     ):
         with fails("ValidationError", message):
             account.stacks.create_stack(StackName="app", TemplateBody=body)

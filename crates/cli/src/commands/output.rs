@@ -133,7 +133,7 @@ pub(crate) use notice;
 /// Serializes `value` as YAML. Escapes are valid only in double quotes, which the serializer does
 /// not always choose, so a value that needs them is written in YAML's JSON subset.
 fn to_yaml(value: &Value) -> Result<String, BoxError> {
-    let yaml = serde_yaml_ng::to_string(value)?;
+    let yaml = tidegate_yaml::to_string(value)?;
     Ok(if sanitize(&yaml) == yaml { yaml } else { format!("{value:#}\n") })
 }
 

@@ -29,7 +29,6 @@
 mod check;
 mod context;
 mod document;
-mod expansion;
 mod junit;
 mod parse;
 mod principal;

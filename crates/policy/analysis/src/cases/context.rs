@@ -3,8 +3,9 @@
 //! A case must predict the real decision. For an action of AWS, a key that AWS defines as
 //! multivalued follows AWS's rules. Any other list is an application's, as in the decision API.
 
-use serde_yaml_ng::Value as Yaml;
+use serde::Deserialize as _;
 use tidegate_policy::{Action, Context, SessionContext, Value, catalog, global_keys};
+use tidegate_yaml::Value as Yaml;
 
 use super::{
     document::scalar,
@@ -29,7 +30,7 @@ pub(super) fn request_context(
             Yaml::String(name) => {
                 file.contexts.get(name).ok_or_else(|| format!("unknown context `{name}`"))?.clone()
             }
-            Yaml::Mapping(_) => serde_yaml_ng::from_value::<OrderedMap<Yaml>>(part.clone())
+            Yaml::Mapping(_) => OrderedMap::<Yaml>::deserialize(part)
                 .map_err(|error| format!("invalid context: {error}"))?,
             _ => return Err("a context must be a name or a mapping".to_owned().into()),
         };

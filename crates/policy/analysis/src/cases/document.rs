@@ -2,12 +2,9 @@
 
 use std::sync::Arc;
 
-use serde_yaml_ng::Value as Yaml;
+use tidegate_yaml::Value as Yaml;
 
-use super::{
-    expansion::check_aliases,
-    schema::{KindSpec, OrderedMap},
-};
+use super::schema::{KindSpec, OrderedMap};
 use crate::service_control::{FULL_ACCESS, FULL_ACCESS_NAME};
 use tidegate_base::Arn;
 use tidegate_policy::{
@@ -75,9 +72,7 @@ pub(crate) fn resolve(
 
 /// Resolves a JSON string, a YAML mapping or `{file: ...}`.
 fn resolve_inline(value: &Yaml, name: &str, loader: Loader<'_>) -> Result<PolicyText, String> {
-    let mut value = value.clone();
-    value.apply_merge().map_err(|error| error.to_string())?;
-    let text = match &value {
+    let text = match value {
         Yaml::String(text) => text.clone(),
         Yaml::Mapping(members) if members.len() == 1 && members.contains_key("file") => {
             let Some(Yaml::String(file)) = members.get("file") else {
@@ -85,7 +80,7 @@ fn resolve_inline(value: &Yaml, name: &str, loader: Loader<'_>) -> Result<Policy
             };
             policy_text(&loader(file)?)?
         }
-        Yaml::Mapping(_) => to_json(&value)?,
+        Yaml::Mapping(_) => to_json(value)?,
         _ => return Err("a policy must be a name, a mapping or a JSON string".to_owned()),
     };
     Ok(PolicyText { name: name.to_owned(), text })
@@ -102,9 +97,7 @@ pub fn policy_text(file: &str) -> Result<String, String> {
     if file.trim_start().starts_with(['{', '[', '"']) {
         return Ok(file.to_owned());
     }
-    check_aliases(file).map_err(|error| error.to_string())?;
-    let mut value: Yaml = serde_yaml_ng::from_str(file).map_err(|error| error.to_string())?;
-    value.apply_merge().map_err(|error| error.to_string())?;
+    let value: Yaml = tidegate_yaml::from_str(file).map_err(|error| error.to_string())?;
     match value {
         Yaml::Mapping(_) => to_json(&value),
         _ => Err("expected a policy in JSON or YAML".to_owned()),
@@ -189,7 +182,6 @@ fn write_json(out: &mut String, value: &Yaml, depth: usize) -> Result<(), String
             }
             out.push('}');
         }
-        Yaml::Tagged(_) => return Err("YAML tags are not allowed in a policy".to_owned()),
     }
     Ok(())
 }

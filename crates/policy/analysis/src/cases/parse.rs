@@ -3,12 +3,12 @@
 use core::fmt;
 use std::collections::BTreeSet;
 
-use serde::Deserialize;
+use tidegate_yaml::Value as Yaml;
 
 use super::{
     Loader,
     check::run_case,
-    expansion::{EXPANDED_BYTES_MAX, check_aliases},
+    document::scalar,
     report::{CaseResult, Report},
     resolve::{ResolveError, ResolvedCase},
     schema::{CaseSpec, Expected, FileSpec},
@@ -17,6 +17,8 @@ use crate::names::NameValidator;
 
 /// Maximum file size in bytes.
 const FILE_MAX: usize = 4 << 20;
+/// The largest size of a file after its defaults are copied to each case.
+const EXPANDED_BYTES_MAX: usize = 64 << 20;
 
 /// Error for a malformed test file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -138,14 +140,13 @@ fn parse_spec(file: &str, text: &str) -> Result<FileSpec, CaseFileError> {
     if text.len() > FILE_MAX {
         return Err(CaseFileError::new(file, format!("the file is larger than {FILE_MAX} bytes")));
     }
-    // Try JSON first, since YAML does not support surrogate pair escapes such as `"\ud83d\ude00"`.
+    // Try JSON first, since YAML does not allow every character that JSON does.
     if text.trim_start().starts_with('{')
         && let Ok(spec) = serde_json::from_str(text)
     {
         return Ok(spec);
     }
-    check_aliases(text).map_err(|error| CaseFileError::new(file, error.to_string()))?;
-    serde_yaml_ng::from_str(text).map_err(|error| from_yaml_error(file, text, &error))
+    tidegate_yaml::from_str_with_path(text).map_err(|error| from_yaml_error(file, text, &error))
 }
 
 fn check_defaults(spec: &FileSpec) -> Result<(), &'static str> {
@@ -190,37 +191,28 @@ fn find_conflict(case: &CaseSpec) -> Option<&'static str> {
 }
 
 /// Converts a YAML error, adding the name of the case that it occurred in.
-fn from_yaml_error(file: &str, text: &str, error: &serde_yaml_ng::Error) -> CaseFileError {
-    // The parser's text has the form `cases[3].principal: unknown field … at line 7 column 5`.
-    let full_text = error.to_string();
-    let located = full_text.split(" at line ").next().unwrap_or(&full_text);
-    let (path, problem) = match located.split_once(": ") {
-        Some((path, problem)) if !path.contains(' ') => (path, problem),
-        _ => ("", located),
-    };
+fn from_yaml_error(file: &str, text: &str, error: &tidegate_yaml::Error) -> CaseFileError {
+    // The path of an error in a key ends with that key, or with `?`.
+    let is_in_key = error.message.starts_with("unknown field") || error.path.ends_with('?');
+    let parent = error.path.rsplit_once('.').map_or("", |(parent, _)| parent);
+    let path = if is_in_key { parent } else { error.path.trim_start_matches('.') };
 
     // The case's name replaces the path.
     let case = case_name(text, path);
-    let message = if case.is_some() || path.is_empty() { problem } else { located };
-    let line = error.location().map(|location| location.line());
+    let message = if case.is_some() || path.is_empty() {
+        error.message.clone()
+    } else {
+        format!("{path}: {}", error.message)
+    };
+    let line = error.position.and_then(|(line, _)| usize::try_from(line).ok());
     CaseFileError { line, case, ..CaseFileError::new(file, message) }
 }
 
 /// Returns the name, or else the number, of the case at a path such as `cases[3].principal`.
 fn case_name(text: &str, path: &str) -> Option<String> {
-    /// A lenient schema that reads only the case names.
-    #[derive(Deserialize)]
-    struct Names {
-        cases: Vec<Name>,
-    }
-    #[derive(Deserialize)]
-    struct Name {
-        name: Option<String>,
-    }
-
     let index: usize = path.strip_prefix("cases[")?.split(']').next()?.parse().ok()?;
-    let names: Names = serde_yaml_ng::from_str(text).ok()?;
-    let name = names.cases.get(index)?.name.clone();
+    let file: Yaml = tidegate_yaml::from_str(text).ok()?;
+    let name = file.get("cases")?.as_sequence()?.get(index)?.get("name").and_then(scalar);
     Some(name.unwrap_or_else(|| (index + 1).to_string()))
 }
 

@@ -1,7 +1,7 @@
 //! Principals as specified in a test case or on the command line.
 
 use serde::Deserialize;
-use serde_yaml_ng::Value as Yaml;
+use tidegate_yaml::Value as Yaml;
 
 use super::schema::{OneOrMany, OrderedMap, OrgSpec};
 use tidegate_base::{AccountId, Arn, path_and_name};

@@ -1,6 +1,6 @@
 //! An ad hoc authorization query, as given on the command line.
 
-use serde_yaml_ng::{Mapping, Value as Yaml};
+use tidegate_yaml::{Mapping, Value as Yaml};
 
 use super::{
     Loader,
@@ -97,7 +97,7 @@ fn context(pairs: &[(String, String)]) -> Mapping {
     let mut keys = Mapping::new();
     for (key, value) in pairs {
         let value = Yaml::String(value.clone());
-        match keys.get_mut(key) {
+        match keys.get_mut(key.as_str()) {
             None => {
                 keys.insert(Yaml::String(key.clone()), value);
             }

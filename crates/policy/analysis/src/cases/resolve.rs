@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use serde_yaml_ng::Value as Yaml;
+use tidegate_yaml::Value as Yaml;
 
 use super::{
     Loader,

@@ -7,7 +7,7 @@ use serde::{
     Deserialize, Deserializer,
     de::{IgnoredAny, MapAccess, Visitor, value::MapAccessDeserializer},
 };
-use serde_yaml_ng::Value as Yaml;
+use tidegate_yaml::Value as Yaml;
 
 use super::principal::PrincipalSpec;
 use tidegate_policy::Organization;

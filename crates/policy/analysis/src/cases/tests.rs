@@ -93,8 +93,8 @@ fn rejects_invalid_files() {
             "cases:\n  - {name: a, expect: malformed, document: {}, finds: X}\n",
             "f.yaml:2: case `a`: `finds` and `does_not_find` require `expect: wellFormed`",
         ),
-        ("policies: {a: {}, a: {}}\ncases: []\n", "f.yaml:1: policies: duplicate key `a`"),
-        ("cases: [", "f.yaml:2:"),
+        ("policies: {a: {}, a: {}}\ncases: []\n", "f.yaml:1: policies: duplicate mapping key `a`"),
+        ("cases: [", "f.yaml:1:"),
     ] {
         let found = parse_error(text);
         assert!(found.starts_with(expected), "{text}\n{found}");
@@ -402,7 +402,7 @@ fn builds_principals_from_specs() {
             "accounts.google.com",
         ),
     ] {
-        let spec: PrincipalSpec = serde_yaml_ng::from_str(spec).unwrap();
+        let spec: PrincipalSpec = tidegate_yaml::from_str(spec).unwrap();
         let principal = spec.principal().unwrap();
         assert_eq!(
             (&*principal.arn, &*principal.principal_arn, &*principal.user_id),
@@ -411,7 +411,7 @@ fn builds_principals_from_specs() {
     }
     let guest = "{arn: 'arn:aws:sts::111122223333:federated-user/g', user: \
          'arn:aws:iam::111122223333:user/p/ada'}";
-    let spec: PrincipalSpec = serde_yaml_ng::from_str(guest).unwrap();
+    let spec: PrincipalSpec = tidegate_yaml::from_str(guest).unwrap();
     assert_eq!(&*spec.principal().unwrap().entity_arn, "arn:aws:iam::111122223333:user/p/ada");
 }
 
@@ -434,7 +434,7 @@ fn rejects_invalid_principals() {
         "{arn: 'arn:aws:sts::111122223333:federated-user/g', user: \
          'arn:aws:iam::444455556666:user/ada'}",
     ] {
-        let parsed: PrincipalSpec = serde_yaml_ng::from_str(spec).unwrap();
+        let parsed: PrincipalSpec = tidegate_yaml::from_str(spec).unwrap();
         assert!(parsed.principal().is_err(), "{spec}");
     }
 }

@@ -140,7 +140,7 @@ impl Section {
 #[expect(clippy::expect_used, reason = "the file is compiled in, and the tests parse it")]
 static STEPS: LazyLock<Vec<ServiceStep>> = LazyLock::new(|| {
     let sections: Vec<Section> =
-        serde_yaml_ng::from_str(include_str!("../../data/service-steps.yaml"))
+        tidegate_yaml::from_str(include_str!("../../data/service-steps.yaml"))
             .expect("service-steps.yaml is valid");
     let mut steps: Vec<_> = sections.iter().flat_map(Section::steps).collect();
     steps.sort_by_key(|step| (!step.pass_role, step.is_guess, step.needs.is_some()));
@@ -176,7 +176,7 @@ pub(super) fn is_read(name: &str) -> bool {
 
 #[expect(clippy::expect_used, reason = "the file is compiled in, and the tests parse it")]
 pub(super) static PRINCIPALS: LazyLock<BTreeMap<String, Vec<String>>> = LazyLock::new(|| {
-    serde_yaml_ng::from_str(include_str!("../../data/service-principals.yaml"))
+    tidegate_yaml::from_str(include_str!("../../data/service-principals.yaml"))
         .expect("service-principals.yaml is valid")
 });
 

@@ -16,7 +16,7 @@ const NOW: UnixMillis = UnixMillis(1_767_225_600_000);
 
 /// Runs every case in a file, and reports all that fail.
 fn check(file: &str) {
-    let cases: BTreeMap<String, Case> = serde_yaml_ng::from_str(file).unwrap();
+    let cases: BTreeMap<String, Case> = tidegate_yaml::from_str(file).unwrap();
     assert!(!cases.is_empty());
     let mut failures = Vec::new();
     for (name, case) in &cases {

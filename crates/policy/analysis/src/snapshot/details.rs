@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Deserializer};
-use serde_yaml_ng::Value as Yaml;
 use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::iam_arn;
+use tidegate_yaml::Value as Yaml;
 
 use super::json::parse_response;
 
@@ -62,10 +62,10 @@ impl AccountDetails {
     /// Fails if the response is malformed or truncated, or lists something twice.
     pub fn parse_lists(text: &str) -> Result<Self, String> {
         let response = parse_response(text)?;
-        let is_omitted = |list: &&str| response.get(*list).is_none_or(Yaml::is_null);
+        let is_omitted = |list: &&str| response.get(list).is_none_or(Yaml::is_null);
         let omitted = LISTS.into_iter().filter(is_omitted).collect();
 
-        let details = Self::deserialize(response).map_err(|error| error.to_string())?;
+        let details = Self::deserialize(&response).map_err(|error| error.to_string())?;
         if details.entities().any(|(_, entity)| entity.name().is_empty()) {
             return Err("missing field `Arn`".to_owned());
         }

@@ -1,6 +1,6 @@
 //! Parses saved API responses.
 
-use serde_yaml_ng::Value;
+use tidegate_yaml::Value;
 
 /// Parses a complete JSON response. The result is a YAML value, because that type rejects duplicate
 /// keys and keeps the order of a policy's elements.

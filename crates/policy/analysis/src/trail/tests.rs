@@ -175,7 +175,7 @@ impl Case {
 }
 
 fn check(cases: &str) {
-    let cases: Vec<Case> = serde_yaml_ng::from_str(cases).unwrap();
+    let cases: Vec<Case> = tidegate_yaml::from_str(cases).unwrap();
     let mut failures = Vec::new();
     for case in &cases {
         if let Err(actual) = case.run() {

@@ -71,7 +71,7 @@ fn boolean_levels() -> Vec<Json> {
 
 #[expect(clippy::expect_used, reason = "the file is compiled in, and the tests parse it")]
 static TYPES: LazyLock<BTreeMap<String, BlockType>> = LazyLock::new(|| {
-    serde_yaml_ng::from_str(include_str!("../../data/public-access.yaml"))
+    tidegate_yaml::from_str(include_str!("../../data/public-access.yaml"))
         .expect("public-access.yaml is valid")
 });
 

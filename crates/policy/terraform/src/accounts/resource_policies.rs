@@ -46,7 +46,7 @@ struct PolicyType {
 
 #[expect(clippy::expect_used, reason = "the file is compiled in, and the tests parse it")]
 static TYPES: LazyLock<BTreeMap<String, PolicyType>> = LazyLock::new(|| {
-    serde_yaml_ng::from_str(include_str!("../../data/resource-policies.yaml"))
+    tidegate_yaml::from_str(include_str!("../../data/resource-policies.yaml"))
         .expect("resource-policies.yaml is valid")
 });
 

@@ -11,12 +11,12 @@
 
 use serde::Deserialize;
 use serde_json::json;
-use serde_yaml_ng::Value as Yaml;
 use tidegate_policy::{CompiledPolicy, PolicyKind, iam_arn};
 use tidegate_policy_analysis::{
     review::{Placeholders, UNKNOWN_ACCOUNT},
     snapshot::AccountDetails,
 };
+use tidegate_yaml::Value as Yaml;
 
 use super::{attributes::policy, *};
 use crate::value::{Text, Unknown};
@@ -133,26 +133,30 @@ impl Policy {
     }
 }
 
+/// Reads YAML with tags, which are the short form of functions as in a template.
+fn parse<T: serde::de::DeserializeOwned>(text: &str) -> T {
+    T::deserialize(&tidegate_yaml::parse_template(text).unwrap()).unwrap()
+}
+
 fn to_value(yaml: &Yaml) -> Value {
+    if let Some(kind) = yaml.get("Fn::policy") {
+        return Policy::deserialize(kind).unwrap().example().as_str().into();
+    }
+    if let Some(source) = yaml.get("Fn::unknown") {
+        return Unknown::any(source.as_str().unwrap()).into();
+    }
+    if let Some(source) = yaml.get("Fn::generated") {
+        return Text::from(Unknown::name(source.as_str().unwrap())).into();
+    }
+    if let Some(parts) = yaml.get("Fn::join") {
+        let parts = to_value(parts);
+        return parts.items().iter().map(|part| part.text().unwrap()).collect::<Text>().into();
+    }
     match yaml {
         Yaml::Sequence(items) => Value::List(items.iter().map(to_value).collect()),
         Yaml::Mapping(fields) => attributes::json::object(
             fields.iter().map(|(name, field)| (name.as_str().unwrap(), to_value(field))),
         ),
-        Yaml::Tagged(tagged) if tagged.tag == "policy" => {
-            Policy::deserialize(&tagged.value).unwrap().example().as_str().into()
-        }
-        Yaml::Tagged(tagged) if tagged.tag == "unknown" => {
-            Unknown::any(tagged.value.as_str().unwrap()).into()
-        }
-        Yaml::Tagged(tagged) if tagged.tag == "generated" => {
-            Text::from(Unknown::name(tagged.value.as_str().unwrap())).into()
-        }
-        Yaml::Tagged(tagged) => {
-            assert_eq!(tagged.tag, "join");
-            let parts = to_value(&tagged.value);
-            parts.items().iter().map(|part| part.text().unwrap()).collect::<Text>().into()
-        }
         scalar => Value::from(&serde_json::to_value(scalar).unwrap()),
     }
 }
@@ -284,7 +288,7 @@ fn summarize(change: &Change) -> Outcome {
 
 fn check(cases: &str) {
     let mut failures = Vec::new();
-    for case in serde_yaml_ng::from_str::<Vec<Case>>(cases).unwrap() {
+    for case in parse::<Vec<Case>>(cases) {
         let found = summarize(&run(&case.resources).unwrap());
         if found != case.expect {
             failures
@@ -311,13 +315,13 @@ fn lists_disabled_public_access_blocks() {
 
 #[test]
 fn passes_on_fingerprints() {
-    let resources = [serde_yaml_ng::from_str("{type: aws_vpc, create: {}}").unwrap()];
+    let resources = [parse("{type: aws_vpc, create: {}}")];
     assert_eq!(run(&resources).unwrap().fingerprints["aws_vpc"], "digest of aws_vpc");
 }
 
 #[test]
 fn rejects_the_export_of_another_account() {
     let user = "{type: aws_iam_user, existing: {name: u, arn: 'arn:aws:iam::444455556666:user/u'}}";
-    let resources = [serde_yaml_ng::from_str(user).unwrap()];
+    let resources = [parse(user)];
     assert!(matches!(run(&resources), Err(ApplyError::OtherAccount(_))));
 }

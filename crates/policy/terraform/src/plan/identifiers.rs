@@ -13,7 +13,7 @@ use crate::value::{Segment, Text, Value};
 
 #[expect(clippy::expect_used, reason = "the file is embedded, and the tests load it")]
 static TYPES: LazyLock<BTreeMap<String, ResourceType>> = LazyLock::new(|| {
-    serde_yaml_ng::from_str(include_str!("identifiers.yaml")).expect("valid identifiers.yaml")
+    tidegate_yaml::from_str(include_str!("identifiers.yaml")).expect("valid identifiers.yaml")
 });
 
 /// The types whose identifiers can be more than a name: an account, or an arbitrary object key.

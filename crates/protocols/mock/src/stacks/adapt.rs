@@ -5,8 +5,8 @@
 
 use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::json;
-use serde_yaml_ng::{Mapping, Value};
 use tidegate_gateway_protocol::Scope;
+use tidegate_yaml::{Mapping, Value};
 
 use super::{
     functions::{Functions, Parameters},
@@ -52,14 +52,14 @@ pub(super) fn adapt(template: &mut Value, scope: Scope<'_>, parameters: &Paramet
         if let Some(logical_id) = id.as_str()
             && let Some(properties) = adapter.properties(logical_id, resource)
         {
-            changes.push((id.clone(), properties));
+            changes.push((logical_id.to_owned(), properties));
         }
     }
 
     let is_changed = !changes.is_empty();
     for (id, properties) in changes {
         if let Some(section) = template.get_mut("Resources")
-            && let Some(Value::Mapping(resource)) = section.get_mut(id)
+            && let Some(Value::Mapping(resource)) = section.get_mut(&id)
         {
             resource.insert("Properties".into(), properties.into());
         }
@@ -104,7 +104,7 @@ impl<'a> Adapter<'a> {
                 // moto ignores the other properties, and fails to update a user that has a name.
                 new.retain(|key, _| key == "Path");
             }
-            new.insert(rule.property.into(), serde_yaml_ng::from_str(&name.to_string()).ok()?);
+            new.insert(rule.property.into(), serde_json::from_value(name).ok()?);
         }
         // moto cannot change a profile's role, and does not know the roles outside the stack.
         if kind == "AWS::IAM::InstanceProfile" {

@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
-use serde_yaml_ng::{Mapping, Value};
 use tidegate_gateway_protocol::Scope;
+use tidegate_yaml::{Mapping, Value};
 
 use super::tree::{as_list, is_function_name};
 
@@ -102,7 +102,8 @@ impl<'a> Functions<'a> {
     }
 
     fn is_list_parameter(&self, name: &Value) -> bool {
-        let declared = self.template.get("Parameters").and_then(|section| section.get(name));
+        let parameters = self.template.get("Parameters").and_then(Value::as_mapping);
+        let declared = parameters.and_then(|section| section.get(name));
         let kind = declared.and_then(|parameter| parameter.get("Type")?.as_str());
         kind.is_some_and(|kind| kind.contains("List"))
     }
@@ -177,7 +178,7 @@ impl<'a> Functions<'a> {
     /// Evaluates the condition with this name.
     fn condition(&mut self, name: &'a Value) -> Option<bool> {
         let name = self.text(name)?;
-        self.boolean(self.template.get("Conditions")?.get(name)?)
+        self.boolean(self.template.get("Conditions")?.get(&name)?)
     }
 
     /// Evaluates a Boolean expression. `Fn::And` and `Fn::Or` stop at the first deciding operand.
@@ -218,7 +219,7 @@ impl<'a> Functions<'a> {
             Some(("Fn::FindInMap", keys)) => {
                 let mut selected = this.template.get("Mappings")?;
                 for key in keys {
-                    selected = selected.get(this.text(key)?)?;
+                    selected = selected.get(&this.text(key)?)?;
                 }
                 Some(selected)
             }

@@ -9,8 +9,8 @@ use std::fmt;
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
 use bytes::Bytes;
-use serde_yaml_ng::Value;
 use tidegate_gateway_protocol::{Error, Scope, syntax::quote};
+use tidegate_yaml::Value;
 
 use super::{
     adapt::{NESTED_NAME, adapt, stack_name},
@@ -438,7 +438,7 @@ impl Template {
                 && encryption.contains_key("KMSMasterKeyId")
                 && encryption.get("SSEEnabled").and_then(Value::as_bool) != Some(false)
             {
-                encryption.insert("Enabled".into(), true.into());
+                encryption.insert("Enabled".into(), Value::Bool(true));
                 self.is_adapted = true;
             }
         }

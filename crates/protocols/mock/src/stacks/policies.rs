@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value as Json, json};
-use serde_yaml_ng::Value;
 use tidegate_gateway_protocol::Scope;
+use tidegate_yaml::Value;
 
 use super::{
     functions::Functions,

@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
-use serde_yaml_ng::Value;
 use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::Scope;
+use tidegate_yaml::Value;
 
 use super::{functions::Functions, values::resource_arn};
 use crate::{

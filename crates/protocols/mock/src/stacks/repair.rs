@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_yaml_ng::{Mapping, Value};
+use tidegate_yaml::{Mapping, Value};
 
 use super::tree::{as_list, get_path, resource_type};
 
@@ -266,7 +266,7 @@ fn sort_by_dependencies(old: &Mapping, new: &mut Mapping) {
 
 /// Moves a resource's dependencies, and then the resource, to the end of `sorted`.
 fn move_with_dependencies(id: &Value, unsorted: &mut Mapping, sorted: &mut Mapping, depth: usize) {
-    let Some(resource) = unsorted.remove(id) else { return };
+    let Some(resource) = unsorted.swap_remove(id) else { return };
     if depth < CHAIN_MAX
         && let Some(dependencies) = resource.get("DependsOn")
     {

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use serde_yaml_ng::{Mapping, Value};
 use tidegate_gateway_protocol::Scope;
+use tidegate_yaml::{Mapping, Value};
 
 use super::{
     Member,
@@ -183,7 +183,8 @@ impl Stack {
     fn keep_unlisted_resources(&mut self, previous: &Self, declared: &Mapping) {
         for (name, old) in &previous.resources {
             let kind = old.kind.as_str();
-            let declared_kind = declared.get(name).and_then(|entry| entry.get("Type")?.as_str());
+            let declared_kind =
+                declared.get(name.as_str()).and_then(|entry| entry.get("Type")?.as_str());
             if declared_kind != Some(kind) || self.resources.contains_key(name) {
                 continue;
             }

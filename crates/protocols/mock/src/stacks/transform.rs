@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_yaml_ng::Value;
+use tidegate_yaml::Value;
 
 use super::tree::{as_list, resource_type, resources};
 

@@ -1,6 +1,6 @@
 //! Accessors for a parsed template. They treat a part of the wrong type as missing.
 
-use serde_yaml_ng::Value;
+use tidegate_yaml::Value;
 
 /// Returns the names and values in a top-level section, such as `Outputs`.
 pub(super) fn section<'a>(

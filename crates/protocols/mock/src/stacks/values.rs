@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use serde_yaml_ng::Value;
 use tidegate_gateway_protocol::Scope;
+use tidegate_yaml::Value;
 
 use super::{
     functions::{Functions, Parameters},
@@ -112,9 +112,9 @@ pub(super) fn resolve(
 
 /// Parses a list that moto reports in Python's syntax, which is also YAML.
 fn parse_python_list(text: &str) -> Option<Vec<String>> {
-    // Nested brackets and anchors can make the YAML parser slow, and a flat list needs neither.
+    // Anchors can expand to megabytes, and a flat list needs none.
     let is_flat = text.rfind(['[', '{']) == Some(0) && !text.contains('&');
-    if is_flat { serde_yaml_ng::from_str(text).ok() } else { None }
+    if is_flat { tidegate_yaml::from_str(text).ok() } else { None }
 }
 
 /// The declared properties of one resource.

@@ -52,7 +52,7 @@ pub(crate) struct ActionClass {
 #[expect(clippy::expect_used, reason = "the file is compiled in, and the tests parse it")]
 pub(super) fn classify(is_step: impl Fn(&str) -> bool) -> Vec<ActionClass> {
     let mut classes: Vec<ActionClass> =
-        serde_yaml_ng::from_str(include_str!("../../../data/identity-actions.yaml"))
+        tidegate_yaml::from_str(include_str!("../../../data/identity-actions.yaml"))
             .expect("identity-actions.yaml is valid");
     let all = SERVICES.into_iter().filter_map(catalog::service).flat_map(catalog::Service::actions);
     let writes = all.filter(|a| !matches!(a.access_level, AccessLevel::List | AccessLevel::Read));

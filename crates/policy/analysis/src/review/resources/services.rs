@@ -65,7 +65,7 @@ impl Exception {
 
 /// If the file were malformed, every service would be unknown. The unit tests read it.
 static SOURCES: LazyLock<SourceTable> = LazyLock::new(|| {
-    serde_yaml_ng::from_str(include_str!("../../../data/service-sources.yaml")).unwrap_or_default()
+    tidegate_yaml::from_str(include_str!("../../../data/service-sources.yaml")).unwrap_or_default()
 });
 
 /// Whether a grant to a service must test the source.

@@ -13,7 +13,7 @@ type Checklist = BTreeMap<String, BTreeMap<String, String>>;
 
 fn checklist() -> BTreeMap<String, String> {
     let text = fs::read_to_string(testdata().join("checklist.yaml")).unwrap();
-    let groups: Checklist = serde_yaml_ng::from_str(&text).unwrap();
+    let groups: Checklist = tidegate_yaml::from_str(&text).unwrap();
     let entries = groups.into_iter().flat_map(|(group, entries)| {
         entries.into_iter().map(move |(slug, rule)| (format!("{group}/{slug}"), rule))
     });

@@ -34,6 +34,6 @@ pub(super) struct Rules {
 
 #[expect(clippy::expect_used, reason = "the file is compiled in, and the tests parse it")]
 pub(super) static RULES: LazyLock<Rules> = LazyLock::new(|| {
-    serde_yaml_ng::from_str(include_str!("../../../data/unexamined.yaml"))
+    tidegate_yaml::from_str(include_str!("../../../data/unexamined.yaml"))
         .expect("unexamined.yaml is valid")
 });

@@ -70,6 +70,6 @@ fn default_arn_attribute() -> Option<String> {
 
 #[expect(clippy::expect_used, reason = "the file is compiled in, and the tests parse it")]
 pub(super) static TABLE: LazyLock<Table> = LazyLock::new(|| {
-    serde_yaml_ng::from_str(include_str!("../../../data/workloads.yaml"))
+    tidegate_yaml::from_str(include_str!("../../../data/workloads.yaml"))
         .expect("workloads.yaml is valid")
 });

@@ -21,7 +21,7 @@ const STATEMENT_BLOCKS: [&str; 3] = ["condition", "not_principals", "principals"
 
 #[expect(clippy::expect_used, reason = "the file is compiled in, and the tests parse it")]
 static ACCESS_BLOCKS: LazyLock<BTreeMap<String, BTreeSet<String>>> = LazyLock::new(|| {
-    serde_yaml_ng::from_str(include_str!("../../../data/access-blocks.yaml"))
+    tidegate_yaml::from_str(include_str!("../../../data/access-blocks.yaml"))
         .expect("access-blocks.yaml is valid")
 });
 
