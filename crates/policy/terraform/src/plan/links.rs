@@ -90,6 +90,9 @@ fn default_attribute(argument: &str, extent: Extent) -> Option<&'static str> {
     if holds_policy(argument) {
         return Some("json");
     }
+    if let Some([usual, _]) = version_sources(argument) {
+        return (extent == Extent::Whole).then_some(usual);
+    }
     match (last_word, extent) {
         ("arn" | "boundary", Extent::Whole)
         | ("arns", Extent::Items(_))
@@ -101,6 +104,16 @@ fn default_attribute(argument: &str, extent: Extent) -> Option<&'static str> {
         | ("roles" | "users" | "groups", Extent::Items(_)) => Some("id"),
         ("account", Extent::Whole) => Some("account_id"),
         ("names", Extent::Items(_)) => Some("name"),
+        _ => None,
+    }
+}
+
+/// Returns the only attributes that an argument is linked to, if it selects a version of a launch
+/// template or a task definition. With any other one, it could select an old version.
+fn version_sources(argument: &str) -> Option<[&'static str; 2]> {
+    match argument {
+        "version" => Some(["latest_version", "default_version"]),
+        "task_definition" => Some(["arn", "revision"]),
         _ => None,
     }
 }
@@ -165,8 +178,13 @@ impl<'a> Search<'a> {
         // A random value is only a part of an ARN.
         let is_fragment =
             self.default_attribute == "arn" && source.instance.resource.kind.starts_with("random_");
+        let is_other_version =
+            version_sources(argument.name).is_some_and(|names| !names.contains(&source.attribute));
 
-        holds_policy(source.attribute) == holds_policy(argument.name) && !is_refuted && !is_fragment
+        holds_policy(source.attribute) == holds_policy(argument.name)
+            && !is_refuted
+            && !is_fragment
+            && !is_other_version
     }
 
     /// Records the sources of an expression.

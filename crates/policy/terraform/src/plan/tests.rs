@@ -106,6 +106,25 @@ fn rejects_other_input() {
 }
 
 #[test]
+fn links_a_version_only_to_a_version() {
+    let none = json!({});
+    let generated = ["arn", "arn_without_revision", "revision"];
+    let more = [
+        new("aws_launch_template.t", &none, &["id", "latest_version"], &none),
+        new("aws_ecs_task_definition.d", &json!({"family": "web"}), &generated, &none),
+    ];
+    for (attribute, reference, expected) in [
+        ("version", "aws_launch_template.t.latest_version", Some("template.t.latest_version>")),
+        ("version", "aws_launch_template.t.id", None),
+        ("task_definition", "aws_ecs_task_definition.d.arn", Some("task-definition/web:<")),
+        ("task_definition", "aws_ecs_task_definition.d.revision", Some("definition.d.revision>")),
+        ("task_definition", "aws_sqs_queue.q.name", None),
+    ] {
+        check(&plan_with(attribute, &[reference], &more, &Raw::Null), attribute, expected);
+    }
+}
+
+#[test]
 fn links_only_unambiguous_references() {
     for (attribute, references, expected) in [
         ("role", &["aws_iam_role.r.id", "aws_iam_role.r"][..], Some("app")),

@@ -278,7 +278,7 @@
       update: {ecs_target: [{task_definition_arn: *revision}]}
     - type: aws_ecs_service
       existing: {task_definition: "web:7"}
-      update: {task_definition: !unknown definition}
+      update: {task_definition: !unknown aws_ecs_task_definition.revision}
     - type: aws_ecs_task_set
       existing: {task_definition: *web}
   expect:
@@ -317,7 +317,8 @@
       update: {latest_version: null}
     - type: aws_autoscaling_group
       existing: {arn: *group, launch_template: [{id: lt-1, version: "5"}]}
-      update: {launch_template: [{id: lt-1, version: !unknown latest_version}]}
+      update:
+        launch_template: [{id: lt-1, version: !unknown aws_launch_template.latest_version}]
     - type: aws_instance
       existing: {arn: *instance, launch_template: [{id: lt-1, version: "5"}]}
     - type: aws_spot_instance_request
@@ -328,6 +329,36 @@
       - {workload: *group, service: *ec2, role: *app}
       - {workload: *instance, service: *ec2, role: *app}
       - {workload: aws_spot_instance_request, service: *ec2, role: *app}
+
+- name: A version that comes from elsewhere may not be the template's new one
+  resources:
+    - type: aws_launch_template
+      existing: *versioned
+      update: {latest_version: null}
+    - type: aws_autoscaling_group
+      existing: {arn: *group, launch_template: [{id: lt-1, version: "5"}]}
+      update: {launch_template: [{id: lt-1, version: !unknown parameter}]}
+  expect:
+    kept_links: [{workload: *template, service: *ec2, role: *app}]
+    removed_links: [{workload: *group, service: *ec2, role: *app}]
+    added_links: [{workload: *group, service: *ec2, role: <role 1 of aws_autoscaling_group>}]
+    link_origins: [aws_autoscaling_group, aws_launch_template]
+
+- name: A revision that comes from elsewhere may not be the definition's new one
+  resources:
+    - type: aws_ecs_task_definition
+      existing: {arn: *web, task_role_arn: *app}
+      update: {arn: *revision}
+      replace: true
+    - type: aws_ecs_service
+      existing: {task_definition: "web:7"}
+      update: {task_definition: !unknown parameter}
+  expect:
+    kept_links: [{workload: *task, service: *ecs, role: *app}]
+    removed_links: [{workload: aws_ecs_service, service: ecs.amazonaws.com, role: *app}]
+    added_links:
+      - {workload: aws_ecs_service, service: ecs.amazonaws.com, role: <role 1 of aws_ecs_service>}
+    link_origins: [aws_ecs_service, aws_ecs_task_definition]
 
 - name: Types of the Cloud Control provider have instance profiles
   resources:

@@ -9,12 +9,12 @@ use tidegate_policy::iam_arn;
 use super::table::{TABLE, WorkloadType};
 use crate::{
     accounts::{
-        attributes::{AttributePath, Phase, first_string, is_created, string, text},
+        attributes::{AttributePath, Phase, first_string, string, text},
         iam::entity_arn,
         state::{ObjectId, ObjectKind, Property, State},
     },
     resource::Resource,
-    value::{Text, Value},
+    value::{Segment, Text, Value},
 };
 
 pub(super) const INSTANCE_PROFILE: &str = "aws_iam_instance_profile";
@@ -249,7 +249,7 @@ impl<'a> RoleFinder<'a> {
                 let own_name = definition_name(attributes);
                 name == own_name
                     || name == family(&own_name)
-                    || (name.is_arbitrary() && is_redeployed(resource, definition, &own_name))
+                    || is_attribute_of(&revision(&name), definition, "revision")
             });
             // A workload can stay on the revision that the plan replaces.
             let replaced = definition.before.as_ref().filter(|old| name == definition_name(old));
@@ -307,8 +307,10 @@ fn template_version<'a>(
     current: &'a Value,
     version: &Text,
 ) -> Option<&'a Value> {
-    // An unknown version of a template that changes is taken to be its new `latest_version`.
-    let is_new = version.known().is_none() && template.before != template.after;
+    // The default version is unknown only if the plan makes the new one the default.
+    let is_new = ["latest_version", "default_version"]
+        .iter()
+        .any(|attribute| is_attribute_of(version, template, attribute));
     if is_new || version.known() == Some("$Latest") {
         return Some(current);
     }
@@ -325,12 +327,15 @@ fn family(name: &Text) -> Text {
     name.split(':').into_iter().next().unwrap_or_default()
 }
 
-/// Returns `true` if the plan creates `definition`, whose new name is `name`, in the family that
-/// `workload` used. An unknown reference, such as `"${family}:${revision}"`, is taken to be to it.
-fn is_redeployed(workload: &Resource, definition: &Resource, name: &Text) -> bool {
-    let old_references = workload.before.iter().map(|old| string(old, "task_definition"));
-    let mut old_families = old_references.map(|reference| family(&text::base_name(&reference)));
-    is_created(definition) && old_families.any(|old| old == family(name))
+/// Returns the end of `family:revision`. A link to a revision omits the family.
+fn revision(name: &Text) -> Text {
+    name.split(':').pop().unwrap_or_default()
+}
+
+/// Returns `true` if `text` is exactly this unknown attribute of `resource`.
+fn is_attribute_of(text: &Text, resource: &Resource, attribute: &str) -> bool {
+    let label = format!("{}.{attribute}", resource.address);
+    matches!(text.segments(), [Segment::Unknown(unknown)] if unknown.label == label)
 }
 
 /// Returns `true` for a predicted value of an optional attribute that the configuration does not
