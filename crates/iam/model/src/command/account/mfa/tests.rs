@@ -6,11 +6,12 @@ use super::*;
 use crate::{
     CallerRef, Command, EntityKind,
     command::{
-        ChangeResource, CreateAccessKey, Delete, PutInline, ResourceChange, UpdateAccessKey,
-        UpdateUser, VersionedReply,
+        ChangeResource, ChangeSignIn, CreateAccessKey, Delete, PutInline, ResourceChange, SignIn,
+        SignInAttempt, SignInChange, SignInStep, UpdateAccessKey, UpdateUser, VersionedReply,
         tests::{ACCOUNT, World, create_user, root},
     },
     record::{caller::caller_kind, mfa::MFA_STEP_MILLIS, resource::PasswordPolicy},
+    sign_in::{Factor, Passkey, PasskeyAssertion, SignInState},
 };
 
 /// The TOTP time step at which these tests start.
@@ -118,6 +119,36 @@ fn using_code_invalidates_it_and_earlier_codes() {
     assert_eq!(kind(ada(&mut world, STEP + 3)), RejectionKind::InvalidAuthenticationCode);
     ada(&mut world, STEP + 4).unwrap();
     world.assert_replay_matches();
+}
+
+#[test]
+fn blocked_passkey_signs_in_only_after_an_unlock() {
+    let mut world = World::new();
+    let system = || CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
+    let state = SignInState { blocked_factors: vec!["p".into()], ..SignInState::default() };
+    let body = Some(ResourceBody::SignInState(Box::new(state)));
+    let restored = Resource { name: "root".into(), body, ..Resource::default() };
+    let restore = change(ResourceKind::SignInState, "root", ResourceChange::Create(restored));
+    world.apply_as(system(), "", restore).unwrap();
+    let of_root =
+        |change| Command::ChangeSignIn(ChangeSignIn { user: String::new(), change: Some(change) });
+    world.root(of_root(SignInChange::SetRootPassword("hash".into()))).unwrap();
+    let passkey = Passkey { id: "p".into(), ..Passkey::default() };
+    world.root(of_root(SignInChange::AddPasskey(passkey))).unwrap();
+
+    let assertion = PasskeyAssertion {
+        id: "p".into(),
+        challenged_at: 1,
+        counter: None,
+        is_user_verified: true,
+    };
+    let factor = Some(Factor::Passkey(assertion));
+    let attempt = SignInAttempt { entity: "root".into(), factor, ..SignInAttempt::default() };
+    let step = Some(SignInStep::SignInAttempt(attempt));
+    let sign_in = Command::SignIn(Box::new(SignIn { step }));
+    assert!(world.apply_as(system(), "", sign_in.clone()).is_err());
+    world.root(of_root(SignInChange::Unlock(true))).unwrap();
+    world.apply_as(system(), "", sign_in).unwrap();
 }
 
 #[test]
