@@ -100,7 +100,7 @@ pub struct Group {
     /// Target voters whose log is new, and must catch up before the change completes.
     #[prost(uint64, repeated, tag = "8")]
     pub catching_up: ::prost::alloc::vec::Vec<u64>,
-    /// The number of times that the group has been recovered. Unset on a node of version 0.1.
+    /// The number of times that the group has been recovered.
     #[prost(uint32, optional, tag = "9")]
     pub generation: ::core::option::Option<u32>,
 }

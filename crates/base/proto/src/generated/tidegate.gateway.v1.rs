@@ -228,8 +228,7 @@ pub struct Signer {
     /// True for the operator's account, which can use the reserves of the gateway's limits.
     #[prost(bool, tag = "5")]
     pub operator_account: bool,
-    /// The unique ID of the user or role, also for its sessions. It is empty for the root user, and in
-    /// a response from version 0.1.
+    /// The unique ID of the user or role, also for its sessions. It is empty for the root user.
     #[prost(string, tag = "6")]
     pub entity_id: ::prost::alloc::string::String,
 }

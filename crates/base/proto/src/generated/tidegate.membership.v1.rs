@@ -50,7 +50,7 @@ pub struct ListEndpointsResponse {
     /// The node's staleness bound for the directory. Unset until it has synced with the home region.
     #[prost(message, optional, tag = "2")]
     pub staleness_bound: ::core::option::Option<::prost_types::Duration>,
-    /// Unique cluster ID. Empty if the node runs version 0.1, which also leaves out the lists below.
+    /// Unique cluster ID.
     #[prost(string, tag = "3")]
     pub cluster_id: ::prost::alloc::string::String,
     /// The nodes that have left permanently.

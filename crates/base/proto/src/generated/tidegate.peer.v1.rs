@@ -589,7 +589,7 @@ pub struct AccountDigestsResponse {
     /// while writes continue.
     #[prost(message, repeated, tag = "3")]
     pub recent_hashes: ::prost::alloc::vec::Vec<StateHash>,
-    /// The log that the node has applied. Only set by a full voter, and never by version 0.1.
+    /// The log that the node has applied. Only set by a full voter.
     #[prost(message, optional, tag = "4")]
     pub history: ::core::option::Option<SignedHistory>,
 }
@@ -712,8 +712,7 @@ pub struct ReadVoterStatusResponse {
     /// Raft groups in which this node is a caught-up voter that can acknowledge writes.
     #[prost(uint32, repeated, tag = "1")]
     pub available: ::prost::alloc::vec::Vec<u32>,
-    /// True if this node's disk is fast and has space, and the node is not stopping. Version 0.1 does
-    /// not set it.
+    /// True if this node's disk is fast and has space, and the node is not stopping.
     #[prost(bool, optional, tag = "2")]
     pub writable: ::core::option::Option<bool>,
     /// True from when this node is about to replace a damaged store until it votes again. Other voters
