@@ -9,13 +9,10 @@ if [ -d "$TARGET/tools/conda/plugins" ]; then
   export TF_CLI_ARGS_init=-plugin-dir=$TARGET/tools/conda/plugins
 fi
 
-# Without `--workspace`, these packages select the features that are shipped. Tidy checks that.
-INTEGRATION_BUILD=(--profile integration --package tidegate --package tidegate-sim)
-
-# Builds `tidegate`, the simulator and its tests with assertions, and makes the tests use them.
+# Builds `tidegate` and the simulator, optimized and with assertions, and makes the tests use them.
 use_integration() {
-  cargo build --quiet "${INTEGRATION_BUILD[@]}" --bin tidegate --test simulator
-  export TIDEGATE=$TARGET/integration/tidegate TIDEGATE_SIM=$TARGET/integration/tidegate-sim
+  xtask/optimized cargo test --quiet --workspace --no-run --test demo --test simulator
+  export TIDEGATE=$TARGET/debug/tidegate TIDEGATE_SIM=$TARGET/debug/tidegate-sim
   export TIDEGATE_PROGRAM=$TIDEGATE
 }
 
@@ -35,7 +32,7 @@ use_bench() {
 # That binary rejects `fsync = false`, so only the integration tier runs the test that sets it.
 release_cluster_tests() {
   use_release
-  cargo test "${INTEGRATION_BUILD[@]}" --test cluster -- --ignored --test-threads=1 \
+  xtask/optimized cargo test --workspace --test cluster -- --ignored --test-threads=1 \
     --skip power_loss_without_fsync "$@"
 }
 

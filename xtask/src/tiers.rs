@@ -1,8 +1,7 @@
 //! The steps of the integration tier and the release checks. CONTRIBUTING.md explains the tiers.
 //!
 //! Cargo selects features from the packages that a command names, and compiles the dependencies
-//! again if they differ. Unoptimized builds therefore always use `--workspace`. The binary under
-//! test is built without it, so that it has exactly the features that are shipped.
+//! again if they differ. Tests are therefore always built with `--workspace`.
 
 use crate::runner::{Requirement, Step};
 
@@ -70,14 +69,16 @@ pub(crate) const QUICK: &[Step] = &[
 pub(crate) const INTEGRATION: &[Step] = &[
     Step {
         name: "clippy",
-        script: "cargo clippy --workspace --all-targets --quiet -- -D warnings",
+        // With the tests' profile, it reuses their build scripts and procedural macros.
+        script: "xtask/optimized cargo clippy --profile test --workspace --all-targets --quiet \
+                   -- -D warnings",
         requires: &[],
     },
     Step { name: "build", script: "use_integration", requires: &[] },
     Step {
         name: "simulator",
         script: "use_integration
-                 cargo test ${INTEGRATION_BUILD[@]} --test simulator -- --ignored
+                 xtask/optimized cargo test --workspace --test simulator -- --ignored
                  $TIDEGATE_SIM --world nodes --seeds 0..20 --seconds 60 --jobs 2",
         requires: &[],
     },
@@ -85,15 +86,16 @@ pub(crate) const INTEGRATION: &[Step] = &[
         name: "cluster",
         // Each test runs five processes that mostly wait, so use more threads than cores.
         script: "use_integration
-                 cargo test --workspace --tests --quiet -- --ignored --test-threads=4 \
-                   --skip release:: --skip soak:: --skip privileged:: --skip optimized::",
+                 xtask/optimized cargo test --workspace --tests --quiet -- --ignored \
+                   --test-threads=4 --skip release:: --skip soak:: --skip privileged:: \
+                   --skip optimized::",
         requires: &[],
     },
     Step {
         name: "disk-faults",
         script: "use_integration
-                 cargo test --workspace --test cluster -- --ignored --test-threads=4 \
-                   --skip release:: --skip soak:: privileged::",
+                 xtask/optimized cargo test --workspace --test cluster -- --ignored \
+                   --test-threads=4 --skip release:: --skip soak:: privileged::",
         requires: &[LOOP_DEVICES],
     },
     Step {
@@ -110,6 +112,8 @@ pub(crate) const BACKGROUND: &[&str] = &["simulator"];
 /// The standard release checks. Their budget is one hour after a release build, plus fuzzing.
 pub(crate) const RELEASE: &[Step] = &[
     Step { name: "build", script: "use_release", requires: &[] },
+    // `.ci/run` runs these two commands only on the optimized build.
+    Step { name: "unoptimized", script: "cargo demo; cargo test --workspace", requires: &[] },
     Step {
         name: "advisories",
         script: "cargo deny --locked check advisories",
@@ -140,7 +144,8 @@ pub(crate) const RELEASE: &[Step] = &[
     Step {
         name: "analysis-commands",
         script: "use_release
-                 cargo test ${INTEGRATION_BUILD[@]} --test cli -- --ignored --nocapture random::",
+                 xtask/optimized cargo test --workspace --test cli -- --ignored --nocapture \
+                   random::",
         requires: &[],
     },
     Step {
