@@ -34,13 +34,18 @@ impl AccountId {
         Self::digits_in_arn(arn)?.parse().ok()
     }
 
-    /// Rejects an ARN whose account ID is damaged, as by the loss of a leading zero. It would name
-    /// no owner, so the resource would count as the principal's own. AWS itself puts words such as
-    /// `aws` in that field, but never other digits.
+    /// Rejects an ARN whose account ID is damaged, as by the loss of a leading zero or a colon, or
+    /// by a variable that was not filled in. It would name no owner, so the resource would count as
+    /// the principal's own. AWS itself leaves that field empty, or has `*` or a word such as `aws`.
     pub fn check_in_arn(arn: &str) -> Result<(), AccountIdError> {
-        let field = arn.strip_prefix("arn:").and_then(|rest| rest.split(':').nth(3));
-        let field = field.unwrap_or_default();
-        if field.contains(char::is_numeric) { field.parse::<Self>().map(drop) } else { Ok(()) }
+        let Some(fields) = arn.strip_prefix("arn:") else { return Ok(()) };
+        let rest = fields.splitn(4, ':').last().unwrap_or_default();
+        let Some((field, _resource)) = rest.split_once(':') else {
+            return Err(AccountIdError(rest.chars().take(64).collect()));
+        };
+        let is_word = field.starts_with(|c: char| c.is_ascii_lowercase())
+            && field.chars().all(|c| c.is_ascii_lowercase() || c == '-');
+        if is_word || matches!(field, "" | "*") { Ok(()) } else { field.parse::<Self>().map(drop) }
     }
 
     /// Returns the account ID field of an ARN if it has 12 digits.
@@ -110,13 +115,19 @@ mod tests {
     fn rejects_a_damaged_id_in_an_arn() {
         let is_accepted =
             |account| AccountId::check_in_arn(&format!("arn:aws:shop::{account}:order/17")).is_ok();
-        for account in ["", "aws", "022222222222"] {
+        for account in ["", "*", "aws", "aws-managed", "022222222222"] {
             assert!(is_accepted(account), "{account}");
         }
         for account in ["22222222222", " 222222222222", "2222-2222-2222", "2.2e+11", "２２２２"]
         {
             assert!(!is_accepted(account), "{account}");
         }
+        for placeholder in ["${AccountId}", "None", " ", "-"] {
+            assert!(!is_accepted(placeholder), "{placeholder}");
+        }
+        assert!(AccountId::check_in_arn("arn:aws:sqs:222222222222:jobs").is_err());
+        assert!(AccountId::check_in_arn("arn:aws:s3:::photos/a:1").is_ok());
+        assert!(AccountId::check_in_arn("*").is_ok());
     }
 
     #[test]

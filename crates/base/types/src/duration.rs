@@ -17,7 +17,7 @@ const MONTH: i64 = 2_630_016;
 /// Error for a text that is not a duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "invalid duration `{0}`; expected whole numbers with units from largest to smallest, such as \
+    "invalid duration `{0}`; expected numbers with units from largest to smallest, such as \
      500ms, 1h 30m, 7d or 3months"
 )]
 pub struct DurationError(String);
