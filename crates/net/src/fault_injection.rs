@@ -5,7 +5,7 @@
 
 pub mod shaper;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
 
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng};
@@ -13,6 +13,8 @@ use rand_chacha::ChaCha8Rng;
 pub use tidegate_replica::RegionName as Region;
 use tidegate_replica::RegionName;
 use tokio::sync::watch;
+
+use self::shaper::LinkEnds;
 
 /// A distribution of one-way message delays.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -67,6 +69,8 @@ pub struct Link {
     pub frozen: bool,
     /// Messages are lost until the link is healed.
     pub partitioned: bool,
+    /// The bandwidth from each node to each other one, if it is limited.
+    pub bits_per_second: Option<NonZeroU64>,
 }
 
 impl Default for Link {
@@ -78,6 +82,7 @@ impl Default for Link {
             reordering: 0.0,
             frozen: false,
             partitioned: false,
+            bits_per_second: None,
         }
     }
 }
@@ -191,6 +196,16 @@ impl LinkModel {
     pub fn links(&self) -> Vec<(RegionName, RegionName, Link)> {
         let state = self.state.lock();
         state.links.iter().map(|((f, t), l)| (f.clone(), t.clone(), l.clone())).collect()
+    }
+
+    /// Returns the faults in one direction, if there are any.
+    pub fn faults(&self, ends: &LinkEnds) -> Option<Link> {
+        let state = self.state.lock();
+        if state.links.is_empty() {
+            return None;
+        }
+        let link = state.links.get(&(ends.from.clone(), ends.to.clone()))?;
+        (*link != Link::default()).then(|| link.clone())
     }
 
     /// Returns a receiver that is notified when a link changes, so buffered messages can be

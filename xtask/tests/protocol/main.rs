@@ -39,7 +39,7 @@ const OPTION_FILES: [&str; 2] =
 
 /// Messages that contain signatures, secrets or signing keys. They get no derived `Debug`, so that
 /// they cannot be logged.
-const SECRET_MESSAGES: [&str; 16] = [
+const SECRET_MESSAGES: [&str; 19] = [
     ".tidegate.gateway.v1.Credential",
     ".tidegate.gateway.v1.MultiplexRequest",
     ".tidegate.gateway.v1.SignedString",
@@ -49,6 +49,9 @@ const SECRET_MESSAGES: [&str; 16] = [
     ".tidegate.audit.v1.CreateSinkRequest",
     ".tidegate.iam.v1.ImportAccessKeyRequest",
     ".tidegate.iam.v1.ImportHardwareTokenRequest",
+    ".tidegate.peer.v1.Fragment",
+    ".tidegate.peer.v1.MethodCall",
+    ".tidegate.peer.v1.Answer",
     ".tidegate.peer.v1.Header",
     ".tidegate.peer.v1.ForwardedCall",
     ".tidegate.peer.v1.ForwardCallRequest",

@@ -1,13 +1,11 @@
 //! Applies the link model to one direction of one stream to a peer.
 
 use std::{
-    cmp::Reverse,
-    collections::{BinaryHeap, VecDeque},
+    collections::{BTreeMap, VecDeque},
     sync::Arc,
     time::Duration,
 };
 
-use bytes::Bytes;
 use tidegate_replica::RegionName;
 use tokio::{
     sync::mpsc,
@@ -29,25 +27,27 @@ pub struct LinkEnds {
     pub to: RegionName,
 }
 
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct DelayedMessage {
-    due: Instant,
-    sequence: u64,
-    message: Bytes,
+impl LinkEnds {
+    /// Returns the opposite direction.
+    #[must_use]
+    pub fn reversed(&self) -> Self {
+        Self { from: self.to.clone(), to: self.from.clone() }
+    }
 }
 
 #[derive(Debug)]
-struct Shaper {
+struct Shaper<T> {
     model: Arc<LinkModel>,
     ends: LinkEnds,
-    delayed: BinaryHeap<Reverse<DelayedMessage>>,
-    frozen: VecDeque<Bytes>,
+    /// The messages in flight, by due time and sequence number.
+    delayed: BTreeMap<(Instant, u64), T>,
+    frozen: VecDeque<T>,
     sequence: u64,
     last_due: Option<Instant>,
 }
 
-impl Shaper {
-    fn accept(&mut self, message: Bytes) {
+impl<T: Clone> Shaper<T> {
+    fn accept(&mut self, message: T) {
         if self.delayed.len() + self.frozen.len() >= QUEUED_MAX {
             tracing::warn!(
                 to = %self.ends.to,
@@ -66,14 +66,14 @@ impl Shaper {
         }
     }
 
-    fn schedule(&mut self, message: Bytes, delay: Duration, ordered: bool) {
+    fn schedule(&mut self, message: T, delay: Duration, ordered: bool) {
         let mut due = Instant::now() + delay;
         if ordered {
             due = self.last_due.map_or(due, |last| last.max(due));
             self.last_due = Some(due);
         }
         self.sequence += 1;
-        self.delayed.push(Reverse(DelayedMessage { due, sequence: self.sequence, message }));
+        self.delayed.insert((due, self.sequence), message);
     }
 
     fn retry_frozen(&mut self) {
@@ -82,35 +82,33 @@ impl Shaper {
         }
     }
 
-    fn pop_due(&mut self, now: Instant) -> Option<Bytes> {
-        let due = self.delayed.peek().is_some_and(|Reverse(w)| w.due <= now);
-        if due { self.delayed.pop().map(|Reverse(w)| w.message) } else { None }
+    fn pop_due(&mut self, now: Instant) -> Option<T> {
+        let first = self.delayed.first_entry()?;
+        (first.key().0 <= now).then(|| first.remove())
     }
 }
 
-/// Forwards messages from `input` to `output`, applying the link's faults, until `input` closes.
-pub async fn shape(
+/// Passes messages from `input` to `output`, applying the link's faults, until `input` closes.
+pub async fn shape<T: Clone>(
     model: Arc<LinkModel>,
     ends: LinkEnds,
-    mut input: mpsc::Receiver<Bytes>,
-    output: mpsc::Sender<Bytes>,
+    mut input: mpsc::Receiver<T>,
+    mut output: impl FnMut(T),
 ) {
     let mut changes = model.changes();
     let mut shaper = Shaper {
         model,
         ends,
-        delayed: BinaryHeap::new(),
+        delayed: BTreeMap::new(),
         frozen: VecDeque::new(),
         sequence: 0,
         last_due: None,
     };
     loop {
         while let Some(message) = shaper.pop_due(Instant::now()) {
-            if output.send(message).await.is_err() {
-                return;
-            }
+            output(message);
         }
-        let next = shaper.delayed.peek().map(|Reverse(w)| w.due);
+        let next = shaper.delayed.keys().next().map(|(due, _)| *due);
         let wake = async {
             match next {
                 Some(due) => sleep_until(due).await,
@@ -129,6 +127,14 @@ pub async fn shape(
             }
             () = wake => {}
         }
+    }
+}
+
+/// Sleeps for as long as the link's bandwidth needs to carry `bytes`.
+pub async fn delay_bytes(model: &LinkModel, ends: &LinkEnds, bytes: usize) {
+    if let Some(rate) = model.faults(ends).and_then(|link| link.bits_per_second) {
+        let micros = (bytes as u64).saturating_mul(8_000_000) / rate;
+        tokio::time::sleep(Duration::from_micros(micros)).await;
     }
 }
 
@@ -156,6 +162,8 @@ pub async fn delay_unary(model: &LinkModel, ends: &LinkEnds) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
     use crate::fault_injection::Link;
 
@@ -168,8 +176,8 @@ mod tests {
         let model = Arc::new(LinkModel::new(1));
         model.set(ends().from, ends().to, Link::delayed(Duration::from_millis(80))).unwrap();
         let (input, rx) = mpsc::channel(8);
-        let (tx, mut output) = mpsc::channel(8);
-        tokio::spawn(shape(model, ends(), rx, tx));
+        let (tx, mut output) = mpsc::unbounded_channel();
+        tokio::spawn(shape(model, ends(), rx, move |message| tx.send(message).unwrap()));
         let start = Instant::now();
         for n in 0..3u8 {
             input.send(Bytes::from(vec![n])).await.unwrap();
@@ -185,8 +193,8 @@ mod tests {
         let model = Arc::new(LinkModel::new(1));
         model.set(ends().from, ends().to, Link { frozen: true, ..Link::default() }).unwrap();
         let (input, rx) = mpsc::channel(8);
-        let (tx, mut output) = mpsc::channel(8);
-        tokio::spawn(shape(Arc::clone(&model), ends(), rx, tx));
+        let (tx, mut output) = mpsc::unbounded_channel();
+        tokio::spawn(shape(Arc::clone(&model), ends(), rx, move |message| tx.send(message).unwrap()));
         input.send(Bytes::from_static(b"held")).await.unwrap();
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert!(output.try_recv().is_err());

@@ -99,6 +99,13 @@ pub struct Cluster {
     pub(crate) reconcile_now: tokio::sync::Notify,
 }
 
+/// A node that fails to start never calls [`Cluster::close`].
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        self.peers.close();
+    }
+}
+
 impl Deref for Cluster {
     type Target = ClusterHandle;
 
@@ -344,7 +351,7 @@ impl Cluster {
 
     /// Drops the connections to the peers and the stopped Raft groups, at the end of a shutdown.
     pub fn close(&self) {
-        self.peers.set(&BTreeMap::new(), None);
+        self.peers.close();
         self.groups.write().clear();
     }
 

@@ -1,4 +1,4 @@
-//! Per-peer state for the checks in [`crate::peer_authz`]: liveness, rate limits, resync sources.
+//! Per-peer state for the checks in [`crate::peer_authz`]: rate limits and resync sources.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,10 +11,6 @@ use tidegate_replica::NodeId;
 /// State that peer authorization keeps about members.
 #[derive(Debug, Default)]
 pub(crate) struct PeerAuthz {
-    /// Monotonic time of each peer's last gossip message.
-    pub(crate) last_seen: Mutex<BTreeMap<NodeId, Duration>>,
-    /// The same for the messages that a voter of the directory has reported.
-    pub(crate) last_reported: Mutex<BTreeMap<NodeId, Duration>>,
     /// Monotonic time up to which each peer's rate limit budget is spent.
     pub(crate) rate_limit_used: Mutex<BTreeMap<NodeId, Duration>>,
     /// Set while a replacement store resyncs.

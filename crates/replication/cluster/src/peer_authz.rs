@@ -13,13 +13,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use tidegate_audit::{Block, BlockKind};
-use tidegate_base::Timeout;
 use tidegate_consensus::RaftMessage;
 use tidegate_proto::membership::v1::RecoveryPlan;
 use tidegate_proto::peer::v1::{
     AccountDigestsRequest, Endpoint, ExchangeRostersRequest, ForwardCallRequest, ForwardRequest,
-    ForwardedCall, GossipRequest, GrantRequest, IntroduceRequest, PullAuditLogRequest, RaftRequest,
-    ReadClockRequest, ReadFollowersRequest, ReadIndexRequest, ReadVoterStatusRequest, RecoverGroup,
+    ForwardedCall, GrantRequest, IntroduceRequest, LinkRequest, PullAuditLogRequest, RaftRequest,
+    ReadFollowersRequest, ReadIndexRequest, ReadVoterStatusRequest, RecoverGroup,
     RecoverRequest, RejoinRequest, ReportStoreCounterRequest, TransferLeaderRequest,
 };
 use tidegate_replica::{GroupId, NodeId, Origin, RaftId};
@@ -29,6 +28,7 @@ use tonic::{Request, Status, Streaming};
 use crate::{
     cluster::{Cluster, ClusterHandle},
     forks,
+    peers::rpc::LinkedPeer,
     rosters::ROSTERS_MAX,
 };
 use tidegate_net::connection::PeerIdentity;
@@ -37,41 +37,10 @@ use tidegate_net::connection::PeerIdentity;
 pub const REJOIN_FRAMES_MAX: usize = 8;
 /// Maximum number of audit block names in one list or request.
 pub const PULL_BLOCKS_MAX: usize = 256;
-/// A peer that has sent nothing for this long is considered unreachable.
-const LIVENESS_TIMEOUT: Timeout = Timeout::from_secs(3);
 /// The average interval allowed between a peer's expensive requests.
 const RATE_LIMIT_INTERVAL: Duration = Duration::from_millis(250);
 /// How far a peer may run ahead of that rate.
 const RATE_LIMIT_BURST: Duration = Duration::from_secs(5);
-
-/// Returns true if a peer has gossiped recently, or if this node has only just started.
-pub fn is_reachable(cluster: &Cluster, peer: NodeId) -> bool {
-    time_since_last_gossip(cluster, peer) < LIVENESS_TIMEOUT.get()
-}
-
-/// Returns the time since a peer's last gossip message, or since this node started.
-pub fn time_since_last_gossip(cluster: &Cluster, peer: NodeId) -> Duration {
-    let last =
-        cluster.peer_authz.last_seen.lock().get(&peer).copied().unwrap_or(cluster.health.started);
-    cluster.platform.monotonic().saturating_sub(last)
-}
-
-/// Like [`time_since_last_gossip`], but also counts the reports of the directory's voters about a
-/// peer that this node has no link to.
-pub fn time_since_last_activity(cluster: &Cluster, peer: NodeId) -> Duration {
-    let direct = time_since_last_gossip(cluster, peer);
-    if cluster.peers.is_linked(peer) {
-        return direct;
-    }
-    let reported = cluster.peer_authz.last_reported.lock().get(&peer).copied();
-    reported.map_or(direct, |at| direct.min(cluster.platform.monotonic().saturating_sub(at)))
-}
-
-/// Returns true if this node is linked to a peer, or if one of the two is visiting the other.
-pub fn is_neighbor(cluster: &Cluster, peer: NodeId) -> bool {
-    let has_gossiped = || cluster.peer_authz.last_seen.lock().contains_key(&peer);
-    cluster.peers.is_linked(peer) || (has_gossiped() && is_reachable(cluster, peer))
-}
 
 /// Rejects a peer that sends expensive requests too often.
 fn rate_limit(cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
@@ -126,7 +95,9 @@ pub trait PeerRule {
 
 /// Authorizes a request and returns the node named by its client certificate.
 pub fn admit<T: PeerRule>(cluster: &Cluster, request: &Request<T>) -> Result<NodeId, Status> {
-    let peer = request.extensions().get::<PeerIdentity>().and_then(|i| i.node);
+    let extensions = request.extensions();
+    let linked = extensions.get::<LinkedPeer>().map(|peer| peer.0);
+    let peer = linked.or_else(|| extensions.get::<PeerIdentity>()?.node);
     let peer = peer.ok_or_else(|| Status::unauthenticated("a node certificate is required"))?;
     let view = cluster.views.load();
     check_trusted(&view, peer)?;
@@ -137,17 +108,11 @@ pub fn admit<T: PeerRule>(cluster: &Cluster, request: &Request<T>) -> Result<Nod
     Ok(peer)
 }
 
-/// Each message is checked by [`gossip::admit`].
-impl PeerRule for Streaming<GossipRequest> {
+/// A node that is behind does not know the sender yet. Each message is checked on its own: by
+/// [`gossip::admit`], by [`deliver_raft`], or by the rule of its method.
+impl PeerRule for Streaming<LinkRequest> {
     const MEMBERS_ONLY: bool = false;
 
-    fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
-        gossip::check_not_evicted(&cluster.views.load(), peer)
-    }
-}
-
-/// Each message is checked by the rule for `RaftRequest`.
-impl PeerRule for Streaming<RaftRequest> {
     fn check(&self, _: &Cluster, _: NodeId) -> Result<(), Status> {
         Ok(())
     }
@@ -166,14 +131,14 @@ impl PeerRule for RaftRequest {
     }
 }
 
-/// Authorizes one message of a Raft stream, and passes it to the log that it names.
+/// Authorizes a Raft message, and passes it to the log that it names.
 pub async fn deliver_raft(
     cluster: &Cluster,
     peer: NodeId,
     request: RaftRequest,
 ) -> Result<Bytes, String> {
     request.check(cluster, peer).map_err(|rejection| rejection.message().to_owned())?;
-    let RaftRequest { group, recipient, generation, kind, body, .. } = request;
+    let RaftRequest { group, recipient, generation, kind, body } = request;
     let (group, recipient) = (GroupId(group), RaftId(recipient));
     let log = cluster.group(group).ok_or("this node runs no log of that Raft group")?;
     log.handle(RaftMessage { group, recipient, generation, kind, body }).await
@@ -193,15 +158,6 @@ fn check_group_count(cluster: &ClusterHandle, count: usize) -> Result<(), Status
 impl PeerRule for ReadIndexRequest {
     fn check(&self, cluster: &Cluster, _: NodeId) -> Result<(), Status> {
         check_group_count(cluster, self.groups.len())
-    }
-}
-
-/// The time is no secret, and a new leader needs it even from voters with an older directory.
-impl PeerRule for ReadClockRequest {
-    const MEMBERS_ONLY: bool = false;
-
-    fn check(&self, _: &Cluster, _: NodeId) -> Result<(), Status> {
-        Ok(())
     }
 }
 

@@ -1,101 +1,67 @@
-//! Connections to other nodes: two gossip streams, a Raft stream and an RPC channel for each, all
-//! subject to fault injection.
+//! The links to other nodes, and the table of what this node knows about each (ADR 60).
 //!
-//! Two nodes are *linked* if one of them is a [hub](crate::hubs). Connections between other nodes
-//! are opened on demand, and closed when they are idle.
+//! A *link* is one connection that either node may have opened. It carries heartbeats, gossip, Raft
+//! messages and calls in both directions. Two nodes are *linked* if one of them is a
+//! [hub](crate::hubs). Any other link is opened on demand, and closed when it is idle.
+//!
+//! | to | use |
+//! |---|---|
+//! | know whether a peer is alive, or what it has announced | [`Peers::contact`] |
+//! | wait for either to change | [`Peers::changes`] |
+//! | tell all peers about this node | [`Peers::announce`] |
+//! | send a request | [`Peers::call`], or [`Peers::transfer`] if it is large |
 
-mod backoff;
+mod calls;
 pub mod dial;
-mod gossip_stream;
-mod raft_stream;
-mod rpc_channel;
-mod silences;
+mod link;
+mod open;
+pub mod rpc;
+mod session;
+mod table;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     panic::AssertUnwindSafe,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::{Arc, Weak, atomic::AtomicU64},
     time::Duration,
 };
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use parking_lot::RwLock;
-use tidegate_consensus::RaftMessage;
-use tidegate_proto::peer::v1::{
-    Channel as WireChannel, ForwardCallRequest, ForwardCallResponse,
-    peer_service_client::PeerServiceClient,
+use parking_lot::{Mutex, RwLock};
+use tidegate_net::{
+    fault_injection::{LinkModel, shaper::LinkEnds},
+    log_throttle::LogThrottle,
+    platform::{BoxFuture, Platform as _},
 };
+use tidegate_proto::peer::v1::{Announcement, Answer, Heartbeat, Lane, MethodCall, RaftRequest};
 use tidegate_replica::{Channel, NodeId, RegionName};
-use tidegate_service::View;
-use tokio::{
-    sync::{Notify, mpsc, watch},
-    task::JoinHandle,
-};
-use tonic::transport;
+use tokio::sync::{Notify, watch};
 
-pub use self::silences::Silences;
-use crate::{
-    peers::{
-        backoff::Backoff,
-        dial::Dialer,
-        gossip_stream::GossipSender,
-        raft_stream::{RaftChannel, RaftSender},
-        rpc_channel::RpcChannel,
+pub use self::{
+    calls::PeerCallError,
+    link::{
+        heartbeat::{HEARTBEAT_INTERVAL, SILENCE_MAX},
+        lanes::PEER_MESSAGE_MAX,
     },
-    views::Views,
+    rpc::PeerClient,
+    table::{Contact, Liveness, PeerAddress},
 };
-use tidegate_net::fault_injection::{
-    LinkModel,
-    shaper::{LinkEnds, delay_unary, shape},
+use self::{
+    dial::Dialer,
+    link::Link,
+    table::{Now, Table},
 };
+use crate::clock::ClusterClock;
 
-/// Queue capacity of each peer's urgent channel.
-const URGENT_MAX: usize = 4_096;
-/// Queue capacity of each peer's bulk channel. Excess pushes are dropped and pulled later.
-const BULK_MAX: usize = 8_192;
-/// How long a connection that was opened on demand stays open without being used.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum size of a peer message in bytes: a whole Raft batch or one page of a catch-up.
-pub const PEER_MESSAGE_MAX: usize = 16 << 20;
-
-/// A peer's region and network address.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PeerAddress {
-    /// The node's region.
-    pub region: RegionName,
-    /// The node's peer address, `host:port`.
-    pub address: String,
-}
-
-/// The handle to one gossip stream.
-#[derive(Debug)]
-struct GossipChannel {
-    queue: mpsc::Sender<Bytes>,
-    keep_open: watch::Sender<bool>,
-}
-
-#[derive(Debug)]
-struct Peer {
-    address: PeerAddress,
-    urgent: GossipChannel,
-    bulk: GossipChannel,
-    rpc: Arc<RpcChannel>,
-    raft: RaftChannel,
-    /// Ends the backoff of the connections that the peer has refused.
-    returned: watch::Sender<()>,
-    tasks: Vec<JoinHandle<()>>,
-}
-
-impl Drop for Peer {
-    fn drop(&mut self) {
-        for task in &self.tasks {
-            task.abort();
-        }
-    }
+/// Handles what peers send. Each method authorizes its input first.
+pub trait Inbox: core::fmt::Debug + Send + Sync {
+    /// Passes a gossip message to the driver, once that has room for it.
+    fn gossip(&self, from: NodeId, channel: Channel, message: Bytes) -> BoxFuture<()>;
+    /// Passes a message to a Raft group. The answer has no number yet.
+    fn raft(&self, from: NodeId, request: RaftRequest) -> BoxFuture<Answer>;
+    /// Runs a method of `PeerService`. The answer has no number yet.
+    fn method(&self, from: NodeId, call: MethodCall) -> BoxFuture<Answer>;
 }
 
 /// This node's identity, as presented to its peers.
@@ -104,286 +70,251 @@ pub(crate) struct LocalNode {
     pub(crate) cluster: String,
     pub(crate) node: NodeId,
     pub(crate) region: RegionName,
-    pub(crate) views: Arc<Views>,
-    /// Notified when a peer reports that this node was evicted.
-    pub(crate) eviction_reported: Arc<Notify>,
+    /// A random ID of this run of the process.
+    pub(crate) run: u64,
 }
 
-/// The metadata key set when a gossip stream is rejected because its sender was evicted.
-pub(crate) const EVICTED_HEADER: &str = "x-tidegate-evicted";
-
-/// The connections to all peers.
+/// The links to all peers, and the peer table.
 #[derive(Debug)]
 pub struct Peers {
     me: LocalNode,
     dialer: Dialer,
-    link: Arc<LinkModel>,
-    known: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
-    hub_count: AtomicUsize,
-    silences: Silences,
-    task_panicked: Arc<Notify>,
-}
-
-/// Why a request to a peer failed.
-#[derive(Debug, thiserror::Error)]
-pub enum PeerCallError {
-    /// The node is not a known peer. Nothing was sent.
-    #[error("unknown node {0}")]
-    Unknown(NodeId),
-    /// No connection could be established. Nothing was sent.
-    #[error("failed to connect to node {0}")]
-    Connect(NodeId, #[source] Arc<transport::Error>),
-    /// The peer responded with a gRPC error.
-    #[error("peer returned an error")]
-    Status(#[from] tonic::Status),
-    /// The peer rejected a Raft message.
-    #[error("peer rejected the request: {0}")]
-    Rejected(String),
-    /// The connection broke before the response arrived.
-    #[error("connection lost")]
-    ConnectionLost,
-    /// No response arrived in time.
-    #[error("request timed out")]
-    Timeout,
+    clock: Arc<ClusterClock>,
+    faults: Arc<LinkModel>,
+    table: Mutex<Table>,
+    own: Mutex<Arc<Announcement>>,
+    inbox: RwLock<Option<Weak<dyn Inbox>>>,
+    last_link_id: AtomicU64,
+    changes: watch::Sender<()>,
+    /// Notified when a link opens, or an attempt to open one ends.
+    route_changed: Notify,
+    /// Notified when a peer reports that this node was evicted.
+    eviction_reported: Notify,
+    task_panicked: Notify,
+    is_closed: watch::Sender<bool>,
+    protocol_warnings: LogThrottle,
 }
 
 impl Peers {
-    pub(crate) fn new(me: LocalNode, dialer: Dialer, link: Arc<LinkModel>) -> Self {
+    pub(crate) fn new(
+        me: LocalNode,
+        dialer: Dialer,
+        clock: Arc<ClusterClock>,
+        faults: Arc<LinkModel>,
+    ) -> Self {
         Self {
             me,
             dialer,
-            link,
-            known: RwLock::default(),
-            hub_count: AtomicUsize::new(0),
-            silences: Silences::default(),
-            task_panicked: Arc::default(),
+            clock,
+            faults,
+            table: Mutex::default(),
+            own: Mutex::default(),
+            inbox: RwLock::default(),
+            last_link_id: AtomicU64::new(0),
+            changes: watch::Sender::new(()),
+            route_changed: Notify::new(),
+            eviction_reported: Notify::new(),
+            task_panicked: Notify::new(),
+            is_closed: watch::Sender::new(false),
+            protocol_warnings: LogThrottle::default(),
         }
     }
 
-    /// Waits until one of the tasks that maintain the streams to a peer panics.
+    /// Replaces the known peers, and opens links to those that this node is linked to.
+    pub fn set(self: &Arc<Self>, addresses: &BTreeMap<NodeId, PeerAddress>, hubs: &BTreeSet<NodeId>) {
+        let is_hub = hubs.contains(&self.me.node);
+        let mut table = self.table.lock();
+        table.set(addresses, |node| is_hub || hubs.contains(&node), self.now());
+        for (node, peer) in table.rows.iter_mut().filter(|(_, peer)| peer.is_linked) {
+            self.start_dialing(*node, peer);
+        }
+        drop(table);
+        self.table_changed();
+    }
+
+    /// Starts to serve the peers, for as long as the caller keeps `inbox`. Until then, this node
+    /// can call them, but they do not consider it alive.
+    pub fn serve(&self, inbox: &Arc<dyn Inbox>) {
+        *self.inbox.write() = Some(Arc::downgrade(inbox));
+        self.send_heartbeats();
+    }
+
+    /// Closes all links for good.
+    pub(crate) fn close(&self) {
+        self.is_closed.send_replace(true);
+        self.table.lock().set(&BTreeMap::new(), |_| false, self.now());
+        self.route_changed.notify_waiters();
+    }
+
+    /// Waits until the task of a link panics.
     pub async fn panicked(&self) {
         self.task_panicked.notified().await;
     }
 
-    /// Spawns a task that runs until its peer is removed.
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
-        let panicked = Arc::clone(&self.task_panicked);
-        tokio::spawn(AssertUnwindSafe(task).catch_unwind().map(move |result| {
-            if result.is_err() {
-                panicked.notify_one();
-            }
-        }))
-    }
-
     /// Waits until a peer reports that this node was evicted.
     pub async fn wait_for_eviction_report(&self) {
-        self.me.eviction_reported.notified().await;
+        self.eviction_reported.notified().await;
     }
 
     /// Triggers a membership check, as if a peer had reported an eviction.
     pub fn report_eviction(&self) {
-        self.me.eviction_reported.notify_one();
+        self.eviction_reported.notify_one();
     }
 
-    /// Returns the record of the voters that do not respond to this node.
-    pub fn silences(&self) -> &Silences {
-        &self.silences
+    /// Spawns a task that ends when the links are closed, at the latest.
+    fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
+        let (peers, mut is_closed) = (Arc::clone(self), self.is_closed.subscribe());
+        let task = AssertUnwindSafe(task.boxed()).catch_unwind();
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                _ = is_closed.wait_for(|is_closed| *is_closed) => {}
+                result = task => if result.is_err() {
+                    peers.task_panicked.notify_one();
+                },
+            }
+        });
     }
 
-    /// Returns the IDs of all peers.
+    fn inbox(&self) -> Option<Arc<dyn Inbox>> {
+        self.inbox.read().as_ref()?.upgrade()
+    }
+
+    fn now(&self) -> Now {
+        Now { monotonic: self.clock.monotonic(), running: self.clock.running_time() }
+    }
+
+    /// Returns the direction from this node to a region, for fault injection.
+    fn ends(&self, to: &RegionName) -> LinkEnds {
+        LinkEnds { from: self.me.region.clone(), to: to.clone() }
+    }
+}
+
+/// The peer table.
+impl Peers {
+    /// Returns the IDs of all known peers.
     pub fn known(&self) -> Vec<NodeId> {
-        self.known.read().keys().copied().collect()
+        let table = self.table.lock();
+        table.rows.iter().filter(|(_, peer)| peer.address.is_some()).map(|(id, _)| *id).collect()
     }
 
-    /// Returns the IDs of the peers that this node keeps in contact with. Periodic requests go only
-    /// to these.
+    /// Returns the IDs of the peers to which this node keeps a link open.
     pub fn linked(&self) -> Vec<NodeId> {
-        let peers = self.known.read();
-        peers.iter().filter(|(_, peer)| peer.is_linked()).map(|(node, _)| *node).collect()
+        let table = self.table.lock();
+        table.rows.iter().filter(|(_, peer)| peer.is_linked).map(|(id, _)| *id).collect()
     }
 
-    /// Returns true if this node keeps in contact with `node`.
-    pub fn is_linked(&self, node: NodeId) -> bool {
-        self.known.read().get(&node).is_some_and(|peer| peer.is_linked())
+    /// Returns a peer's row. For an unknown node, its liveness is unknown too.
+    pub fn contact(&self, node: NodeId) -> Contact {
+        self.table.lock().contact(node, self.now()).unwrap_or_default()
     }
 
-    /// Returns the number of peers that this node pings in turn.
-    pub(crate) fn hub_count(&self) -> usize {
-        self.hub_count.load(Ordering::Relaxed)
+    /// Returns the rows of the nodes that answer this one. They need not be members.
+    pub fn answering(&self) -> Vec<(NodeId, Contact)> {
+        let (table, now) = (self.table.lock(), self.now());
+        let rows = table.rows.iter().filter(|(_, peer)| peer.answers(now));
+        rows.filter_map(|(node, _)| Some((*node, table.contact(*node, now)?))).collect()
     }
 
-    /// Records that a peer has sent its first message on a new stream, and so is running.
-    pub fn note_returned(&self, node: NodeId) {
-        if let Some(peer) = self.known.read().get(&node) {
-            peer.returned.send_replace(());
+    /// Returns the monotonic time at which a part of an unfinished gossip message last arrived.
+    pub(crate) fn transferred_at(&self, from: NodeId) -> Option<Duration> {
+        self.table.lock().rows.get(&from)?.transferred_at
+    }
+
+    /// Subscribes to changes of the known peers and their links, of whether they answer, and of
+    /// their announcements. A peer's change from unknown to silent is only the passing of time.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    /// Returns the state that this node tells its peers.
+    pub fn announcement(&self) -> Arc<Announcement> {
+        Arc::clone(&self.own.lock())
+    }
+
+    /// Changes the state that this node tells its peers, with its next heartbeat to each. Returns
+    /// true if it differs from before. Set a part to its default instead of removing it.
+    pub fn announce(&self, change: impl FnOnce(&mut Announcement)) -> bool {
+        let mut own = self.own.lock();
+        let mut changed = Announcement::clone(&own);
+        change(&mut changed);
+        let is_changed = changed != **own;
+        if is_changed {
+            *own = Arc::new(changed);
         }
+        is_changed
     }
 
-    /// Replaces the set of peers, keeping the connections of those whose address is unchanged.
-    /// Without `hubs`, every node is one.
-    pub fn set(&self, addresses: &BTreeMap<NodeId, PeerAddress>, hubs: Option<&BTreeSet<NodeId>>) {
-        let mut peers = self.known.write();
-        peers.retain(|node, peer| addresses.get(node) == Some(&peer.address));
-        for (node, address) in addresses {
-            if *node != self.me.node && !peers.contains_key(node) {
-                peers.insert(*node, Arc::new(self.start(*node, address.clone())));
-            }
-        }
-        let is_hub = |node: NodeId| hubs.is_none_or(|hubs| hubs.contains(&node));
-        for (node, peer) in peers.iter() {
-            peer.urgent.keep_open.send_replace(is_hub(self.me.node) || is_hub(*node));
-            // A read replica rarely has bulk data to send.
-            peer.bulk.keep_open.send_replace(is_hub(self.me.node));
-        }
-        self.hub_count.store(hubs.map_or(peers.len(), BTreeSet::len), Ordering::Relaxed);
+    fn address(&self, node: NodeId) -> Option<PeerAddress> {
+        self.table.lock().rows.get(&node)?.address.clone()
     }
 
-    /// Queues a gossip message. If the queue is full, drops it; anti-entropy repairs the loss.
-    pub fn send(&self, to: NodeId, channel: Channel, message: Bytes) {
-        let peers = self.known.read();
-        let Some(peer) = peers.get(&to) else { return };
-        let queue = match channel {
-            Channel::Urgent => &peer.urgent.queue,
-            Channel::Bulk => &peer.bulk.queue,
-        };
-        if queue.try_send(message).is_err() {
-            tracing::debug!(%to, ?channel, "peer queue is full; dropped a gossip message");
-        }
-    }
-
-    fn start(&self, node: NodeId, address: PeerAddress) -> Peer {
-        let ends = LinkEnds { from: self.me.region.clone(), to: address.region.clone() };
-        let (returned, peer_returned) = watch::channel(());
-        let backoff = Backoff::new(Arc::clone(&self.dialer.platform), peer_returned);
-        let mut tasks = Vec::new();
-        let mut open_channel = |kind: WireChannel, capacity: usize| {
-            let (queue, queued) = mpsc::channel(capacity);
-            let (shaped, output) = mpsc::channel(capacity);
-            tasks.push(self.spawn(shape(Arc::clone(&self.link), ends.clone(), queued, shaped)));
-            let keep_open = watch::Sender::new(false);
-            let sender = GossipSender {
-                me: self.me.clone(),
-                dialer: self.dialer.clone(),
-                node,
-                address: address.address.clone(),
-                channel: kind,
-                keep_open: keep_open.subscribe(),
-                backoff: backoff.clone(),
-            };
-            tasks.push(self.spawn(sender.run(output)));
-            GossipChannel { queue, keep_open }
-        };
-        let urgent = open_channel(WireChannel::Urgent, URGENT_MAX);
-        let bulk = open_channel(WireChannel::Bulk, BULK_MAX);
-        let (raft, requests) = RaftChannel::new();
-        let raft_sender =
-            RaftSender { dialer: self.dialer.clone(), node, address: address.address.clone() };
-        tasks.push(self.spawn(raft_sender.run(requests, backoff.clone())));
-        let rpc = Arc::new(RpcChannel::default());
-        let connect =
-            Arc::clone(&rpc).run(self.dialer.clone(), node, address.address.clone(), backoff);
-        tasks.push(self.spawn(connect));
-        Peer { address, urgent, bulk, rpc, raft, returned, tasks }
-    }
-
-    /// Sends a Raft message and waits up to `timeout` for the response, subject to fault injection.
-    pub async fn raft(
-        &self,
-        to: NodeId,
-        timeout: Duration,
-        message: RaftMessage,
-    ) -> Result<Bytes, PeerCallError> {
-        let peer = self.known.read().get(&to).cloned().ok_or(PeerCallError::Unknown(to))?;
-        self.with_fault_injection(&peer, timeout, peer.raft.request(message)).await
-    }
-
-    /// Applies injected faults to a request and its response. A dropped message results in a
-    /// timeout.
-    async fn with_fault_injection<T>(
-        &self,
-        peer: &Peer,
-        timeout: Duration,
-        exchange: impl Future<Output = Result<T, PeerCallError>>,
-    ) -> Result<T, PeerCallError> {
-        let outbound = LinkEnds { from: self.me.region.clone(), to: peer.address.region.clone() };
-        let inbound = LinkEnds { from: outbound.to.clone(), to: outbound.from.clone() };
-        let exchange = async {
-            if !delay_unary(&self.link, &outbound).await {
-                core::future::pending::<()>().await;
-            }
-            let response = exchange.await;
-            if !delay_unary(&self.link, &inbound).await {
-                core::future::pending::<()>().await;
-            }
-            response
-        };
-        tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(PeerCallError::Timeout))
-    }
-
-    /// Runs an RPC on a peer within `timeout`, subject to fault injection.
-    pub async fn call<T, F, R>(
-        &self,
-        to: NodeId,
-        timeout: Duration,
-        rpc: F,
-    ) -> Result<T, PeerCallError>
-    where
-        F: FnOnce(PeerServiceClient<transport::Channel>) -> R,
-        R: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-    {
-        let peer = self.known.read().get(&to).cloned().ok_or(PeerCallError::Unknown(to))?;
-        let exchange = async {
-            let response = rpc(peer.client(to).await?).await;
-            Ok(response.inspect_err(|status| peer.rpc.check(status))?.into_inner())
-        };
-        self.with_fault_injection(&peer, timeout, exchange).await
-    }
-
-    /// Forwards a request, bypassing fault injection, so that the console can heal a partition that
-    /// it created.
-    pub async fn forward_without_faults(
-        &self,
-        to: NodeId,
-        timeout: Duration,
-        request: ForwardCallRequest,
-    ) -> Result<ForwardCallResponse, PeerCallError> {
-        let peer = self.known.read().get(&to).cloned().ok_or(PeerCallError::Unknown(to))?;
-        let exchange = async {
-            let response = peer.client(to).await?.forward_call(request).await;
-            Ok(response.inspect_err(|status| peer.rpc.check(status))?.into_inner())
-        };
-        tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(PeerCallError::Timeout))
-    }
-
-    /// Connects to a node that is not a peer. Returns `None` if that fails or a fault is injected.
-    pub(crate) async fn connect(
-        &self,
-        to: NodeId,
-        address: &PeerAddress,
-    ) -> Option<PeerServiceClient<transport::Channel>> {
-        let ends = LinkEnds { from: self.me.region.clone(), to: address.region.clone() };
-        delay_unary(&self.link, &ends).await.then_some(())?;
-        self.dialer.channel(to, &address.address).await.ok().map(PeerServiceClient::new)
+    fn table_changed(&self) {
+        // The lock keeps an older list from replacing a newer one.
+        let table = self.table.lock();
+        self.announce(|own| own.reach = Some(table.reach()));
+        drop(table);
+        self.changes.send_replace(());
     }
 }
 
-impl Peer {
-    async fn client(
-        &self,
-        node: NodeId,
-    ) -> Result<PeerServiceClient<transport::Channel>, PeerCallError> {
-        Ok(PeerServiceClient::new(self.rpc.get(node).await?)
-            .max_decoding_message_size(PEER_MESSAGE_MAX)
-            .max_encoding_message_size(PEER_MESSAGE_MAX))
+/// Gossip and heartbeats.
+impl Peers {
+    /// Sends a gossip message, or drops it if it cannot go soon. Anti-entropy repairs the loss.
+    pub(crate) fn send(self: &Arc<Self>, to: NodeId, channel: Channel, message: Bytes) {
+        let lane = match channel {
+            Channel::Urgent => Lane::Urgent,
+            Channel::Bulk => Lane::Bulk,
+        };
+        self.send_in(to, lane, message);
     }
 
-    fn is_linked(&self) -> bool {
-        *self.urgent.keep_open.borrow()
+    /// Like [`Self::send`], for a digest. It is sent as a part of a heartbeat.
+    pub(crate) fn send_digest(self: &Arc<Self>, to: NodeId, digest: Bytes) {
+        self.send_in(to, Lane::Control, digest);
     }
-}
 
-/// Returns the cluster's mode as encoded in a hello: 0 for unknown, 1 for production, 2 for
-/// development.
-pub fn mode_code(view: &View) -> u32 {
-    view.directory.cluster().map_or(0, |c| if c.development { 2 } else { 1 })
+    /// Sends a heartbeat on every link now, for an announcement that cannot wait a second.
+    pub fn send_heartbeats(&self) {
+        let table = self.table.lock();
+        let current = table.rows.iter().filter_map(|(node, peer)| {
+            Some((*node, Arc::clone(&peer.current()?.link), peer.answers(self.now())))
+        });
+        let links: Vec<_> = current.collect();
+        drop(table);
+        for (node, link, answers) in links {
+            self.send_heartbeat(node, &link, Bytes::new(), !answers);
+        }
+    }
+
+    fn send_in(self: &Arc<Self>, to: NodeId, lane: Lane, message: Bytes) {
+        let mut table = self.table.lock();
+        let Some(peer) = table.rows.get_mut(&to).filter(|peer| peer.address.is_some()) else {
+            return;
+        };
+        let Some(link) = peer.current().map(|open| Arc::clone(&open.link)) else {
+            peer.queue(lane, message);
+            return self.start_dialing(to, peer);
+        };
+        drop(table);
+        if lane == Lane::Control {
+            self.send_heartbeat(to, &link, message, false);
+        } else {
+            link.send_gossip(lane, message);
+        }
+    }
+
+    fn send_heartbeat(&self, to: NodeId, link: &Link, digest: Bytes, wants_answer: bool) {
+        if self.inbox().is_none() {
+            return link.keep_alive();
+        }
+        let heartbeat = Heartbeat {
+            time: self.clock.real_wall().0,
+            wants_answer,
+            is_receiver_evicted: self.dialer.views.load().directory.departed(to.0).is_some(),
+            digest,
+            ..Heartbeat::default()
+        };
+        link.send_heartbeat(heartbeat, || self.clock.running_time(), &self.own);
+    }
 }

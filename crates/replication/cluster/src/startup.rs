@@ -59,7 +59,7 @@ impl Cluster {
         let views = Arc::new(Views::new(view, Arc::clone(&platform)));
         crate::rosters::stored::restore(&store, &views, config.resync)?;
         let dialer = new_dialer(&config, &platform, tls.clone(), &views, &cluster_key);
-        let peers = Arc::new(new_peers(&config, &region, dialer, &link));
+        let peers = Arc::new(new_peers(&config, &region, dialer, &clock, &link));
         let (gossip, queues) = Gossip::new();
         let local_log = LocalLog::open(
             me,
@@ -153,16 +153,16 @@ fn new_peers(
     config: &NodeConfig,
     region: &RegionName,
     dialer: Dialer,
+    clock: &Arc<ClusterClock>,
     link: &Arc<LinkModel>,
 ) -> Peers {
     let identity = LocalNode {
         cluster: config.cluster.clone(),
         node: NodeId(config.node),
         region: region.clone(),
-        views: Arc::clone(&dialer.views),
-        eviction_reported: Arc::default(),
+        run: new_seed(dialer.platform.as_ref()),
     };
-    Peers::new(identity, dialer, Arc::clone(link))
+    Peers::new(identity, dialer, Arc::clone(clock), Arc::clone(link))
 }
 
 fn new_attestation(

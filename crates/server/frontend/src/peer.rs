@@ -1,23 +1,23 @@
 //! The peer API: node-to-node RPCs, each of which passes peer authorization first.
 
 mod forwarded;
+mod inbox;
 
 use std::{sync::Arc, time::Duration};
 
-use futures::{
-    StreamExt,
-    future::BoxFuture,
-    stream::{BoxStream, FuturesUnordered},
-};
+use futures::{future::BoxFuture, stream::BoxStream};
 use tidegate_api::Api;
 use tidegate_audit_log::pull;
 use tidegate_base::Timeout;
 use tidegate_cluster::{
     Cluster, health, peer_authz,
     peers::{
-        PEER_MESSAGE_MAX,
-        dial::{WRONG_CLUSTER_KEY, WRONG_PROTOCOL, check_key, claimed_cluster},
-        mode_code,
+        Inbox, PEER_MESSAGE_MAX,
+        dial::{
+            HTTP2_WINDOW_BYTES, KEEP_ALIVE, WRONG_CLUSTER_KEY, WRONG_PROTOCOL, check_cluster,
+            check_key, claimed_cluster,
+        },
+        rpc::LinkedPeer,
     },
     rosters,
     router::ProposeFailure,
@@ -32,36 +32,29 @@ use tidegate_net::{
     log_throttle::LogThrottle,
 };
 use tidegate_proto::peer::v1::{
-    AccountDigestsRequest, AccountDigestsResponse, Applied, Channel, ExchangeRostersRequest,
+    AccountDigestsRequest, AccountDigestsResponse, Applied, ExchangeRostersRequest,
     ExchangeRostersResponse, ForwardCallRequest, ForwardCallResponse, ForwardRequest,
-    ForwardResponse, GossipRequest, GossipResponse, GrantRequest, GrantResponse, GroupPosition,
-    IntroduceRequest, IntroduceResponse, PullAuditLogRequest, PullAuditLogResponse, RaftRequest,
-    RaftResponse, ReadClockRequest, ReadClockResponse, ReadFollowersRequest, ReadFollowersResponse,
+    ForwardResponse, GrantRequest, GrantResponse, GroupPosition,
+    IntroduceRequest, IntroduceResponse, LinkRequest, LinkResponse, PullAuditLogRequest, PullAuditLogResponse,
+    ReadFollowersRequest, ReadFollowersResponse,
     ReadIndexRequest, ReadIndexResponse, ReadVoterStatusRequest, ReadVoterStatusResponse,
     RecoverRequest, RecoverResponse, RejoinRequest, RejoinResponse, ReportStoreCounterRequest,
     ReportStoreCounterResponse, TransferLeaderRequest, TransferLeaderResponse,
     forward_response::Result as Forwarded,
-    gossip_request::Frame,
     peer_service_server::{PeerService, PeerServiceServer},
-    raft_response::Result as RaftResult,
 };
 use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::Reason;
 use tokio::sync::watch;
 use tonic::{
-    Request, Response, Status, Streaming, metadata::MetadataMap,
+    Request, Response, Status, Streaming,
     service::interceptor::InterceptedService, transport::Server,
 };
 
-use self::forwarded::ForwardedRequests;
+use self::{forwarded::ForwardedRequests, inbox::LinkInbox};
 
 /// How long a forwarded command may wait here.
 const PROPOSAL_TIMEOUT_MAX: Timeout = Timeout::from_secs(30);
-/// How long a peer has to respond to a keep-alive ping.
-const KEEPALIVE_TIMEOUT: Timeout = Timeout::from_secs(2);
-
-/// Raft messages of one peer that are processed concurrently. Beyond that its stream waits.
-const RAFT_CONCURRENCY_MAX: usize = 1_024;
 
 type Reply<T> = Result<T, Status>;
 type Responses<T> = BoxStream<'static, Result<T, Status>>;
@@ -76,19 +69,21 @@ pub fn serve(
         let (cluster, forwarded) =
             (Arc::clone(&api.cluster), ForwardedRequests::new(Arc::clone(&api)));
         let same_cluster = same_cluster(Arc::clone(&cluster));
-        let handler = PeerHandler { api, cluster, forwarded };
+        let handler = PeerHandler { api, cluster: Arc::clone(&cluster), forwarded };
         let service = PeerServiceServer::new(Guarded(Arc::new(handler)))
             .max_decoding_message_size(PEER_MESSAGE_MAX)
             .max_encoding_message_size(PEER_MESSAGE_MAX);
+        let inbox: Arc<dyn Inbox> =
+            Arc::new(LinkInbox { cluster: Arc::clone(&cluster), service: service.clone() });
+        cluster.peers().serve(&inbox);
         let stopped = async move {
             let _ = stop.wait_for(|stop| *stop).await;
         };
         let result = Server::builder()
-            // These pings only free resources. The peer detects a broken connection with its own.
-            .http2_keepalive_interval(Some(Duration::from_secs(10)))
-            .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT.get()))
-            .initial_stream_window_size(1 << 20)
-            .initial_connection_window_size(4 << 20)
+            .http2_keepalive_interval(Some(KEEP_ALIVE.get()))
+            .http2_keepalive_timeout(Some(KEEP_ALIVE.get()))
+            .initial_stream_window_size(HTTP2_WINDOW_BYTES)
+            .initial_connection_window_size(HTTP2_WINDOW_BYTES)
             .add_service(InterceptedService::new(service, same_cluster))
             .serve_with_incoming_shutdown(incoming, stopped)
             .await;
@@ -105,9 +100,9 @@ fn same_cluster(
 ) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone + Send + Sync {
     let throttle = Arc::new(LogThrottle::default());
     move |request| {
-        let checked = claimed_cluster(request.metadata())
-            .check(cluster.peers())
-            .and_then(|()| check_key(cluster.peers(), request.metadata()));
+        let view = cluster.views.load();
+        let checked = check_cluster(&view, claimed_cluster(request.metadata()))
+            .and_then(|()| check_key(&view, cluster.cluster_key(), request.metadata()));
         let Err(error) = checked else { return Ok(request) };
         if throttle.is_due() {
             let peer = request.extensions().get::<PeerIdentity>().map(|peer| peer.address);
@@ -135,17 +130,11 @@ fn same_cluster(
     }
 }
 
-async fn handle_raft(cluster: Arc<Cluster>, from: NodeId, request: RaftRequest) -> RaftResponse {
-    let number = request.number;
-    let result = peer_authz::deliver_raft(&cluster, from, request).await;
-    let result = Some(result.map_or_else(RaftResult::Rejection, RaftResult::Body));
-    RaftResponse { number, result }
-}
-
 /// A request that peer authorization has admitted.
 struct Call<T> {
     peer: NodeId,
-    metadata: MetadataMap,
+    /// True if it has arrived on a link, and not on a connection of its own.
+    is_linked: bool,
     message: T,
 }
 
@@ -165,8 +154,7 @@ struct Guarded(Arc<PeerHandler>);
 macro_rules! guarded {
     ($($method:ident($request:ty) -> $response:ty;)*) => {
         impl PeerService for Guarded {
-            type GossipStream = Responses<GossipResponse>;
-            type RaftStream = Responses<RaftResponse>;
+            type LinkStream = Responses<LinkResponse>;
 
             $(fn $method<'s, 'f>(
                 &'s self,
@@ -184,8 +172,9 @@ macro_rules! guarded {
                 ) -> BoxFuture<'static, Result<Response<$response>, Status>> {
                     Box::pin(async move {
                         let peer = peer_authz::admit(&handler.cluster, &request)?;
-                        let (metadata, _, message) = request.into_parts();
-                        handler.$method(Call { peer, metadata, message }).await.map(Response::new)
+                        let is_linked = request.extensions().get::<LinkedPeer>().is_some();
+                        let message = request.into_inner();
+                        handler.$method(Call { peer, is_linked, message }).await.map(Response::new)
                     })
                 }
                 call(Arc::clone(&self.0), request)
@@ -195,11 +184,9 @@ macro_rules! guarded {
 }
 
 guarded! {
-    gossip(Streaming<GossipRequest>) -> Responses<GossipResponse>;
-    raft(Streaming<RaftRequest>) -> Responses<RaftResponse>;
+    link(Streaming<LinkRequest>) -> Responses<LinkResponse>;
     forward(ForwardRequest) -> ForwardResponse;
     read_index(ReadIndexRequest) -> ReadIndexResponse;
-    read_clock(ReadClockRequest) -> ReadClockResponse;
     read_voter_status(ReadVoterStatusRequest) -> ReadVoterStatusResponse;
     read_followers(ReadFollowersRequest) -> ReadFollowersResponse;
     transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
@@ -216,87 +203,11 @@ guarded! {
 
 #[expect(clippy::unused_async, reason = "the methods of a service are all asynchronous")]
 impl PeerHandler {
-    async fn gossip(
-        &self,
-        call: Call<Streaming<GossipRequest>>,
-    ) -> Reply<Responses<GossipResponse>> {
-        let claimed = claimed_cluster(&call.metadata);
-        let cluster = Arc::clone(&self.cluster);
-        let (from, mut frames) = (call.peer, call.message);
-        let Some(GossipRequest { frame: Some(Frame::Hello(hello)) }) = frames.message().await?
-        else {
-            return Err(Status::invalid_argument("the first frame of a stream must be a hello"));
-        };
-        if hello.cluster != cluster.config.cluster {
-            return Err(Status::failed_precondition(format!(
-                "this is cluster `{}`, not `{}`",
-                cluster.config.cluster, hello.cluster
-            )));
+    async fn link(&self, call: Call<Streaming<LinkRequest>>) -> Reply<Responses<LinkResponse>> {
+        if call.is_linked {
+            return Err(Status::invalid_argument("a link cannot carry another link"));
         }
-        if hello.node != from.0 {
-            return Err(Status::permission_denied(format!(
-                "the certificate does not belong to n{}",
-                hello.node
-            )));
-        }
-        let local_mode = mode_code(&cluster.views.load());
-        if local_mode != 0 && hello.development != 0 && local_mode != hello.development {
-            return Err(Status::failed_precondition(
-                "only one of the two nodes is in development mode",
-            ));
-        }
-        let is_urgent = hello.channel() == Channel::Urgent;
-        let responses = async_stream::try_stream! {
-            let mut is_first = true;
-            while let Some(frame) = frames.message().await? {
-                let Some(Frame::Message(message)) = frame.frame else { continue };
-                claimed.check(cluster.peers())?;
-                if core::mem::take(&mut is_first) {
-                    cluster.peers().note_returned(from);
-                }
-                // Node-local records take priority over Raft group records.
-                match peer_authz::gossip::admit(&cluster, from, message)? {
-                    Some(input) if is_urgent && input.is_urgent() => {
-                        cluster.gossip().send_urgent(input).await;
-                    }
-                    Some(input) if is_urgent => cluster.gossip().try_send(input),
-                    Some(input) => cluster.gossip().send(input).await,
-                    None => {}
-                }
-            }
-            // Sets the item type of a stream that never yields.
-            if false { yield GossipResponse {}; }
-        };
-        Ok(Box::pin(responses))
-    }
-
-    async fn raft(&self, call: Call<Streaming<RaftRequest>>) -> Reply<Responses<RaftResponse>> {
-        let cluster = Arc::clone(&self.cluster);
-        let claimed = claimed_cluster(&call.metadata);
-        let (from, mut requests) = (call.peer, call.message);
-        let responses = async_stream::try_stream! {
-            // Concurrently, so that one group's fsync does not delay another group.
-            let mut in_flight = FuturesUnordered::new();
-            loop {
-                let has_capacity = in_flight.len() < RAFT_CONCURRENCY_MAX;
-                let next = tokio::select! {
-                    biased;
-                    Some(response) = in_flight.next(), if !in_flight.is_empty() => Ok(response),
-                    request = requests.message(), if has_capacity => Err(request),
-                };
-                match next {
-                    Ok(response) => yield response,
-                    Err(request) => match request? {
-                        Some(request) => {
-                            claimed.check(cluster.peers())?;
-                            in_flight.push(handle_raft(Arc::clone(&cluster), from, request));
-                        }
-                        None => break,
-                    },
-                }
-            }
-        };
-        Ok(Box::pin(responses))
+        self.cluster.peers().accept(call.peer, call.message).await
     }
 
     async fn forward(&self, call: Call<ForwardRequest>) -> Reply<ForwardResponse> {
@@ -327,10 +238,6 @@ impl PeerHandler {
             })
             .collect();
         Ok(ReadIndexResponse { positions })
-    }
-
-    async fn read_clock(&self, _: Call<ReadClockRequest>) -> Reply<ReadClockResponse> {
-        Ok(ReadClockResponse { time: self.cluster.platform.real_wall().0 })
     }
 
     async fn read_voter_status(

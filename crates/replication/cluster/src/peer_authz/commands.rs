@@ -11,7 +11,7 @@ use tidegate_model::{
 use tidegate_replica::{GroupId, NodeId};
 use tonic::Status;
 
-use super::{check_is_self, is_reachable, is_voter, rate_limit, require};
+use super::{check_is_self, is_voter, rate_limit, require};
 use crate::{
     cluster::{Cluster, ClusterHandle},
     sealing::is_standby_proof,
@@ -91,7 +91,13 @@ pub(super) fn check_forwarded_command(
 fn is_agreed_recovery(cluster: &Cluster, peer: NodeId, command: &RecoverGroups) -> bool {
     cluster.recoveries.has_closed(&cluster.views.load(), command)
         && (command.voters.contains(&peer.0)
-            || !command.lost.iter().any(|node| is_reachable(cluster, NodeId(*node))))
+            || command.lost.iter().all(|node| is_lost(cluster, NodeId(*node))))
+}
+
+/// Returns true if a node is not alive, and has had time to answer if this one is asking it.
+fn is_lost(cluster: &Cluster, node: NodeId) -> bool {
+    let contact = cluster.peers.contact(node);
+    if contact.is_linked { contact.is_silent() } else { !contact.is_alive() }
 }
 
 /// Returns the group whose voters may send this command to the group `to`: the completion of its

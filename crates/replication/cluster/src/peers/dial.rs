@@ -16,9 +16,8 @@ use std::{
 use futures::{FutureExt as _, StreamExt as _, future::select_ok, stream::FuturesUnordered};
 use http::Uri;
 use hyper_util::rt::TokioIo;
-use tidegate_authn::CLUSTER_KEYS_MAX;
+use tidegate_authn::{CLUSTER_KEYS_MAX, ClusterKey};
 use tidegate_base::Timeout;
-use tidegate_model::DirectoryState;
 use tidegate_net::{
     platform::{BoxFuture, BoxedIo, Platform},
     tls::NodeTls,
@@ -32,7 +31,6 @@ use tonic::{
 };
 use tower::service_fn;
 
-use super::Peers;
 use crate::views::Views;
 
 /// Timeout of one connection attempt: more than three times the longest round trip on Earth.
@@ -43,11 +41,12 @@ const ATTEMPT_INTERVAL: Duration = Duration::from_millis(500);
 /// The head start of the address in the directory over a different one in the configuration.
 const FALLBACK_DELAY: Duration = Duration::from_millis(250);
 /// Timeout for establishing a connection, across all attempts.
-const CONNECT_TIMEOUT: Timeout = Timeout::from_secs(6);
-/// Timeout of a keep-alive ping.
-const KEEP_ALIVE_TIMEOUT: Timeout = Timeout::from_secs(1);
-/// The silence after which a connection is pinged. One that is used every second needs no pings.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(1_100);
+pub(super) const CONNECT_TIMEOUT: Timeout = Timeout::from_secs(6);
+/// The interval and timeout of HTTP/2's pings on a silent connection. They only free its resources,
+/// because a link detects the silence sooner.
+pub const KEEP_ALIVE: Timeout = Timeout::from_secs(10);
+/// The size of HTTP/2's flow control windows. A link's own window is smaller.
+pub const HTTP2_WINDOW_BYTES: u32 = 4 << 20;
 
 /// Connection factory for peers.
 #[derive(Clone, Debug)]
@@ -68,35 +67,24 @@ const AGENT_PREFIX: &str = "tidegate-cluster/";
 const KEY_PREFIX: &str = "key/";
 /// The version of the peer protocol. It is part of the key check because all builds compare that,
 /// so builds with different protocols reject each other in both directions.
-const PROTOCOL: &str = "v3-";
-/// Replaces [`PROTOCOL`] while [`is_exclusive`], so that versions 0.1 and 0.2 reject the caller.
-const EXCLUSIVE_PROTOCOL: &str = "v3x-";
-/// A word in the user agent that versions 0.1 and 0.2 do not send.
-const BUILD_MARK: &str = "since/0.3";
+const PROTOCOL: &str = "v4-";
 /// The start of the error message for a caller whose build cannot work with this one.
 pub const WRONG_PROTOCOL: &str = "incompatible peer protocol";
 /// The start of the error message for a caller with incompatible cluster keys.
 pub const WRONG_CLUSTER_KEY: &str = "cluster key mismatch";
 
-/// Returns true if this build must not talk to older ones, because a peer may be of version 0.1.
-/// Its requests look like those of 0.2. From apply version 2, it takes itself out of service.
-fn is_exclusive(directory: &DirectoryState) -> bool {
-    directory.version() == 1 && directory.nodes().any(|node| node.apply_version_max == 1)
-}
-
 /// Returns the key check in a request, or an error if the caller speaks another protocol version.
-fn key_check_of(metadata: &MetadataMap, is_exclusive: bool) -> Result<Option<&str>, Status> {
+fn key_check_of(metadata: &MetadataMap) -> Result<Option<&str>, Status> {
     let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
-    let words = || agent.unwrap_or_default().split(' ');
-    let Some(token) = words().find_map(|word| word.strip_prefix(KEY_PREFIX)) else {
+    let mut words = agent.unwrap_or_default().split(' ');
+    let Some(token) = words.find_map(|word| word.strip_prefix(KEY_PREFIX)) else {
         return Ok(None);
     };
-    let incompatible = |advice| Status::failed_precondition(format!("{WRONG_PROTOCOL}: {advice}"));
-    if is_exclusive && !words().any(|word| word == BUILD_MARK) {
-        return Err(incompatible("to upgrade from 0.1, stop all nodes and start the new build"));
-    }
-    let check = token.strip_prefix(PROTOCOL).or_else(|| token.strip_prefix(EXCLUSIVE_PROTOCOL));
-    check.map(Some).ok_or_else(|| incompatible("run the same build on both nodes"))
+    token.strip_prefix(PROTOCOL).map(Some).ok_or_else(|| {
+        Status::failed_precondition(format!(
+            "{WRONG_PROTOCOL}: the two nodes run different releases; see docs/guides/upgrade.md"
+        ))
+    })
 }
 
 /// Returns why two nodes cannot open each other's tokens, if so. Each needs the other's active key.
@@ -111,16 +99,14 @@ fn key_mismatch(caller: &[u32], receiver: &[u32]) -> Option<String> {
 
 /// Rejects a caller with a different protocol version or incompatible cluster keys. This detects
 /// misconfiguration; peers are authenticated by their certificates.
-pub fn check_key(peers: &Peers, metadata: &MetadataMap) -> Result<(), Status> {
-    let view = peers.dialer.views.load();
-    let Some(theirs) = key_check_of(metadata, is_exclusive(&view.directory))? else {
-        return Ok(());
-    };
+pub fn check_key(view: &View, key: &ClusterKey, metadata: &MetadataMap) -> Result<(), Status> {
+    let Some(theirs) = key_check_of(metadata)? else { return Ok(()) };
     let theirs = theirs.splitn(CLUSTER_KEYS_MAX, '.').map(|id| u32::from_str_radix(id, 16));
     let theirs: Vec<u32> = theirs
         .collect::<Result<_, _>>()
         .map_err(|_| Status::failed_precondition("malformed cluster key ids"))?;
-    let Some(reason) = key_mismatch(&theirs, &peers.dialer.key_ids) else { return Ok(()) };
+    let ours: Vec<u32> = key.ids().collect();
+    let Some(reason) = key_mismatch(&theirs, &ours) else { return Ok(()) };
     // Before bootstrap, neither key is authoritative.
     let has_cluster = view.directory.cluster().is_some();
     Err(Status::failed_precondition(if has_cluster {
@@ -130,36 +116,27 @@ pub fn check_key(peers: &Peers, metadata: &MetadataMap) -> Result<(), Status> {
     }))
 }
 
-/// The cluster id that a caller claims. A new node has none yet.
-#[derive(Clone, Debug)]
-pub struct ClaimedCluster(Option<String>);
-
-/// Returns the cluster id that a peer request claims.
-pub fn claimed_cluster(metadata: &MetadataMap) -> ClaimedCluster {
+/// Returns the cluster id that a peer request claims. It is empty for a new node.
+pub fn claimed_cluster(metadata: &MetadataMap) -> &str {
     let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
-    let id = agent.and_then(|agent| agent.strip_prefix(AGENT_PREFIX)?.split(' ').next());
-    ClaimedCluster(id.filter(|id| !id.is_empty()).map(ToOwned::to_owned))
+    agent.and_then(|agent| agent.strip_prefix(AGENT_PREFIX)?.split(' ').next()).unwrap_or_default()
 }
 
-impl ClaimedCluster {
-    /// Rejects a caller from another cluster. Streams repeat this for each message, because this
-    /// node may learn its own cluster id later.
-    pub fn check(&self, peers: &Peers) -> Result<(), Status> {
-        let view = peers.dialer.views.load();
-        let (theirs, ours) = (self.0.as_deref(), view.directory.cluster().map(|c| c.id.as_str()));
-        if theirs.is_some() && ours.is_some() && theirs != ours {
-            return Err(Status::failed_precondition("this node belongs to another cluster"));
-        }
-        Ok(())
+/// Rejects a peer that claims the id of another cluster. Links repeat this for each packet, because
+/// this node may learn its own cluster id later.
+pub fn check_cluster(view: &View, claimed: &str) -> Result<(), Status> {
+    let ours = view.cluster_id();
+    if !claimed.is_empty() && !ours.is_empty() && claimed != ours {
+        return Err(Status::failed_precondition("this node belongs to another cluster"));
     }
+    Ok(())
 }
 
 /// Returns the user agent of this node's requests.
 fn user_agent(view: &View, key_ids: &[u32]) -> String {
     let id = view.cluster_id();
-    let protocol = if is_exclusive(&view.directory) { EXCLUSIVE_PROTOCOL } else { PROTOCOL };
     let keys: Vec<String> = key_ids.iter().map(|key| format!("{key:08x}")).collect();
-    format!("{AGENT_PREFIX}{id} {KEY_PREFIX}{protocol}{} {BUILD_MARK}", keys.join("."))
+    format!("{AGENT_PREFIX}{id} {KEY_PREFIX}{PROTOCOL}{}", keys.join("."))
 }
 
 impl Dialer {
@@ -253,11 +230,11 @@ impl Dialer {
         let endpoint = Endpoint::from_static("http://peer").user_agent(agent)?;
         let endpoint = endpoint
             .connect_timeout(CONNECT_TIMEOUT.get())
-            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT.get())
+            .http2_keep_alive_interval(KEEP_ALIVE.get())
+            .keep_alive_timeout(KEEP_ALIVE.get())
             .keep_alive_while_idle(true)
-            .initial_stream_window_size(1 << 20)
-            .initial_connection_window_size(4 << 20);
+            .initial_stream_window_size(HTTP2_WINDOW_BYTES)
+            .initial_connection_window_size(HTTP2_WINDOW_BYTES);
         // Boxed because this future is embedded in every peer request.
         Box::pin(async move { endpoint.connect_with_connector(connector).await }).await
     }
@@ -265,56 +242,7 @@ impl Dialer {
 
 #[cfg(test)]
 mod tests {
-    use prost::Message;
-    use tidegate_model::{
-        Key,
-        record::{ApplyVersion, Node},
-    };
-    use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
-
     use super::*;
-
-    fn put(view: &mut View, key: &Key, value: &impl Message) {
-        let origin = Origin::Group { group: GroupId::DIRECTORY, generation: 0 };
-        let record = Record {
-            key: key.encode(),
-            value: Some(value.encode_to_vec().into()),
-            stamp: Stamp { epoch: 0, revision: 1 },
-            dot: Dot { origin, sequence: 1 },
-        };
-        view.directory.apply_record(&record).unwrap();
-    }
-
-    /// Returns the view of a cluster at `version`, whose only node has `announced` a version.
-    fn view_at(version: u32, announced: u32) -> View {
-        let mut view = View::default();
-        put(&mut view, &Key::ApplyVersion(0), &ApplyVersion { version });
-        let node = Node { id: 1, apply_version_max: announced, ..Node::default() };
-        put(&mut view, &Key::Node(1), &node);
-        view
-    }
-
-    fn accepts(receiver: &View, agent: &str) -> bool {
-        let mut metadata = MetadataMap::new();
-        metadata.insert("user-agent", agent.parse().unwrap());
-        key_check_of(&metadata, is_exclusive(&receiver.directory)).is_ok()
-    }
-
-    #[test]
-    fn older_builds_are_refused_in_both_directions_while_one_may_be_of_version_0_1() {
-        let older_agent = "tidegate-cluster/id key/v3-000000ff tonic/0";
-        for (version, announced, is_refused) in
-            [(1, 1, true), (1, 0, false), (1, 2, false), (2, 1, false), (2, 2, false)]
-        {
-            let view = view_at(version, announced);
-            let own_agent = user_agent(&view, &[0xff]);
-            assert_eq!(accepts(&view, older_agent), !is_refused, "{version} {announced}");
-            // Older builds accept only this protocol.
-            assert_eq!(own_agent.contains(" key/v3-000000ff "), !is_refused, "{own_agent}");
-            assert!(accepts(&view_at(1, 1), &own_agent), "{own_agent}");
-            assert!(accepts(&view_at(3, 3), &own_agent), "{own_agent}");
-        }
-    }
 
     #[test]
     fn accepts_only_adjacent_rotation_steps() {
@@ -332,11 +260,11 @@ mod tests {
             let mut metadata = MetadataMap::new();
             metadata
                 .insert("user-agent", format!("{AGENT_PREFIX}id {key} tonic/0").parse().unwrap());
-            let found = key_check_of(&metadata, false).map_err(|status| status.code());
+            let found = key_check_of(&metadata).map_err(|status| status.code());
             found.map(|found| found.map(str::to_owned))
         };
         assert_eq!(check(&format!("{KEY_PREFIX}{PROTOCOL}00ff")), Ok(Some("00ff".to_owned())));
         assert_eq!(check("key/00ff"), Err(tonic::Code::FailedPrecondition));
-        assert_eq!(check("key/v99-00ff"), Err(tonic::Code::FailedPrecondition));
+        assert_eq!(check("key/v3-00ff"), Err(tonic::Code::FailedPrecondition));
     }
 }
