@@ -197,7 +197,7 @@ pub(crate) const RELEASE: &[Step] = &[
         name: "replica-cost",
         // Only the nodes are measured, so the driver does not need an optimized build.
         script: "use_release; cargo build --quiet --workspace --bin bench
-                 $TARGET/debug/bench nodes --binary $TIDEGATE --nodes 5,35 --check",
+                 $TARGET/debug/bench nodes --binary $TIDEGATE --nodes 5,35,200 --check",
         requires: &[Requirement { description: "ss from iproute2", probe: "hash ss" }],
     },
     Step {

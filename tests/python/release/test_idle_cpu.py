@@ -45,5 +45,5 @@ def test_an_idle_cluster_uses_little_cpu(tidegate, tmp_path):
     cores = {}
     for groups in (4, 64):
         cores[groups] = idle_cores(tidegate, tmp_path / str(groups), groups)
-        print(f"{groups} Raft groups: {cores[groups]:.0%} of a core")
-    assert cores[4] < 0.4
+        print(f"{groups} Raft groups: {cores[groups]:.1%} of a core")
+    assert cores[4] < 0.1

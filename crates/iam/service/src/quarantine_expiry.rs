@@ -16,7 +16,7 @@ pub fn describe_end(quarantine: &Quarantine) -> String {
 ///
 /// Returns `None` if its end gives nobody access, because it does not expire, its key is deleted or
 /// one of the `active` quarantines has the same target for longer.
-fn warning_start<'a>(
+pub fn warning_start<'a>(
     quarantine: &Quarantine,
     active: impl IntoIterator<Item = &'a Quarantine>,
 ) -> Option<UnixMillis> {

@@ -6,7 +6,10 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -17,7 +20,9 @@ use tokio::sync::{Notify, watch};
 use super::{PemFile, TlsError};
 
 /// The interval at which files are read.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval while files differ from those in use. A change is loaded once two reads agree.
+const SETTLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The purpose of a watched file.
 #[derive(Clone, Copy, Debug)]
@@ -164,6 +169,8 @@ pub struct Reloader {
     sets: Mutex<Vec<FileSet>>,
     /// A copy, so that readers never wait for a file system.
     status: Mutex<ReloadStatus>,
+    /// True if the last check found files that differ from those in use.
+    has_pending: AtomicBool,
     requested: Notify,
 }
 
@@ -217,7 +224,9 @@ impl Reloader {
 
     /// Waits for the poll interval or a request, and then loads the files that have changed.
     pub async fn next_check(self: &Arc<Self>) {
-        let trigger = match tokio::time::timeout(POLL_INTERVAL, self.requested.notified()).await {
+        let has_pending = self.has_pending.load(Ordering::Relaxed);
+        let interval = if has_pending { SETTLE_INTERVAL } else { POLL_INTERVAL };
+        let trigger = match tokio::time::timeout(interval, self.requested.notified()).await {
             Ok(()) => Trigger::Request,
             Err(_elapsed) => Trigger::Timer,
         };
@@ -231,11 +240,14 @@ impl Reloader {
 
     pub(super) fn check(&self, trigger: Trigger) {
         let mut status = ReloadStatus::default();
+        let mut has_pending = false;
         for set in &mut *self.sets.lock() {
             set.check(trigger);
+            has_pending |= set.previous.as_ref() != Ok(&set.loaded);
             status.expirations.extend(&set.status.expirations);
             status.errors.extend_from_slice(&set.status.errors);
         }
+        self.has_pending.store(has_pending, Ordering::Relaxed);
         status.errors.dedup();
         if trigger == Trigger::Request {
             tracing::info!(failed = status.errors.len(), "checked TLS files on request");

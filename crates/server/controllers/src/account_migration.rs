@@ -25,13 +25,11 @@ use tidegate_store::{NodeStore, StoreError};
 use crate::{
     bootstrap::system_envelope,
     error::ControllerError,
-    runner::{Controller, Requeue},
+    runner::{Controller, RECHECK_INTERVAL, Requeue},
 };
 
-/// The longest wait for a view change.
+/// The longest wait for a view change during a migration.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The minimum delay between passes.
-const DEBOUNCE: Duration = Duration::from_millis(20);
 /// How often a recovered directory's leader compares all placements with the Raft groups.
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of one step.
@@ -56,6 +54,8 @@ pub(crate) struct AccountMigration {
 
 impl Controller for AccountMigration {
     const NAME: &'static str = "account_migration";
+    const VOTERS_ONLY: bool = true;
+    const DEBOUNCE: Duration = Duration::from_millis(20);
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let mut migrator = Migrator { cluster, completed_at: &mut self.completed_at };
@@ -67,7 +67,14 @@ impl Controller for AccountMigration {
         }
         migrator.start_requested().await;
         migrator.advance_all().await;
-        Ok(Requeue::OnViewChange { max_wait: POLL_INTERVAL, debounce: DEBOUNCE })
+        let delay = if cluster.views.load().directory.migrations().next().is_some() {
+            POLL_INTERVAL
+        } else if is_recovered && cluster.leads(GroupId::DIRECTORY) {
+            self.next_scan.saturating_sub(cluster.platform.monotonic())
+        } else {
+            RECHECK_INTERVAL
+        };
+        Ok(Requeue::on_view(Some(delay)))
     }
 }
 

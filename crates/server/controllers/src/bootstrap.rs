@@ -5,7 +5,7 @@ mod closing;
 use std::{collections::BTreeSet, fs, time::Duration};
 
 use futures::{StreamExt, stream::FuturesUnordered};
-use tidegate_base::{AccountId, Timeout, text::trim_credential};
+use tidegate_base::{AccountId, Timeout, UnixMillis, text::trim_credential};
 use tidegate_cluster::{
     Cluster,
     config::{BootstrapConfig, NodeConfig},
@@ -16,15 +16,16 @@ use tidegate_model::{
     record::{AccessKey, AccountPlacement, Cluster as ClusterRecord, Node, Placement},
     version::APPLY_VERSION,
 };
-use tidegate_replica::GroupId;
+use tidegate_replica::{Clock, GroupId};
+use tidegate_service::View;
 
 use crate::{
     error::ControllerError,
-    runner::{Controller, Requeue},
+    runner::{Controller, RECHECK_INTERVAL, Requeue, delay_until},
     upgrade,
 };
 
-/// The longest wait for a view change.
+/// The longest wait for a view change while there is work.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often to look for new work while a proposal is in flight.
 const RESCAN_INTERVAL: Duration = Duration::from_millis(200);
@@ -38,17 +39,54 @@ pub fn system_envelope(account: u64, command: impl Into<Command>) -> Envelope {
 }
 
 /// Creates the cluster, and completes the creation and closure of accounts.
-pub(crate) struct Bootstrap;
+#[derive(Default)]
+pub(crate) struct Bootstrap {
+    /// The directory's position at the last scan. Most views leave it unchanged.
+    scanned: Option<Clock>,
+    /// The [`next_work`] at that position.
+    due: Option<UnixMillis>,
+}
 
 impl Controller for Bootstrap {
     const NAME: &'static str = "bootstrap";
+    const VOTERS_ONLY: bool = true;
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
-        if cluster.leads(GroupId::DIRECTORY) {
-            step(cluster).await;
+        if !cluster.leads(GroupId::DIRECTORY) {
+            self.scanned = None;
+            return Ok(Requeue::on_view(Some(RECHECK_INTERVAL)));
         }
-        Ok(Requeue::OnViewChange { max_wait: POLL_INTERVAL, debounce: Duration::ZERO })
+        self.scan(&cluster.views.load());
+        if self.due.is_some_and(|due| due <= cluster.platform.wall()) {
+            step(cluster).await;
+            return Ok(Requeue::on_view(Some(POLL_INTERVAL)));
+        }
+        Ok(Requeue::on_view(Some(delay_until(cluster, self.due))))
     }
+}
+
+impl Bootstrap {
+    fn scan(&mut self, view: &View) {
+        let position = Some(view.positions_of(&[GroupId::DIRECTORY]));
+        if self.scanned != position {
+            self.scanned = position;
+            self.due = next_work(view);
+        }
+    }
+}
+
+/// Returns true if an account is being created or closed.
+fn is_pending(account: &AccountPlacement) -> bool {
+    !account.active || account.closing
+}
+
+/// Returns the earliest time at which [`step`] has something to do.
+fn next_work(view: &View) -> Option<UnixMillis> {
+    if !view.directory.accounts().any(|account| account.active) {
+        return Some(UnixMillis(0));
+    }
+    let pending = view.directory.accounts().filter(|account| is_pending(account));
+    pending.map(|account| UnixMillis(account.reopenable_until)).min()
 }
 
 async fn step(cluster: &Cluster) {
@@ -97,7 +135,7 @@ async fn complete_pending(cluster: &Cluster) {
     loop {
         let now = cluster.platform.wall().0;
         for account in cluster.views.load().directory.accounts() {
-            if (!account.active || account.closing)
+            if is_pending(account)
                 && account.reopenable_until <= now
                 && !busy_groups.contains(&account.group)
                 && attempted.insert((account.account, account.closing))

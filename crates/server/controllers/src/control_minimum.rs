@@ -10,16 +10,12 @@ use tidegate_replica::GroupId;
 use crate::{
     bootstrap::system_envelope,
     error::ControllerError,
-    runner::{Controller, Requeue},
+    runner::{Controller, RECHECK_INTERVAL, Requeue},
 };
 
-/// The longest wait for a view change.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How often accounts are scanned while the minimum is unchanged. This finds those that were being
-/// created or migrated, and those of Raft groups that this node has begun to lead.
+/// The shortest delay between scans while the minimum is unchanged. They find the accounts that
+/// were being created or migrated, and those of Raft groups that this node has begun to lead.
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
-/// The minimum delay between passes.
-const DEBOUNCE: Duration = Duration::from_millis(50);
 /// The timeout of one copy.
 const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// Maximum number of concurrent copies.
@@ -30,24 +26,32 @@ const BATCH_SIZE: usize = 64;
 pub(crate) struct ControlMinimumCopy {
     /// The version of the minimum at the last complete scan.
     version: u64,
-    /// The monotonic time of the next scan.
+    /// The earliest monotonic time of the next scan.
     next_scan: Duration,
 }
 
 impl Controller for ControlMinimumCopy {
     const NAME: &'static str = "control_minimum";
+    const VOTERS_ONLY: bool = true;
+    const DEBOUNCE: Duration = Duration::from_millis(50);
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let now = cluster.platform.monotonic();
         let version = cluster.views.load().directory.control_minimum().version;
-        if version != 0 && (version != self.version || now >= self.next_scan) {
-            for batch in copies(cluster).chunks(BATCH_SIZE) {
-                let proposals = batch.iter().map(|(group, copy)| propose(cluster, *group, copy));
-                futures::future::join_all(proposals).await;
-            }
-            (self.version, self.next_scan) = (version, now + SCAN_INTERVAL);
+        if version == 0 {
+            return Ok(Requeue::on_view(None));
         }
-        Ok(Requeue::OnViewChange { max_wait: POLL_INTERVAL, debounce: DEBOUNCE })
+        if version == self.version && now < self.next_scan {
+            return Ok(Requeue::on_view(Some(self.next_scan.saturating_sub(now))));
+        }
+        let copies = copies(cluster);
+        for batch in copies.chunks(BATCH_SIZE) {
+            let proposals = batch.iter().map(|(group, copy)| propose(cluster, *group, copy));
+            futures::future::join_all(proposals).await;
+        }
+        self.version = version;
+        self.next_scan = now + SCAN_INTERVAL;
+        Ok(Requeue::on_view(Some(if copies.is_empty() { RECHECK_INTERVAL } else { SCAN_INTERVAL })))
     }
 }
 

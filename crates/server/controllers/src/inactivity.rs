@@ -64,6 +64,8 @@ fn gauge_value(count: usize) -> i64 {
 
 impl Controller for Inactivity {
     const NAME: &'static str = "inactivity";
+    const VOTERS_ONLY: bool = true;
+    const DEBOUNCE: Duration = DEVELOPMENT_ROUND_INTERVAL;
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         // Read the time first: the view must include everything that was known by then.
@@ -82,10 +84,14 @@ impl Controller for Inactivity {
         let (warned, blocked) = core::mem::take(&mut self.totals);
         cluster.metrics.inactivity_warned.set(gauge_value(warned));
         cluster.metrics.inactivity_blocked.set(gauge_value(blocked));
+        let has_work = coverage.is_some() || self.idle.values().any(|(_, due)| *due < u64::MAX);
         let missing = coverage.map_or(0, |coverage| coverage.missing_nodes.len());
         cluster.metrics.inactivity_missing_nodes.set(gauge_value(missing));
-        let is_fast = view.directory.cluster().is_none_or(|cluster| cluster.development);
-        Ok(Requeue::After(if is_fast { DEVELOPMENT_ROUND_INTERVAL } else { ROUND_INTERVAL }))
+        if view.directory.cluster().is_some_and(|cluster| !cluster.development) {
+            return Ok(Requeue::After(ROUND_INTERVAL));
+        }
+        let delay = if has_work { DEVELOPMENT_ROUND_INTERVAL } else { ROUND_INTERVAL };
+        Ok(Requeue::on_view(Some(delay)))
     }
 }
 

@@ -33,8 +33,7 @@ impl Controller for KeyRegistration {
             return Ok(Requeue::Done);
         }
         if view.directory.nodes().all(|node| node.id != cluster.me.0) {
-            let (at_most, debounce) = (PROPOSE_INTERVAL, Duration::ZERO);
-            return Ok(Requeue::OnViewChange { max_wait: at_most, debounce });
+            return Ok(Requeue::on_view(None));
         }
         // The proposal may take effect before its response arrives.
         tokio::select! {
@@ -50,8 +49,12 @@ async fn propose_and_wait(cluster: &Cluster) {
     let public = Bytes::copy_from_slice(&cluster.attestation().key().public());
     let envelope =
         system_envelope(0, Command::AddSigningKey(AddSigningKey { node: cluster.me.0, public }));
-    if let Err(error) = cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT.get()).await {
-        tracing::debug!(%error, "failed to register signing key; will retry");
+    match cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT.get()).await {
+        // Otherwise a node that lags would repeat it, and every entry goes to every node.
+        Ok((index, _)) => {
+            cluster.wait_for_entry(GroupId::DIRECTORY, index, STEP_TIMEOUT.get()).await;
+        }
+        Err(error) => tracing::debug!(%error, "failed to register signing key; will retry"),
     }
     tokio::time::sleep(PROPOSE_INTERVAL).await;
 }

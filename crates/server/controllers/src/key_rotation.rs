@@ -23,10 +23,10 @@ use tidegate_service::{Reason, ServiceError, View};
 use crate::{
     bootstrap::system_envelope,
     error::ControllerError,
-    runner::{Controller, Requeue},
+    runner::{Controller, RECHECK_INTERVAL, Requeue},
 };
 
-/// The delay between passes.
+/// The shortest delay between passes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay after a full scan that found nothing to do, and after any other.
 const RESCAN_DELAY: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(10));
@@ -83,14 +83,16 @@ pub(crate) struct KeyRotation {
 
 impl Controller for KeyRotation {
     const NAME: &'static str = "key_rotation";
+    const DEBOUNCE: Duration = POLL_INTERVAL;
     const INITIAL_DELAY: Duration = POLL_INTERVAL;
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let view = cluster.views.load();
         warn_about_missing_keys(cluster, &view, &mut self.missing);
         let Some(key) = cluster.key_in_use(&view) else {
-            return Ok(Requeue::Every(POLL_INTERVAL));
+            return Ok(Requeue::on_view(Some(RECHECK_INTERVAL)));
         };
+        let mut delay = RECHECK_INTERVAL;
         for (number, state) in &view.groups {
             let group = GroupId(*number);
             if !cluster.leads(group) {
@@ -108,8 +110,9 @@ impl Controller for KeyRotation {
             if let Err(error) = scan(cluster, group, state, progress).await {
                 tracing::debug!(%error, %group, "failed to re-encrypt secrets; will retry");
             }
+            delay = delay.min(progress.next_scan.saturating_sub(cluster.platform.monotonic()));
         }
-        Ok(Requeue::Every(POLL_INTERVAL))
+        Ok(Requeue::on_view(Some(delay.max(POLL_INTERVAL))))
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Each one implements [`Controller`]: a single pass that compares the desired state with the
 //! actual state, acts, and returns when to run again. [`runner::run`] schedules the passes, backs
-//! off after errors and exports metrics. [`Controllers::tasks`] lists all controllers.
+//! off after errors and exports metrics. [`Controllers::tasks`] lists all controllers. A controller
+//! waits for events, and keeps a short timer only while it has work.
 //!
 //! Invariants:
 //! - A pass is idempotent. A node may stop in the middle of one, and another leader may resume it.
@@ -19,13 +20,13 @@ mod certificates;
 mod clock_monitor;
 pub mod consistency_check;
 mod control_minimum;
-mod disk_stall;
 mod error;
 #[cfg(test)]
 mod golden;
 mod inactivity;
 mod key_registration;
 pub mod key_rotation;
+pub mod leaders;
 pub mod membership;
 mod quarantine_alarms;
 mod quarantine_import;
@@ -47,3 +48,4 @@ pub use error::ControllerError;
 pub use registry::{ControllerTask, Controllers};
 pub use runner::{Controller, Requeue};
 pub use status_log::StatusLog;
+pub use status_metrics::metrics_encoder;

@@ -17,14 +17,15 @@ use tidegate_model::{
 use tidegate_replica::GroupId;
 use tidegate_service::{
     View, claim_validator,
-    quarantine_expiry::{describe_end, is_warning_due},
+    quarantine_expiry::{describe_end, is_warning_due, warning_start},
 };
 
 use crate::{
     error::ControllerError,
-    runner::{Controller, Requeue},
+    runner::{Controller, Requeue, delay_until},
 };
 
+/// The shortest delay between passes, and their period while a warning is due.
 const PASS_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of quarantines that one alarm names.
 const ALARM_NAMES_MAX: usize = 3;
@@ -90,8 +91,20 @@ fn unlifted<'a>(view: &'a View, account: &'a AccountState) -> Vec<&'a Quarantine
     found
 }
 
+/// Returns the start of the earliest warning that this node may have to give. That includes the
+/// Raft groups that it could come to lead, so that it then does not repeat a recent expiry.
+fn first_warning(cluster: &Cluster, view: &View, now: UnixMillis) -> Option<UnixMillis> {
+    let voted = view.groups.iter().filter(|(group, _)| cluster.group(GroupId(**group)).is_some());
+    let accounts = voted.flat_map(|(_, group)| group.accounts());
+    let accounts = accounts.filter(|account| has_quarantines(Some(&view.region), account));
+    let own = view.region.quarantines().map(|q| &**q).filter(|q| q.node == cluster.me.0);
+    let all = accounts.flat_map(|account| unlifted(view, account)).chain(own);
+    all.filter(|q| q.until > now.0).filter_map(|q| warning_start(q, [])).min()
+}
+
 impl Controller for QuarantineExpiry {
     const NAME: &'static str = "quarantine_expiry";
+    const DEBOUNCE: Duration = PASS_INTERVAL;
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let (view, now) = (cluster.views.load(), cluster.platform.wall());
@@ -124,6 +137,7 @@ impl Controller for QuarantineExpiry {
         self.warned = warned;
         report(&self.audit_log, Rule::QuarantineExpiring, "expires soon", expiring);
         report(&self.audit_log, Rule::QuarantineExpiring, "has expired", expired);
-        Ok(Requeue::Every(PASS_INTERVAL))
+        let delay = delay_until(cluster, first_warning(cluster, &view, now));
+        Ok(Requeue::on_view(Some(delay.max(PASS_INTERVAL))))
     }
 }

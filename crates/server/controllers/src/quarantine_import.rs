@@ -1,7 +1,7 @@
 //! Commits quarantines from node-local logs to the account's Raft group, so that the state machine
 //! also rejects writes by quarantined principals. Also removes the void and the released ones.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tidegate_audit::alarms::Rule;
 use tidegate_audit_log::AuditLog;
@@ -20,15 +20,13 @@ use crate::{
     bootstrap::system_envelope,
     error::ControllerError,
     quarantine_alarms::report,
-    runner::{Controller, Requeue},
+    runner::{Controller, RECHECK_INTERVAL, Requeue},
 };
 
-/// The longest wait for a view change.
+/// The longest wait for a view change while there are records, whose effect depends on the time.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a leader scans the accounts that only have imported quarantines.
 const FULL_SCAN_INTERVAL: Duration = Duration::from_secs(2);
-/// The minimum delay between passes.
-const DEBOUNCE: Duration = Duration::from_millis(20);
 /// The timeout of one import.
 const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// Quarantines per import, far below the entry size limit.
@@ -50,19 +48,24 @@ struct Import {
 
 impl Controller for QuarantineImport {
     const NAME: &'static str = "quarantine_import";
+    const VOTERS_ONLY: bool = true;
+    const DEBOUNCE: Duration = Duration::from_millis(20);
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let now = cluster.platform.monotonic();
         let full_scan = now >= self.next_full_scan;
-        let imports = commands(cluster, full_scan);
+        let accounts = accounts_with_records(cluster, full_scan);
+        let imports = commands(cluster, &accounts);
         if imports.is_empty() {
             if full_scan {
                 self.next_full_scan = now + FULL_SCAN_INTERVAL;
             }
-            return Ok(Requeue::OnViewChange { max_wait: POLL_INTERVAL, debounce: DEBOUNCE });
+            let is_idle = full_scan && accounts.is_empty();
+            let delay = if is_idle { RECHECK_INTERVAL } else { POLL_INTERVAL };
+            return Ok(Requeue::on_view(Some(delay)));
         }
         futures::future::join_all(imports.iter().map(|import| self.propose(cluster, import))).await;
-        Ok(Requeue::After(DEBOUNCE))
+        Ok(Requeue::After(Self::DEBOUNCE))
     }
 }
 
@@ -93,9 +96,22 @@ impl QuarantineImport {
     }
 }
 
+/// Returns the accounts that have node-local records. `full_scan` adds those that have imported
+/// quarantines, in the groups that this node leads.
+fn accounts_with_records(cluster: &Cluster, full_scan: bool) -> BTreeSet<u64> {
+    let view = cluster.views.load();
+    let mut accounts = view.region.accounts();
+    if full_scan {
+        let led = view.groups.iter().filter(|(group, _)| cluster.leads(GroupId(**group)));
+        let all = led.flat_map(|(_, group)| group.accounts());
+        let with_imports = all.filter(|account| has_quarantines(None, account));
+        accounts.extend(with_imports.map(|account| account.id().as_u64()));
+    }
+    accounts
+}
+
 /// Returns one import for each account that lacks something, in the groups that this node leads.
-/// `full_scan` includes the accounts that have no node-local records.
-fn commands(cluster: &Cluster, full_scan: bool) -> Vec<Import> {
+fn commands(cluster: &Cluster, accounts: &BTreeSet<u64>) -> Vec<Import> {
     let view = cluster.views.load();
     let now = cluster.platform.wall().0;
     let import = |number: u64| {
@@ -117,14 +133,7 @@ fn commands(cluster: &Cluster, full_scan: bool) -> Vec<Import> {
         let command = ImportLocalRecords { expiry_time: Some(expiry_time), ..command? };
         Some(Import { group, account: Arc::clone(state), command })
     };
-    let mut accounts = view.region.accounts();
-    if full_scan {
-        let led = view.groups.iter().filter(|(group, _)| cluster.leads(GroupId(**group)));
-        let all = led.flat_map(|(_, group)| group.accounts());
-        let with_imports = all.filter(|account| has_quarantines(None, account));
-        accounts.extend(with_imports.map(|account| account.id().as_u64()));
-    }
-    accounts.into_iter().filter_map(import).collect()
+    accounts.iter().copied().filter_map(import).collect()
 }
 
 /// Sends a revoked node's quarantines and session revocations to their accounts' Raft groups.
@@ -135,6 +144,8 @@ pub(crate) struct RevokedNodeImport;
 
 impl Controller for RevokedNodeImport {
     const NAME: &'static str = "revoked_node_import";
+    const VOTERS_ONLY: bool = true;
+    const DEBOUNCE: Duration = Duration::from_secs(1);
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let propose = |(group, envelope): (GroupId, Envelope)| async move {
@@ -142,8 +153,12 @@ impl Controller for RevokedNodeImport {
                 tracing::debug!(account = envelope.account, %error, "import failed; will retry");
             }
         };
-        futures::future::join_all(stranded_imports(cluster).into_iter().map(propose)).await;
-        Ok(Requeue::Every(FULL_SCAN_INTERVAL))
+        let imports = stranded_imports(cluster);
+        if imports.is_empty() {
+            return Ok(Requeue::on_view(Some(RECHECK_INTERVAL)));
+        }
+        futures::future::join_all(imports.into_iter().map(propose)).await;
+        Ok(Requeue::After(FULL_SCAN_INTERVAL))
     }
 }
 

@@ -14,15 +14,14 @@ use crate::{
     clock_monitor::{AlarmSink, ClockMonitor},
     consistency_check::{ConsistencyCheck, Fences},
     control_minimum::ControlMinimumCopy,
-    disk_stall::DiskStall,
     inactivity::Inactivity,
     key_registration::KeyRegistration,
     key_rotation::KeyRotation,
+    leaders::Leaders,
     membership::{
         admission::Admission,
         decommission::Decommission,
         heal::{Heal, RememberVoters, TakeOver},
-        home_leader::HomeLeader,
         node_revocation::NodeRevocation,
         rejoin::Rejoin,
         roster_exchange::RosterExchange,
@@ -35,7 +34,6 @@ use crate::{
     review_schedule::ReviewSchedule,
     rollback_detection::{RollbackDetection, StoreCounters},
     runner::{self, Controller},
-    status_metrics::StatusMetrics,
     store_status::StoreStatus,
     topology::TopologyController,
     upgrade::Upgrade,
@@ -101,7 +99,6 @@ impl Controllers {
                 task(cluster, RosterExchange::default()),
                 task(cluster, Rejoin),
                 task(cluster, Heal::default()),
-                task(cluster, StatusMetrics::default()),
             ];
         }
         let counters = || Arc::clone(&self.store_counters);
@@ -112,15 +109,14 @@ impl Controllers {
             task(cluster, Admission::new(counters())),
             task(cluster, RollbackDetection::new(Arc::clone(cluster), counters())),
             task(cluster, Certificates::default()),
-            task(cluster, Bootstrap),
+            task(cluster, Bootstrap::default()),
             task(cluster, Voters),
             task(cluster, RosterExchange::default()),
             task(cluster, Upgrade),
             task(cluster, NodeRevocation),
             task(cluster, KeyRotation::default()),
             task(cluster, Decommission::default()),
-            task(cluster, HomeLeader::default()),
-            task(cluster, DiskStall::default()),
+            task(cluster, Leaders::default()),
             task(cluster, AccountMigration::default()),
             task(cluster, Rejoin),
             task(cluster, TakeOver::new(Arc::clone(audit_log))),
@@ -134,7 +130,6 @@ impl Controllers {
             task(cluster, QuarantineExpiry::new(Arc::clone(audit_log))),
             task(cluster, Inactivity::new(Arc::clone(audit_log))),
             task(cluster, Spares::new(Arc::clone(audit_log))),
-            task(cluster, StatusMetrics::default()),
         ]
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use prost::Message as _;
-use tidegate_base::Timeout;
+use tidegate_base::{Timeout, UnixMillis};
 use tidegate_cluster::Cluster;
 use tidegate_model::{Outcome, compliance::reviews::ReviewChange};
 use tidegate_replica::GroupId;
@@ -11,10 +11,10 @@ use tidegate_replica::GroupId;
 use crate::{
     bootstrap::system_envelope,
     error::ControllerError,
-    runner::{Controller, Requeue},
+    runner::{Controller, Requeue, delay_until},
 };
 
-/// The time between passes.
+/// The time between passes while reviews are due.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of one proposal.
 const STEP_TIMEOUT: Timeout = Timeout::from_secs(10);
@@ -31,9 +31,14 @@ pub(crate) struct ReviewSchedule {
 
 impl Controller for ReviewSchedule {
     const NAME: &'static str = "review_schedule";
+    const VOTERS_ONLY: bool = true;
+    const DEBOUNCE: Duration = Duration::from_secs(2);
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
-        let mut due = due_accounts(cluster);
+        let (mut due, next) = scan(cluster);
+        if due.is_empty() {
+            return Ok(Requeue::on_view(Some(delay_until(cluster, next))));
+        }
         due.sort_by_key(|(account, _)| (*account <= self.cursor, *account));
         for (account, group) in due.into_iter().take(STARTS_MAX) {
             self.cursor = account;
@@ -51,11 +56,18 @@ impl Controller for ReviewSchedule {
     }
 }
 
-fn due_accounts(cluster: &Cluster) -> Vec<(u64, GroupId)> {
+/// Returns the led accounts with a review that is due, and the next time at which one becomes due.
+fn scan(cluster: &Cluster) -> (Vec<(u64, GroupId)>, Option<UnixMillis>) {
     let (view, now) = (cluster.views.load(), cluster.platform.wall().0);
-    let due = |number: u64| {
-        let (group, state) = cluster.led_account(&view, number)?;
-        state.due_review_schedule(now).map(|_| (number, group))
-    };
-    view.directory.accounts().filter_map(|placement| due(placement.account)).collect()
+    let mut due = Vec::new();
+    let mut next = None;
+    for placement in view.directory.accounts() {
+        let Some((group, state)) = cluster.led_account(&view, placement.account) else { continue };
+        if state.due_review_schedule(now).is_some() {
+            due.push((placement.account, group));
+        }
+        let times = state.review_schedules().map(|schedule| state.next_review_time(schedule, now));
+        next = times.filter(|time| *time > now).chain(next).min();
+    }
+    (due, next.map(UnixMillis))
 }

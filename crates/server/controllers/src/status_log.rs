@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use tidegate_cluster::{Cluster, health::list, peer_authz::is_reachable, rosters::has_leader};
+use tidegate_cluster::{Cluster, health::list, rosters::has_leader};
 use tidegate_replica::{GroupId, NodeId};
 
 use crate::{
@@ -16,8 +16,12 @@ use crate::{
     runner::{Controller, Requeue},
 };
 
-/// The delay between passes.
+/// The delay between passes while a peer or a Raft group is in doubt.
 const PASS_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay otherwise. The loss of a quorum is not an event, although it usually follows one.
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+/// The staleness from which a Raft group is in doubt.
+const DOUBTFUL_AFTER: Duration = Duration::from_secs(2);
 /// How long a Raft group has to confirm a quorum after this node has started or learned of it.
 const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
@@ -30,6 +34,8 @@ struct Status {
     leaders: BTreeMap<GroupId, NodeId>,
     /// Whether each Raft group has recently confirmed a quorum.
     quorums: BTreeMap<GroupId, bool>,
+    /// True if the status may soon change without an event.
+    is_in_doubt: bool,
 }
 
 /// Logs the changes between two passes.
@@ -42,15 +48,18 @@ pub struct StatusLog {
 
 impl Controller for StatusLog {
     const NAME: &'static str = "status_log";
+    const DEBOUNCE: Duration = Duration::from_millis(500);
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         // A stalled node falls behind, which says nothing about the others.
-        if cluster.disk_stall().is_none() {
-            let status = self.observe(cluster);
-            log_changes(&self.last, &status);
-            self.last = status;
+        if cluster.disk_stall().is_some() {
+            return Ok(Requeue::After(PASS_INTERVAL));
         }
-        Ok(Requeue::Every(PASS_INTERVAL))
+        let status = self.observe(cluster);
+        log_changes(&self.last, &status);
+        let delay = if status.is_in_doubt { PASS_INTERVAL } else { IDLE_INTERVAL };
+        self.last = status;
+        Ok(Requeue::On { view: true, peers: true, within: Some(delay) })
     }
 }
 
@@ -58,16 +67,20 @@ impl StatusLog {
     fn observe(&mut self, cluster: &Cluster) -> Status {
         let (view, now) = (cluster.views.load(), cluster.platform.monotonic());
         let mut status = Status::default();
-        for peer in view.directory.nodes().map(|node| NodeId(node.id)) {
-            if cluster.peers().is_linked(peer) {
-                status.peers.insert(peer, is_reachable(cluster, peer));
-            }
+        let linked = cluster.peers().linked();
+        for peer in linked.into_iter().filter(|peer| view.directory.node(peer.0).is_some()) {
+            let contact = cluster.peers().contact(peer);
+            let was_reachable = self.last.peers.get(&peer).copied().unwrap_or(true);
+            status.peers.insert(peer, contact.is_alive() || was_reachable && !contact.is_silent());
+            status.is_in_doubt |= !contact.is_alive() && !contact.is_silent();
         }
         let groups: BTreeSet<_> = view.directory.placements().map(|p| GroupId(p.group)).collect();
         self.first_seen.retain(|group, _| groups.contains(group));
         for group in groups {
             let is_new = now < *self.first_seen.entry(group).or_insert(now) + GRACE_PERIOD;
             status.quorums.insert(group, is_new || has_leader(cluster, group));
+            let staleness = cluster.gossip().staleness(now, &[group]);
+            status.is_in_doubt |= staleness.is_none_or(|staleness| staleness >= DOUBTFUL_AFTER);
             let leader = cluster.group(group).and_then(|handle| handle.leader());
             if let Some(leader) = leader.or(self.last.leaders.get(&group).copied()) {
                 status.leaders.insert(group, leader);

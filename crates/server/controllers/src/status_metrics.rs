@@ -1,33 +1,26 @@
-//! Exports the node's version, clock, disk space, last backup, leadership and staleness as metrics.
+//! Computes the gauges that no event updates, such as staleness and disk space, for each scrape.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use tidegate_cluster::{Cluster, peer_authz::time_since_last_gossip, sealing::voters};
-use tidegate_net::telemetry::metrics::{GroupLabel, InfoLabels};
+use parking_lot::Mutex;
+use tidegate_cluster::{Cluster, health, sealing::voters};
+use tidegate_net::telemetry::metrics::{GroupLabel, InfoLabels, NodeLabel};
 use tidegate_replica::{GroupId, NodeId};
 
-use crate::{
-    error::ControllerError,
-    runner::{Controller, Requeue},
-};
-
-const PASS_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Refreshes the gauges that no event updates.
-#[derive(Default)]
-pub(crate) struct StatusMetrics {
-    /// The Raft groups that have series.
-    groups: BTreeSet<GroupId>,
-}
-
-impl Controller for StatusMetrics {
-    const NAME: &'static str = "status_metrics";
-
-    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
-        export_node(cluster);
-        self.export_groups(cluster);
-        Ok(Requeue::Every(PASS_INTERVAL))
-    }
+/// Returns a function that encodes the node's current metrics. It does not keep the store open.
+pub fn metrics_encoder(cluster: &Arc<Cluster>) -> Box<dyn Fn() -> String + Send + Sync> {
+    let metrics = Arc::clone(&cluster.metrics);
+    // The lock keeps one scrape from seeing the series that another has just cleared.
+    let cluster = Mutex::new(Arc::downgrade(cluster));
+    Box::new(move || {
+        let cluster = cluster.lock();
+        if let Some(cluster) = cluster.upgrade() {
+            export_node(&cluster);
+            export_peers(&cluster);
+            export_groups(&cluster);
+        }
+        metrics.encode_text()
+    })
 }
 
 fn export_node(cluster: &Cluster) {
@@ -38,6 +31,7 @@ fn export_node(cluster: &Cluster) {
         version: env!("CARGO_PKG_VERSION"),
     };
     status.info.get_or_create(&info).set(1);
+    cluster.metrics.ready.set(health::readiness(cluster).is_empty().into());
     let uptime = cluster.platform.monotonic().saturating_sub(cluster.health().started);
     status.uptime.set(uptime.as_secs_f64());
     status.time.set(Duration::from_millis(cluster.platform.real_wall().0).as_secs_f64());
@@ -60,41 +54,41 @@ fn time_since_any_standby(cluster: &Cluster) -> Duration {
     let voters = voters(&view);
     let standbys = view.directory.standbys().filter(|id| !voters.contains(id)).map(NodeId);
     let silence = |id| {
-        if id == cluster.me { Duration::ZERO } else { time_since_last_gossip(cluster, id) }
+        if id == cluster.me { Duration::ZERO } else { cluster.peers().contact(id).silence }
     };
     standbys.map(silence).min().unwrap_or_default()
 }
 
-impl StatusMetrics {
-    /// Exports series for every Raft group in the directory, reachable or not: an alert cannot
-    /// fire on a series that is missing.
-    fn export_groups(&mut self, cluster: &Cluster) {
-        let (metrics, view) = (&cluster.metrics, cluster.views.load());
-        let placed = view.directory.placements().map(|placement| GroupId(placement.group));
-        let groups: BTreeSet<GroupId> = placed.chain([GroupId::DIRECTORY]).collect();
-        for removed in self.groups.difference(&groups) {
-            let label = GroupLabel { group: removed.0 };
-            metrics.staleness.remove(&label);
-            metrics.status.leader.remove(&label);
-            metrics.status.term.remove(&label);
+fn export_peers(cluster: &Cluster) {
+    let last_heard = &cluster.metrics.peer_last_heard;
+    last_heard.clear();
+    for peer in cluster.peers().linked() {
+        let silence = cluster.peers().contact(peer).silence;
+        last_heard.get_or_create(&NodeLabel { node: peer.to_string() }).set(silence.as_secs_f64());
+    }
+}
+
+/// Exports series for every Raft group in the directory, reachable or not: an alert cannot fire on
+/// a series that is missing.
+fn export_groups(cluster: &Cluster) {
+    let (metrics, view) = (&cluster.metrics, cluster.views.load());
+    let placed = view.directory.placements().map(|placement| GroupId(placement.group));
+    let groups: BTreeSet<GroupId> = placed.chain([GroupId::DIRECTORY]).collect();
+    metrics.staleness.clear();
+    metrics.status.leader.clear();
+    metrics.status.term.clear();
+    for id in groups {
+        let label = GroupLabel { group: id.0 };
+        let staleness = cluster.gossip().staleness(cluster.platform.monotonic(), &[id]);
+        let staleness = staleness.or_else(|| cluster.staleness_since_previous_run());
+        let seconds = staleness.map_or(f64::INFINITY, |age| age.as_secs_f64());
+        metrics.staleness.get_or_create(&label).set(seconds);
+        let group = cluster.group(id);
+        let is_leader = cluster.leads(id) && group.as_ref().is_some_and(|g| !g.has_lost_quorum());
+        metrics.status.leader.get_or_create(&label).set(is_leader.into());
+        if let Some(group) = group {
+            let term = i64::try_from(group.status().term).unwrap_or(i64::MAX);
+            metrics.status.term.get_or_create(&label).set(term);
         }
-        for id in &groups {
-            let label = GroupLabel { group: id.0 };
-            let staleness = cluster.gossip().staleness(cluster.platform.monotonic(), &[*id]);
-            let staleness = staleness.or_else(|| cluster.staleness_since_previous_run());
-            let seconds = staleness.map_or(f64::INFINITY, |age| age.as_secs_f64());
-            metrics.staleness.get_or_create(&label).set(seconds);
-            let group = cluster.group(*id);
-            let is_leader =
-                cluster.leads(*id) && group.as_ref().is_some_and(|g| !g.has_lost_quorum());
-            metrics.status.leader.get_or_create(&label).set(is_leader.into());
-            if let Some(group) = group {
-                let term = i64::try_from(group.status().term).unwrap_or(i64::MAX);
-                metrics.status.term.get_or_create(&label).set(term);
-            } else {
-                metrics.status.term.remove(&label);
-            }
-        }
-        self.groups = groups;
     }
 }

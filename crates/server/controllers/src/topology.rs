@@ -23,7 +23,7 @@ use tidegate_consensus::{
     Group, GroupConfig, LogIdentity, RaftMessage, Timings, Transport, TransportError,
     applied_index, delete_log, initialize_log, is_log_blank,
 };
-use tidegate_model::record::Placement;
+use tidegate_model::{DirectoryState, record::Placement};
 use tidegate_net::{
     fault_injection::Link,
     platform::{BoxFuture, InjectedBug},
@@ -82,7 +82,7 @@ impl Transport for PeerTransport {
 struct AppliedTopology {
     placements: Vec<Placement>,
     addresses: BTreeMap<NodeId, PeerAddress>,
-    hubs: Option<BTreeSet<NodeId>>,
+    hubs: BTreeSet<NodeId>,
 }
 
 /// Starts and stops peer connections and Raft groups to match the directory.
@@ -95,6 +95,8 @@ pub struct TopologyController {
     /// True if the last pass failed, so that the retry does not wait for a trigger.
     is_retrying: bool,
     last_applied: Option<AppliedTopology>,
+    /// The directory at the last pass, unless the node was still learning it.
+    last_directory: Option<DirectoryState>,
     /// The ends of each group's past generations, as last reported to the gossip driver.
     ended: BTreeMap<GroupId, Vec<u64>>,
     /// The configured fault injection rules that are not applied yet.
@@ -104,7 +106,7 @@ pub struct TopologyController {
 /// Sets the peers of a node that is starting.
 pub fn set_peers(cluster: &Cluster) {
     let view = cluster.views.load();
-    cluster.peers().set(&peer_addresses(cluster, &view), hubs::select(cluster, &view).as_ref());
+    cluster.peers().set(&peer_addresses(cluster, &view), &hubs::select(cluster, &view));
 }
 
 /// Returns the peers listed in the directory, plus the configured ones until it is known.
@@ -179,6 +181,7 @@ impl TopologyController {
             changes,
             is_retrying: false,
             last_applied: None,
+            last_directory: None,
             links,
         };
         controller.apply().await?;
@@ -259,13 +262,28 @@ impl TopologyController {
         }
     }
 
+    /// Returns true if the peers and placements are certainly those of the last pass. That is so
+    /// for most views, which then cause no work for each member.
+    fn has_same_members(&mut self, directory: &DirectoryState) -> bool {
+        let last = self.last_directory.take();
+        if directory.cluster().is_none() || self.cluster.attestation().is_learning_directory() {
+            return false;
+        }
+        self.last_directory = Some(directory.clone());
+        last.is_some_and(|last| last.shares_members_with(directory))
+    }
+
     /// Runs one pass.
     async fn apply(&mut self) -> Result<(), ControllerError> {
         let view = self.cluster.views.load();
         self.cluster.clock().follow(view.directory.cluster());
         self.set_links(&view);
-        let addresses = peer_addresses(&self.cluster, &view);
+        let has_same_members = self.has_same_members(&view.directory);
         let hubs = hubs::select(&self.cluster, &view);
+        if has_same_members && self.last_applied.as_ref().is_some_and(|last| last.hubs == hubs) {
+            return Ok(());
+        }
+        let addresses = peer_addresses(&self.cluster, &view);
         let is_unchanged = |last: &AppliedTopology| {
             last.addresses == addresses
                 && last.hubs == hubs
@@ -276,7 +294,7 @@ impl TopologyController {
         }
         self.last_applied = None;
         let cluster = &*self.cluster;
-        cluster.peers().set(&addresses, hubs.as_ref());
+        cluster.peers().set(&addresses, &hubs);
         // A recovery step stops groups and rewrites their logs too.
         let _guard = self.recovery_lock.0.lock().await;
         let ended = cluster.recoveries().all_ended(&view);
@@ -321,12 +339,19 @@ impl TopologyController {
         Ok(())
     }
 
-    /// Fails the node if the group stops with an error, because its view would become stale.
-    /// Requests a pass if it stops because of a rollback.
+    /// Wakes the controllers when the group's leader or members change. Fails the node if the group
+    /// stops with an error, because its view would become stale. Requests a pass if it stops
+    /// because of a rollback.
     fn supervise(&self, group: &Group) {
         let (group, committer) = (group.clone(), self.cluster.store().committer().clone());
         let cluster = Arc::downgrade(&self.cluster);
         tokio::spawn(async move {
+            let notify = || {
+                if let Some(cluster) = cluster.upgrade() {
+                    cluster.note_group_change();
+                }
+            };
+            group.watch_roles(notify).await;
             if let Some(reason) = group.stopped().await {
                 tracing::error!(group = %group.id(), reason, "Raft group stopped");
                 committer

@@ -19,16 +19,11 @@ use tidegate_service::{ServiceError, View};
 
 use crate::{
     error::ControllerError,
-    runner::{Controller, Requeue},
+    runner::{Controller, RECHECK_INTERVAL, Requeue},
 };
 
-/// The delay between passes.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The schedule until the directory lists this node. A new cluster waits for its announcement.
-const STARTUP_REQUEUE: Requeue = Requeue::OnViewChange {
-    max_wait: Duration::from_millis(100),
-    debounce: Duration::from_millis(1),
-};
+/// The shortest delay between two announcements.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout of one proposal.
 const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 
@@ -60,13 +55,20 @@ pub(crate) struct Upgrade;
 
 impl Controller for Upgrade {
     const NAME: &'static str = "upgrade";
-    const RETRY_DELAY: Duration = POLL_INTERVAL;
+    const DEBOUNCE: Duration = Duration::from_millis(20);
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let view = cluster.views.load();
-        step(cluster, &view).await?;
-        let is_listed = view.directory.node(cluster.me.0).is_some();
-        Ok(if is_listed { Requeue::Every(POLL_INTERVAL) } else { STARTUP_REQUEUE })
+        let has_announced = announce_if_outdated(cluster, &view).await?;
+        for group in view.directory.placements().map(|placement| GroupId(placement.group)) {
+            if cluster.leads(group) {
+                raise_if_due(cluster, &view, group).await?;
+            }
+        }
+        if has_announced {
+            return Ok(Requeue::After(ANNOUNCE_INTERVAL));
+        }
+        Ok(Requeue::on_view(Some(RECHECK_INTERVAL)))
     }
 
     fn log_error(&self, error: &ControllerError) {
@@ -79,16 +81,17 @@ async fn propose(
     group: GroupId,
     kind: u32,
     command: Command,
-) -> Result<(), ServiceError> {
+) -> Result<u64, ServiceError> {
     let envelope = Envelope {
         caller: Some(CallerRef { kind, ..CallerRef::default() }),
         command: Some(command),
         ..Envelope::default()
     };
-    cluster.propose(group, &envelope, STEP_TIMEOUT.get()).await.map(drop)
+    cluster.propose(group, &envelope, STEP_TIMEOUT.get()).await.map(|(index, _)| index)
 }
 
-async fn step(cluster: &Cluster, view: &View) -> Result<(), ServiceError> {
+/// Updates this node's entry in the directory. Returns false if that was not necessary.
+async fn announce_if_outdated(cluster: &Cluster, view: &View) -> Result<bool, ServiceError> {
     let max = own_version_max(cluster, view);
     let keys = || cluster.cluster_key().sealing_keys();
     let standby_proof = sealing::standby_proof(view, cluster.cluster_key(), cluster.me.0)
@@ -101,23 +104,20 @@ async fn step(cluster: &Cluster, view: &View) -> Result<(), ServiceError> {
             || node.standby != standby_proof.is_some()
             || node.aws_port != aws_port
     };
-    if view.directory.node(cluster.me.0).is_some_and(is_outdated) {
-        let announce = AnnounceNode {
-            node: cluster.me.0,
-            apply_version_max: max,
-            sealing_keys: keys().collect(),
-            standby_proof: standby_proof.unwrap_or_default(),
-            aws_port,
-        };
-        propose(cluster, GroupId::DIRECTORY, caller_kind::NODE, Command::AnnounceNode(announce))
-            .await?;
+    if !view.directory.node(cluster.me.0).is_some_and(is_outdated) {
+        return Ok(false);
     }
-    for group in view.directory.placements().map(|placement| GroupId(placement.group)) {
-        if cluster.leads(group) {
-            raise_if_due(cluster, view, group).await?;
-        }
-    }
-    Ok(())
+    let announce = Command::AnnounceNode(AnnounceNode {
+        node: cluster.me.0,
+        apply_version_max: max,
+        sealing_keys: keys().collect(),
+        standby_proof: standby_proof.unwrap_or_default(),
+        aws_port,
+    });
+    let index = propose(cluster, GroupId::DIRECTORY, caller_kind::NODE, announce).await?;
+    // Otherwise a node that lags would repeat it, and every entry goes to every node.
+    cluster.wait_for_entry(GroupId::DIRECTORY, index, STEP_TIMEOUT.get()).await;
+    Ok(true)
 }
 
 /// Raises a group's apply version as far as this node and all of the group's voters support.

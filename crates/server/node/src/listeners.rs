@@ -93,9 +93,8 @@ impl Listeners {
         }
         if !addresses.metrics.is_empty() {
             let socket = bind(platform, &addresses.metrics).await?;
-            let metrics = Arc::clone(&cluster.metrics);
             let endpoints = Endpoints {
-                metrics: Box::new(move || metrics.encode_text()),
+                metrics: tidegate_controllers::metrics_encoder(cluster),
                 health: Health::Node(health::checks(cluster, supervisor.health())),
             };
             let task = endpoints.serve(Acceptor::plain(socket, server::CONNECTIONS_MAX));

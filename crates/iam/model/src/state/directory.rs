@@ -64,6 +64,15 @@ impl DirectoryState {
         self.version.unwrap_or(1)
     }
 
+    /// Returns true if one state is a copy of the other, and no node, signing key or placement has
+    /// changed since. It takes constant time, and may return false for equal states.
+    pub fn shares_members_with(&self, other: &Self) -> bool {
+        self.nodes.ptr_eq(&other.nodes)
+            && self.departed.ptr_eq(&other.departed)
+            && self.signing_keys.ptr_eq(&other.signing_keys)
+            && self.placements.ptr_eq(&other.placements)
+    }
+
     /// Returns all nodes, ordered by ID.
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
         self.nodes.values().map(|n| &**n)

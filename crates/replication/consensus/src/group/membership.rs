@@ -52,6 +52,18 @@ pub struct ObservedMembers {
 }
 
 impl Group {
+    /// Calls `notify` after each change of the leader or the members, until the Raft group stops.
+    pub async fn watch_roles(&self, notify: impl Fn() + Send) {
+        let mut roles = self.0.raft.server_metrics();
+        while roles.changed().await.is_ok() {
+            // openraft updates the metrics behind `is_leading` just after these, so wait for it.
+            if self.0.raft.with_raft_state(|_| ()).await.is_err() {
+                return;
+            }
+            notify();
+        }
+    }
+
     /// Returns the latest members in this node's log, committed or not.
     pub fn members(&self) -> Members {
         Members::of(self.0.raft.metrics().borrow_watched().membership_config.membership())

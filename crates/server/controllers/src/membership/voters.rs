@@ -22,14 +22,13 @@ use super::admission::confirm_directory;
 use crate::{
     bootstrap::system_envelope,
     error::ControllerError,
-    runner::{Controller, Requeue},
+    leaders,
+    runner::{Controller, RECHECK_INTERVAL, Requeue},
     sealing_keys::can_decrypt_secrets,
 };
 
-/// The longest delay between passes.
+/// The longest delay between passes during a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The shortest delay between passes.
-const DEBOUNCE: Duration = Duration::from_millis(20);
 /// The timeout of one step.
 const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 
@@ -40,6 +39,8 @@ pub(crate) struct Voters;
 
 impl Controller for Voters {
     const NAME: &'static str = "voters";
+    const VOTERS_ONLY: bool = true;
+    const DEBOUNCE: Duration = Duration::from_millis(20);
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let led = cluster.groups().into_iter().filter(|group| has_work(cluster, group));
@@ -49,9 +50,9 @@ impl Controller for Voters {
                 tracing::info!(group = %group.id(), %error, "voter change failed; will retry");
             }
         });
-        join_all(steps).await;
+        let is_idle = join_all(steps).await.is_empty();
         // Each step publishes a view, which starts the next one.
-        Ok(Requeue::OnViewChange { max_wait: POLL_INTERVAL, debounce: DEBOUNCE })
+        Ok(Requeue::on_view(Some(if is_idle { RECHECK_INTERVAL } else { POLL_INTERVAL })))
     }
 }
 
@@ -109,7 +110,10 @@ async fn step(cluster: &Cluster, group: &Group) -> StepResult {
             group.set_members(&observed, &next).await?;
             tracing::info!(group = %group.id(), ?next.voters, ?next.all, "changed the members");
         }
-        Step::HandOver(successor) => group.transfer_leader(successor.node()).await?,
+        Step::HandOver(candidates) => {
+            let candidates = candidates.iter().map(|id| id.node()).collect();
+            leaders::hand_over(cluster, group, &candidates).await?;
+        }
         // The report retires IDs, so this node must still have led after it read the placement.
         Step::Done if placement.is_changing() && group.confirm_members().await? == observed => {
             let report = VotersChanged { group: placement.group, change: placement.changes };

@@ -10,10 +10,10 @@ use tidegate_store::Batch;
 use super::RecoveryLock;
 use crate::{
     error::ControllerError,
-    runner::{Controller, Requeue},
+    runner::{Controller, RECHECK_INTERVAL, Requeue},
 };
 
-/// The delay between passes, and the timeout of a read.
+/// The delay between passes during a halt, and the timeout of a read.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Ends halts that are no longer needed. A node that has applied its whole log or closed the
@@ -22,17 +22,22 @@ pub(crate) struct HaltRelease(pub(crate) Arc<RecoveryLock>);
 
 impl Controller for HaltRelease {
     const NAME: &'static str = "halt_release";
+    const DEBOUNCE: Duration = POLL_INTERVAL;
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let view = cluster.views.load();
+        let mut delay = RECHECK_INTERVAL;
         for placement in view.directory.placements() {
             let group = GroupId(placement.group);
             let is_halted = || {
                 let row = cluster.recoveries().row(group).map(|row| (row.phase, row.generation));
                 row == Some((phase::HALTED, placement.generation()))
             };
-            if !is_halted()
-                || !has_leader(cluster, group)
+            if !is_halted() {
+                continue;
+            }
+            delay = POLL_INTERVAL;
+            if !has_leader(cluster, group)
                 || cluster.read_index(group, POLL_INTERVAL).await.is_err()
             {
                 continue;
@@ -49,6 +54,6 @@ impl Controller for HaltRelease {
                 tracing::warn!(%group, "the Raft group has a quorum again; leaving the recovery");
             }
         }
-        Ok(Requeue::Every(POLL_INTERVAL))
+        Ok(Requeue::on_view(Some(delay)))
     }
 }

@@ -257,6 +257,7 @@ async fn halt(cluster: &Cluster, group: GroupId, row: RecoveryRecord) -> Result<
     assert!(row.phase < phase::OPEN, "{group} would start again");
     cluster.recoveries().write(cluster.store(), group, row).await.map_err(internal)?;
     cluster.request_reconcile();
+    cluster.note_group_change();
     if cluster.stop_group(group).await {
         tracing::warn!(%group, "stopped voting: Raft group is in recovery");
     }

@@ -8,14 +8,26 @@ use super::*;
 struct TestNode {
     started: Instant,
     view: watch::Sender<u64>,
+    groups: watch::Sender<()>,
+    peers: watch::Sender<()>,
+    has_log: Mutex<bool>,
     metrics: Metrics,
+    pass_duration: Duration,
     /// The start of each pass, in milliseconds.
     passes: Mutex<Vec<u128>>,
 }
 
 impl Environment for TestNode {
-    fn view_changes(&self) -> watch::Receiver<u64> {
-        self.view.subscribe()
+    fn events(&self) -> Events {
+        Events {
+            view: self.view.subscribe(),
+            groups: self.groups.subscribe(),
+            peers: self.peers.subscribe(),
+        }
+    }
+
+    fn has_log(&self) -> bool {
+        *self.has_log.lock()
     }
 
     fn metrics(&self) -> &Metrics {
@@ -25,10 +37,6 @@ impl Environment for TestNode {
     fn now(&self) -> UnixMillis {
         UnixMillis(u64::try_from(self.started.elapsed().as_millis()).unwrap())
     }
-
-    fn until_next(&self, period: Duration) -> Duration {
-        tidegate_replica::until_next_period(self.started.elapsed(), period)
-    }
 }
 
 /// Returns each result in turn (`None` is an error), and then `Done`.
@@ -36,11 +44,14 @@ struct Scripted(std::vec::IntoIter<Option<Requeue>>);
 
 impl Controller<TestNode> for Scripted {
     const NAME: &'static str = "scripted";
+    const VOTERS_ONLY: bool = true;
+    const DEBOUNCE: Duration = ms(20);
     const INITIAL_DELAY: Duration = ms(10);
     const RETRY_DELAY: Duration = ms(100);
 
     async fn reconcile(&mut self, node: &TestNode) -> Result<Requeue, ControllerError> {
         node.passes.lock().push(node.started.elapsed().as_millis());
+        sleep_unless_zero(node.pass_duration).await;
         self.0.next().unwrap_or(Some(Requeue::Done)).ok_or(ControllerError::GossipStopped)
     }
 }
@@ -49,51 +60,107 @@ const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// Runs a script while views are published at `views_at`, and checks when the passes start.
-async fn check(script: Vec<Option<Requeue>>, views_at: &[u64], expected: &[u128]) -> String {
-    let node = TestNode {
+#[derive(Clone, Copy)]
+enum Event {
+    View,
+    Leader,
+    Peers,
+    HasLog(bool),
+}
+
+fn voter() -> TestNode {
+    TestNode {
         started: Instant::now(),
         view: watch::Sender::new(0),
+        groups: watch::Sender::new(()),
+        peers: watch::Sender::new(()),
+        has_log: Mutex::new(true),
         metrics: Metrics::new(),
+        pass_duration: Duration::ZERO,
         passes: Mutex::default(),
-    };
+    }
+}
+
+/// Runs a script while `events` happen, and checks when the passes start. Returns the metrics.
+async fn check(
+    node: TestNode,
+    script: Vec<Option<Requeue>>,
+    events: &[(u64, Event)],
+    expected: &[u128],
+) -> String {
     let publish = async {
-        for at in views_at {
+        for (at, event) in events {
             tokio::time::sleep_until(node.started + ms(*at)).await;
-            node.view.send_modify(|version| *version += 1);
+            match event {
+                Event::View => node.view.send_modify(|version| *version += 1),
+                Event::Leader => node.groups.send_replace(()),
+                Event::Peers => node.peers.send_replace(()),
+                Event::HasLog(has_log) => {
+                    *node.has_log.lock() = *has_log;
+                    node.groups.send_replace(());
+                }
+            }
         }
     };
-    futures::future::join(run(Scripted(script.into_iter()), &node), publish).await;
+    let controller = timeout(ms(10_000), run(Scripted(script.into_iter()), &node));
+    let _ = futures::future::join(controller, publish).await;
     assert_eq!(*node.passes.lock(), expected);
     node.metrics.encode_text()
 }
 
 #[tokio::test(start_paused = true)]
 async fn done_ends_the_controller() {
-    check(vec![Some(Requeue::Done), Some(Requeue::NOW)], &[50], &[10]).await;
+    let script = vec![Some(Requeue::Done), Some(Requeue::NOW)];
+    check(voter(), script, &[(50, Event::View)], &[10]).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn fixed_delays_ignore_view_changes() {
-    check(vec![Some(Requeue::After(ms(500))), Some(Requeue::NOW)], &[50], &[10, 510, 510]).await;
+async fn fixed_delays_ignore_events() {
+    let script = vec![Some(Requeue::After(ms(500))), Some(Requeue::NOW)];
+    check(voter(), script, &[(50, Event::View)], &[10, 510, 510]).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn view_changes_wake_the_controller_after_the_debounce() {
-    let wait = Some(Requeue::OnViewChange { max_wait: ms(500), debounce: ms(20) });
-    // The view at 60 ms arrives during the debounce and still causes a pass.
-    check(vec![wait; 3], &[50, 60], &[10, 70, 90, 500]).await;
+async fn only_the_chosen_events_wake_a_controller() {
+    let events = [(100, Event::View), (200, Event::Leader), (300, Event::Peers)];
+    let cases: [(bool, bool, &[u128]); 4] = [
+        (false, false, &[10]),
+        (true, false, &[10, 120, 220]),
+        (false, true, &[10, 320]),
+        (true, true, &[10, 120, 220, 320]),
+    ];
+    for (view, peers, expected) in cases {
+        let script = vec![Some(Requeue::On { view, peers, within: None }); 9];
+        check(voter(), script, &events, expected).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
-async fn periodic_passes_start_at_multiples_of_the_period() {
-    check(vec![Some(Requeue::Every(ms(500))); 2], &[50], &[10, 500, 1_000]).await;
+async fn the_debounce_merges_events_and_never_delays_a_deadline() {
+    let script = vec![Some(Requeue::on_view(Some(ms(500)))); 3];
+    let events = [(50, Event::View), (60, Event::View), (560, Event::View)];
+    check(voter(), script, &events, &[10, 70, 570, 1_070]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_event_during_a_pass_causes_another() {
+    let node = TestNode { pass_duration: ms(100), ..voter() };
+    check(node, vec![Some(Requeue::on_view(None)); 9], &[(50, Event::View)], &[10, 130]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voters_controller_runs_only_while_the_node_has_a_log() {
+    let node = TestNode { has_log: Mutex::new(false), ..voter() };
+    let script = vec![Some(Requeue::After(ms(100))); 9];
+    let events = [(50, Event::View), (500, Event::HasLog(true)), (650, Event::HasLog(false))];
+    let metrics = check(node, script, &events, &[500, 600, 700]).await;
+    assert!(!metrics.contains("timestamp_seconds{controller="), "{metrics}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn backoff_doubles_up_to_a_limit_and_resets_on_success() {
     let script = vec![None, None, None, None, Some(Requeue::NOW), None];
-    let metrics = check(script, &[], &[10, 110, 310, 710, 1110, 1110, 1210]).await;
+    let metrics = check(voter(), script, &[], &[10, 110, 310, 710, 1110, 1110, 1210]).await;
     for line in [
         "tidegate_controller_errors_total{controller=\"scripted\"} 5",
         "tidegate_controller_last_success_timestamp_seconds{controller=\"scripted\"} 1",

@@ -14,8 +14,10 @@ use tidegate_replica::{GroupId, Origin};
 use super::replication::gossip_status;
 use tidegate_cluster::{Cluster, ClusterHandle};
 
-/// How often the view is sampled. A shorter-lived state may be missed.
+/// How often a changing view is sampled. A shorter-lived state may be missed.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often states are dropped while the view does not change.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// Number of recent states retained per Raft group, in addition to one for each node that is
 /// further behind.
 const RECENT_STATES_MAX: usize = 8;
@@ -52,7 +54,9 @@ impl History {
 
     /// Follows the node's view, and never returns.
     pub(super) async fn follow(&self, cluster: &Cluster) {
+        let mut changes = cluster.views.changes();
         loop {
+            changes.mark_unchanged();
             if self.record(cluster)
                 && let Some(status) = gossip_status(cluster).await
             {
@@ -62,6 +66,18 @@ impl History {
                 }
             }
             tokio::time::sleep(cluster.platform.until_next(POLL_INTERVAL)).await;
+            if !changes.has_changed().unwrap_or(true) {
+                let _ = tokio::time::timeout(IDLE_INTERVAL, changes.changed()).await;
+                self.confirm_newest(cluster.platform.monotonic());
+            }
+        }
+    }
+
+    /// Records that the newest retained states were current until `now`.
+    fn confirm_newest(&self, now: Duration) {
+        let mut groups = self.0.lock();
+        for newest in groups.values_mut().filter_map(|states| states.values_mut().next_back()) {
+            newest.last_current_at = now;
         }
     }
 

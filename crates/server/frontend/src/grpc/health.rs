@@ -4,30 +4,58 @@ use std::time::Duration;
 
 use tidegate_cluster::{Cluster, health};
 use tidegate_replica::GroupId;
+use tokio::sync::{Mutex, Notify};
 use tonic_health::{ServingStatus, server::HealthReporter};
 
+/// How often the statuses are updated for watchers.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Keeps the statuses and the readiness metric up to date. The unnamed service matches `/readyz`,
-/// `voter` matches `/readyz?voter`, and `freshness` also requires the soft staleness limit.
-pub(super) async fn report(cluster: &Cluster, reporter: HealthReporter) -> ! {
-    let status = |is_ok| if is_ok { ServingStatus::Serving } else { ServingStatus::NotServing };
-    let mut reported = [None; 3];
-    loop {
+/// The statuses. The unnamed service matches `/readyz`, `voter` matches `/readyz?voter`, and
+/// `freshness` also requires the soft staleness limit.
+pub(super) struct Statuses {
+    reporter: HealthReporter,
+    reported: Mutex<[Option<bool>; 3]>,
+    watched: Notify,
+}
+
+impl Statuses {
+    pub(super) fn new(reporter: HealthReporter) -> Self {
+        Self { reporter, reported: Mutex::default(), watched: Notify::new() }
+    }
+
+    /// Updates the statuses before the health service answers a request for `path`.
+    pub(super) async fn prepare(&self, cluster: &Cluster, path: &str) {
+        self.update(cluster).await;
+        if path.ends_with("/Watch") {
+            self.watched.notify_one();
+        }
+    }
+
+    /// Keeps the statuses up to date, once a client has started to watch one.
+    pub(super) async fn follow(&self, cluster: &Cluster) -> ! {
+        self.watched.notified().await;
+        loop {
+            tokio::time::sleep(cluster.platform.until_next(POLL_INTERVAL)).await;
+            self.update(cluster).await;
+        }
+    }
+
+    async fn update(&self, cluster: &Cluster) {
+        let status = |is_ok| if is_ok { ServingStatus::Serving } else { ServingStatus::NotServing };
+        let mut reported = self.reported.lock().await;
         let is_ready = health::readiness(cluster).is_empty();
-        cluster.metrics.ready.set(i64::from(is_ready));
         let services = [
             ("", is_ready),
             ("voter", is_ready && health::voter_readiness(cluster).is_empty()),
             ("freshness", is_ready && is_fresh(cluster)),
         ];
-        for ((service, is_ok), reported) in services.into_iter().zip(&mut reported) {
+        for ((service, is_ok), reported) in services.into_iter().zip(reported.iter_mut()) {
             // Watchers receive every update, even one that changes nothing.
-            if reported.replace(is_ok) != Some(is_ok) {
-                reporter.set_service_status(service, status(is_ok)).await;
+            if *reported != Some(is_ok) {
+                self.reporter.set_service_status(service, status(is_ok)).await;
+                *reported = Some(is_ok);
             }
         }
-        tokio::time::sleep(cluster.platform.until_next(POLL_INTERVAL)).await;
     }
 }
 

@@ -49,9 +49,11 @@ pub fn serve(
         let health_service =
             HealthServer::new(HealthService::from_health_reporter(reporter.clone()))
                 .max_decoding_message_size(STANDARD_MESSAGE_BYTES_MAX);
+        let statuses = Arc::new(health::Statuses::new(reporter));
         let shared = Arc::new(Shared {
             api: Arc::clone(&api),
             proxies,
+            statuses: Arc::clone(&statuses),
             health_routes: Routes::new(health_service).prepare(),
         });
         let server = Server::new(Versions::Http2, move |request, peer| {
@@ -60,7 +62,7 @@ pub fn serve(
         });
         tokio::select! {
             biased;
-            never = health::report(&api.cluster, reporter) => match never {},
+            never = statuses.follow(&api.cluster) => match never {},
             () = http_server::serve(server, STREAMS_MAX, acceptor, stop) => {}
         }
     })
@@ -89,6 +91,7 @@ fn with_reflection(routes: Routes) -> Routes {
 struct Shared {
     api: Arc<Api>,
     proxies: HttpProxies,
+    statuses: Arc<health::Statuses>,
     health_routes: Routes,
 }
 
@@ -107,6 +110,9 @@ async fn route(shared: &Shared, request: Request<Body>, peer: &PeerIdentity) -> 
     };
     if is_reflection && let Some(slot) = &source.slot {
         slot.hold(REFLECTION_BYTES);
+    }
+    if path.starts_with(HEALTH) {
+        shared.statuses.prepare(&shared.api.cluster, path).await;
     }
     if is_standard {
         let service = if is_reflection { &*REFLECTION_ROUTES } else { &shared.health_routes };

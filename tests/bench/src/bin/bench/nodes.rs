@@ -43,12 +43,12 @@ pub(crate) struct Args {
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "5,17,35",
+        default_value = "5,35,100,200",
         value_parser = clap::value_parser!(u16).range(5..)
     )]
     nodes: Vec<u16>,
     /// Seconds to measure each idle cluster
-    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
     /// Seconds between readiness and the measurement
     #[arg(long, default_value_t = 15)]
@@ -62,7 +62,7 @@ pub(crate) struct Args {
     /// Directory for the nodes' data, which must be on a real disk
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     dir: PathBuf,
-    /// Fail if a measurement fails, or a read replica's connections or segments grow over 1.5 times
+    /// Fail if a measurement fails, or a read replica exceeds 4 connections or 12 packets a second
     #[arg(long)]
     check: bool,
 }
@@ -72,11 +72,14 @@ fn idle_cost(idle: &Window) -> IdleCost {
     let median = |metric: fn(&Usage) -> f64| min_median_max(idle.of(Role::Replica).map(metric)).1;
     let busiest_voter = idle.of(Role::Voter).max_by_key(|usage| usage.cpu);
     let total_cpu: Duration = idle.nodes.iter().map(|usage| usage.cpu).sum();
+    // An idle replica uses only a few of the kernel's 10 ms units, which a median would show.
+    let replica_cpu: Duration = idle.of(Role::Replica).map(|usage| usage.cpu).sum();
+    let replicas = idle.of(Role::Replica).count() as f64;
     IdleCost {
-        replica_cpu_percent: 100.0 * median(|usage| usage.cpu.as_secs_f64()) / seconds,
+        replica_cpu_percent: 100.0 * replica_cpu.as_secs_f64() / replicas / seconds,
         replica_connections: median(|usage| usage.connections as f64),
         replica_kilobytes_per_second: median(|usage| usage.traffic.bytes as f64) / 1e3 / seconds,
-        replica_segments_per_second: median(|usage| usage.traffic.segments as f64) / seconds,
+        replica_packets_per_second: median(|usage| usage.traffic.segments as f64) / seconds,
         voter_cpu_percent: busiest_voter
             .map_or(0.0, |usage| 100.0 * usage.cpu.as_secs_f64() / seconds),
         voter_connections: busiest_voter.map_or(0, |usage| usage.connections),
@@ -175,8 +178,9 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
     };
     println!("{}", report::table(&rows));
     println!(
-        "Replica values are medians over the read replicas. CPU is in percent of one core, and\n\
-         traffic is sent plus received. All but the last two columns cover {} s without requests.\n\
+        "Replica CPU is the mean over the read replicas, and their other values are medians. CPU\n\
+         is in percent of one core, and bytes are sent plus received. Packets are TCP segments\n\
+         with data. All but the last two columns cover {} s without requests.\n\
          Machine: {}.",
         args.seconds,
         machine()?

@@ -63,6 +63,7 @@ pub(super) async fn run(run: &Run<'_>) -> Result<String, BoxError> {
     }
     let ours = median_and_range(rounds.iter().map(|round| round.0), 1);
     let theirs = median_and_range(rounds.iter().map(|round| round.1), 1);
+    let ratio = median_and_range(rounds.iter().map(|round| round.0 / round.1), 2);
 
     // These requests use CPU time, so they come last. They also fail if a node has exited.
     etcd.leader().await?;
@@ -71,6 +72,7 @@ pub(super) async fn run(run: &Run<'_>) -> Result<String, BoxError> {
     Ok(format!(
         "| | Tidegate | etcd {etcd_version} |\n|---|---|---|\n\
          | CPU of all five nodes, % of one core | {ours} | {theirs} |\n\
+         | the same, relative to etcd | {ratio} | 1 |\n\
          | staleness bound of a voter, median / maximum | {voters} | |\n\
          | staleness bound of a read replica, median / maximum | {replicas} | |\n\n"
     ))

@@ -7,11 +7,12 @@ use std::{
 
 use tidegate_bench::BoxError;
 
-/// TCP payload, sent plus received.
+/// TCP payload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Traffic {
+    /// Bytes sent plus received.
     pub(super) bytes: u64,
-    /// Segments that contain data, which approximate the number of messages.
+    /// Sent segments that contain data.
     pub(super) segments: u64,
 }
 
@@ -84,7 +85,7 @@ fn parse_traffic(line: &str) -> Option<Traffic> {
     for (name, value) in line.split_whitespace().filter_map(|field| field.split_once(':')) {
         match name {
             "bytes_sent" | "bytes_received" => traffic.bytes += value.parse::<u64>().ok()?,
-            "data_segs_out" | "data_segs_in" => traffic.segments += value.parse::<u64>().ok()?,
+            "data_segs_out" => traffic.segments += value.parse::<u64>().ok()?,
             _ => {}
         }
     }
@@ -182,8 +183,8 @@ mod tests {
     fn parses_sockets_with_and_without_counters() {
         let output = "\
 ESTAB 0      0      127.0.0.1:7401 127.0.0.1:50000 users:((\"tidegate\",pid=41,fd=34))
-\t cubic rtt:0.038/0.026 bytes_sent:500 bytes_acked:501 bytes_received:700 segs_out:8 \
-segs_in:11 data_segs_out:5 data_segs_in:7 bbr:(bw:124bps,mrtt:0.007) send 1034bps app_limited
+\t cubic rtt:0.038/0.026 bytes_sent:500 bytes_acked:501 bytes_received:700 segs_out:15 \
+segs_in:11 data_segs_out:12 data_segs_in:7 bbr:(bw:124bps,mrtt:0.007) send 1034bps app_limited
 TIME-WAIT 0  0      127.0.0.1:50001 127.0.0.1:7401
 \t
 ESTAB 0      0      [::1]:50002 [::1]:7401 users:((\"two words\",pid=42,fd=9))
