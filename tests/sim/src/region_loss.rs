@@ -2,13 +2,17 @@
 //!
 //! All round trips between regions take 300 ms, and the nodes have the default timings. Writes and
 //! strong reads must resume without an operator, no acknowledged write may be lost, and the
-//! leadership must return to the home region and stay there.
+//! leadership must return to the home region and stay there. Afterward, only the link from the home
+//! region to the second one breaks, and the third must lead. An operator's transfer must hold too.
 
 use std::{rc::Rc, time::Duration};
 
 use rand::{RngExt, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
-use tidegate_proto::{common::v1::consistency::Mode, iam::v1::CreateUserRequest};
+use tidegate_proto::{
+    common::v1::consistency::Mode, iam::v1::CreateUserRequest,
+    membership::v1::TransferLeaderRequest,
+};
 use turmoil::Sim;
 
 use crate::{
@@ -31,6 +35,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(12);
 const RETURN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the leaders must stay the same afterward, in milliseconds.
 const STABLE_MILLIS: u64 = 5_000;
+/// The same for leaders outside the home region. It exceeds the planner's longest cooldown.
+const AWAY_MILLIS: u64 = 40_000;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -64,13 +70,25 @@ pub(crate) async fn check_users(node: u64, written: AckedWrites) -> Result<(), B
     }
 }
 
-/// Returns whether the voter in the home region leads every Raft group. All voters must agree,
-/// because a leader that was cut off still names itself.
-async fn is_led_from_home() -> Result<bool, BoxError> {
-    let [home, ..] = VOTERS;
+/// Retries an operator's transfer of every Raft group to the voter `id`.
+async fn transfer_leader(id: u64) -> Result<(), BoxError> {
+    let request = TransferLeaderRequest { id, groups: Vec::new() };
+    let end = elapsed() + PAUSE_MAX;
+    while let Err(error) = client(id, REQUEST_TIMEOUT)?.send(&request).await {
+        if elapsed() > end {
+            return Err(error.into());
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+    Ok(())
+}
+
+/// Returns whether `leader` leads every Raft group. All voters must agree, because a leader that
+/// was cut off still names itself.
+async fn is_led_by(leader: u64) -> Result<bool, BoxError> {
     for voter in VOTERS {
         let Ok((sample, _)) = sample(voter).await else { return Ok(false) };
-        if sample.status.groups.iter().any(|group| group.leader != host(home)) {
+        if sample.status.groups.iter().any(|group| group.leader != host(leader)) {
             return Ok(false);
         }
     }
@@ -93,21 +111,43 @@ impl Run<'_, '_> {
     }
 
     fn wait_for_home_leader(&mut self) -> Result<(), BoxError> {
-        self.run_client(async {
+        let [home, ..] = VOTERS;
+        self.wait_for_leader(home, STABLE_MILLIS)
+    }
+
+    /// Waits until `leader` leads every Raft group, and checks once a second that it keeps them.
+    fn wait_for_leader(&mut self, leader: u64, stable_millis: u64) -> Result<(), BoxError> {
+        self.run_client(async move {
             let end = elapsed() + RETURN_TIMEOUT;
-            while !is_led_from_home().await? {
+            while !is_led_by(leader).await? {
                 if elapsed() > end {
-                    return Err("the leadership did not return to the home region".into());
+                    return Err(format!("the leadership did not move to n{leader}").into());
                 }
                 tokio::time::sleep(RETRY_DELAY).await;
             }
+            let end = elapsed() + Duration::from_millis(stable_millis);
+            while elapsed() < end {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                if !is_led_by(leader).await? {
+                    return Err(format!("the leadership left n{leader} without a fault").into());
+                }
+            }
             Ok(())
-        })?;
-        self.stage.advance(STABLE_MILLIS)?;
-        if self.run_client(is_led_from_home())? {
-            return Ok(());
+        })
+    }
+
+    /// Checks the two reasons to lead from outside the home region.
+    fn lead_from_elsewhere(&mut self) -> Result<(), BoxError> {
+        let [home, second, third] = VOTERS;
+        self.stage.sim.partition(host(home), host(second));
+        self.wait_for_leader(third, AWAY_MILLIS)?;
+        for node in VOTERS {
+            self.run_client(write(node, Rc::clone(&self.written)))?;
         }
-        Err("the leadership left the home region without a fault".into())
+        self.stage.sim.repair(host(home), host(second));
+        self.wait_for_home_leader()?;
+        self.run_client(transfer_leader(second))?;
+        self.wait_for_leader(second, AWAY_MILLIS)
     }
 
     fn set_lost(&mut self, region: &str, is_partition: bool, is_lost: bool) {
@@ -152,6 +192,7 @@ impl Run<'_, '_> {
             self.set_lost(region, is_partition, false);
         }
         self.wait_for_home_leader()?;
+        self.lead_from_elsewhere()?;
         let [home, ..] = VOTERS;
         self.run_client(check_users(home, Rc::clone(&self.written)))?;
         Ok(longest)

@@ -26,6 +26,9 @@ use tidegate_net::platform::{BoxFuture, BoxedIo, InjectedBug, Listener, Platform
 pub use self::offsets::{Agreement, OFFSET_MAX, ROUND_TRIP_MAX, Reading};
 use self::offsets::{LocalTime, Offsets};
 
+/// How long a clock must look wrong before the node gives up leadership or raises an alarm. After a
+/// machine resumes from suspension, each reading is wrong until the next one, up to a second later.
+pub const GRACE_PERIOD: Duration = Duration::from_millis(1_500);
 /// How long a starting node waits for its first readings before it assumes that it is partitioned.
 const WARM_UP: Timeout = Timeout::from_secs(1);
 
@@ -69,13 +72,17 @@ impl ClusterClock {
         self.virtual_clock.load().as_ref().map_or(real, |clock| UnixMillis(clock.time_at(real.0)))
     }
 
-    /// Declares which peers' clocks are being read, and discards the readings of all others.
-    pub fn set_measured_peers(&self, is_measured: impl Fn(NodeId) -> bool) {
+    /// Records that heartbeats, which bring the readings, have started.
+    pub(crate) fn start_measuring(&self) {
         self.measuring_since.get_or_init(|| self.inner.monotonic());
-        self.offsets.write().retain(is_measured);
     }
 
-    /// Returns `true` until reachable peers have had time to respond to the first requests.
+    /// Discards the readings of all peers but those to `keep`.
+    pub fn retain_readings(&self, keep: impl Fn(NodeId) -> bool) {
+        self.offsets.write().retain(keep);
+    }
+
+    /// Returns `true` until reachable peers have had time to answer the first heartbeats.
     pub(crate) fn is_warming_up(&self) -> bool {
         self.measuring_since
             .get()

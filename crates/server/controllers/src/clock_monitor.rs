@@ -1,43 +1,31 @@
-//! Reads the clocks of the voters, and keeps a node with a wrong clock from leading.
+//! Keeps a node with a wrong clock from campaigning, and reports it. Each heartbeat brings a
+//! reading of its sender's clock, and [`crate::leaders`] moves leadership.
 //!
 //! Timestamps and credentials do not depend on how often this runs: they are checked against the
 //! stored readings each time. See `docs/adr/0026-confirm-clocks-with-a-majority-of-voters.md`.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
-use tidegate_base::{UnixMillis, units};
+use tidegate_base::units;
 use tidegate_cluster::{
     Cluster,
-    clock::{ROUND_TRIP_MAX, Reading},
+    clock::GRACE_PERIOD,
     clock_status::{self, GroupClock},
-    peer_authz::is_reachable,
 };
-use tidegate_consensus::Group;
 use tidegate_net::telemetry::metrics::{GroupLabel, NodeLabel};
-use tidegate_proto::peer::v1::ReadClockRequest;
 use tidegate_replica::{GroupId, NodeId};
-use tokio::task::JoinHandle;
 
 use crate::{
     error::ControllerError,
     runner::{Controller, Requeue},
 };
 
-/// The interval between passes while the clock is confirmed.
-const PASS_INTERVAL: Duration = Duration::from_millis(500);
-/// The interval between passes, and between readings of one peer, while it is not.
+/// The interval between a voter's passes while its clock is confirmed.
+const PASS_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval between them while it is not.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// The interval between a voter's readings of one peer.
-const VOTER_READ_INTERVAL: Duration = Duration::from_secs(2);
-/// The same for read replicas, thousands of which may read the same voters.
-const REPLICA_READ_INTERVAL: Duration = Duration::from_secs(10);
-/// How long a condition must last before the node acts on it. After a machine resumes from
-/// suspension, its readings are wrong until they are repeated.
-const GRACE_PERIOD: Duration = Duration::from_secs(1);
+/// The interval between the passes of a read replica, which only reports.
+const REPLICA_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Raises an audit alarm with the given message.
 pub type AlarmSink = Box<dyn Fn(String) + Send + Sync>;
@@ -61,27 +49,9 @@ impl Condition {
     }
 }
 
-/// The latest request for one peer's time. Each runs on its own, so that a slow peer delays no
-/// other.
-struct Probe {
-    started: Duration,
-    task: JoinHandle<()>,
-}
-
-impl Drop for Probe {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
-/// Measures clock offsets, gives up leadership if this node's clock is wrong, and raises alarms.
+/// Stops campaigning while this node's clock is wrong, exports clock offsets, and raises alarms.
 pub(crate) struct ClockMonitor {
     alarm_sink: AlarmSink,
-    probes: BTreeMap<NodeId, Probe>,
-    /// For each group in which the clock is unconfirmed, when to try the next leadership transfer.
-    next_transfer: BTreeMap<GroupId, Duration>,
-    /// Counts transfers, so that a successor that fails to take over is not chosen every time.
-    transfers: usize,
     skewed: Condition,
     time_ahead: BTreeMap<GroupId, Condition>,
 }
@@ -91,92 +61,42 @@ impl Controller for ClockMonitor {
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let groups = clock_status::compare(cluster);
-        let is_confirmed = groups.iter().all(|clock| clock.agreement.is_confirmed());
-        self.read_clocks(cluster, &groups, is_confirmed);
+        let view = cluster.views.load();
+        cluster.clock().retain_readings(|peer| {
+            let is_known = view.directory.node(peer.0).is_some() || is_voter(&groups, peer);
+            is_known && !view.directory.is_revoked(peer.0)
+        });
         self.report_skew(cluster, &groups);
         self.report_group_times(cluster, &groups);
-        self.next_transfer.retain(|group, _| {
-            groups.iter().any(|clock| clock.group == *group && !clock.agreement.is_confirmed())
-        });
         for clock in &groups {
-            let Some(group) = cluster.group(clock.group) else { continue };
-            group.set_campaigning(!clock.agreement.is_outvoted());
-            if !clock.agreement.is_confirmed() {
-                self.give_up_leadership(cluster, &group, &clock.voters).await;
+            if let Some(group) = cluster.group(clock.group) {
+                group.set_campaigning(!clock.agreement.is_outvoted());
             }
         }
-        Ok(Requeue::After(if is_confirmed { PASS_INTERVAL } else { RETRY_INTERVAL }))
+        Ok(Requeue::After(if cluster.is_read_replica() {
+            REPLICA_INTERVAL
+        } else if groups.iter().all(|clock| clock.agreement.is_confirmed()) {
+            PASS_INTERVAL
+        } else {
+            RETRY_INTERVAL
+        }))
     }
+}
+
+fn is_voter(groups: &[GroupClock], node: NodeId) -> bool {
+    groups.iter().any(|clock| clock.voters.contains(&node))
 }
 
 impl ClockMonitor {
     pub(crate) fn new(alarm_sink: AlarmSink) -> Self {
-        Self {
-            alarm_sink,
-            probes: BTreeMap::new(),
-            next_transfer: BTreeMap::new(),
-            transfers: 0,
-            skewed: Condition::default(),
-            time_ahead: BTreeMap::new(),
-        }
-    }
-
-    /// Starts the readings that are due, including those of nodes that are about to become voters.
-    fn read_clocks(&mut self, cluster: &Cluster, groups: &[GroupClock], is_confirmed: bool) {
-        let view = cluster.views.load();
-        let own = view.directory.placements().filter(|p| p.members().any(|n| n == cluster.me.0));
-        let mut voters: BTreeSet<NodeId> = own.flat_map(|p| p.members().map(NodeId)).collect();
-        voters.extend(groups.iter().flat_map(|clock| &clock.voters));
-        voters.retain(|node| *node != cluster.me && !view.directory.is_revoked(node.0));
-        cluster.clock().set_measured_peers(|peer| voters.contains(&peer));
-        cluster.peers().silences().retain(|peer| voters.contains(&peer));
-        self.probes.retain(|peer, _| voters.contains(peer));
-        let interval = match (is_confirmed, cluster.is_read_replica()) {
-            (false, _) => RETRY_INTERVAL,
-            (true, false) => VOTER_READ_INTERVAL,
-            (true, true) => REPLICA_READ_INTERVAL,
-        };
-        let now = cluster.platform.monotonic();
-        for peer in voters {
-            let is_due = |last: &Probe| last.task.is_finished() && now >= last.started + interval;
-            if self.probes.get(&peer).is_none_or(is_due) {
-                self.probes.insert(peer, Probe { started: now, task: spawn_read(cluster, peer) });
-            }
-        }
-    }
-
-    async fn give_up_leadership(&mut self, cluster: &Cluster, group: &Group, voters: &[NodeId]) {
-        let now = cluster.platform.monotonic();
-        let due = self.next_transfer.entry(group.id()).or_insert(now + GRACE_PERIOD);
-        if now < *due || !group.is_leading() {
-            return;
-        }
-        *due = now + GRACE_PERIOD;
-        let can_lead = |node: &&NodeId| {
-            is_reachable(cluster, **node)
-                && cluster.clock().agreement(**node, voters).is_confirmed()
-        };
-        let others = voters.iter().filter(|node| **node != cluster.me);
-        let successors: Vec<NodeId> = others.filter(can_lead).copied().collect();
-        // Without a successor, this node stays the leader and serves only reads.
-        let index = self.transfers.checked_rem(successors.len());
-        let Some(successor) = index.and_then(|index| successors.get(index).copied()) else {
-            return;
-        };
-        self.transfers = self.transfers.wrapping_add(1);
-        let result = group.transfer_leader(successor).await;
-        tracing::warn!(
-            group = %group.id(),
-            %successor,
-            ?result,
-            "transferring leadership because the voters do not confirm this node's clock"
-        );
+        Self { alarm_sink, skewed: Condition::default(), time_ahead: BTreeMap::new() }
     }
 
     fn report_skew(&mut self, cluster: &Cluster, groups: &[GroupClock]) {
         let metrics = &cluster.metrics;
         metrics.peer_clock_offset.clear();
-        for (peer, seconds) in cluster.clock().peer_offsets() {
+        let offsets = cluster.clock().peer_offsets().into_iter();
+        for (peer, seconds) in offsets.filter(|(peer, _)| is_voter(groups, *peer)) {
             let label = NodeLabel { node: peer.to_string() };
             metrics.peer_clock_offset.get_or_create(&label).set(seconds);
         }
@@ -220,25 +140,4 @@ impl ClockMonitor {
             }
         }
     }
-}
-
-fn spawn_read(cluster: &Cluster, peer: NodeId) -> JoinHandle<()> {
-    let (peers, clock) = (Arc::clone(cluster.peers()), Arc::clone(cluster.clock()));
-    tokio::spawn(async move {
-        let sent = clock.running_time();
-        let response = peers.call(peer, ROUND_TRIP_MAX, |mut client| async move {
-            client.read_clock(ReadClockRequest {}).await
-        });
-        match response.await {
-            Ok(response) => {
-                let (time, received) = (UnixMillis(response.time), clock.running_time());
-                clock.record(peer, Reading { time, sent, received });
-                peers.silences().record_response(peer);
-            }
-            Err(error) => {
-                tracing::debug!(%peer, %error, "failed to read a peer's clock");
-                peers.silences().record_failure(peer, clock.running_time());
-            }
-        }
-    })
 }

@@ -2,9 +2,8 @@
 
 pub mod admission;
 mod bootstrap_permit;
-pub mod decommission;
+pub(crate) mod decommission;
 pub(crate) mod heal;
-pub(crate) mod home_leader;
 pub mod node_revocation;
 pub mod rejoin;
 pub(crate) mod roster_exchange;

@@ -64,8 +64,9 @@ verbs! {
             f("replacement", "replacement", ArgKind::Option, "Node that replaces it as a voter"),
         ] NO_LIST;
     "cluster" "transfer-leader"
-        "Transfer Raft leadership to a voter\n\nA voter outside the home region soon hands it \
-         back. To move the home region, use `change-voters --home`."
+        "Transfer Raft leadership to a voter\n\nIt keeps the leadership until it fails, is \
+         drained or reaches fewer voters than another. To move the home region, use \
+         `change-voters --home`."
         Membership/TransferLeader [
             NODE,
             f("groups", "groups", ArgKind::Option,

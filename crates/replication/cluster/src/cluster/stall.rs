@@ -20,9 +20,10 @@ const STALLED_AFTER: Timeout = Timeout::from_secs(3);
 pub struct YieldedGroups(watch::Sender<BTreeSet<GroupId>>);
 
 impl YieldedGroups {
-    /// Records that the other voters of `group` can continue without this node.
-    pub fn insert(&self, group: GroupId) {
-        self.0.send_if_modified(|groups| groups.insert(group));
+    /// Records that the other voters of `group` can continue without this node. Returns false if
+    /// that was known.
+    pub fn insert(&self, group: GroupId) -> bool {
+        self.0.send_if_modified(|groups| groups.insert(group))
     }
 
     /// Records the end of a stall.
@@ -69,11 +70,11 @@ impl Cluster {
         let _ = self.health.yielded.0.subscribe().wait_for(is_yielded).await;
     }
 
-    /// Returns true if a voter whose disk has stalled can leave its work to this node.
+    /// Returns true if this node can take over writes, though perhaps on a slow disk.
     pub fn is_writable(&self) -> bool {
         self.check_serving().is_ok()
             && !self.health.is_stopping.load(Ordering::Acquire)
-            && !self.store.committer().is_slow()
+            && self.disk_stall().is_none()
             && !self.store.engine().is_nearly_full()
     }
 }

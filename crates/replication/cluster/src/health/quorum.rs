@@ -86,7 +86,8 @@ async fn query(cluster: &Cluster) -> Vec<String> {
         let request = cluster.peers.call(node, RESPONSE_TIMEOUT.get(), |mut client| async move {
             client.read_voter_status(ReadVoterStatusRequest {}).await
         });
-        let groups = request.await.map_or_default(|response| response.available);
+        let health = request.await.ok().and_then(|response| response.health);
+        let groups = health.map_or_default(|health| health.available);
         (node, groups.into_iter().map(GroupId).collect::<BTreeSet<_>>())
     });
     let availability: Availability = join_all(requests).await.into_iter().collect();

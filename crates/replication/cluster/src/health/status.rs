@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidegate_proto::peer::v1::{ReadVoterStatusResponse, Silence};
+use tidegate_proto::peer::v1::{ReadVoterStatusResponse, Silence, VoterHealth};
 use tidegate_replica::{GroupId, NodeId};
 
 use super::{available_groups, readiness};
@@ -11,11 +11,23 @@ use crate::{cluster::Cluster, sealing};
 /// A spare is stale if its view of the directory is older than this, plus one probe interval.
 const SPARE_STALENESS: Duration = Duration::from_secs(5);
 
+/// Returns the part of this node's state that decides where leaders go.
+pub fn voter_health(cluster: &Cluster) -> VoterHealth {
+    let leading = cluster.groups().iter().filter(|group| cluster.leads(group.id())).count();
+    VoterHealth {
+        available: available_groups(cluster).iter().map(|group| group.0).collect(),
+        is_writable: cluster.is_writable(),
+        is_slow: cluster.store.committer().is_slow(),
+        leading: u32::try_from(leading).unwrap_or(u32::MAX),
+    }
+}
+
 /// Returns this node's status, as the node `caller` may see it.
 pub fn voter_status(cluster: &Cluster, caller: NodeId) -> ReadVoterStatusResponse {
+    let health = voter_health(cluster);
+    let is_fast = health.is_writable && !health.is_slow;
     let mut status = ReadVoterStatusResponse {
-        available: available_groups(cluster).iter().map(|group| group.0).collect(),
-        writable: Some(cluster.is_writable()),
+        health: Some(health),
         healing: cluster.trust().is_healing(),
         ..ReadVoterStatusResponse::default()
     };
@@ -27,17 +39,16 @@ pub fn voter_status(cluster: &Cluster, caller: NodeId) -> ReadVoterStatusRespons
         return status;
     }
     let now = cluster.platform.monotonic();
-    let to_silence = |(node, length): (NodeId, Duration)| Silence {
-        node: node.0,
-        millis: u64::try_from(length.as_millis()).unwrap_or(u64::MAX),
+    let silence = |node: u64| {
+        let length = cluster.peers.contact(NodeId(node)).failing_for?;
+        Some(Silence { node, millis: u64::try_from(length.as_millis()).unwrap_or(u64::MAX) })
     };
-    let silences = cluster.peers.silences().list(cluster.clock.running_time());
-    status.silences = silences.into_iter().map(to_silence).collect();
+    status.silences = view.directory.trusted_voters().filter_map(|v| silence(v.id)).collect();
     env!("CARGO_PKG_VERSION").clone_into(&mut status.version);
     if view.directory.node(cluster.me.0).is_some_and(|node| node.spare.is_some()) {
         let limit = SPARE_STALENESS + Duration::from_millis(cluster.config.gossip.probe_ms);
         let staleness = cluster.gossip.staleness(now, &[GroupId::DIRECTORY]);
-        status.ready_spare = cluster.is_writable()
+        status.ready_spare = is_fast
             && staleness.is_some_and(|staleness| staleness <= limit)
             && readiness(cluster).is_empty();
         let proof = sealing::standby_proof(&view, cluster.cluster_key(), cluster.me.0);

@@ -230,6 +230,7 @@ pub(crate) struct RememberVoters {
 
 impl Controller for RememberVoters {
     const NAME: &'static str = "remember_voters";
+    const DEBOUNCE: Duration = POLL_INTERVAL;
     const RETRY_DELAY: Duration = Duration::from_secs(10);
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
@@ -247,7 +248,7 @@ impl Controller for RememberVoters {
                 tracing::warn!("{problem}; see docs/guides/operations.md#update-a-nodes-peers");
             }
         }
-        Ok(Requeue::Every(POLL_INTERVAL))
+        Ok(Requeue::on_view((!is_known).then_some(POLL_INTERVAL)))
     }
 }
 

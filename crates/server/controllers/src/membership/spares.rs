@@ -23,7 +23,7 @@ use crate::{
     sealing_keys::can_decrypt_secrets,
 };
 
-/// The delay between passes.
+/// The delay between passes while a voter is silent or a swap is in progress.
 const PASS_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for a node's status.
 const RESPONSE_TIMEOUT: Timeout = Timeout::from_secs(3);
@@ -40,15 +40,19 @@ pub(crate) struct Spares {
 
 impl Controller for Spares {
     const NAME: &'static str = "spares";
+    const VOTERS_ONLY: bool = true;
+    const DEBOUNCE: Duration = PASS_INTERVAL;
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let view = cluster.views.load();
         if view.directory.swap_in_progress().is_none() {
             self.reported = None;
         }
-        if view.directory.spares().next().is_none() || !is_in_charge(cluster, &view) {
+        let has_spare = view.directory.spares().next().is_some();
+        if !has_spare || !is_in_charge(cluster, &view) || !has_work(cluster, &view) {
             self.planner = Planner::default();
-            return Ok(Requeue::Every(PASS_INTERVAL));
+            let peers = has_spare && cluster.leads(GroupId::DIRECTORY);
+            return Ok(Requeue::On { view: true, peers, within: None });
         }
         // The swap ends in a later pass, so the next leader raises the alarm if this one fails.
         if self.report_swap(&view) {
@@ -70,7 +74,7 @@ impl Controller for Spares {
         if let Some(step) = step.filter(|_| is_in_charge(cluster, &cluster.views.load())) {
             self.execute(cluster, step).await?;
         }
-        Ok(Requeue::Every(PASS_INTERVAL))
+        Ok(Requeue::After(PASS_INTERVAL))
     }
 }
 
@@ -124,6 +128,13 @@ fn is_in_charge(cluster: &Cluster, view: &View) -> bool {
     let mut groups = view.directory.placements().map(|placement| GroupId(placement.group));
     cluster.leads(GroupId::DIRECTORY)
         && groups.all(|group| cluster.recoveries().in_progress(view, group).is_none())
+}
+
+/// Returns true if a swap is in progress, or a voter does not answer this node.
+fn has_work(cluster: &Cluster, view: &View) -> bool {
+    let mut voters = view.directory.trusted_voters().map(|voter| NodeId(voter.id));
+    view.directory.swap_in_progress().is_some()
+        || voters.any(|voter| voter != cluster.me && !cluster.peers().contact(voter).is_answering)
 }
 
 /// Asks every voter and spare for its status, and the voter that a spare is replacing.

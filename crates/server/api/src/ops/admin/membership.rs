@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tidegate_base::UnixMillis;
 use tidegate_cluster::join_token::{self, Assignment, JoinToken};
-use tidegate_controllers::membership::decommission;
+use tidegate_controllers::leaders::operator;
 use tidegate_model::{
     membership::{AddGroup, DrainNode, EvictNode, MembershipChange, RetireNode},
     record::{self, node_state},
@@ -184,7 +184,7 @@ pub(crate) async fn drain_node(
     let metadata = commit_as_operator(cx, "tidegate:DrainNode", change.into()).await?;
     if !request.end {
         let node = NodeId(request.id);
-        decommission::wait_for_leadership_transfer(cx.cluster()?, node, cx.remaining()).await?;
+        operator::wait_for_leadership_transfer(cx.cluster()?, node, cx.remaining()).await?;
     }
     Ok(pb::DrainNodeResponse { metadata })
 }
@@ -258,7 +258,7 @@ pub(crate) async fn transfer_leader(
     }
     cx.run_to_completion();
     for group in &groups {
-        decommission::transfer_leader(cluster, GroupId(*group), NodeId(id), cx.remaining()).await?;
+        operator::transfer_leader(cluster, GroupId(*group), NodeId(id), cx.remaining()).await?;
     }
     Ok(pb::TransferLeaderResponse { groups })
 }

@@ -93,7 +93,9 @@ impl Planner {
     fn is_dead(&self, seen: &Observation<'_>, node: u64, spare: Spare) -> bool {
         let delay = Duration::from_millis(spare.replace_after);
         let has_quorum = |placement: &Placement| {
-            seen.has_majority(placement, |status| status.available.contains(&placement.group))
+            seen.has_majority(placement, |status| {
+                status.health.as_ref().is_some_and(|own| own.available.contains(&placement.group))
+            })
         };
         self.silent_since.get(&node).is_some_and(|since| seen.now.saturating_sub(*since) >= delay)
             && seen.is_silent(node, delay)

@@ -20,8 +20,8 @@ pub(super) struct Goal {
 pub(super) enum Step {
     /// Commit this membership.
     Set(Members),
-    /// Transfer leadership to this voter, which completes the change.
-    HandOver(RaftId),
+    /// Transfer leadership to one of these voters, which completes the change.
+    HandOver(Ids),
     /// Wait for more members to catch up.
     Wait,
     /// The members match the placement.
@@ -46,7 +46,8 @@ impl Goal {
     pub(super) fn next_step(&self, members: &Members, me: RaftId, caught_up: &Ids) -> Step {
         let set = |voters| Step::Set(Members { voters, all: members.all.clone() });
         let hand_over = |voters: &Ids| {
-            voters.intersection(caught_up).next().map_or(Step::Wait, |id| Step::HandOver(*id))
+            let candidates = voters & caught_up;
+            if candidates.is_empty() { Step::Wait } else { Step::HandOver(candidates) }
         };
         let voters = match &members.voters[..] {
             [] => return Step::Wait,
@@ -140,9 +141,9 @@ mod tests {
             // The remaining voter is down, and then returns.
             (("123", "123"), ("3", "123"), "12", Step::Wait),
             (("123", "123"), ("3", "123"), "13", set("123+3", "123")),
-            (("123+3", "123"), ("3", "123"), "13", Step::HandOver(RaftId(3))),
+            (("123+3", "123"), ("3", "123"), "13", Step::HandOver(ids("3"))),
             // The leader was elected after it had stopped voting.
-            (("234", "1234"), ("234", "1234"), "13", Step::HandOver(RaftId(3))),
+            (("234", "1234"), ("234", "1234"), "13", Step::HandOver(ids("3"))),
             (("234", "1234"), ("4", "1234"), "1", Step::Wait),
             // A disk is replaced while the change waits for n5.
             (("123", "123c"), ("1c5", "12c"), "12c", set("123+12c", "123c")),

@@ -5,7 +5,7 @@ use tidegate_model::{
     Key,
     record::{ApplyVersion, SigningKey, node_state},
 };
-use tidegate_proto::peer::v1::Silence;
+use tidegate_proto::peer::v1::{Silence, VoterHealth};
 use tidegate_replica::{Dot, Origin, Record, Stamp};
 
 use super::*;
@@ -65,7 +65,7 @@ impl World {
             status.silences.retain(|silence| silence.node != node);
         }
         let status = ReadVoterStatusResponse {
-            available: vec![0, 1],
+            health: Some(VoterHealth { available: vec![0, 1], ..VoterHealth::default() }),
             version: "1".to_owned(),
             ready_spare: true,
             ..ReadVoterStatusResponse::default()
@@ -171,7 +171,7 @@ fn an_interruption_prevents_a_swap_and_restarts_the_timer() {
 fn each_raft_group_of_the_voter_must_agree_and_have_a_quorum() {
     let cases: [(&str, Change); 5] = [
         ("n2 heard it between two passes", |w| w.status(2).silences[0].millis = 1),
-        ("n2 has not caught up", |w| w.status(2).available.clear()),
+        ("n2 has not caught up", |w| w.status(2).health = Some(VoterHealth::default())),
         ("it is a sole voter", |w| w.set_voters(1, &[3])),
         ("its other group has no quorum", |w| {
             w.set_voters(1, &[3, 4, 5]);
