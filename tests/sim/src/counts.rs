@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt, ops::AddAssign};
 
 use tidegate_history::{quarantines, registers};
 
-use crate::plan::{DEFAULT_KINDS, KINDS};
+use crate::plan::standard_kinds;
 
 /// Prefix of counter lines in a run's output, which the parent process sums.
 const LINE_PREFIX: &str = "counted";
@@ -16,9 +16,10 @@ const LINE_PREFIX: &str = "counted";
 pub struct Counts(BTreeMap<String, u64>);
 
 /// Names of the counters other than faults and rules.
-pub const EVENT_NAMES: [&str; 19] = [
+pub const EVENT_NAMES: [&str; 20] = [
     "simulated seconds",
     "writes acknowledged",
+    "large writes acknowledged",
     "reads served",
     "users created",
     "writes fully propagated",
@@ -61,7 +62,7 @@ fn rules() -> impl Iterator<Item = String> {
 impl Default for Counts {
     fn default() -> Self {
         let events = EVENT_NAMES.iter().map(|name| (*name).to_owned());
-        let faults = KINDS.iter().take(DEFAULT_KINDS).map(|kind| fault(kind));
+        let faults = standard_kinds().into_iter().map(fault);
         Self(events.chain(faults).chain(rules()).map(|name| (name, 0)).collect())
     }
 }
@@ -141,7 +142,7 @@ mod tests {
         assert!(counts.to_lines().lines().all(|line| parsed.parse_line(line)));
         assert!(!parsed.parse_line("seed 4: 200 writes"));
         assert_eq!(parsed, counts);
-        let all = EVENT_NAMES.len() + DEFAULT_KINDS + rules().count();
+        let all = EVENT_NAMES.len() + standard_kinds().len() + rules().count();
         assert_eq!(counts.iter().count(), all);
         assert_eq!(counts.missed().len(), all - 2);
     }

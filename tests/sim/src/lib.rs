@@ -24,6 +24,7 @@
 
 pub mod counts;
 mod data_loss;
+mod doctor;
 mod follower_link;
 mod harness;
 mod hostile;
@@ -34,6 +35,7 @@ pub mod operator;
 mod organizations;
 pub mod outcome;
 mod password_guessing;
+mod peers;
 pub mod plan;
 mod power_loss;
 pub mod pure;

@@ -11,6 +11,8 @@ use tidegate_net::platform::BoxFuture;
 use tonic::transport::{Channel, Endpoint};
 use turmoil::net::TcpStream;
 
+use crate::BoxError;
+
 /// The wall clock at the start of every run: 2026-01-01T00:00:00Z.
 pub(crate) const EPOCH: Duration = Duration::from_secs(1_767_225_600);
 /// The client port and the peer port.
@@ -22,6 +24,24 @@ pub(crate) const SECRET: &str = "simulated/secret/simulated/secret/simula";
 /// Returns the simulated time since the start of the run.
 pub fn elapsed() -> Duration {
     turmoil::sim_elapsed().unwrap_or_default()
+}
+
+/// Repeats `attempt` until it succeeds. After `limit`, fails with `goal` and the last error.
+pub(crate) async fn within<T>(
+    limit: Duration,
+    goal: &'static str,
+    attempt: impl AsyncFn() -> Result<T, BoxError>,
+) -> Result<T, BoxError> {
+    let end = elapsed() + limit;
+    loop {
+        match attempt().await {
+            Ok(value) => return Ok(value),
+            Err(error) if elapsed() >= end => {
+                return Err(format!("waited {limit:?} for {goal}: {error}").into());
+            }
+            Err(_) => tokio::time::sleep(Duration::from_millis(250)).await,
+        }
+    }
 }
 
 /// Returns a node's host name.

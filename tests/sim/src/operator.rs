@@ -67,6 +67,8 @@ pub struct Roster {
     pub removed: BTreeSet<u64>,
     /// Nodes that are currently partitioned by a fault.
     pub partitioned: BTreeSet<u64>,
+    /// Large writes that faults have asked the clients for.
+    pub large_writes_due: u32,
     /// The current or future only voter of the remote Raft group. Its disk has the only copy of
     /// that group's log.
     pub sole_remote_voter: Option<u64>,
@@ -103,6 +105,7 @@ impl Roster {
             ever_voters: BTreeSet::from(VOTERS),
             removed: BTreeSet::new(),
             partitioned: BTreeSet::new(),
+            large_writes_due: 0,
             sole_remote_voter: None,
             voters: BTreeSet::from(VOTERS),
             leaving: Vec::new(),

@@ -1,8 +1,8 @@
 //! The fault schedule of a run, generated up front from its seed.
 
-use std::{fmt, time::Duration};
+use std::{collections::BTreeSet, fmt, time::Duration};
 
-use rand::{RngExt, SeedableRng};
+use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
 use crate::{
@@ -140,10 +140,17 @@ pub enum Fault {
     CloneNode(NodeIndex),
     /// Copies of all nodes are started next to the cluster, as in a restore drill.
     CloneCluster,
+    /// A node's traffic with its peers is limited to the given bits per second in each direction,
+    /// and a client writes large policies.
+    Bandwidth(NodeIndex, u64),
+    /// A node can connect to its peers, but they cannot connect to it.
+    Nat(NodeIndex),
+    /// Two regions are partitioned from each other, but not from the third.
+    RegionLink(NodeIndex, NodeIndex),
 }
 
 /// Fault names used in scenario files and reports.
-pub const KINDS: [&str; 29] = [
+pub const KINDS: [&str; 32] = [
     "crash",
     "power",
     "partition",
@@ -173,10 +180,25 @@ pub const KINDS: [&str; 29] = [
     "wrong-key",
     "clone-node",
     "clone-cluster",
+    "bandwidth",
+    "nat",
+    "region-link",
 ];
 
-/// How many of the first [`KINDS`] a seed picks from. The rest occur only if a scenario lists them.
-pub const DEFAULT_KINDS: usize = 23;
+/// How many of the first [`KINDS`] a seed's mix picks from.
+const DEFAULT_KINDS: usize = 23;
+
+/// The [`KINDS`] of lasting link faults, which a run has in addition to its mix.
+const LINK_KINDS: [usize; 5] = [2, 3, 29, 30, 31];
+/// The longest time between two lasting link faults, in milliseconds.
+const LINK_INTERVAL_MS_MAX: u64 = 40_000;
+/// The longest such fault, in milliseconds. It leaves time for leaders to move and nodes to stall.
+const LINK_DURATION_MS_MAX: u64 = 25_000;
+
+/// Returns the kinds of fault in runs without a scenario. The rest occur only if one lists them.
+pub fn standard_kinds() -> BTreeSet<&'static str> {
+    (0..DEFAULT_KINDS).chain(LINK_KINDS).filter_map(|kind| KINDS.get(kind).copied()).collect()
+}
 
 impl Fault {
     /// Returns the index in [`KINDS`].
@@ -211,6 +233,9 @@ impl Fault {
             Self::WrongKey(_) => 26,
             Self::CloneNode(_) => 27,
             Self::CloneCluster => 28,
+            Self::Bandwidth(..) => 29,
+            Self::Nat(_) => 30,
+            Self::RegionLink(..) => 31,
         }
     }
 
@@ -301,7 +326,29 @@ fn random_fault(rng: &mut ChaCha8Rng, kind: usize) -> Fault {
         25 => Fault::ReadOnly(node),
         26 => Fault::WrongKey(node),
         27 => Fault::CloneNode(node),
-        _ => Fault::CloneCluster,
+        28 => Fault::CloneCluster,
+        29 => Fault::Bandwidth(node, 250_000 << rng.random_range(0..6_u32)),
+        30 => Fault::Nat(node),
+        _ => Fault::RegionLink(node, other),
+    }
+}
+
+/// Generates lasting link faults, one at a time. They have their own random stream, so that a
+/// change to them leaves a seed's other faults as they are.
+fn link_faults(seed: u64, warmup: Duration, length: Duration) -> Vec<FaultEvent> {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    rng.set_stream(1);
+    let mut events = Vec::new();
+    let mut end = warmup;
+    loop {
+        let start = end + Duration::from_millis(rng.random_range(1..=LINK_INTERVAL_MS_MAX));
+        if start >= length {
+            return events;
+        }
+        let duration = Duration::from_millis(rng.random_range(1_000..=LINK_DURATION_MS_MAX));
+        end = (start + duration).min(length);
+        let kind = LINK_KINDS.choose(&mut rng).copied().unwrap_or_default();
+        events.push(FaultEvent { start, end, fault: random_fault(&mut rng, kind) });
     }
 }
 
@@ -345,6 +392,9 @@ pub fn faults(
         };
         events.push(FaultEvent { start, end, fault });
     }
+    if scenario.faults.weights.is_none() {
+        events.extend(link_faults(seed, warmup, length));
+    }
     Ok(events)
 }
 
@@ -367,16 +417,17 @@ mod tests {
 
     #[test]
     fn covers_all_kinds_within_run() {
-        let mut counts = [0; DEFAULT_KINDS];
+        let mut kinds = BTreeSet::new();
         for seed in 0..100 {
             let events = plan(seed);
             assert!(!events.is_empty(), "seed {seed}");
             for FaultEvent { start, end, fault } in events {
                 assert!(CALM < start && start < end && end <= LENGTH);
-                counts[fault.kind()] += 1;
+                kinds.insert(fault.name());
             }
         }
-        assert!(counts.iter().all(|n| *n > 0), "{counts:?}");
+        assert_eq!(kinds, standard_kinds());
+        assert!(["bandwidth", "nat", "region-link"].iter().all(|kind| kinds.contains(kind)));
     }
 
     #[test]

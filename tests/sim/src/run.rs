@@ -9,13 +9,15 @@ use turmoil::Sim;
 use crate::{
     BoxError,
     counts::{self, Counts},
-    data_loss,
+    data_loss, doctor,
+    harness::Harness,
     history::{self, OpKind},
     hostile, inactivity, membership,
     operator::{self, Roster, SharedRoster},
     organizations,
     outcome::Outcome,
     password_guessing,
+    peers::{self, leaders, links, serving},
     plan::{self, FaultEvent, Layout},
     power_loss, region_loss,
     scenario::{ScenarioError, Script},
@@ -82,7 +84,7 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
     }
     let layout = match settings.scenario.script {
         None => Layout::of_seed(seed),
-        Some(Script::RegionLoss | Script::Spares) => Layout::Spanning,
+        Some(Script::RegionLoss | Script::Spares | Script::BrokenLink) => Layout::Spanning,
         Some(_) => Layout::OneHome,
     };
     let roster = SharedRoster::new(Roster::new(layout).into());
@@ -101,6 +103,12 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
         Some(Script::RegionLoss) => return Ok(region_loss::run(&mut sim, &mut cluster, seed)),
         Some(Script::Spares) => return Ok(spares::run(&mut sim, &mut cluster, seed)),
         Some(Script::Suspend) => return Ok(suspend::run(&mut sim, &mut cluster, seed)),
+        Some(Script::SlowLink) => return Ok(peers::run(&mut sim, &mut cluster, links::slow_link)),
+        Some(Script::BrokenLink) => return Ok(peers::run(&mut sim, &mut cluster, leaders::broken_link)),
+        Some(Script::Nat) => return Ok(peers::run(&mut sim, &mut cluster, links::nat)),
+        Some(Script::HungDisk) => return Ok(peers::run(&mut sim, &mut cluster, serving::hung_disk)),
+        Some(Script::Restart) => return Ok(peers::run(&mut sim, &mut cluster, serving::restart)),
+        Some(Script::Balance) => return Ok(peers::run(&mut sim, &mut cluster, leaders::balance)),
         Some(Script::Membership) | None => {}
     }
     let min_writes = (WRITES_MIN * length.as_secs()).div_ceil(300);
@@ -122,11 +130,13 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
     let (prepared, operator) =
         (workload::prepare(context(0)), operator::run_operator(seed, Arc::clone(&roster)));
     let followers_converged = workload::followers::converge(context(clients + 1));
+    let large_writes = workload::bulk::run(context(clients + 2));
     // All clients and followers share one host because every host adds to the cost of each step.
     sim.client(CLIENTS_HOST, async move {
         let mut tasks = JoinSet::new();
         tasks.spawn_local(prepared);
         tasks.spawn_local(operator);
+        tasks.spawn_local(large_writes);
         for session in sessions {
             tasks.spawn_local(session);
         }
@@ -144,9 +154,13 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
         cluster.supervise(&mut sim);
     }
     counts.add("runs that recovered", 1);
+    let members = cluster.members();
+    let mut stage = Harness { sim: &mut sim, cluster: &mut cluster };
+    let diagnosis = stage.run_client("doctor", doctor::wait_until_clean(members));
     let mut observations = shared.lock().clone();
     exempt_lost_quarantines(&mut observations.quarantines, &cluster.events.stores_lost);
     let mut violations = check_history(&observations, &mut counts);
+    violations.extend(diagnosis.err().map(|error| error.to_string()));
     let bad_starts = cluster.events.bad_starts.iter();
     violations
         .extend(bad_starts.map(|node| {
@@ -237,6 +251,7 @@ fn check_history(observations: &Observations, counts: &mut Counts) -> Vec<String
         observations.registers.ops.iter().filter(|op| predicate(&op.kind)).count() as u64
     };
     counts.add("writes acknowledged", observations.written);
+    counts.add("large writes acknowledged", observations.large_writes);
     counts.add("reads served", count(|w| matches!(w, OpKind::Read { .. })));
     counts.add("writes fully propagated", count(|w| matches!(w, OpKind::Propagated { .. })));
     counts.add("users created", observations.registers.created.len() as u64);

@@ -47,6 +47,18 @@ pub enum Script {
     Spares,
     /// Each machine is suspended in turn, which stops its monotonic clock.
     Suspend,
+    /// A read replica and a voter catch up over a slow link.
+    SlowLink,
+    /// The link between two of three regions is cut.
+    BrokenLink,
+    /// A read replica can only connect outward.
+    Nat,
+    /// A read replica's disk hangs while an access key is deleted.
+    HungDisk,
+    /// Nodes restart after a revocation, and without peers.
+    Restart,
+    /// The leaders of many Raft groups spread over the voters.
+    Balance,
 }
 
 /// A parsed scenario file.

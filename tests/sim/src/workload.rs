@@ -1,6 +1,7 @@
 //! Simulated clients that write and read registers, track consistency tokens and quarantine users.
 //! Every operation is recorded in the history.
 
+pub mod bulk;
 pub mod followers;
 mod quarantine;
 
@@ -41,6 +42,8 @@ pub struct Observations {
     pub quarantines: quarantines::History,
     /// Acknowledged writes.
     pub written: u64,
+    /// Acknowledged writes of large policies, which are not registers.
+    pub large_writes: u64,
     /// Quarantines accepted.
     pub quarantined: u64,
     /// Quarantines accepted by a partitioned node.

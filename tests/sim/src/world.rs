@@ -5,6 +5,7 @@ mod disk;
 mod faults;
 mod misconfiguration;
 pub(crate) mod observer;
+mod paths;
 mod platform;
 pub(crate) mod raft_rows;
 
@@ -34,6 +35,7 @@ pub(crate) use self::{device::DiskImage, misconfiguration::Impostor};
 use self::{
     disk::{Alerts, HostAlert, SimDisk},
     misconfiguration::Misconfiguration,
+    paths::SharedPaths,
     platform::{SimPlatform, Skew},
 };
 use crate::{
@@ -212,6 +214,7 @@ pub struct SimCluster {
     offline: BTreeSet<u64>,
     random: ChaCha8Rng,
     next_node: u64,
+    pub(crate) paths: SharedPaths,
     pub events: ClusterEvents,
 }
 
@@ -287,6 +290,7 @@ impl SimCluster {
             offline: BTreeSet::new(),
             random: ChaCha8Rng::seed_from_u64(seed ^ 0x7469_6465),
             next_node: nodes.len() as u64 + 1,
+            paths: SharedPaths::default(),
             events: ClusterEvents::default(),
         };
         for &node in &nodes {
@@ -329,6 +333,7 @@ impl SimCluster {
         self.machines.insert(node, machine);
         let boot_seeds = Mutex::new(ChaCha8Rng::seed_from_u64(self.random.next_u64()));
         let alerts = Arc::clone(&self.alerts);
+        let paths = Arc::clone(&self.paths);
         let has_permit = Arc::new(Mutex::new(true));
         sim.host(host(node), move || {
             let mut boot_rng = ChaCha8Rng::seed_from_u64(boot_seeds.lock().next_u64());
@@ -338,6 +343,7 @@ impl SimCluster {
                 disk: Arc::clone(&disk),
                 random: Mutex::new(boot_rng),
                 started,
+                paths: Arc::clone(&paths),
                 skew: Arc::clone(&skew),
             };
             let (mut config, alerts) = (config.lock().clone(), Arc::clone(&alerts));
@@ -395,6 +401,27 @@ impl SimCluster {
     pub(crate) fn set_clock_stopped(&self, node: u64, is_stopped: bool, now: Duration) {
         if let Some(machine) = self.machines.get(&node) {
             machine.skew.lock().set_stopped(is_stopped, now);
+        }
+    }
+
+    /// Makes a node's syncs wait, or lets them finish.
+    pub(crate) fn set_disk_hung(&self, node: u64, is_hung: bool) {
+        if let Some(machine) = self.machines.get(&node) {
+            machine.disk.set_hung(is_hung);
+        }
+    }
+
+    /// Cuts or repairs the links between those of `nodes` that are in different regions.
+    pub(crate) fn set_regions_cut(&self, sim: &Sim<'_>, nodes: &[u64], is_cut: bool) {
+        let roster = self.roster.lock();
+        for &a in nodes {
+            for &b in nodes.iter().filter(|b| roster.region(a) < roster.region(**b)) {
+                if is_cut {
+                    sim.partition(host(a), host(b));
+                } else {
+                    sim.repair(host(a), host(b));
+                }
+            }
         }
     }
 

@@ -391,6 +391,7 @@ impl LinkConfig {
             reordering: self.reordering,
             frozen: self.frozen,
             partitioned: self.partitioned,
+            bits_per_second: None,
         };
         link.validate().map_err(|e| invalid(e.to_string()))?;
         Ok((region(&self.from_region)?, region(&self.to_region)?, link))

@@ -96,6 +96,11 @@ pub trait Engine: Send + Sync + core::fmt::Debug + 'static {
     fn write_out(&self) -> Result<(), StoreError> {
         Ok(())
     }
+    /// Returns `true` while a sync would not return. Only the simulator overrides this, because its
+    /// single thread must not block.
+    fn is_hung(&self) -> bool {
+        false
+    }
     /// Returns `true` if space is low and callers should reject new work.
     fn is_nearly_full(&self) -> bool {
         false

@@ -140,6 +140,12 @@ fn all_guarantees_hold_under_voter_changes_and_disk_replacements() {
 
 #[test]
 #[ignore = "integration tier"]
+fn all_guarantees_hold_on_slow_and_broken_links() {
+    check_under_faults("5", "20s", "bandwidth,one-way,broken-link");
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn all_guarantees_hold_under_damaged_stores() {
     check_under_faults("5", "15s", "damage");
 }
@@ -149,6 +155,7 @@ mod soak {
     #[ignore = "soak test"]
     fn all_guarantees_hold_on_nine_nodes() {
         let duration = format!("{}s", crate::harness::soak_duration().as_secs());
-        super::check_under_faults("9", &duration, "kill,pause,partition,delay,voters,disk,damage");
+        let faults = "kill,pause,partition,delay,bandwidth,one-way,broken-link,voters,disk,damage";
+        super::check_under_faults("9", &duration, faults);
     }
 }

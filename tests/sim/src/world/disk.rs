@@ -6,7 +6,10 @@
 use std::{
     collections::BTreeMap,
     ops::Bound,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use bytes::Bytes;
@@ -73,6 +76,7 @@ pub(super) struct SimDisk {
     pub(super) bug: NodeBug,
     random: Mutex<ChaCha8Rng>,
     health: Mutex<Health>,
+    is_hung: AtomicBool,
     /// Sees every write, if set.
     pub(super) observer: OnceLock<SharedObserver>,
 }
@@ -100,12 +104,17 @@ impl SimDisk {
             bug,
             random: Mutex::new(random),
             health: Mutex::default(),
+            is_hung: AtomicBool::new(false),
             observer: OnceLock::new(),
         }
     }
 
     pub(super) fn set_full(&self, is_full: bool) {
         self.device.lock().is_full = is_full;
+    }
+
+    pub(super) fn set_hung(&self, is_hung: bool) {
+        self.is_hung.store(is_hung, Ordering::Relaxed);
     }
 
     pub(super) fn set_read_only(&self, is_read_only: bool) {
@@ -372,6 +381,10 @@ impl Engine for SimDisk {
             observer.lock().on_sync(self.node, &self.reference);
         }
         Ok(())
+    }
+
+    fn is_hung(&self) -> bool {
+        self.is_hung.load(Ordering::Relaxed)
     }
 
     fn is_nearly_full(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Starting and ending faults, and supervising hosts.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, num::NonZeroU64, time::Duration};
 
 use rand::RngExt;
 use turmoil::Sim;
@@ -21,13 +21,30 @@ const COPY_AGE_MIN: Duration = Duration::from_millis(2_500);
 /// Time for a node to detect that its disk was rolled back.
 const ROLLBACK_DETECTION_TIME: Duration = Duration::from_secs(4);
 
+/// The number of large policies that a client writes when a node's bandwidth becomes limited.
+const LARGE_WRITES: u32 = 8;
+
 /// Returns `true` if the fault partitions its targets from other nodes.
 fn is_partition(fault: &Fault) -> bool {
-    matches!(fault, Fault::Partition(..) | Fault::OneWay(..) | Fault::Hold(..) | Fault::Isolate(_))
+    matches!(
+        fault,
+        Fault::Partition(..)
+            | Fault::OneWay(..)
+            | Fault::Hold(..)
+            | Fault::Isolate(_)
+            | Fault::RegionLink(..)
+    )
+}
+
+/// Picks two distinct items, or fewer if there are not enough.
+fn distinct_pair<T: Clone>(items: &[T], a: usize, b: usize) -> Vec<T> {
+    let count = items.len().max(2);
+    let (a, b) = (a % count, (a % count + 1 + b % (count - 1)) % count);
+    [a, b].iter().filter_map(|index| items.get(*index).cloned()).collect()
 }
 
 impl SimCluster {
-    fn members(&self) -> Vec<u64> {
+    pub(crate) fn members(&self) -> Vec<u64> {
         let roster = self.roster.lock();
         self.machines.keys().copied().filter(|n| !roster.removed.contains(n)).collect()
     }
@@ -39,10 +56,7 @@ impl SimCluster {
 
     /// Picks two distinct nodes.
     fn pair(&self, a: NodeIndex, b: NodeIndex) -> Vec<u64> {
-        let members = self.members();
-        let count = members.len().max(2);
-        let (a, b) = (a % count, (a % count + 1 + b % (count - 1)) % count);
-        [a, b].iter().filter_map(|index| members.get(*index).copied()).collect()
+        distinct_pair(&self.members(), a, b)
     }
 
     /// Returns the members that are with the voters (if `home`), or the others.
@@ -57,6 +71,17 @@ impl SimCluster {
         let (mut members, chosen) = (self.members(), self.member_at(index));
         let roster = self.roster.lock();
         members.retain(|n| chosen.iter().any(|chosen| roster.region(*chosen) == roster.region(*n)));
+        members
+    }
+
+    /// Returns the members of two distinct regions.
+    fn region_pair(&self, a: NodeIndex, b: NodeIndex) -> Vec<u64> {
+        let mut members = self.members();
+        let roster = self.roster.lock();
+        let regions: BTreeSet<String> = members.iter().map(|n| roster.region(*n)).collect();
+        let regions: Vec<String> = regions.into_iter().collect();
+        let pair = distinct_pair(&regions, a, b);
+        members.retain(|n| pair.len() == 2 && pair.contains(&roster.region(*n)));
         members
     }
 
@@ -76,6 +101,8 @@ impl SimCluster {
             | Fault::TornWrite(index)
             | Fault::SyncFails(index)
             | Fault::ReadOnly(index)
+            | Fault::Bandwidth(index, _)
+            | Fault::Nat(index)
             | Fault::Pause(index) => self.member_at(*index),
             Fault::Offline(index) => {
                 let remote = self.members_by_region(false);
@@ -84,6 +111,7 @@ impl SimCluster {
             }
             Fault::Power => self.members_by_region(true),
             Fault::RegionLoss(index) => self.region_at(*index),
+            Fault::RegionLink(a, b) => self.region_pair(*a, *b),
             Fault::Partition(a, b)
             | Fault::OneWay(a, b)
             | Fault::Hold(a, b)
@@ -185,6 +213,12 @@ impl SimCluster {
                 }
                 sim.hold(host(*a), CLIENTS_HOST);
             }
+            (Fault::Bandwidth(_, rate), [a]) => {
+                self.paths.lock().limit(*a, NonZeroU64::new(*rate).unwrap_or(NonZeroU64::MIN));
+                self.roster.lock().large_writes_due += LARGE_WRITES;
+            }
+            (Fault::Nat(_), [a]) => self.paths.lock().set_behind_nat(*a, true),
+            (Fault::RegionLink(..), [_, ..]) => self.set_regions_cut(sim, victims, true),
             _ => return false,
         }
         true
@@ -338,6 +372,9 @@ impl SimCluster {
             (Fault::Partition(..) | Fault::OneWay(..), [a, b]) => sim.repair(host(*a), host(*b)),
             (Fault::Hold(..), [a, b]) => sim.release(host(*a), host(*b)),
             (Fault::Slow(..), [a, b]) => self.set_latency(sim, *a, *b),
+            (Fault::Bandwidth(..), [a]) => self.paths.lock().remove_limit(*a),
+            (Fault::Nat(_), [a]) => self.paths.lock().set_behind_nat(*a, false),
+            (Fault::RegionLink(..), nodes) => self.set_regions_cut(sim, nodes, false),
             (Fault::Isolate(_), [a]) => {
                 for other in self.others(*a) {
                     sim.repair(host(*a), host(other));

@@ -129,6 +129,7 @@ impl SimCluster {
                 disk: Arc::clone(&disk),
                 random: Mutex::new(ChaCha8Rng::seed_from_u64(seed)),
                 started: Duration::ZERO,
+                paths: Arc::default(),
                 skew: Arc::new(Mutex::new(Skew::new(Duration::ZERO))),
             };
             let startup = Misconfiguration::Disk(Arc::clone(&disk)).start_node(

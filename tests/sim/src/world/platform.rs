@@ -11,7 +11,11 @@ use tidegate_net::platform::{AcceptFuture, BoxFuture, BoxedIo, InjectedBug, List
 use tidegate_replica::NodeId;
 use turmoil::net::{TcpListener, TcpStream};
 
-use super::{NodeBug, disk::SimDisk};
+use super::{
+    NodeBug,
+    disk::SimDisk,
+    paths::{PeerStream, SharedPaths},
+};
 use crate::network::{EPOCH, elapsed};
 
 /// Maximum wall-clock offset, far more than NTP allows.
@@ -101,6 +105,7 @@ pub(super) struct SimPlatform {
     /// Random offset of the monotonic clock for this start, so that nodes never share a zero point.
     pub(super) started: Duration,
     pub(super) skew: Arc<Mutex<Skew>>,
+    pub(super) paths: SharedPaths,
 }
 
 impl fmt::Debug for SimPlatform {
@@ -109,18 +114,37 @@ impl fmt::Debug for SimPlatform {
     }
 }
 
-struct SimListener(TcpListener);
+/// Returns the node whose certificate a host has. Both `n2` and `n2-copy` have that of n2.
+fn node_of(host: &str) -> Option<u64> {
+    host.strip_prefix('n')?.split('-').next()?.parse().ok()
+}
+
+fn node_at(address: IpAddr) -> Option<u64> {
+    node_of(&turmoil::reverse_lookup(address)?)
+}
+
+struct SimListener {
+    listener: TcpListener,
+    node: Option<u64>,
+    paths: SharedPaths,
+}
 
 impl Listener for SimListener {
     fn accept(&mut self) -> AcceptFuture<'_> {
         Box::pin(async move {
-            let (stream, from) = self.0.accept().await?;
-            Ok((Box::new(stream) as BoxedIo, from.ip()))
+            let (stream, from) = self.listener.accept().await?;
+            let stream: BoxedIo = match self.node.zip(node_at(from.ip())) {
+                Some((local, remote)) => {
+                    Box::new(PeerStream::accepted(stream, Arc::clone(&self.paths), local, remote))
+                }
+                None => Box::new(stream),
+            };
+            Ok((stream, from.ip()))
         })
     }
 
     fn local_address(&self) -> String {
-        self.0.local_addr().map_or_default(|a| a.to_string())
+        self.listener.local_addr().map_or_default(|a| a.to_string())
     }
 }
 
@@ -135,15 +159,30 @@ impl Platform for SimPlatform {
     fn bind(&self, address: &str) -> BoxFuture<io::Result<Box<dyn Listener>>> {
         // Bind to all addresses. The host name is only for dialing.
         let port = address.rsplit(':').next().unwrap_or_default().to_owned();
+        let node = node_of(&self.name);
+        let paths = Arc::clone(&self.paths);
         Box::pin(async move {
             let listener = TcpListener::bind(format!("0.0.0.0:{port}")).await?;
-            Ok(Box::new(SimListener(listener)) as Box<dyn Listener>)
+            Ok(Box::new(SimListener { listener, node, paths }) as Box<dyn Listener>)
         })
     }
 
     fn connect(&self, address: &str) -> BoxFuture<io::Result<BoxedIo>> {
+        let nodes = node_of(&self.name).zip(address.split(':').next().and_then(node_of));
         let address = address.to_owned();
-        Box::pin(async move { Ok(Box::new(TcpStream::connect(address).await?) as BoxedIo) })
+        let paths = Arc::clone(&self.paths);
+        Box::pin(async move {
+            let Some((local, remote)) = nodes else {
+                return Ok(Box::new(TcpStream::connect(address).await?) as BoxedIo);
+            };
+            let is_behind_nat = paths.lock().is_behind_nat(remote);
+            if is_behind_nat {
+                // NAT drops the attempt without a response.
+                std::future::pending::<()>().await;
+            }
+            let stream = TcpStream::connect(address).await?;
+            Ok(Box::new(PeerStream::dialed(stream, paths, local, remote)) as BoxedIo)
+        })
     }
 
     fn wall(&self) -> UnixMillis {
@@ -167,9 +206,7 @@ impl Platform for SimPlatform {
     }
 
     fn node_at(&self, address: IpAddr) -> Option<NodeId> {
-        // The hosts `n2` and `n2-copy` both have the certificate of n2.
-        let host = turmoil::reverse_lookup(address)?;
-        host.strip_prefix('n')?.split('-').next()?.parse().ok().map(NodeId)
+        node_at(address).map(NodeId)
     }
 }
 

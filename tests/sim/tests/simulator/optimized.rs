@@ -3,3 +3,4 @@
 mod bugs;
 mod membership;
 mod nodes;
+mod peers;

@@ -64,10 +64,9 @@ pub(crate) fn render(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
     let title = match outcome.result() {
         RunResult::Passed => "No guarantee was violated",
         RunResult::Unknown => "The result is unknown",
-        RunResult::Failed if outcome.analysis.violations.is_empty() => {
-            "A node stopped unexpectedly"
-        }
-        RunResult::Failed => "A guarantee was violated",
+        RunResult::Failed if !outcome.analysis.violations.is_empty() => "A guarantee was violated",
+        RunResult::Failed if !outcome.crashes.is_empty() => "A node stopped unexpectedly",
+        RunResult::Failed => "The cluster did not recover",
     };
     let mut page = format!(
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" \

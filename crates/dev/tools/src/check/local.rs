@@ -150,7 +150,12 @@ impl LocalCluster {
 
     /// Returns the cluster's CLI profile.
     pub(crate) fn profile(&self) -> Result<Profile, BoxError> {
-        Ok(profile::read(&self.layout.profile_path())?)
+        Ok(profile::read(&self.profile_path())?)
+    }
+
+    /// Returns the path of the cluster's CLI profile.
+    pub(crate) fn profile_path(&self) -> PathBuf {
+        self.layout.profile_path()
     }
 
     /// Returns the node IDs.

@@ -9,11 +9,12 @@
 //! - [`workload`]: client sessions that write, read, pass tokens and wait for propagation.
 //! - [`monitor`]: status polls, propagation times and progress.
 //! - [`topology`]: the faults that a cluster supports.
-//! - [`nemesis`]: kills, pauses, partitions and delays.
+//! - [`nemesis`]: kills, pauses and link faults.
 //! - [`membership`]: voter changes and disk replacements.
 //! - [`damage`]: damage to a stopped node's files.
 //! - [`local`]: a cluster of child processes.
 //! - [`convergence`]: waits for convergence and reads the final state.
+//! - [`doctor`]: checks that a local cluster is healthy again.
 //! - [`cleanup`]: deletes the run's entities.
 //! - [`report`], [`html`] and [`charts`]: machine-readable and human-readable results.
 
@@ -21,6 +22,7 @@ pub(crate) mod charts;
 pub(crate) mod cleanup;
 pub(crate) mod convergence;
 pub(crate) mod damage;
+pub(crate) mod doctor;
 pub(crate) mod fleet;
 pub(crate) mod followers;
 pub(crate) mod html;

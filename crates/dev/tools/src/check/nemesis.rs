@@ -1,9 +1,10 @@
-//! Injects one fault at a time: killing or pausing a node's process, or killing, partitioning or
-//! delaying a region. Voter changes, disk replacements and damage to a store are only started, so
-//! that the cluster's response overlaps with later faults.
+//! Injects one fault at a time: killing or pausing a node's process, killing a region, or breaking
+//! or slowing the links between regions. Voter changes, disk replacements and damage to a store are
+//! only started, so that the cluster's response overlaps with later faults.
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
+use clap::ValueEnum as _;
 use futures::future::join_all;
 use rand::{
     RngExt, SeedableRng,
@@ -37,6 +38,12 @@ pub(crate) enum FaultKind {
     Partition,
     /// Delay a region's messages
     Delay,
+    /// Limit the bandwidth of a region's links
+    Bandwidth,
+    /// Drop the messages from one region to one other
+    OneWay,
+    /// Cut the link between two regions, which still reach the others
+    BrokenLink,
     /// Kill all nodes of a region and restart them; the voters then span regions 200 ms apart
     Region,
     /// Change the voters to random nodes
@@ -52,11 +59,19 @@ impl FaultKind {
     pub(crate) fn changes_membership(self) -> bool {
         matches!(self, Self::Voters | Self::Disk | Self::Damage)
     }
+
+    /// Returns whether the nodes apply the fault to their links, which needs development mode.
+    pub(crate) fn is_link_fault(self) -> bool {
+        matches!(
+            self,
+            Self::Partition | Self::Delay | Self::Bandwidth | Self::OneWay | Self::BrokenLink
+        )
+    }
 }
 
 impl fmt::Display for FaultKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&format!("{self:?}").to_lowercase())
+        f.write_str(self.to_possible_value().ok_or(fmt::Error)?.get_name())
     }
 }
 
@@ -118,6 +133,11 @@ impl Nemesis {
         self.local.iter().flat_map(LocalCluster::nodes).chain(self.pids.keys().copied()).collect()
     }
 
+    fn nodes_in(&self, regions: &[&String]) -> Vec<u64> {
+        let nodes = self.shared.fleet.nodes.iter().filter(|node| regions.contains(&&node.region));
+        nodes.map(|node| node.number).collect()
+    }
+
     fn random_duration(&mut self, from: u64, to: u64) -> Duration {
         Duration::from_millis(self.random.random_range(from..to))
     }
@@ -149,7 +169,7 @@ impl Nemesis {
                 }
                 Err(error) => {
                     tracing::warn!(%error, ?kind, "failed to inject fault");
-                    if matches!(kind, FaultKind::Partition | FaultKind::Delay) {
+                    if kind.is_link_fault() {
                         // Undo a partially applied fault, which would be missing from the report.
                         self.clear_links().await;
                     }
@@ -183,6 +203,8 @@ impl Nemesis {
                 }
             }
             FaultKind::Partition | FaultKind::Delay => self.inject_link_fault(kind).await,
+            FaultKind::Bandwidth => self.limit_bandwidth().await,
+            FaultKind::OneWay | FaultKind::BrokenLink => self.break_link(kind).await,
             FaultKind::Voters => {
                 let voters =
                     self.membership.change_voters(&self.shared.fleet, &mut self.random).await?;
@@ -205,8 +227,7 @@ impl Nemesis {
         let earlier = self.faults.iter().filter(|fault| fault.kind == FaultKind::Region).count();
         let regions = self.shared.fleet.regions();
         let region = regions.iter().cycle().nth(earlier).ok_or("the cluster has no regions")?;
-        let affected = self.shared.fleet.nodes.iter().filter(|node| node.region == *region);
-        let nodes: Vec<u64> = affected.map(|node| node.number).collect();
+        let nodes = self.nodes_in(&[region]);
         let local = self.local.as_mut().ok_or("region requires --local")?;
         nodes.iter().try_for_each(|node| local.kill(*node))?;
         let time = self.random_duration(8_000, 15_000);
@@ -308,11 +329,66 @@ impl Nemesis {
         let time = self.random_duration(500, 8_000);
         self.sleep(time).await;
         self.clear_links().await;
-        let affected = self.shared.fleet.nodes.iter().filter(|node| node.region == *region);
-        let nodes = affected.map(|node| node.number).collect();
+        let nodes = self.nodes_in(&[region]);
         let direction = if is_symmetric { "in both directions" } else { "in one direction" };
         let effect = if kind == FaultKind::Partition { "partitioned" } else { "delayed" };
         Ok((nodes, format!("{region} was {effect} {direction}")))
+    }
+
+    /// Returns a link without a fault, which has a delay if the local regions are distant.
+    fn usual_link(&self, from: &str, to: &str) -> Link {
+        let mut links = self.local.iter().flat_map(|local| &local.links);
+        let usual = links.find(|link| link.from_region == from && link.to_region == to);
+        Link {
+            from_region: from.to_owned(),
+            to_region: to.to_owned(),
+            delay: usual.and_then(|link| Duration::from_millis(link.delay_ms).try_into().ok()),
+            ..Link::default()
+        }
+    }
+
+    /// Applies link faults for long enough that leaders can move, and then removes them.
+    async fn hold_links(&mut self, links: &[Link]) -> Result<(), BoxError> {
+        for link in links {
+            self.set_link(link).await?;
+        }
+        let time = self.random_duration(3_000, 15_000);
+        self.sleep(time).await;
+        self.clear_links().await;
+        Ok(())
+    }
+
+    async fn limit_bandwidth(&mut self) -> Result<(Vec<u64>, String), BoxError> {
+        let mut regions = self.shared.fleet.regions();
+        regions.shuffle(&mut self.random);
+        let (region, others) = regions.split_first().ok_or("the cluster has no regions")?;
+        // The workload's writes are small, so only a low limit makes messages queue.
+        let kilobits: u64 = 100 << self.random.random_range(0..5_u32);
+        let limited = |(from, to): (&String, &String)| Link {
+            bits_per_second: kilobits * 1_000,
+            ..self.usual_link(from, to)
+        };
+        let pairs = others.iter().flat_map(|other| [(region, other), (other, region)]);
+        let links: Vec<Link> = pairs.map(limited).collect();
+        self.hold_links(&links).await?;
+        Ok((self.nodes_in(&[region]), format!("{region} was limited to {kilobits} kbit/s")))
+    }
+
+    async fn break_link(&mut self, kind: FaultKind) -> Result<(Vec<u64>, String), BoxError> {
+        let mut regions = self.shared.fleet.regions();
+        regions.shuffle(&mut self.random);
+        let [from, to, ..] = regions.as_slice() else {
+            return Err("link faults require at least two regions".into());
+        };
+        let mut links = vec![Link { partitioned: true, ..self.usual_link(from, to) }];
+        let description = if kind == FaultKind::OneWay {
+            format!("messages from {from} to {to} were dropped")
+        } else {
+            links.push(Link { partitioned: true, ..self.usual_link(to, from) });
+            format!("the link between {from} and {to} was cut")
+        };
+        self.hold_links(&links).await?;
+        Ok((self.nodes_in(&[from, to]), description))
     }
 
     /// Removes the link faults, and restores the usual delays of a local cluster.
@@ -327,12 +403,7 @@ impl Nemesis {
         }
         let links = self.local.iter().flat_map(|local| &local.links);
         for link in links.filter(|link| link.from_region == node.region) {
-            let link = Link {
-                from_region: link.from_region.clone(),
-                to_region: link.to_region.clone(),
-                delay: Duration::from_millis(link.delay_ms).try_into().ok(),
-                ..Link::default()
-            };
+            let link = self.usual_link(&link.from_region, &link.to_region);
             if let Err(error) = node.client().send(&SetLinkRequest { link: Some(link) }).await {
                 tracing::debug!(node = node.name, %error, "failed to restore a delay");
             }
@@ -340,7 +411,7 @@ impl Nemesis {
     }
 
     async fn heal(&mut self) {
-        if self.kinds.iter().any(|k| matches!(k, FaultKind::Partition | FaultKind::Delay)) {
+        if self.kinds.iter().any(|kind| kind.is_link_fault()) {
             self.clear_links().await;
         }
         if let Some(local) = &mut self.local

@@ -51,6 +51,8 @@ pub(crate) struct CheckReport {
     pub(crate) leftovers: Vec<String>,
     /// Each local node that failed without being killed, with the end of its log.
     pub(crate) crashes: Vec<String>,
+    /// The problems that `doctor` still reported at the end. It runs only on a local cluster.
+    pub(crate) doctor_problems: Vec<String>,
     /// The directory with the logs and data of a local cluster, if they were kept.
     pub(crate) kept_files: Option<PathBuf>,
 }
@@ -157,6 +159,7 @@ impl CheckReport {
             let after = units::duration(after);
             lines.push(("convergence", format!("the checked nodes caught up in {after}")));
         }
+        lines.extend(self.doctor_problems.iter().map(|problem| ("doctor", problem.clone())));
         lines.extend(self.doubts().into_iter().map(|doubt| ("unknown", doubt.reason)));
         lines.extend(self.leftovers.iter().map(|leftover| ("failed to delete", leftover.clone())));
         lines
@@ -238,6 +241,7 @@ impl CheckReport {
             "converged_ms": self.log.converged.map(millis),
             "leftovers": self.leftovers,
             "crashes": self.crashes,
+            "doctor_problems": self.doctor_problems,
         })
     }
 

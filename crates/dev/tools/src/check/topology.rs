@@ -58,10 +58,14 @@ impl Topology {
             FaultKind::Kill | FaultKind::Pause => {
                 (self.local_nodes.is_none() && !self.has_pids).then_some("--local or --pids")
             }
-            FaultKind::Partition | FaultKind::Delay if !self.is_development => {
+            _ if kind.is_link_fault() && !self.is_development => {
                 Some("a cluster in development mode")
             }
-            FaultKind::Partition | FaultKind::Delay => (!self.has_several_regions)
+            FaultKind::Partition
+            | FaultKind::Delay
+            | FaultKind::Bandwidth
+            | FaultKind::OneWay
+            | FaultKind::BrokenLink => (!self.has_several_regions)
                 .then_some("nodes in two regions, as with --local 4 or more"),
             FaultKind::Region | FaultKind::Voters | FaultKind::Disk | FaultKind::Damage => {
                 self.local_nodes.is_none_or(|nodes| nodes < 3).then_some("--local 3 or more")
@@ -125,10 +129,12 @@ mod tests {
         local(3, PARTITION, one_region);
         local(4, PARTITION, "partition");
         local(2, STANDARD, "kill,pause");
-        local(3, STANDARD, "kill,pause,partition,delay,region,voters,disk,damage");
+        let all =
+            "kill,pause,partition,delay,bandwidth,one-way,broken-link,region,voters,disk,damage";
+        local(3, STANDARD, all);
 
         let development = Topology::planned(None, false, STANDARD);
-        check(development, STANDARD, "partition,delay");
+        check(development, STANDARD, "partition,delay,bandwidth,one-way,broken-link");
         check(Topology { has_several_regions: false, ..development }, PARTITION, one_region);
         let production = Topology { is_development: false, ..development };
         check(production, &[], "");

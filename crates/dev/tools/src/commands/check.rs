@@ -24,7 +24,7 @@ use tidegate_proto::cluster::v1::DescribeClusterRequest;
 use tokio::time::Instant;
 
 use crate::check::{
-    cleanup, convergence,
+    cleanup, convergence, doctor,
     fleet::{Fleet, InjectedViolation},
     followers,
     html::render,
@@ -57,8 +57,8 @@ pub struct CheckArgs {
     /// Faults to inject
     ///
     /// standard selects all that the cluster supports. kill and pause require --local or --pids.
-    /// partition and delay require two regions, development mode and operator credentials. region,
-    /// voters, disk and damage require --local.
+    /// partition, delay, bandwidth, one-way and broken-link require two regions, development mode
+    /// and operator credentials. region, voters, disk and damage require --local.
     #[arg(long, value_parser = FaultChoice::parser(), value_delimiter = ',', value_name = "KINDS")]
     nemesis: Vec<FaultChoice>,
     /// Start a temporary three-region cluster with this many nodes
@@ -103,7 +103,7 @@ async fn select_faults(
 ) -> Result<Vec<FaultKind>, BoxError> {
     topology.has_several_regions = fleet.regions().len() > 1;
     let kinds = topology.resolve(&args.nemesis)?;
-    if kinds.iter().any(|kind| matches!(kind, FaultKind::Partition | FaultKind::Delay)) {
+    if kinds.iter().any(|kind| kind.is_link_fault()) {
         let node = fleet.nodes.first().ok_or("the profile has no endpoints")?;
         topology.is_development = node.client().send(&DescribeClusterRequest {}).await?.development;
     }
@@ -208,6 +208,14 @@ async fn run_check(
     let Recording { started_at, log, calls, samples } = shared.recorder.finish();
     let leftovers = clean_up(&profile, &globals.at, &shared, &log).await;
     prepared?;
+    let mut doctor_problems = Vec::new();
+    // If a node has not caught up, the result already names it.
+    if let Some(path) = local.as_ref().map(LocalCluster::profile_path)
+        && log.lagging.is_empty()
+    {
+        eprintln!("waiting up to {} for a clean `doctor`", args.settle);
+        doctor_problems = doctor::wait_until_clean(&path, *args.settle).await;
+    }
     Ok(CheckReport {
         seed,
         clients: args.clients,
@@ -223,12 +231,13 @@ async fn run_check(
         has_injected_bug: args.inject_bug.is_some(),
         leftovers,
         crashes: local.as_mut().map_or_default(LocalCluster::take_crashes),
+        doctor_problems,
         kept_files: None,
     })
 }
 
-/// Runs the check. Exits with 5 if a guarantee was violated or a local node crashed, and with 6 if
-/// a part of the check could not be done.
+/// Runs the check. Exits with 5 if a guarantee was violated or a local cluster crashed or did not
+/// recover, and with 6 if a part of the check could not be done.
 pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
     Box::pin(async move {
         let topology = Topology::planned(args.local, !args.pids.is_empty(), &args.nemesis);

@@ -11,7 +11,7 @@ use crate::check::nemesis::FaultKind;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RunResult {
     Passed,
-    /// A guarantee was violated, or a local node crashed.
+    /// A guarantee was violated, or a local cluster crashed or did not recover.
     Failed,
     /// Nothing failed, but something was not checked.
     Unknown,
@@ -75,7 +75,10 @@ impl CheckReport {
 
     /// Returns the result of the run.
     pub(crate) fn result(&self) -> RunResult {
-        if !self.analysis.violations.is_empty() || !self.crashes.is_empty() {
+        if !self.analysis.violations.is_empty()
+            || !self.crashes.is_empty()
+            || !self.doctor_problems.is_empty()
+        {
             RunResult::Failed
         } else if self.doubts().is_empty() {
             RunResult::Passed
@@ -109,6 +112,10 @@ impl CheckReport {
         }
         if !self.crashes.is_empty() {
             return ("a node stopped unexpectedly".to_owned(), report_it);
+        }
+        if !self.doctor_problems.is_empty() {
+            let problems = count(self.doctor_problems.len() as u64, "problem");
+            return (format!("`doctor` still reports {problems}"), report_it);
         }
         let held = format!("all {} guarantees held", Guarantee::ALL.len());
         match self.doubts().as_slice() {

@@ -59,6 +59,7 @@ fn outcome(observed: State) -> CheckReport {
         faults: vec![fault],
         leftovers: Vec::new(),
         crashes: Vec::new(),
+        doctor_problems: Vec::new(),
         has_injected_bug: false,
         kept_files: None,
     }
@@ -153,6 +154,17 @@ fn reports_violation_with_evidence() {
     let page = render(&outcome).unwrap();
     assert!(page.contains("user &lt;script&gt; saw nothing") && !page.contains("<script>"));
     assert!(page.contains(r#"fill="red""#), "the read is marked on its node's timeline");
+}
+
+#[test]
+fn unhealthy_cluster_fails_the_run_in_every_format() {
+    let mut outcome = outcome(State::WrittenBy(1));
+    outcome.doctor_problems.push("fail leader g1".to_owned());
+    assert_conclusion(&outcome, 5, "FAILED: `doctor` still reports 1 problem.");
+    assert_eq!(outcome.to_json()["doctor_problems"], json!(["fail leader g1"]));
+    assert!(outcome.to_text().unwrap().contains("fail leader g1"));
+    let page = render(&outcome).unwrap();
+    assert!(page.contains("<title>The cluster did not") && page.contains("fail leader g1"));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 
 mod summary;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
 
 use tidegate_base::UnixMillis;
 use tidegate_cluster::{
@@ -143,6 +143,7 @@ fn parse_link(link: &pb::Link) -> Result<(RegionName, RegionName, Link), ApiErro
         reordering: link.reordering,
         frozen: link.frozen,
         partitioned: link.partitioned,
+        bits_per_second: NonZeroU64::new(link.bits_per_second),
     };
     Ok((region(&link.from_region)?, region(&link.to_region)?, parsed))
 }
@@ -164,6 +165,7 @@ fn to_link((from, to, link): (RegionName, RegionName, Link)) -> pb::Link {
         reordering: link.reordering,
         frozen: link.frozen,
         partitioned: link.partitioned,
+        bits_per_second: link.bits_per_second.map_or(0, NonZeroU64::get),
     }
 }
 
