@@ -3,11 +3,13 @@
 use std::{
     collections::BTreeMap,
     hash::{DefaultHasher, Hash, Hasher as _},
+    sync::Arc,
 };
 
 use prost::Message as _;
 use tidegate_audit::{Event, Identity, Pool};
 use tidegate_base::Tenancy;
+use tokio::sync::Notify;
 
 use crate::{
     shares::{Room, Shares},
@@ -291,6 +293,8 @@ pub(crate) struct Backlog {
     pub(crate) reporting: Vec<u64>,
     /// Events dropped since the last block. They leave a gap in the sequence numbers.
     gap: u64,
+    /// Notified when the backlog stops being empty.
+    pub(crate) has_work: Arc<Notify>,
 }
 
 impl Backlog {
@@ -305,6 +309,7 @@ impl Backlog {
             reporting: Vec::new(),
             throttled: BTreeMap::new(),
             gap: 0,
+            has_work: Arc::default(),
             accepted: SharedBudget::new(daily_bytes_max),
             // One caller cannot exhaust its account's quota.
             principals: Budget::new(daily_bytes_max / 2),
@@ -372,9 +377,17 @@ impl Backlog {
     pub(crate) fn enqueue(&mut self, event: Vec<u8>, pool: Pool, account: u64) {
         self.bytes += event.len() + INDEX_BYTES;
         self.shares.add_pending(pool, account, event.len() + INDEX_BYTES);
+        if self.events.is_empty() {
+            self.has_work.notify_one();
+        }
         self.events.push((event, pool));
         self.is_urgent |=
             !matches!(pool, Pool::Rejected | Pool::Anonymous | Pool::Public | Pool::SignIn);
+    }
+
+    /// Returns true if no event waits to be written.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.bytes == 0
     }
 
     /// Returns true if there are a few events, all of requests that need no permission to cause.

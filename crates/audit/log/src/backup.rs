@@ -18,6 +18,7 @@ use tidegate_service::ServiceError;
 
 use crate::{
     log::{AuditLog, FILE},
+    progress::PeerProgress,
     pull,
     writer::BATCH_INTERVAL,
 };
@@ -53,12 +54,13 @@ impl Export {
         tokio::time::sleep(SIGNED_WITHIN).await;
         let signed = log.now();
         let unsynced = || -> Vec<(NodeId, u64)> {
-            let (view, peers) = (log.cluster.views.load(), log.peers.lock());
+            let (view, peers) = (log.cluster.views.load(), pull::progress(log));
             let nodes = view.directory.nodes().map(|node| node.id);
             nodes
                 .filter(|node| pull::is_trusted_peer(log, *node))
                 .chain(view.directory.unaccounted_nodes().map(|node| node.id))
-                .map(|n| (NodeId(n), peers.get(&n).and_then(|p| p.complete_at).unwrap_or(0)))
+                .map(|n| (NodeId(n), peers.get(&n).and_then(PeerProgress::complete_at)))
+                .map(|(node, complete_at)| (node, complete_at.unwrap_or(0)))
                 .filter(|(_, complete_at)| *complete_at < signed)
                 .collect()
         };

@@ -115,7 +115,7 @@ pub(crate) fn write(
     for block in &mut blocks {
         block.sign(&log.key, &id);
     }
-    log.archive.append(&blocks, &[sequence_fact(next, false)], log.now())?;
+    log.store_blocks(&blocks, &[sequence_fact(next, false)])?;
     if log.folder.is_some() {
         raise_high_water_mark(log.cluster.store(), next);
     }

@@ -50,6 +50,15 @@ impl Window {
             }
         }
         self.size = log.measure()?;
+        let wants_confirmation = self.needs_room(log)
+            && log.archived_row.load(Ordering::Acquire) < archive.last_row()?;
+        log.announce(|head| head.wants_confirmation = wants_confirmation);
         Ok(())
+    }
+
+    /// Returns true if this node keeps a window, and the last pass could not evict enough.
+    pub(crate) fn needs_room(&self, log: &AuditLog) -> bool {
+        log.cluster.config.audit.keep == Keep::Window
+            && pressure(Keep::Window, self.size, log.limit_bytes()) != Pressure::None
     }
 }

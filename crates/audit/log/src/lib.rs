@@ -15,7 +15,7 @@
 //! | `shares`, `share_alarms` | divide that limit among the accounts |
 //! | `unrecorded` | counts the requests beyond a budget |
 //! | [`backup`] | exports blocks to a backup and imports them |
-//! | [`pull`] | replicates blocks between nodes |
+//! | [`pull`], `progress` | replicate blocks between nodes |
 //! | [`search`] | authorizes and runs queries |
 //! | [`coverage`] | explains what a query may have missed |
 //! | [`sinks`] | exports to directories, S3, syslog and webhooks |
@@ -39,6 +39,7 @@ mod log;
 pub mod organization;
 mod outbox;
 mod pressure;
+mod progress;
 pub mod pull;
 mod record;
 mod retention;

@@ -15,7 +15,7 @@ use std::{
 use parking_lot::{Mutex, MutexGuard};
 use tidegate_archive::{Archive, ArchiveError, Fact};
 use tidegate_audit::{
-    Event, FailureCounts, Identity, Pool,
+    DecodedBlock, Event, FailureCounts, Identity, Pool,
     alarms::{self, Alarm, AlarmDetector, Rule},
 };
 use tidegate_authn::NodeKey;
@@ -31,14 +31,16 @@ use tidegate_net::{
     telemetry::metrics::RuleLabel,
     tls::TlsError,
 };
+use tidegate_proto::peer::v1::AuditHead;
 use tidegate_replica::{GroupId, Origin};
 use tidegate_service::{Reason, ServiceError};
 use tidegate_store::StoreError;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::{
     backlog::{Backlog, Budget, DAY_MILLIS},
     pressure::{Pressure, pressure},
+    progress::PeerProgress,
     sequence,
     shares::{Allowance, Capacity, Room},
 };
@@ -77,15 +79,6 @@ pub enum OpenError {
     Tls(#[from] TlsError),
 }
 
-/// Replication progress from one peer.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct PeerProgress {
-    /// This node has every block that the peer had at this time.
-    pub(crate) complete_at: Option<u64>,
-    /// Whether the peer's last page of block ids was full.
-    pub(crate) is_behind: bool,
-}
-
 /// One node's replica of the cluster's audit log.
 pub struct AuditLog {
     pub(crate) cluster: Arc<Cluster>,
@@ -99,6 +92,10 @@ pub struct AuditLog {
     tenants: Mutex<(Option<(Origin, u64)>, u64)>,
     /// Wakes the writer before its next interval.
     pub(crate) wake_writer: Notify,
+    /// Makes an idle writer run at its next interval.
+    pub(crate) has_work: Arc<Notify>,
+    /// Changes when a block is stored or set aside.
+    pub(crate) archive_changed: watch::Sender<()>,
     /// The next sequence number. Locked while a block is written, to keep blocks in order.
     pub(crate) sequence: Mutex<u64>,
     /// Whether the previous run ended without writing all of its events.
@@ -177,13 +174,16 @@ impl AuditLog {
             .map_err(|e| open_error(e.to_string()))?;
         let (ca, reloader) = (settings.ca.as_deref(), &cluster.health().certificates);
         let egress = |private| Fetcher::new(ca, private, Arc::clone(platform), reloader);
+        let backlog = Backlog::new(settings.daily_bytes_max);
         let log = Self {
             archive: Arc::new(archive),
             folder,
             key,
-            backlog: Mutex::new(Backlog::new(settings.daily_bytes_max)),
+            has_work: Arc::clone(&backlog.has_work),
+            backlog: Mutex::new(backlog),
             tenants: Mutex::default(),
             wake_writer: Notify::new(),
+            archive_changed: watch::Sender::new(()),
             sequence: Mutex::new(resumed.next),
             had_unclean_shutdown: resumed.had_unclean_shutdown,
             was_behind: resumed.is_behind,
@@ -327,6 +327,7 @@ impl AuditLog {
         };
         if let Err(ArchiveError::Damaged(_)) = result {
             self.damaged.fetch_add(1, Ordering::AcqRel);
+            self.archive_changed.send_replace(());
             self.problems
                 .lock()
                 .insert("a corrupt block was set aside and is being fetched from other nodes");
@@ -350,6 +351,30 @@ impl AuditLog {
         let (me, path) = (self.cluster.me, self.archive_path());
         let message = format!("{me}: `{}`: {error}. {REMEDY}", path.display());
         self.report(Rule::RecordsLost, self.operator(), message);
+    }
+
+    /// Changes the head that this node announces.
+    pub(crate) fn announce(&self, change: impl FnOnce(&mut AuditHead)) {
+        self.cluster.peers().announce(|own| change(own.audit.get_or_insert_default()));
+    }
+
+    /// Stores blocks and facts, and announces the blocks. Returns whether each block was new.
+    pub(crate) fn store_blocks(
+        &self,
+        blocks: &[DecodedBlock],
+        facts: &[Fact],
+    ) -> Result<Vec<bool>, ArchiveError> {
+        let new = self.archive.append(blocks, facts, self.now())?;
+        if new.contains(&true) {
+            let has_own = blocks.iter().any(|decoded| decoded.block.node == self.cluster.me.0);
+            self.announce(|head| {
+                head.version += 1;
+                head.own_version += u64::from(has_own);
+            });
+            self.archive_changed.send_replace(());
+            self.has_work.notify_one();
+        }
+        Ok(new)
     }
 
     /// Stores facts in the archive, all in one transaction.

@@ -62,6 +62,7 @@ pub(crate) async fn persist(log: &AuditLog, event: &Event) -> Result<(), Service
         return Err(internal("the disk is full"));
     }
     engine.apply(&batch).map_err(internal)?;
+    log.has_work.notify_one();
     *log.last_persisted.lock() = Some(log.cluster.platform.monotonic());
     let synced = tokio::select! {
         biased;
@@ -182,6 +183,8 @@ pub(crate) struct Drainer {
     cursor: Option<Bytes>,
     /// Uptime at which the cursor was last reset.
     rescanned_at: Duration,
+    /// True if the last scan found a row.
+    pub(crate) has_rows: bool,
 }
 
 impl Drainer {
@@ -209,12 +212,15 @@ impl Drainer {
         pass: Pass,
     ) -> Result<(), ServiceError> {
         if pass.uptime >= self.rescanned_at + RESCAN_INTERVAL {
-            *self = Self { cursor: None, rescanned_at: pass.uptime };
+            self.cursor = None;
+            self.rescanned_at = pass.uptime;
         }
         let mut budget = PASS_BYTES;
         for _ in 0..PASS_SCANS {
             let (mut deletes, mut overdue, mut last) = (Batch::default(), Vec::new(), None);
-            for (key, row) in scan(store, self.cursor.as_ref()).map_err(internal)? {
+            let rows = scan(store, self.cursor.as_ref()).map_err(internal)?;
+            self.has_rows = !rows.is_empty();
+            for (key, row) in rows {
                 let age = Duration::from_millis(pass.now.abs_diff(written_at(&key)));
                 if budget == 0 || age < MIN_AGE {
                     break;

@@ -1,17 +1,20 @@
 //! Replicates every node's blocks to every other node.
 //!
-//! A node lists the ids of the blocks that each neighbor has stored and fetches those that it
-//! lacks. The log is a set, so a block that one peer withholds still arrives from another. The
-//! directory's voters also report how complete it is for the other nodes, which a read replica does
-//! not poll.
+//! Each node announces a head that changes when it stores a block. Its peers then list the ids of
+//! its new blocks and fetch those that they lack. The log is a set, so a block that one peer
+//! withholds still arrives from another. The directory's voters also announce for which nodes their
+//! log is complete, because a read replica has no link to most of them.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
+    pin::pin,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use bytes::Bytes;
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use parking_lot::MutexGuard;
 use prost::Message as _;
 use tidegate_archive::{Archive, ArchiveError};
 use tidegate_audit::{Block, BlockContents, BlockKind, DecodedBlock, Pool};
@@ -19,33 +22,32 @@ use tidegate_base::Timeout;
 use tidegate_cluster::{
     config::audit::Keep,
     peer_authz::{self, PULL_BLOCKS_MAX},
+    peers::{Contact, PeerCallError},
 };
 use tidegate_net::fair_limiter::Client;
 use tidegate_proto::peer::v1::{
-    AuditAllowance, AuditProgress, BlockRef, PullAuditLogRequest, PullAuditLogResponse,
+    AuditAllowance, BlockRef, PullAuditLogRequest, PullAuditLogResponse,
 };
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::{Reason, ServiceError};
+use tokio::time::sleep;
 
 use crate::{
     backlog::INDEX_BYTES,
     blocks,
-    log::{AuditLog, PeerProgress, internal},
+    log::{AuditLog, internal},
+    progress::{Announced, Cursor, Needs, PeerProgress, REPORT_LAG_MILLIS},
     shares::Allowance,
 };
 
-/// A voter from which nothing could be pulled for this long no longer reports for other nodes.
-const UNREACHABLE_AFTER: Duration = Duration::from_mins(1);
-/// How often each peer is polled.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The shorter interval used while this node is behind the peer.
-const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
-/// Timeout for listing block ids.
+/// The shortest time between two passes over the peers.
+const PASS_INTERVAL: Duration = Duration::from_millis(50);
+/// How often a voter updates its report while a node in it is falling behind.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a listing of block ids may make no progress.
 const LIST_TIMEOUT: Timeout = Timeout::from_secs(4);
-/// Timeout for fetching blocks.
+/// How long a transfer of blocks may make no progress.
 const FETCH_TIMEOUT: Timeout = Timeout::from_secs(15);
-/// A peer's events may be missing if this node has not caught up with it for this long.
-const GAP_MILLIS: u64 = 5_000;
 /// A response stops growing once it reaches this size.
 const RESPONSE_BYTES: usize = 512 << 10;
 /// Events buffered before they are stored.
@@ -56,27 +58,80 @@ pub(crate) fn is_behind(log: &AuditLog) -> bool {
     log.peers.lock().iter().any(|(node, peer)| peer.is_behind && is_voter(log, NodeId(*node)))
 }
 
+/// Returns the head of a peer that answers.
+fn announced(contact: &Contact) -> Option<Announced> {
+    if !contact.is_answering {
+        return None;
+    }
+    Some(Announced { link: contact.link?, head: contact.announcement.audit.clone()? })
+}
+
+/// Returns the time of a peer's last heartbeat.
+fn heard_at(log: &AuditLog, contact: &Contact) -> u64 {
+    log.now().saturating_sub(u64::try_from(contact.silence.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// Updates and locks the progress with each trusted peer.
+pub(crate) fn progress(log: &AuditLog) -> MutexGuard<'_, BTreeMap<u64, PeerProgress>> {
+    let (view, mut peers) = (log.cluster.views.load(), log.peers.lock());
+    peers.retain(|node, peer| peer.is_pulling || is_trusted_peer(log, *node));
+    let mut reported = Vec::new();
+    for node in view.directory.nodes().filter(|node| is_trusted_peer(log, node.id)) {
+        let contact = log.cluster.peers().contact(NodeId(node.id));
+        let current = announced(&contact);
+        let peer = peers.entry(node.id).or_default();
+        peer.observe(current.as_ref(), heard_at(log, &contact));
+        if !is_voter(log, NodeId(node.id)) {
+            peer.report.clear();
+            continue;
+        }
+        // The previous report has been true until the heartbeat that replaces it.
+        let time = peer.all.at.map(|at| at.saturating_sub(REPORT_LAG_MILLIS));
+        reported.extend(peer.report.iter().map(|node| (*node, time)));
+        if peer.all.is_current
+            && let Some(current) = &current
+        {
+            peer.adopt_report(&current.head);
+        }
+    }
+    let now = log.now();
+    for (node, time) in reported {
+        if let Some(peer) = peers.get_mut(&node) {
+            // A time in the future was recorded before the clock was set back.
+            peer.reported_at = peer.reported_at.filter(|known| *known <= now).max(time);
+        }
+    }
+    peers
+}
+
 /// Returns the nodes whose latest events may be missing here, each with its region and the time up
 /// to which its events are complete.
 pub fn gaps(log: &AuditLog) -> Vec<(NodeId, String, Option<u64>)> {
-    let (view, peers) = (log.cluster.views.load(), log.peers.lock());
-    let nodes = view.directory.nodes().chain(view.directory.unaccounted_nodes());
-    let others = nodes.filter(|node| node.id != log.cluster.me.0);
-    let known = others
-        .map(|n| (NodeId(n.id), n.region.clone(), peers.get(&n.id).and_then(|p| p.complete_at)));
-    known
-        .filter(|(.., complete_at)| {
-            complete_at.is_none_or(|complete_at| log.now().abs_diff(complete_at) > GAP_MILLIS)
+    let (view, peers, now) = (log.cluster.views.load(), progress(log), log.now());
+    let linked = log.cluster.peers().linked();
+    let reports = peers.values().filter(|voter| voter.all.is_recent(now));
+    let reported: BTreeSet<u64> = reports.flat_map(|voter| voter.report.iter().copied()).collect();
+    let is_complete = |node: u64| {
+        peers.get(&node).is_some_and(|peer| {
+            peer.own.is_recent(now) || (reported.contains(&node) && !linked.contains(&NodeId(node)))
         })
+    };
+    let complete_at = |node: u64| peers.get(&node).and_then(PeerProgress::complete_at);
+    let nodes = view.directory.nodes().chain(view.directory.unaccounted_nodes());
+    nodes
+        .filter(|node| node.id != log.cluster.me.0 && !is_complete(node.id))
+        .map(|node| (NodeId(node.id), node.region.clone(), complete_at(node.id)))
         .collect()
 }
 
-/// Returns true unless a directory voter with a lower ID has been reachable in the last minute.
-/// Every voter precedes the nodes that are not voters.
-pub(crate) fn is_first_reachable_voter(log: &AuditLog) -> bool {
+/// Makes this node raise the alarms for status reads, unless a directory voter with a lower ID may
+/// be alive. Every voter precedes the nodes that are not voters.
+pub(crate) fn choose_status_reporter(log: &AuditLog) {
     let me = log.cluster.me.0;
-    let is_reachable = |node: &u64| *node == me || silence(log, *node) < UNREACHABLE_AFTER;
-    first_voter(log, is_reachable).is_none_or(|first| first == me)
+    let is_eligible =
+        |node: &u64| *node == me || !log.cluster.peers().contact(NodeId(*node)).is_silent();
+    let is_first = first_voter(log, is_eligible).is_none_or(|first| first == me);
+    log.alarm_detector.lock().reports_status_reads = is_first;
 }
 
 /// Returns the lowest ID among the directory's eligible voters. Revoked nodes are never eligible.
@@ -84,12 +139,6 @@ pub(crate) fn first_voter(log: &AuditLog, is_eligible: impl Fn(&u64) -> bool) ->
     let view = log.cluster.views.load();
     let voters = view.directory.placement(GroupId::DIRECTORY)?.settled_voters.iter().copied();
     voters.filter(|node| !view.directory.is_revoked(*node) && is_eligible(node)).min()
-}
-
-/// Returns the time since this node last caught up with `node`, or its uptime if it never has.
-pub(crate) fn silence(log: &AuditLog, node: u64) -> Duration {
-    let last = log.peers.lock().get(&node).and_then(|peer| peer.complete_at);
-    last.map_or_else(|| log.uptime(), |last| Duration::from_millis(log.now().abs_diff(last)))
 }
 
 /// Handles a peer's request for block ids or blocks.
@@ -105,8 +154,6 @@ pub async fn handle(
     // A read replica must not be able to make this node evict blocks.
     let is_archiving = request.keeps_all && is_voter(log, peer);
     let needs_allowances = !request.keeps_all && request.wanted.is_empty();
-    // Read before the listing, which then includes every block that this progress covers.
-    let progress = if request.wants_progress { report_progress(log) } else { Vec::new() };
     let work = log.with_archive(move |archive| {
         let mut archived_row = 0;
         let (_permit, mut response, mut bytes) = (permit, PullAuditLogResponse::default(), 0);
@@ -132,38 +179,16 @@ pub async fn handle(
         Ok((response, archived_row))
     });
     let (mut response, archived_row) = work.await?;
-    log.archived_row.fetch_max(archived_row, Ordering::AcqRel);
+    let has_advanced = log.archived_row.fetch_max(archived_row, Ordering::AcqRel) < archived_row;
+    if has_advanced && !keeps_all(log) {
+        log.has_work.notify_one();
+    }
     response.keeps_all = keeps_all(log);
-    response.progress = progress;
     if needs_allowances && response.keeps_all {
         let strained = log.backlog.lock().shares.strained();
         response.strained = strained.into_iter().map(to_wire).collect();
     }
     Ok(response)
-}
-
-/// Returns the time since this node last had all blocks of each other node.
-fn report_progress(log: &AuditLog) -> Vec<AuditProgress> {
-    let (now, peers) = (log.now(), log.peers.lock());
-    let progress = peers.iter().filter_map(|(node, peer)| {
-        Some(AuditProgress { node: *node, age_ms: now.abs_diff(peer.complete_at?) })
-    });
-    progress.collect()
-}
-
-/// Adopts a voter's progress for the nodes that this one does not poll. This node must have all
-/// blocks that the voter had at `asked_at`.
-fn adopt_progress(log: &AuditLog, asked_at: u64, progress: &[AuditProgress]) {
-    let mut peers = log.peers.lock();
-    for AuditProgress { node, age_ms } in progress {
-        if let Some(peer) = peers.get_mut(node)
-            && !log.cluster.peers().is_linked(NodeId(*node))
-        {
-            // A time in the future was recorded before the clock was set back.
-            let known = peer.complete_at.filter(|known| *known <= log.now());
-            peer.complete_at = known.max(Some(asked_at.saturating_sub(*age_ms)));
-        }
-    }
 }
 
 fn to_wire(Allowance { pool, account, bytes, limit_bytes }: Allowance) -> AuditAllowance {
@@ -197,7 +222,8 @@ fn append(log: &AuditLog, mut blocks: Vec<DecodedBlock>) -> Result<(), ArchiveEr
         blocks.push(blocks::metadata_block(log, BlockKind::Witness, contents));
     }
     let now = log.now();
-    let new = log.archive.append(&blocks, &[], now)?;
+    let new = log.store_blocks(&blocks, &[])?;
+    choose_status_reporter(log);
     for event in
         blocks.iter().zip(new).filter(|(_, is_new)| *is_new).flat_map(|(b, _)| &b.alarm_events)
     {
@@ -247,19 +273,18 @@ async fn send(
     log: &AuditLog,
     peer: NodeId,
     request: PullAuditLogRequest,
-) -> Result<PullAuditLogResponse, ServiceError> {
+) -> Result<PullAuditLogResponse, PeerCallError> {
     let timeout = if request.wanted.is_empty() { LIST_TIMEOUT.get() } else { FETCH_TIMEOUT.get() };
-    let response = log
-        .cluster
-        .peers()
-        .call(peer, timeout, |mut client| async move { client.pull_audit_log(request).await });
-    response.await.map_err(internal)
+    let peers = log.cluster.peers();
+    peers.transfer(peer, timeout, |mut c| async move { c.pull_audit_log(request).await }).await
 }
 
+/// Fetches the missing blocks, `batch` at a time. That shrinks after a timeout, and grows back.
 async fn fetch(
     log: &Arc<AuditLog>,
     peer: NodeId,
     mut wanted: Vec<Bytes>,
+    batch: &mut usize,
 ) -> Result<(), ServiceError> {
     while !wanted.is_empty() {
         // Some may have arrived from another peer in the meantime.
@@ -272,9 +297,16 @@ async fn fetch(
         if is_low || !has_room {
             return Err(internal("out of disk space or quota for the peer's blocks"));
         }
-        let request = PullAuditLogRequest { wanted: wanted.clone(), ..Default::default() };
-        let blocks = send(log, peer, request).await?.blocks;
-        if !(1..=wanted.len()).contains(&blocks.len()) {
+        let count = wanted.len().min(*batch);
+        let names = wanted.iter().take(count).cloned().collect();
+        let request = PullAuditLogRequest { wanted: names, ..Default::default() };
+        let response = send(log, peer, request).await;
+        if matches!(response, Err(PeerCallError::Timeout)) {
+            *batch = count.div_ceil(4);
+        }
+        let blocks = response.map_err(internal)?.blocks;
+        *batch = PULL_BLOCKS_MAX.min(*batch * 2);
+        if !(1..=count).contains(&blocks.len()) {
             return Err(internal("the peer returned an unexpected number of blocks"));
         }
         let (received, shared) =
@@ -288,30 +320,24 @@ async fn fetch(
     Ok(())
 }
 
-/// Pulls one page of block ids and the missing blocks. Returns whether the page was full.
-///
-/// `is_backfilling` is true while this node refetches the blocks that it evicted as a window.
+/// The outcome of pulling one page.
+struct Page {
+    is_full: bool,
+    has_evicted: bool,
+}
+
+/// Pulls one page of block ids and the missing blocks.
 async fn pull_page(
     log: &Arc<AuditLog>,
     peer: NodeId,
-    cursor: &mut BlockRef,
-    is_backfilling: &mut bool,
-) -> Result<bool, ServiceError> {
+    cursor: &mut Cursor,
+) -> Result<Page, ServiceError> {
     let keeps_all = keeps_all(log);
     let since = if keeps_all { 0 } else { log.with_archive(Archive::window_start).await? };
-    let peers = log.cluster.peers();
-    let wants_progress = is_voter(log, peer) && peers.linked().len() < peers.known().len();
-    let request = PullAuditLogRequest {
-        after: Some(cursor.clone()),
-        wanted: Vec::new(),
-        since,
-        keeps_all,
-        wants_progress,
-    };
-    let asked_at = log.now();
-    let response = send(log, peer, request).await?;
-    let PullAuditLogResponse { refs: mut positions, has_evicted, strained, progress, .. } =
-        response;
+    let after = Some(cursor.last.clone());
+    let request = PullAuditLogRequest { after, wanted: Vec::new(), since, keeps_all };
+    let response = send(log, peer, request).await.map_err(internal)?;
+    let PullAuditLogResponse { refs: mut positions, has_evicted, strained, .. } = response;
     // The voters store what this window records, so their allowances apply here too.
     if !keeps_all && response.keeps_all && is_voter(log, peer) {
         log.backlog.lock().shares.follow_voter(strained.into_iter().filter_map(from_wire));
@@ -324,26 +350,24 @@ async fn pull_page(
         return Err(internal("the peer returned an invalid block list"));
     }
     let is_full = positions.len() == PULL_BLOCKS_MAX;
-    fetch(log, peer, positions.iter().map(|position| position.name.clone()).collect()).await?;
+    let names = positions.iter().map(|position| position.name.clone()).collect();
+    fetch(log, peer, names, &mut cursor.batch).await?;
     if let Some(last) = positions.pop() {
         // Checkpoint once per page: a restart lists at most one page again.
-        if last.row / PULL_BLOCKS_MAX as u64 != cursor.row / PULL_BLOCKS_MAX as u64 {
+        if last.row / PULL_BLOCKS_MAX as u64 != cursor.last.row / PULL_BLOCKS_MAX as u64 {
             let fact = (format!("peer/{peer}"), last.encode_to_vec());
             log.store_facts(vec![fact]).await?;
         }
-        *cursor = last;
+        cursor.last = last;
     }
-    // A peer that has evicted blocks cannot attest that this node has them.
-    if wants_progress && !is_full && !has_evicted {
-        adopt_progress(log, asked_at, &progress);
-    }
-    if *is_backfilling && !is_full && !has_evicted && is_voter(log, peer) {
+    if cursor.is_backfilling && !is_full && !has_evicted && is_voter(log, peer) {
         log.with_archive(Archive::clear_window_start).await?;
-        *is_backfilling = false;
+        cursor.is_backfilling = false;
     }
-    Ok(is_full)
+    Ok(Page { is_full, has_evicted })
 }
 
+/// Returns true if `node` is another member that has not been revoked.
 pub(crate) fn is_trusted_peer(log: &AuditLog, node: u64) -> bool {
     let view = log.cluster.views.load();
     node != log.cluster.me.0
@@ -351,61 +375,137 @@ pub(crate) fn is_trusted_peer(log: &AuditLog, node: u64) -> bool {
         && !view.directory.is_revoked(node)
 }
 
-async fn follow(log: &Arc<AuditLog>, peer: NodeId) {
+async fn load_cursor(log: &AuditLog, peer: NodeId) -> Cursor {
     let known = log.with_archive(move |archive| archive.fact(&format!("peer/{peer}"))).await;
-    let mut cursor =
-        known.ok().flatten().and_then(|fact| BlockRef::decode(&fact[..]).ok()).unwrap_or_default();
-    let mut is_backfilling = keeps_all(log)
+    let known = known.ok().flatten().and_then(|fact| BlockRef::decode(&fact[..]).ok());
+    let is_backfilling = keeps_all(log)
         && log.with_archive(Archive::window_start).await.is_ok_and(|start| start > 0);
-    if is_backfilling {
-        cursor = BlockRef::default();
-    }
-    let mut damaged = 0;
-    while is_trusted_peer(log, peer.0) {
-        if core::mem::replace(&mut damaged, log.damaged.load(Ordering::Acquire)) != damaged {
-            cursor = BlockRef::default();
-        }
-        let mut is_behind = false;
-        if peer_authz::is_neighbor(&log.cluster, peer) {
-            let started = log.now();
-            match pull_page(log, peer, &mut cursor, &mut is_backfilling).await {
-                Ok(false) => {
-                    log.peers.lock().entry(peer.0).or_default().complete_at = Some(started);
-                }
-                Ok(true) => is_behind = true,
-                Err(error) => tracing::debug!(%peer, %error, "failed to pull the peer's audit log"),
-            }
-        }
-        log.peers.lock().entry(peer.0).or_default().is_behind = is_behind;
-        let next_poll = log.cluster.platform.until_next(POLL_INTERVAL);
-        tokio::time::sleep(if is_behind { CATCH_UP_INTERVAL } else { next_poll }).await;
-    }
-    log.peers.lock().remove(&peer.0);
+    let last = if is_backfilling { BlockRef::default() } else { known.unwrap_or_default() };
+    Cursor { last, is_backfilling, damaged: 0, batch: PULL_BLOCKS_MAX }
 }
 
-/// Pulls from every trusted neighbor. Never returns.
+/// A pull that is due.
+struct Pull {
+    peer: NodeId,
+    cursor: Option<Cursor>,
+    announced: Announced,
+    heard_at: u64,
+}
+
+impl Pull {
+    /// Pulls one page, and records the result in the peer's progress.
+    async fn run(self, log: &Arc<AuditLog>) {
+        let Self { peer, cursor, announced, heard_at } = self;
+        let mut cursor = match cursor {
+            Some(cursor) => cursor,
+            None => load_cursor(log, peer).await,
+        };
+        let page = pull_page(log, peer, &mut cursor).await;
+        let mut peers = log.peers.lock();
+        let progress = peers.entry(peer.0).or_default();
+        progress.cursor = Some(cursor);
+        progress.is_pulling = false;
+        progress.is_behind = page.as_ref().is_ok_and(|page| page.is_full);
+        match page {
+            Ok(Page { is_full: true, .. }) => {}
+            Ok(Page { has_evicted, .. }) => progress.reach(announced, heard_at, has_evicted),
+            Err(error) => tracing::debug!(%peer, %error, "failed to pull the peer's audit log"),
+        }
+    }
+}
+
+/// Returns the pulls that are due, and the time until the next one.
+fn plan(log: &AuditLog, peers: &mut BTreeMap<u64, PeerProgress>) -> (Vec<Pull>, Option<Duration>) {
+    let now = log.cluster.platform.monotonic();
+    let damaged = log.damaged.load(Ordering::Acquire);
+    let contact = |node: u64| log.cluster.peers().contact(NodeId(node));
+    let is_own_voter = is_voter(log, log.cluster.me);
+    let has_voter =
+        peers.keys().any(|node| is_voter(log, NodeId(*node)) && contact(*node).is_answering);
+    let (mut pulls, mut waits) = (Vec::new(), Vec::new());
+    for (node, progress) in peers.iter_mut().filter(|(_, progress)| !progress.is_pulling) {
+        if let Some(cursor) = progress.cursor.as_mut().filter(|cursor| cursor.damaged != damaged) {
+            cursor.last = BlockRef::default();
+            cursor.damaged = damaged;
+            progress.reached = None;
+        }
+        let (peer, contact) = (NodeId(*node), contact(*node));
+        // Pulls would keep a link open that was only needed for a moment.
+        let is_source = contact.is_linked || !has_voter;
+        let Some(announced) = is_source.then(|| announced(&contact)).flatten() else {
+            progress.is_behind = false;
+            continue;
+        };
+        let needs = Needs {
+            relays: is_voter(log, peer) || !(has_voter || is_own_voter),
+            confirms: is_own_voter && keeps_all(log),
+        };
+        match progress.next_pull(&announced, needs) {
+            Some(due) if due > now => waits.push(due.saturating_sub(now)),
+            Some(_) => {
+                progress.is_pulling = true;
+                progress.pulled_at = Some(now);
+                let (cursor, heard_at) = (progress.cursor.clone(), heard_at(log, &contact));
+                pulls.push(Pull { peer, cursor, announced, heard_at });
+            }
+            None => {}
+        }
+    }
+    (pulls, waits.into_iter().min())
+}
+
+/// Announces for which nodes a voter's log is complete. Returns the time until that may change
+/// without an event.
+fn report(log: &AuditLog, peers: &BTreeMap<u64, PeerProgress>) -> Option<Duration> {
+    let now = log.now();
+    let mut complete = Vec::new();
+    let mut is_changing = false;
+    if is_voter(log, log.cluster.me) {
+        for (node, peer) in peers {
+            if peer.own.is_recent(now) {
+                complete.push(*node);
+            }
+            is_changing |= peer.own.is_recent(now) != peer.own.is_current;
+        }
+    }
+    log.announce(|head| head.complete = complete);
+    is_changing.then_some(REPORT_INTERVAL)
+}
+
+/// Pulls from each trusted peer whose head has moved. Never returns.
 pub fn run(log: Arc<AuditLog>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let mut following = FuturesUnordered::new();
+        let mut contacts = log.cluster.peers().changes();
+        let mut views = log.cluster.views.changes();
+        let mut archive = log.archive_changed.subscribe();
+        let mut pulls = FuturesUnordered::new();
         loop {
-            for node in log
-                .cluster
-                .views
-                .load()
-                .directory
-                .nodes()
-                .filter(|node| is_trusted_peer(&log, node.id))
-            {
-                log.peers.lock().entry(node.id).or_insert_with(|| {
-                    following.push(follow(&log, NodeId(node.id)));
-                    PeerProgress::default()
-                });
-            }
+            let wait = {
+                let mut peers = progress(&log);
+                let (due, next_pull) = plan(&log, &mut peers);
+                pulls.extend(due.into_iter().map(|pull| pull.run(&log)));
+                next_pull.into_iter().chain(report(&log, &peers)).min()
+            };
             tokio::select! {
                 biased;
-                Some(()) = following.next() => {}
-                () = tokio::time::sleep(log.cluster.platform.until_next(POLL_INTERVAL)) => {}
+                Some(()) = pulls.next() => {}
+                Ok(()) = contacts.changed() => {}
+                Ok(()) = views.changed() => {}
+                Ok(()) = archive.changed() => {}
+                () = sleep(wait.unwrap_or_default()), if wait.is_some() => {}
+                else => return,
             }
+            let mut pause = pin!(sleep(PASS_INTERVAL));
+            loop {
+                tokio::select! {
+                    biased;
+                    Some(()) = pulls.next() => {}
+                    () = &mut pause => break,
+                }
+            }
+            contacts.mark_unchanged();
+            views.mark_unchanged();
+            archive.mark_unchanged();
         }
     })
 }

@@ -12,28 +12,37 @@ use std::{
     time::Duration,
 };
 
-use futures::future::BoxFuture;
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, join},
+};
 use tidegate_audit::{SinkStatus, alarms::Rule};
 use tidegate_authn::payload_hash;
 use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
 pub use tidegate_cluster::config::audit::SinkTarget;
 use tidegate_policy::wildcard_matches;
+use tidegate_replica::NodeId;
 use tidegate_service::ServiceError;
-use tokio::task::{AbortHandle, JoinError, JoinSet};
+use tokio::{
+    task::{AbortHandle, JoinError, JoinSet},
+    time::{sleep, timeout},
+};
 
 use crate::{
     log::{AuditLog, internal},
     pull,
 };
 
-/// How often the node checks for new and deleted sinks.
+/// The shortest time between two checks for new and deleted sinks.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(2);
+/// The longest time that a task waits for a change.
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 /// A sink reports its status at least this often. After three missed reports it counts as deleted.
 const REPORT_MILLIS: u64 = 3_600_000;
 
-/// A node's sinks count as failed once it has been unreachable for this long.
-const UNREACHABLE_AFTER: Duration = Duration::from_mins(5);
+/// A node's sinks count as failed once it has been silent for this long.
+const FAILED_AFTER: Duration = Duration::from_mins(5);
 
 /// The status of every sink of a restored cluster, until an operator resumes delivery.
 pub const PAUSED: &str = "paused since the restore: an operator can run `tidegate sink resume`";
@@ -74,10 +83,15 @@ pub fn check_allowed(log: &AuditLog, target: &SinkTarget) -> Result<(), String> 
     Ok(())
 }
 
-/// Returns the nodes that have been unreachable for [`UNREACHABLE_AFTER`].
+/// Returns the nodes that have been silent for [`FAILED_AFTER`].
 fn unreachable(log: &AuditLog) -> Vec<u64> {
-    let nodes = pull::gaps(log).into_iter().map(|(node, ..)| node.0);
-    nodes.filter(|node| pull::silence(log, *node) >= UNREACHABLE_AFTER).collect()
+    let (view, peers) = (log.cluster.views.load(), log.cluster.peers());
+    let has_failed = |node: &NodeId| peers.contact(*node).silence >= FAILED_AFTER;
+    let mut nodes: Vec<u64> = peers.known().into_iter().filter(has_failed).map(|n| n.0).collect();
+    if log.uptime() >= FAILED_AFTER {
+        nodes.extend(view.directory.unaccounted_nodes().map(|node| node.id));
+    }
+    nodes
 }
 
 /// Returns the operator's sinks whose node is unreachable or not a member, each with that node.
@@ -191,9 +205,10 @@ pub fn run(log: Arc<AuditLog>) -> BoxFuture<'static, ()> {
             tracing::warn!(%error, "failed to load the key that signs audit digests");
         }
         // A restored cluster may be a drill, and its sinks those of the production cluster.
-        while log.operator() == 0 || log.cluster.views.load().directory.are_sinks_paused() {
-            tokio::time::sleep(RECONCILE_INTERVAL / 4).await;
-        }
+        let is_paused =
+            || log.operator() == 0 || log.cluster.views.load().directory.are_sinks_paused();
+        let mut views = log.cluster.views.changes();
+        while is_paused() && views.changed().await.is_ok() {}
         let removed = operator::report_changes(&log).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "failed to compare the sinks with those of the previous run");
             Vec::new()
@@ -237,7 +252,8 @@ pub fn run(log: Arc<AuditLog>) -> BoxFuture<'static, ()> {
                     std::panic::resume_unwind(panic);
                 }
             }
-            tokio::time::sleep(RECONCILE_INTERVAL).await;
+            let change = timeout(IDLE_INTERVAL, views.changed()).map(drop);
+            join(sleep(RECONCILE_INTERVAL), change).await;
         }
     })
 }

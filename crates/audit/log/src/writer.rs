@@ -1,6 +1,8 @@
 //! The background task that flushes the backlog, drains the outbox and maintains the archive.
 
 use std::{
+    collections::BTreeSet,
+    pin::pin,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -13,6 +15,7 @@ use tidegate_audit::{
     BlockKind, Event, Pool, UnsealedEvents,
     alarms::{Alarm, Rule},
 };
+use tokio::time::{sleep, timeout};
 
 use crate::{
     blocks::{prepare, write, write_now},
@@ -31,6 +34,10 @@ use crate::{
 
 /// Events of read requests are durable after this interval plus one write.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
+/// How often an idle writer checks the free disk space.
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+/// After a pass has taken this long, the peers are told that events may lack a block.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
 /// A commit writes about 60 KB however few events it has. Those that anyone can cause get one
 /// commit of their own per interval, and otherwise wait for the next commit.
 pub(crate) const BATCH_INTERVAL: Duration = Duration::from_secs(30);
@@ -67,6 +74,8 @@ struct State {
     outbox: Drainer,
     window: Window,
     share_alarms: ShareAlarms,
+    /// The strained allowances as of the announced head.
+    strained: BTreeSet<(Pool, u64, Room)>,
 }
 
 impl State {
@@ -211,6 +220,34 @@ impl State {
         result
     }
 
+    /// Moves the head if an allowance has changed its level, so that windows ask for the list.
+    fn announce_allowances(&mut self, log: &AuditLog) {
+        let strained = log.backlog.lock().shares.strained();
+        let levels = strained.into_iter().map(|found| (found.pool, found.account, found.room()));
+        let before = core::mem::replace(&mut self.strained, levels.collect());
+        if before != self.strained {
+            log.announce(|head| head.version += 1);
+        }
+    }
+
+    /// Returns how long the next pass can wait for an event, or `None` if work is left.
+    fn idle_time(&self, log: &AuditLog) -> Option<Duration> {
+        let has_backlog = {
+            let backlog = log.backlog.lock();
+            !backlog.is_empty() || backlog.is_disk_low
+        };
+        let is_busy = has_backlog
+            || log.is_failing.load(Ordering::Acquire)
+            || self.has_expired
+            || self.has_summarized
+            || self.outbox.has_rows
+            || self.window.needs_room(log);
+        let platform = &log.cluster.platform;
+        let next_report = self.last_report + REPORT_INTERVAL;
+        let until_report = next_report.saturating_sub(platform.monotonic());
+        (!is_busy).then(|| platform.until_next(IDLE_INTERVAL).min(until_report))
+    }
+
     /// `is_woken` is true if another task is waiting for the backlog to be written.
     fn pass(&mut self, log: &AuditLog, is_woken: bool) {
         let disk = log.folder.as_ref().and_then(|dir| fs4::statvfs(dir).ok());
@@ -225,8 +262,7 @@ impl State {
         let is_full = log.is_full.load(Ordering::Acquire);
         log.backlog.lock().is_disk_low =
             is_full || free.is_some_and(|free| free < log.cluster.config.audit.reserve_bytes);
-        let is_first_voter = pull::is_first_reachable_voter(log);
-        log.alarm_detector.lock().reports_status_reads = is_first_voter;
+        pull::choose_status_reporter(log);
         let result = if is_woken { self.flush(log) } else { self.flush_if_due(log) };
         let was_failing = log.is_failing.swap(result.is_err(), Ordering::AcqRel);
         log.cluster.metrics.audit_failing.set((is_full || result.is_err()).into());
@@ -235,6 +271,7 @@ impl State {
         }
         self.outbox.run_once(log);
         self.share_alarms.check(log);
+        self.announce_allowances(log);
         if let Err(error) = self.maintain(log) {
             tracing::warn!(%error, "audit log maintenance failed");
         }
@@ -245,9 +282,8 @@ impl State {
 pub fn run(log: Arc<AuditLog>, writer: Writer) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         // Signatures include the cluster id, which exists only after bootstrap.
-        while log.operator() == 0 {
-            tokio::time::sleep(FLUSH_INTERVAL).await;
-        }
+        let mut views = log.cluster.views.changes();
+        while log.operator() == 0 && views.changed().await.is_ok() {}
         record_lifecycle(&log, "LoggingStarted");
         if log.had_unclean_shutdown {
             let message = format!("{} {UNCLEAN_SHUTDOWN}", log.cluster.me);
@@ -261,19 +297,48 @@ pub fn run(log: Arc<AuditLog>, writer: Writer) -> BoxFuture<'static, ()> {
 }
 
 async fn run_passes(log: &Arc<AuditLog>, writer: &Writer) {
+    // A voter adds a row to the outbox with each change that it applies.
+    let mut views = log.cluster.views.changes();
+    let mut idle_time = None;
     loop {
-        let next_flush = log.cluster.platform.until_next(FLUSH_INTERVAL);
-        let woken = tokio::time::timeout(next_flush, log.wake_writer.notified()).await;
+        let next_flush = async {
+            if let Some(idle_time) = idle_time {
+                tokio::select! {
+                    biased;
+                    () = log.has_work.notified() => {}
+                    Ok(()) = views.changed() => {}
+                    () = sleep(idle_time) => return,
+                }
+            }
+            sleep(log.cluster.platform.until_next(FLUSH_INTERVAL)).await;
+        };
+        let is_woken = tokio::select! {
+            biased;
+            () = log.wake_writer.notified() => true,
+            () = next_flush => false,
+        };
+        views.mark_unchanged();
         let (shared, writer) = (Arc::clone(log), writer.clone());
-        let pass = log.with_archive(move |_| {
-            writer.0.lock().pass(&shared, woken.is_ok());
-            Ok(())
-        });
-        if let Err(error) = pass.await {
-            // Only a panic gets here. Returning reports it to the supervisor.
-            tracing::error!(%error, "the audit log writer failed");
-            return;
+        let mut pass = pin!(log.with_archive(move |_| {
+            let mut state = writer.0.lock();
+            state.pass(&shared, is_woken);
+            Ok(state.idle_time(&shared))
+        }));
+        let result = if let Ok(result) = timeout(STALLED_AFTER, &mut pass).await {
+            result
+        } else {
+            log.announce(|head| head.is_writing = false);
+            pass.await
+        };
+        match result {
+            Ok(time) => idle_time = time,
+            Err(error) => {
+                // Only a panic gets here. Returning reports it to the supervisor.
+                tracing::error!(%error, "the audit log writer failed");
+                return;
+            }
         }
+        log.announce(|head| head.is_writing = true);
     }
 }
 

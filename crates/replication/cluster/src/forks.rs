@@ -1,13 +1,14 @@
 //! Detects Raft groups whose voters have committed two different logs, and stops them.
 //!
-//! Voters sign the [`History`] that they have applied and send it with their store counters. Every
-//! node keeps the longest history of each group. Two contradictory signed histories prove a fork: a
-//! node that sees the pair persists it, relays it, and stops changing that generation of the group
-//! until a recovery. See `docs/adr/0016-halt-a-raft-group-on-a-fork.md`.
+//! Voters sign and announce the [`History`] that they have applied. Every node keeps the longest
+//! history of each group. Two contradictory signed histories prove a fork: a node that sees the
+//! pair persists it, announces it, and stops changing that generation of the group until a
+//! recovery. See `docs/adr/0016-halt-a-raft-group-on-a-fork.md`.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use prost::Message;
 use tidegate_base::Timeout;
 use tidegate_consensus::{Group, History, LogIdentity};
@@ -69,6 +70,7 @@ pub fn record_histories(cluster: &Cluster, histories: &[SignedHistory]) {
         }
         rows.insert(group, row);
         cluster.forks.unsaved.lock().insert(group);
+        cluster.forks.changed.notify_one();
     }
 }
 
@@ -122,15 +124,20 @@ pub fn has_fork_branch(cluster: &Cluster) -> bool {
 /// A deposed leader cannot commit it. A leader elected by restored nodes can, which proves the
 /// fork.
 pub async fn probe_leaders(cluster: &Cluster) {
+    let mut probes = Vec::new();
     for (group, row) in current_rows(cluster).into_iter().filter(|(_, row)| row.fork == 0) {
         let signed = row.histories.first().map_or(0, |longest| decode_history(longest).index);
         let leading = cluster.group(group).filter(Group::is_leading);
         if let Some(group) =
             leading.filter(|group| group.last_position().is_some_and(|at| at < signed))
         {
-            let _result_shows_in_history = group.propose(Bytes::new(), PROBE_TIMEOUT.get()).await;
+            probes.push(async move {
+                let _result_shows_in_history =
+                    group.propose(Bytes::new(), PROBE_TIMEOUT.get()).await;
+            });
         }
     }
+    join_all(probes).await;
 }
 
 /// Rejects a write or a strongly consistent read if the Raft group has forked.

@@ -10,6 +10,7 @@ use tidegate_consensus::History;
 use tidegate_proto::peer::v1::SignedHistory;
 use tidegate_replica::{GroupId, Origin};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
+use tokio::sync::Notify;
 
 /// Suffix of the store key of a group's row.
 const KEY_SUFFIX: &[u8] = b"histories";
@@ -57,6 +58,8 @@ pub struct Forks {
     pub(crate) rows: RwLock<BTreeMap<GroupId, GroupHistories>>,
     /// The groups whose rows have not been persisted yet.
     pub(crate) unsaved: Mutex<BTreeSet<GroupId>>,
+    /// Notified when a group is added to `unsaved`.
+    pub(crate) changed: Notify,
     /// The histories that this node signed last.
     pub(crate) last_signed: Mutex<BTreeMap<GroupId, SignedHistory>>,
 }
@@ -85,6 +88,13 @@ impl Forks {
     /// Returns true if any row has not been persisted yet.
     pub fn has_unsaved(&self) -> bool {
         !self.unsaved.lock().is_empty()
+    }
+
+    /// Waits until [`Self::has_unsaved`] is true.
+    pub async fn wait_for_unsaved(&self) {
+        while !self.has_unsaved() {
+            self.changed.notified().await;
+        }
     }
 
     /// Adds the unsaved rows to a batch.

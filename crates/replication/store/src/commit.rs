@@ -10,7 +10,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -57,7 +57,7 @@ pub struct Committer {
     engine: Arc<dyn Engine>,
     mode: Mode,
     failure: FailureSlot,
-    commits: Arc<AtomicU64>,
+    commits: Arc<watch::Sender<u64>>,
     activity: Arc<Activity>,
 }
 
@@ -143,12 +143,22 @@ impl Committer {
 
     /// Returns the number of commits requested since the store was opened.
     pub fn commits(&self) -> u64 {
-        self.commits.load(Ordering::Acquire)
+        *self.commits.borrow()
+    }
+
+    /// Waits until [`Self::commits`] differs from `seen`.
+    pub async fn wait_for_commit(&self, seen: u64) {
+        let mut commits = self.commits.subscribe();
+        // The sender lives as long as this committer.
+        let _is_open = commits.wait_for(|commits| *commits != seen).await.is_ok();
     }
 
     async fn queue(&self, waits_for_space: bool, done: SyncCallback) {
-        self.commits.fetch_add(1, Ordering::AcqRel);
+        self.commits.send_modify(|commits| *commits += 1);
         match &self.mode {
+            Mode::Inline if self.engine.is_hung() => {
+                tokio::spawn(self.clone().sync_after_hang(done));
+            }
             Mode::Inline => done(sync(&*self.engine, &self.failure)),
             Mode::Thread(queue) => {
                 if let Err(mpsc::error::SendError(Some(Waiter { done, .. }))) =
@@ -158,6 +168,15 @@ impl Committer {
                 }
             }
         }
+    }
+
+    /// Stands in for a thread that waits for a simulated disk.
+    async fn sync_after_hang(self, done: SyncCallback) {
+        self.activity.writing_since.lock().get_or_insert_with(Instant::now);
+        while self.engine.is_hung() {
+            tokio::time::sleep(DISK_FULL_RETRY).await;
+        }
+        done(self.activity.measure(|| sync(&*self.engine, &self.failure)));
     }
 
     /// Calls `done` once all previously applied batches are durable or the sync has failed. Waits
@@ -203,7 +222,7 @@ impl Committer {
             return Err(error);
         }
         self.engine.apply(batch)?;
-        self.commits.fetch_add(1, Ordering::AcqRel);
+        self.commits.send_modify(|commits| *commits += 1);
         if let Mode::Thread(queue) = &self.mode {
             // If the queue is full, a sync follows anyway.
             let _is_queued = queue.try_send(None).is_ok();

@@ -3,11 +3,11 @@
 //! A restored voter has lost what it acknowledged, and cannot detect that alone. So each node
 //! increments a durable counter while its store changes, and announces the signed value. A starting
 //! node queries its peers. If they remember a higher count, it abandons its logs and gets new ones
-//! ([`crate::membership::admission`]). If the count keeps advancing in the meantime, another
-//! node is running with its ID.
+//! ([`crate::membership::admission`]). If a peer has a link to another process with its ID, that
+//! process is asked to prove that it is running. A peer that was down is queried on its next link.
 //!
 //! Only the node's own signature or a directory voter's assertion counts, so a read replica cannot
-//! make a node discard its store.
+//! stop a node or make it discard its store.
 
 use std::{
     collections::BTreeMap,
@@ -21,14 +21,16 @@ use std::{
 use futures::future::join_all;
 use parking_lot::Mutex;
 use prost::Message;
+use tidegate_base::Timeout;
 use tidegate_cluster::{Cluster, NodeStatus, StopReason, forks};
 use tidegate_consensus::Group;
 use tidegate_proto::peer::v1::{
-    ReportStoreCounterRequest, ReportStoreCounterResponse, SignedHistory, SignedStoreCounter,
+    Announcement, Histories, ProveRunRequest, ProveRunResponse, ReadStoreCounterRequest,
+    ReadStoreCounterResponse, SignedStoreCounter,
 };
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
-use tokio::task::JoinSet;
+use tokio::sync::watch;
 
 use crate::{
     error::ControllerError,
@@ -38,21 +40,23 @@ use crate::{
 
 /// The key of the row in the store.
 const STORE_KEY: &str = "marks";
-/// How often a node announces its counter.
-const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a node checks whether its store has changed.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The timeout of a peer request. It is not scaled, because duplicate nodes are only detected if an
-/// exchange ends within [`LIVENESS_WINDOW`] and [`RECENT_MS`].
+/// The shortest time between two increments of the counter.
+const INCREMENT_INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest time between two passes of a controller.
+const PASS_INTERVAL: Duration = Duration::from_millis(100);
+/// The delay before a peer without a usable response is queried again.
+const QUERY_INTERVAL: Duration = Duration::from_secs(1);
+/// The timeout of a query.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout of the second attempt to check the store, after no peer responded to the first.
 const SLOW_RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a stopping node waits for its final announcement.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(300);
-/// An announcement younger than this may be from a node that is still running.
-const RECENT_MS: u64 = 5_000;
-/// A running node announces its counter at least once in this window.
-const LIVENESS_WINDOW: Duration = Duration::from_millis(1_500);
+/// How long a peer waits for another run's proof. A restart takes this much longer if the previous
+/// run has crashed without closing its links.
+const RELAY_TIMEOUT: Timeout = Timeout::from_millis(1_500);
+/// How long a node waits for the peer that relays the proof.
+const PROOF_TIMEOUT: Timeout = Timeout::from_secs(3);
+/// A counter that was signed this long after a run had started is not from an earlier run.
+const CLOCK_SKEW_MS: u64 = 5_000;
 /// A readmitted store skips this far ahead, to also pass counts that only an offline node knows.
 const ADMISSION_STEP: u64 = 1 << 32;
 /// The limit on remembered nodes, which keeps the row at about 64 KiB.
@@ -80,6 +84,11 @@ fn has_forgotten(counter: &SignedStoreCounter, known: &SignedStoreCounter) -> bo
     known.run != counter.run && known.count > counter.initial_count
 }
 
+/// Returns true if `counter` replaces the one that is `known` for its node.
+fn supersedes(counter: &SignedStoreCounter, known: &SignedStoreCounter) -> bool {
+    sort_key(known) < sort_key(counter) && !has_forgotten(counter, known)
+}
+
 /// The store counters of this node and its peers.
 #[derive(Debug)]
 pub struct StoreCounters {
@@ -92,8 +101,8 @@ pub struct StoreCounters {
     count: AtomicU64,
     /// The count at the start of this run.
     initial_count: AtomicU64,
-    /// The monotonic time at which each node last announced its counter.
-    last_announced: Mutex<BTreeMap<u64, Duration>>,
+    /// Held from reading `count` until its successor is durable and published.
+    writing: tokio::sync::Mutex<()>,
     others: Mutex<BTreeMap<u64, SignedStoreCounter>>,
 }
 
@@ -114,13 +123,25 @@ impl StoreCounters {
             started: platform.real_wall().0,
             count: AtomicU64::new(count),
             initial_count: AtomicU64::new(count),
-            last_announced: Mutex::default(),
+            writing: tokio::sync::Mutex::default(),
             others: Mutex::new(others.into_iter().map(|counter| (counter.node, counter)).collect()),
         })
     }
 
     fn count(&self) -> u64 {
         self.count.load(Ordering::Acquire)
+    }
+
+    /// Returns this node's counter, without a time or a signature.
+    fn own(&self, node: NodeId) -> SignedStoreCounter {
+        SignedStoreCounter {
+            node: node.0,
+            // Read first, so that it never exceeds the count.
+            initial_count: self.initial_count.load(Ordering::Acquire),
+            count: self.count(),
+            run: self.run,
+            ..SignedStoreCounter::default()
+        }
     }
 
     /// Persists a count, along with the counters of the nodes that are still members.
@@ -140,127 +161,161 @@ impl StoreCounters {
         self.count.fetch_max(count, Ordering::AcqRel);
         Ok(())
     }
-}
 
-/// Records a peer's counter and histories, and returns its previous counter.
-pub fn handle(
-    cluster: &Cluster,
-    counters: &StoreCounters,
-    request: ReportStoreCounterRequest,
-) -> ReportStoreCounterResponse {
-    let announced = request
-        .counter
-        .filter(|m| m.node == request.node && cluster.attestation().verify_counter(m));
-    let now = cluster.platform.monotonic();
-    let (mut others, mut last_announced) = (counters.others.lock(), counters.last_announced.lock());
-    let known = others.get(&request.node).cloned();
-    // The connected node keeps its ID, so that a restore drill does not stop production.
-    let is_running = last_announced
-        .get(&request.node)
-        .is_some_and(|at| now.saturating_sub(*at) < LIVENESS_WINDOW);
-    let is_duplicate = |counter: &SignedStoreCounter| {
-        is_running && known.as_ref().is_some_and(|k| k.run != counter.run && !k.is_final)
-    };
-    let announced = announced.filter(|counter| !is_duplicate(counter));
-    let is_newer = |counter: &&SignedStoreCounter| match &known {
-        Some(known) => sort_key(known) < sort_key(counter) && !has_forgotten(counter, known),
-        None => others.len() < NODES_MAX,
-    };
-    let next = announced.as_ref().filter(is_newer);
-    if let Some(counter) = next {
-        others.insert(counter.node, counter.clone());
-        last_announced.insert(counter.node, now);
-        last_announced.retain(|node, _| others.contains_key(node));
-    }
-    drop((others, last_announced));
-    if next.is_none() {
-        forks::sign_local_histories(cluster);
-    }
-    if announced.is_some() {
-        forks::record_histories(cluster, &request.histories);
-    }
-    ReportStoreCounterResponse {
-        newest: known,
-        histories: forks::known_histories(cluster, next.is_none()),
-    }
-}
-
-/// The combined responses of all peers.
-struct Responses {
-    /// Each peer's counter of an earlier run of this node, or of another node with its ID.
-    earlier: BTreeMap<NodeId, SignedStoreCounter>,
-    /// True if at least half of the responding peers remember this run.
-    is_connected: bool,
-    /// The histories from each peer that responded.
-    histories: Vec<Vec<SignedHistory>>,
-}
-
-impl Responses {
-    fn newest(&self) -> Option<&SignedStoreCounter> {
-        self.earlier.values().max_by_key(|counter| sort_key(counter))
-    }
-
-    /// Returns true if the newest run in `before` has announced its counter again. A peer that was
-    /// absent then does not count, because it may have just started with a stored counter.
-    fn has_advanced_since(&self, before: &Self) -> bool {
-        let Some(last) = before.newest() else { return false };
-        self.earlier.iter().any(|(peer, counter)| {
-            before.earlier.contains_key(peer) && counter.run == last.run && counter.time > last.time
-        })
-    }
-
-    fn record_histories(&self, cluster: &Cluster) {
-        for histories in &self.histories {
+    /// Records the counter and histories that `node` has announced. Only new values are verified.
+    fn record(&self, cluster: &Cluster, node: NodeId, announcement: &Announcement) {
+        if let Some(counter) = announcement.counter.as_ref().filter(|c| c.node == node.0) {
+            let mut others = self.others.lock();
+            let is_new = match others.get(&node.0) {
+                Some(known) => supersedes(counter, known),
+                None => others.len() < NODES_MAX,
+            };
+            if is_new && cluster.attestation().verify_counter(counter) {
+                others.insert(node.0, counter.clone());
+            }
+        }
+        if let Some(Histories { histories }) = &announcement.histories {
             forks::record_histories(cluster, histories);
         }
     }
 }
 
-/// Queries the linked peers. With a `counter`, also sends it and this node's histories.
-async fn exchange(
+/// Handles a peer's `ReadStoreCounter` request.
+pub fn handle(
     cluster: &Cluster,
     counters: &StoreCounters,
-    counter: Option<SignedStoreCounter>,
-    timeout: Duration,
-) -> Responses {
-    let mut histories = Vec::new();
-    if counter.is_some() {
-        histories = forks::sign_local_histories(cluster);
-        histories.extend(forks::known_histories(cluster, false));
+    peer: NodeId,
+    request: ReadStoreCounterRequest,
+) -> ReadStoreCounterResponse {
+    let contact = cluster.peers().contact(peer);
+    // The previous run's last announcement may have only just arrived.
+    counters.record(cluster, peer, &contact.announcement);
+    forks::sign_local_histories(cluster);
+    let announced = contact.announcement.counter.as_ref();
+    let newest = counters.others.lock().get(&peer.0).cloned();
+    ReadStoreCounterResponse {
+        newest,
+        histories: forks::known_histories(cluster, true),
+        has_other_run: contact.is_answering && announced.is_some_and(|c| c.run != request.run),
     }
-    let request = ReportStoreCounterRequest { node: cluster.me.0, counter, histories };
-    let peers = cluster.peers().linked();
-    let requests = peers.iter().map(|peer| {
-        let request = request.clone();
-        cluster
-            .peers()
-            .call(*peer, timeout, |mut c| async move { c.report_store_counter(request).await })
-    });
-    let responses =
-        peers.iter().zip(join_all(requests).await).filter_map(|(peer, a)| Some((*peer, a.ok()?)));
-    let (reported, histories): (Vec<_>, Vec<_>) = responses
-        .map(|(peer, a)| {
-            let counter = a.newest.filter(|m| m.run == counters.run || is_own(cluster, peer, m));
-            (counter.map(|counter| (peer, counter)), a.histories)
-        })
-        .unzip();
-    let (current, earlier): (BTreeMap<_, _>, _) =
-        reported.into_iter().flatten().partition(|(_, m)| m.run == counters.run);
-    Responses { is_connected: 2 * current.len() >= histories.len(), earlier, histories }
 }
 
-/// Returns true if a store with this node's ID produced the counter that `peer` reports. An old
-/// copy does not know the keys of later stores; directory voters do, and attest all keys anyway.
-fn is_own(cluster: &Cluster, peer: NodeId, counter: &SignedStoreCounter) -> bool {
-    let view = cluster.views.load();
-    let is_directory_voter = view.directory.is_trusted_voter(peer.0, GroupId::DIRECTORY);
-    counter.node == cluster.me.0
-        && (is_directory_voter || cluster.attestation().verify_counter(counter))
+/// Handles a peer's `ProveRun` request. Returns `None` if there is no proof.
+pub async fn prove_run(
+    cluster: &Cluster,
+    counters: &StoreCounters,
+    request: ProveRunRequest,
+) -> Option<ProveRunResponse> {
+    if request.node == cluster.me.0 {
+        return cluster.attestation().sign_run(counters.run, request.challenge);
+    }
+    request_proof(cluster, NodeId(request.node), RELAY_TIMEOUT.get(), request).await
+}
+
+async fn request_proof(
+    cluster: &Cluster,
+    to: NodeId,
+    timeout: Duration,
+    request: ProveRunRequest,
+) -> Option<ProveRunResponse> {
+    let peers = cluster.peers();
+    peers.call(to, timeout, |mut c| async move { c.prove_run(request).await }).await.ok()
+}
+
+/// The combined responses of several peers.
+#[derive(Default)]
+struct Responses {
+    by_peer: BTreeMap<NodeId, ReadStoreCounterResponse>,
+    /// The newest counter of an earlier run of this node, or of another node with its ID.
+    earlier: Option<SignedStoreCounter>,
+    /// The peers whose counter cannot be verified, which a later directory may change.
+    unverified: Vec<NodeId>,
+}
+
+impl Responses {
+    /// Returns true if at least half of the responding peers remember `run`.
+    fn is_connected(&self, run: u64) -> bool {
+        let counters = self.by_peer.values().filter_map(|response| response.newest.as_ref());
+        2 * counters.filter(|counter| counter.run == run).count() >= self.by_peer.len()
+    }
+
+    /// Returns the counter that shows that the store of `own` is an old copy, if there is one.
+    fn forgotten_by(&self, own: &SignedStoreCounter) -> Option<&SignedStoreCounter> {
+        self.earlier.as_ref().filter(|known| has_forgotten(own, known))
+    }
+
+    /// Returns the peers that claim to have a link to another run.
+    fn witnesses(&self) -> Vec<NodeId> {
+        let claims = self.by_peer.iter().filter(|(_, response)| response.has_other_run);
+        claims.map(|(peer, _)| *peer).collect()
+    }
+
+    fn record_histories(&self, cluster: &Cluster) {
+        for response in self.by_peer.values() {
+            forks::record_histories(cluster, &response.histories);
+        }
+    }
+}
+
+/// An old copy does not know the keys of later stores. Directory voters do, and attest all keys
+/// anyway, so what they report about this node needs no signature.
+fn is_directory_voter(cluster: &Cluster, peer: NodeId) -> bool {
+    cluster.views.load().directory.is_trusted_voter(peer.0, GroupId::DIRECTORY)
+}
+
+/// Asks peers what they remember of this node.
+async fn query(
+    cluster: &Cluster,
+    counters: &StoreCounters,
+    peers: &[NodeId],
+    timeout: Duration,
+) -> Responses {
+    let request = ReadStoreCounterRequest { run: counters.run };
+    let requests = peers.iter().map(|peer| {
+        cluster
+            .peers()
+            .call(*peer, timeout, move |mut c| async move { c.read_store_counter(request).await })
+    });
+    let results = join_all(requests).await;
+    let mut responses = Responses::default();
+    for (peer, result) in peers.iter().copied().zip(results) {
+        let Ok(response) = result else { continue };
+        if let Some(counter) = response.newest.as_ref().filter(|c| c.run != counters.run) {
+            let is_own = counter.node == cluster.me.0
+                && (is_directory_voter(cluster, peer)
+                    || cluster.attestation().verify_counter(counter));
+            if !is_own {
+                responses.unverified.push(peer);
+            } else if responses.earlier.as_ref().is_none_or(|e| sort_key(e) < sort_key(counter)) {
+                responses.earlier = Some(counter.clone());
+            }
+        }
+        responses.by_peer.insert(peer, response);
+    }
+    responses
+}
+
+async fn query_all(cluster: &Cluster, counters: &StoreCounters, timeout: Duration) -> Responses {
+    query(cluster, counters, &cluster.peers().linked(), timeout).await
+}
+
+/// Returns true if another process with this node's ID has answered since this one started.
+async fn has_duplicate(cluster: &Cluster, counters: &StoreCounters, responses: &Responses) -> bool {
+    let request = ProveRunRequest { node: cluster.me.0, challenge: counters.run };
+    let checks = responses.witnesses().into_iter().map(|peer| async move {
+        let proof = request_proof(cluster, peer, PROOF_TIMEOUT.get(), request).await;
+        proof.is_some_and(|proof| {
+            proof.run != counters.run
+                && (is_directory_voter(cluster, peer)
+                    || cluster.attestation().verify_run(&request, &proof))
+        })
+    });
+    join_all(checks).await.contains(&true)
 }
 
 /// Fetches all peers' histories and checks them for forks.
 pub(crate) async fn exchange_histories(cluster: &Cluster, counters: &StoreCounters) {
-    exchange(cluster, counters, None, RESPONSE_TIMEOUT).await.record_histories(cluster);
+    query_all(cluster, counters, RESPONSE_TIMEOUT).await.record_histories(cluster);
 }
 
 /// The result of checking this node's store against the counters that its peers remember.
@@ -274,41 +329,19 @@ pub(crate) enum StoreCheck {
     DuplicateNode,
 }
 
-/// Queries all peers, and tries again if none responds. Opening the first connections can take
-/// longer than [`RESPONSE_TIMEOUT`] on a loaded machine.
-async fn query_peers(cluster: &Cluster, counters: &StoreCounters) -> Responses {
-    let responses = exchange(cluster, counters, None, RESPONSE_TIMEOUT).await;
-    if responses.histories.is_empty() {
-        return exchange(cluster, counters, None, SLOW_RESPONSE_TIMEOUT).await;
-    }
-    responses
-}
-
-/// Waits for a later announcement from the same run.
-async fn next_announcement(
-    cluster: &Cluster,
-    counters: &StoreCounters,
-    before: &Responses,
-) -> Option<Responses> {
-    tokio::time::sleep(LIVENESS_WINDOW).await;
-    let responses = query_peers(cluster, counters).await;
-    responses.has_advanced_since(before).then_some(responses)
-}
-
 /// Checks this node's store against the counters and histories that its peers remember.
 pub(crate) async fn check_store(cluster: &Cluster, counters: &StoreCounters) -> StoreCheck {
-    let responses = query_peers(cluster, counters).await;
-    if let Some(first) = responses.newest().filter(|first| !first.is_final)
-        && cluster.platform.real_wall().0.abs_diff(first.time) < RECENT_MS
-        && let Some(second) = next_announcement(cluster, counters, &responses).await
-        // An announcement from this store's previous run may have been in flight when it crashed.
-        && next_announcement(cluster, counters, &second).await.is_some()
-    {
+    let mut responses = query_all(cluster, counters, RESPONSE_TIMEOUT).await;
+    if responses.by_peer.is_empty() {
+        // Opening the first links can take longer on a loaded machine.
+        responses = query_all(cluster, counters, SLOW_RESPONSE_TIMEOUT).await;
+    }
+    if has_duplicate(cluster, counters, &responses).await {
         return StoreCheck::DuplicateNode;
     }
     forks::sign_local_histories(cluster);
     responses.record_histories(cluster);
-    let is_older = responses.newest().is_some_and(|newest| newest.count > counters.count());
+    let is_older = responses.earlier.is_some_and(|earlier| earlier.count > counters.count());
     if is_older && !forks::has_fork_branch(cluster) {
         StoreCheck::RolledBack
     } else {
@@ -321,131 +354,99 @@ pub(crate) async fn skip_ahead(
     cluster: &Cluster,
     counters: &StoreCounters,
 ) -> Result<(), StoreError> {
-    let responses = exchange(cluster, counters, None, RESPONSE_TIMEOUT).await;
-    let count = counters.count().max(responses.newest().map_or(0, |counter| counter.count));
+    let responses = query_all(cluster, counters, RESPONSE_TIMEOUT).await;
+    let _writing = counters.writing.lock().await;
+    let count = counters.count().max(responses.earlier.map_or(0, |counter| counter.count));
     let count = count.saturating_add(ADMISSION_STEP);
     counters.write(Batch::default(), count, |_| true).await?;
     counters.initial_count.fetch_max(count, Ordering::AcqRel);
     Ok(())
 }
 
-fn own_counter(
-    cluster: &Cluster,
-    counters: &StoreCounters,
-    is_final: bool,
-) -> Option<SignedStoreCounter> {
-    cluster.attestation().sign_counter(&SignedStoreCounter {
-        node: cluster.me.0,
-        count: counters.count(),
-        run: counters.run,
-        time: cluster.platform.real_wall().0,
-        initial_count: counters.initial_count.load(Ordering::Acquire),
-        is_final,
-        ..SignedStoreCounter::default()
-    })
-}
-
-/// Announces the counter to the linked peers, and reacts if one of them knows a later one.
-async fn announce(cluster: &Cluster, counters: &StoreCounters) {
-    let Some(counter) = own_counter(cluster, counters, false) else { return };
-    let responses = exchange(cluster, counters, Some(counter.clone()), RESPONSE_TIMEOUT).await;
-    responses.record_histories(cluster);
-    forks::probe_leaders(cluster).await;
-    let initial_count = counters.initial_count.load(Ordering::Acquire);
-    let counter = SignedStoreCounter { initial_count, ..counter };
-    let Some(known) = responses.newest().filter(|known| has_forgotten(&counter, known)) else {
-        return;
-    };
-    if known.time > counters.started.saturating_add(RECENT_MS) {
-        // Two nodes have run with this ID concurrently. The one that the peers do not know
-        // restarts, and fails to start if the other is still running.
-        if !responses.is_connected {
-            cluster.set_status(NodeStatus::RestartRequired(StopReason::DuplicateNode));
-        }
-        return;
-    }
-    if forks::has_fork_branch(cluster) {
-        // The operator may choose this store's history.
-        let _retried_on_next_announcement = skip_ahead(cluster, counters).await;
-        return;
-    }
-    tracing::error!(
-        "this node's store was restored from an old copy, which no peer could report at startup"
-    );
-    match counters.status.mark_rolled_back().await {
-        Ok(()) => cluster.set_status(NodeStatus::RestartRequired(StopReason::RolledBack)),
-        Err(error) => tracing::error!(%error, "failed to mark the store as rolled back"),
-    }
-}
-
-/// Increments the store's counter while the store changes, and announces it.
-pub(crate) struct RollbackDetection {
-    cluster: Arc<Cluster>,
+/// Increments the store's counter while the store changes, and announces it with the histories.
+pub(crate) struct OwnCounter {
     counters: Arc<StoreCounters>,
     /// The number of commits that the counter covers.
     commits: u64,
-    last_increment: Option<Duration>,
-    last_announcement: Option<Duration>,
-    /// Announcements run concurrently, so that a slow peer does not delay the next one.
-    announcements: JoinSet<()>,
+    views: watch::Receiver<u64>,
 }
 
-impl RollbackDetection {
-    pub(crate) fn new(cluster: Arc<Cluster>, counters: Arc<StoreCounters>) -> Self {
-        Self {
-            cluster,
-            counters,
-            commits: 0,
-            last_increment: None,
-            last_announcement: None,
-            announcements: JoinSet::new(),
-        }
+impl OwnCounter {
+    pub(crate) fn new(cluster: &Cluster, counters: Arc<StoreCounters>) -> Self {
+        let mut views = cluster.views.changes();
+        views.mark_changed();
+        Self { counters, commits: 0, views }
+    }
+
+    async fn increment(&mut self, cluster: &Cluster) -> Result<(), StoreError> {
+        let _writing = self.counters.writing.lock().await;
+        let commits = cluster.store().committer().commits();
+        // This sync also covers the state that Raft groups have applied, so a node that is idle at
+        // a power loss can serve as soon as it restarts.
+        cluster.groups().iter().for_each(Group::checkpoint);
+        let view = cluster.views.load();
+        let is_member = |node: u64| view.directory.node(node).is_some();
+        let mut batch = Batch::default();
+        cluster.forks().save(&mut batch);
+        self.counters.write(batch, self.counters.count().saturating_add(1), is_member).await?;
+        // Concurrent commits are counted by the next pass.
+        self.commits = commits + 1;
+        Ok(())
+    }
+
+    /// Signs and announces what has changed. Returns true if anything has.
+    fn announce(&self, cluster: &Cluster) -> bool {
+        let own = self.counters.own(cluster.me);
+        let announced = cluster.peers().announcement().counter.clone();
+        let counter = announced
+            .filter(|old| old.count == own.count && old.initial_count == own.initial_count)
+            .or_else(|| {
+                let time = cluster.platform.real_wall().0;
+                cluster.attestation().sign_counter(&SignedStoreCounter { time, ..own })
+            });
+        let Some(counter) = counter else { return false };
+        let mut histories = forks::sign_local_histories(cluster);
+        histories.extend(forks::known_histories(cluster, false));
+        cluster.peers().announce(|announcement| {
+            announcement.counter = Some(counter);
+            announcement.histories = Some(Histories { histories });
+        })
     }
 }
 
-impl Controller for RollbackDetection {
-    const NAME: &'static str = "rollback_detection";
-    const INITIAL_DELAY: Duration = POLL_INTERVAL;
-    const RETRY_DELAY: Duration = POLL_INTERVAL;
+impl Controller for OwnCounter {
+    const NAME: &'static str = "own_counter";
+    const INITIAL_DELAY: Duration = PASS_INTERVAL;
+    const RETRY_DELAY: Duration = PASS_INTERVAL;
+
+    async fn triggered(&mut self, cluster: &Cluster) {
+        tokio::select! {
+            biased;
+            Ok(()) = self.views.changed() => {}
+            () = cluster.store().committer().wait_for_commit(self.commits) => {}
+            () = cluster.forks().wait_for_unsaved() => {}
+        }
+    }
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
-        while let Some(result) = self.announcements.try_join_next() {
-            if let Err(Ok(panic)) = result.map_err(tokio::task::JoinError::try_into_panic) {
-                std::panic::resume_unwind(panic);
-            }
-        }
         if self.counters.status.get().is_new {
-            return Ok(Requeue::Every(POLL_INTERVAL));
+            // Admission commits, so `triggered` returns at once until the first increment.
+            return Ok(Requeue::After(PASS_INTERVAL));
         }
-        let now = cluster.platform.monotonic();
-        let is_due = |last: Option<Duration>| {
-            last.is_none_or(|at| now.saturating_sub(at) >= ANNOUNCE_INTERVAL)
-        };
-        let commits = || cluster.store().committer().commits();
-        let has_changed = commits() != self.commits || cluster.forks().has_unsaved();
-        let should_increment = has_changed && is_due(self.last_increment);
-        if should_increment {
-            let commits = commits();
-            // This sync also covers the state that Raft groups have applied, so a node that is idle
-            // at a power loss can serve as soon as it restarts.
-            cluster.groups().iter().for_each(Group::checkpoint);
-            let view = cluster.views.load();
-            let is_member = |node: u64| view.directory.node(node).is_some();
-            let mut batch = Batch::default();
-            cluster.forks().save(&mut batch);
-            self.counters.write(batch, self.counters.count().saturating_add(1), is_member).await?;
-            // Concurrent commits are counted by the next pass.
-            self.commits = commits + 1;
-            self.last_increment = Some(now);
+        let started = cluster.platform.monotonic();
+        let has_changed =
+            cluster.store().committer().commits() != self.commits || cluster.forks().has_unsaved();
+        if has_changed {
+            self.increment(cluster).await?;
         }
-        // An idle node announces at whole seconds, together with its polls of the audit logs.
-        let is_new_second = self.last_announcement.is_some_and(|at| at.as_secs() < now.as_secs());
-        if should_increment || is_due(self.last_announcement) || (is_new_second && !has_changed) {
-            self.last_announcement = Some(now);
-            let (cluster, counters) = (Arc::clone(&self.cluster), Arc::clone(&self.counters));
-            self.announcements.spawn(async move { announce(&cluster, &counters).await });
+        let is_announced = self.announce(cluster);
+        if is_announced {
+            // Until the peers have the counter, a copy of the store passes as current.
+            cluster.peers().send_heartbeats();
         }
-        Ok(Requeue::Every(POLL_INTERVAL))
+        forks::probe_leaders(cluster).await;
+        let interval = if has_changed || is_announced { INCREMENT_INTERVAL } else { PASS_INTERVAL };
+        Ok(Requeue::After((started + interval).saturating_sub(cluster.platform.monotonic())))
     }
 
     fn log_error(&self, error: &ControllerError) {
@@ -454,10 +455,101 @@ impl Controller for RollbackDetection {
     }
 }
 
-/// Announces the end of this run, so that the next start need not wait to rule out a duplicate.
-pub async fn announce_shutdown(cluster: &Cluster, counters: &StoreCounters) {
-    if let Some(counter) = own_counter(cluster, counters, true) {
-        exchange(cluster, counters, Some(counter), SHUTDOWN_TIMEOUT).await;
+/// Records the counters and histories that the peers announce. It never waits for the disk.
+pub(crate) struct PeerCounters(pub(crate) Arc<StoreCounters>);
+
+impl Controller for PeerCounters {
+    const NAME: &'static str = "peer_counters";
+    const DEBOUNCE: Duration = PASS_INTERVAL;
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
+        // A peer that no longer answers may have announced its last counter just before.
+        for node in cluster.peers().known() {
+            self.0.record(cluster, node, &cluster.peers().contact(node).announcement);
+        }
+        // A later directory may have the key of a value that could not be verified.
+        Ok(Requeue::On { view: true, peers: true, within: None })
+    }
+}
+
+/// Repeats the check at startup once on each link, for the peers that were down or cut off then.
+pub(crate) struct RollbackDetection {
+    counters: Arc<StoreCounters>,
+    /// The link on which each peer was last queried.
+    checked: BTreeMap<NodeId, u64>,
+}
+
+impl RollbackDetection {
+    pub(crate) fn new(counters: Arc<StoreCounters>) -> Self {
+        Self { counters, checked: BTreeMap::new() }
+    }
+
+    /// Stops this node if the responses of all peers show that it is a duplicate or an old copy.
+    async fn act(&self, cluster: &Cluster, responses: &Responses) -> Result<(), StoreError> {
+        forks::sign_local_histories(cluster);
+        responses.record_histories(cluster);
+        let counters = &*self.counters;
+        let forgotten = responses.forgotten_by(&counters.own(cluster.me));
+        let has_overlapped = forgotten
+            .is_some_and(|known| known.time > counters.started.saturating_add(CLOCK_SKEW_MS));
+        if has_overlapped || has_duplicate(cluster, counters, responses).await {
+            // Two nodes have run with this ID concurrently. The one that the peers do not know
+            // restarts, and fails to start if the other is still running.
+            if !responses.is_connected(counters.run) {
+                cluster.set_status(NodeStatus::RestartRequired(StopReason::DuplicateNode));
+            }
+            return Ok(());
+        }
+        if forgotten.is_none() {
+            return Ok(());
+        }
+        if forks::has_fork_branch(cluster) {
+            // The operator may choose this store's history.
+            return skip_ahead(cluster, counters).await;
+        }
+        tracing::error!(
+            "this node's store was restored from an old copy, which no peer could report at startup"
+        );
+        counters.status.mark_rolled_back().await?;
+        cluster.set_status(NodeStatus::RestartRequired(StopReason::RolledBack));
+        Ok(())
+    }
+}
+
+impl Controller for RollbackDetection {
+    const NAME: &'static str = "rollback_detection";
+    const DEBOUNCE: Duration = PASS_INTERVAL;
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
+        if self.counters.status.get().is_new {
+            return Ok(Requeue::After(QUERY_INTERVAL));
+        }
+        let link_of = |peer: NodeId| Some((peer, cluster.peers().contact(peer).link?));
+        let links: BTreeMap<_, _> =
+            cluster.peers().linked().into_iter().filter_map(link_of).collect();
+        self.checked.retain(|peer, link| links.get(peer) == Some(&*link));
+        let unchecked: Vec<NodeId> =
+            links.keys().copied().filter(|peer| !self.checked.contains_key(peer)).collect();
+        let mut responses = query(cluster, &self.counters, &unchecked, RESPONSE_TIMEOUT).await;
+        let is_suspicious = responses.forgotten_by(&self.counters.own(cluster.me)).is_some()
+            || !responses.witnesses().is_empty();
+        if is_suspicious {
+            responses = query_all(cluster, &self.counters, RESPONSE_TIMEOUT).await;
+            self.act(cluster, &responses).await?;
+        } else {
+            responses.record_histories(cluster);
+        }
+        for (peer, link) in &links {
+            if responses.by_peer.contains_key(peer) && !responses.unverified.contains(peer) {
+                self.checked.insert(*peer, *link);
+            }
+        }
+        if is_suspicious {
+            // A peer can open any number of links, and must not cause as many rounds.
+            return Ok(Requeue::After(QUERY_INTERVAL));
+        }
+        let within = (self.checked.len() < links.len()).then_some(QUERY_INTERVAL);
+        Ok(Requeue::On { view: false, peers: true, within })
     }
 }
 
@@ -465,18 +557,36 @@ pub async fn announce_shutdown(cluster: &Cluster, counters: &StoreCounters) {
 mod tests {
     use super::*;
 
-    /// Returns the responses of peers that remember announcements at these times.
-    fn responses(times: &[(u64, u64)]) -> Responses {
-        let counter = |time| SignedStoreCounter { time, ..SignedStoreCounter::default() };
-        let earlier = times.iter().map(|&(peer, time)| (NodeId(peer), counter(time))).collect();
-        Responses { earlier, is_connected: false, histories: Vec::new() }
+    fn counter(run: u64, initial_count: u64, count: u64, time: u64) -> SignedStoreCounter {
+        SignedStoreCounter { run, initial_count, count, time, ..SignedStoreCounter::default() }
     }
 
     #[test]
-    fn only_a_new_announcement_indicates_a_duplicate_node() {
-        let before = responses(&[(1, 10), (2, 20)]);
-        assert!(responses(&[(1, 30), (2, 20)]).has_advanced_since(&before));
-        assert!(!responses(&[(1, 15), (2, 20)]).has_advanced_since(&before), "n1 replays one");
-        assert!(!responses(&[(2, 20), (3, 30)]).has_advanced_since(&before), "n3 just started");
+    fn only_the_same_store_replaces_its_counter() {
+        let known = counter(1, 0, 5, 100);
+        for (announced, expected, case) in [
+            (counter(1, 0, 5, 100), false, "the same value is not verified again"),
+            (counter(1, 0, 4, 90), false, "a replay"),
+            (counter(1, 0, 6, 50), true, "an increment after the clock was set back"),
+            (counter(2, 5, 5, 200), true, "a restart"),
+            (counter(2, 4, 9, 200), false, "an old copy that has overtaken the original"),
+        ] {
+            assert_eq!(supersedes(&announced, &known), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn the_run_that_half_of_the_peers_remember_keeps_the_id() {
+        let is_connected = |runs: &[u64]| {
+            let response = |run: &u64| ReadStoreCounterResponse {
+                newest: Some(counter(*run, 0, 0, 0)),
+                ..ReadStoreCounterResponse::default()
+            };
+            let by_peer = (1..).map(NodeId).zip(runs.iter().map(response)).collect();
+            Responses { by_peer, ..Responses::default() }.is_connected(1)
+        };
+        assert!(is_connected(&[]));
+        assert!(is_connected(&[1, 2]));
+        assert!(!is_connected(&[1, 2, 2]));
     }
 }

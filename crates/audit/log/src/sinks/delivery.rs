@@ -20,17 +20,17 @@ use tidegate_authn::{JwsAlgorithm, TokenKey, cluster_key_id, payload_hash};
 use tidegate_base::text::trim_credential;
 use tidegate_model::resource::{SinkDeletion, deleted_sink_name};
 use tidegate_net::{egress::Fetcher, fair_limiter::FairQueue, telemetry::metrics::SinkLabel};
-use tokio::sync::OnceCell;
+use tokio::{sync::OnceCell, time::sleep};
 
 use super::{
-    REPORT_MILLIS, Sink,
+    IDLE_INTERVAL, REPORT_MILLIS, Sink,
     access::{Access, deletion_notice},
     check_allowed, transport,
 };
 use crate::{backlog::DAY_MILLIS, blocks, log::AuditLog, pull};
 
-/// How often the archive is polled for new events.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest time between two steps that find no further work.
+const STEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum delay between retries.
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Consecutive failures that raise an alarm.
@@ -147,7 +147,7 @@ fn layout(status: &SinkStatus, account: u64) -> Layout<'_> {
 }
 
 struct Delivery<'d> {
-    log: &'d AuditLog,
+    log: &'d Arc<AuditLog>,
     shared: &'d DeliveryShared,
     sink: Sink,
     cursor: SinkCursor,
@@ -201,9 +201,9 @@ impl Delivery<'_> {
             return Ok(());
         }
         let contents = BlockContents { digests, statuses, ..BlockContents::default() };
-        let (block, now) =
-            (blocks::metadata_block(self.log, BlockKind::Delivery, contents), self.log.now());
-        self.log.with_archive(move |archive| archive.append(&[block], &facts, now)).await?;
+        let block = blocks::metadata_block(self.log, BlockKind::Delivery, contents);
+        let log = Arc::clone(self.log);
+        self.log.with_archive(move |_| log.store_blocks(&[block], &facts)).await?;
         Ok(())
     }
 
@@ -506,6 +506,13 @@ fn initial_status(log: &AuditLog, sink: &Sink) -> SinkStatus {
     }
 }
 
+/// Returns the time until the next round of files or digests, at most [`IDLE_INTERVAL`].
+fn until_next_round(log: &AuditLog) -> Duration {
+    let (settings, round) = (&log.cluster.config.audit, log.now() / 1_000 * 1_000);
+    let until = |interval: u64| Duration::from_millis(interval - round % interval);
+    until(settings.file_interval_ms).min(until(settings.digest_interval_ms)).min(IDLE_INTERVAL)
+}
+
 /// Delivers to the sink until the task is aborted, or the sink is deleted and has received
 /// everything.
 pub(super) async fn run(log: Arc<AuditLog>, shared: Arc<DeliveryShared>, sink: Sink) {
@@ -522,7 +529,9 @@ pub(super) async fn run(log: Arc<AuditLog>, shared: Arc<DeliveryShared>, sink: S
         status,
     };
     let (mut failures, mut announced) = (0_u32, (0, SinkStatus::default()));
+    let (mut archive, mut views) = (log.archive_changed.subscribe(), log.cluster.views.changes());
     loop {
+        let next_round = sleep(until_next_round(&log));
         let result = delivery.step(failures > 0).await;
         if delivery.is_finished {
             return;
@@ -559,11 +568,17 @@ pub(super) async fn run(log: Arc<AuditLog>, shared: Arc<DeliveryShared>, sink: S
         {
             announced = (log.now(), delivery.status.clone());
         }
-        match result {
-            Ok(true) => tokio::task::yield_now().await,
-            _ => {
-                tokio::time::sleep(POLL_INTERVAL.saturating_mul(failures.max(1)).min(BACKOFF_MAX))
-                    .await;
+        if matches!(result, Ok(true)) {
+            tokio::task::yield_now().await;
+            continue;
+        }
+        sleep(STEP_INTERVAL.saturating_mul(failures.max(1)).min(BACKOFF_MAX)).await;
+        if failures == 0 && delivery.access.deletion.is_none() {
+            tokio::select! {
+                biased;
+                Ok(()) = archive.changed() => {}
+                Ok(()) = views.changed() => {}
+                () = next_round => {}
             }
         }
     }

@@ -1,14 +1,18 @@
-//! A node's signatures over its store counters and log histories.
+//! A node's signatures over its store counters, runs and log histories.
 
 use bytes::Bytes;
 use tidegate_authn::verify_signature;
-use tidegate_proto::peer::v1::{SignedHistory, SignedStoreCounter};
+use tidegate_proto::peer::v1::{
+    ProveRunRequest, ProveRunResponse, SignedHistory, SignedStoreCounter,
+};
 use tidegate_replica::GroupId;
 
 use super::{Attestation, cluster_id, key_id, proof::KEY_ID_BYTES};
 
 /// The domain separation label for store counters.
 const COUNTER_PURPOSE: &str = "tidegate store v1";
+/// The domain separation label for proofs that a process is running.
+const RUN_PURPOSE: &str = "tidegate run v1";
 /// The domain separation label for log histories.
 const HISTORY_PURPOSE: &str = "tidegate history v1";
 
@@ -22,6 +26,10 @@ fn counter_bytes(counter: &SignedStoreCounter) -> Vec<u8> {
         counter.initial_count,
     ];
     fields.iter().flat_map(|field| field.to_be_bytes()).collect()
+}
+
+fn run_bytes(run: u64, challenge: u64) -> Vec<u8> {
+    [run.to_be_bytes(), challenge.to_be_bytes()].concat()
 }
 
 fn history_bytes(signed: &SignedHistory) -> Vec<u8> {
@@ -69,6 +77,19 @@ impl Attestation {
             &counter_bytes(counter),
             &counter.signature,
         )
+    }
+
+    /// Signs that this node's `run` has seen a challenge. Returns `None` if its key is not
+    /// registered yet.
+    pub fn sign_run(&self, run: u64, challenge: u64) -> Option<ProveRunResponse> {
+        let (key, signature) = self.sign_bytes(RUN_PURPOSE, &run_bytes(run, challenge))?;
+        Some(ProveRunResponse { run, key, signature })
+    }
+
+    /// Returns true if the node that `request` names has signed its challenge.
+    pub fn verify_run(&self, request: &ProveRunRequest, proof: &ProveRunResponse) -> bool {
+        let bytes = run_bytes(proof.run, request.challenge);
+        self.verify_bytes(request.node, &proof.key, RUN_PURPOSE, &bytes, &proof.signature)
     }
 
     /// Signs this node's history. Returns `None` if its key is not registered yet.

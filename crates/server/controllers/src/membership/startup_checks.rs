@@ -71,7 +71,7 @@ pub(crate) async fn check_key(cluster: &Cluster, timeout: Duration) -> Result<()
         return Ok(());
     }
     for (peer, response) in peers.into_iter().zip(responses) {
-        if let Err(PeerCallError::Status(status)) = response
+        if let Err(PeerCallError::Connect(_, status)) = response
             && status.message().starts_with(WRONG_CLUSTER_KEY)
         {
             let response = status.message().to_owned();
