@@ -519,6 +519,11 @@ impl Group {
         self.0.server.is_rolled_back()
     }
 
+    /// Returns when this log last accepted entries or a part of a snapshot from a leader.
+    pub fn received_at(&self) -> Option<tokio::time::Instant> {
+        self.0.server.received_at()
+    }
+
     /// Handles a message from another voter and returns the response.
     pub fn handle(&self, message: RaftMessage) -> BoxFuture<'_, Result<Bytes, String>> {
         Box::pin(async move {

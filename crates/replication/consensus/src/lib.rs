@@ -18,7 +18,7 @@
 //! - A proposal is timestamped only with a time that [`EntryClock`] has confirmed for the voters.
 //! - A Raft ID names one log. A message for another ID is rejected.
 //! - Every log starts after a purged entry, so a new member always starts from a snapshot.
-//! - Every request to a peer has a deadline.
+//! - A request to a peer times out when it stops advancing, and only then.
 
 mod durability;
 #[cfg(test)]

@@ -1,4 +1,7 @@
 //! Outgoing Raft RPCs, sent as bytes over a [`Transport`].
+//!
+//! openraft sets no deadline on appends or snapshots, and sends heartbeats on a connection of their
+//! own. So a transfer can take as long as the link needs, and its receiver does not campaign.
 
 use core::{future::Future, pin::Pin, time::Duration};
 use std::collections::BTreeMap;
@@ -26,7 +29,8 @@ use crate::{
     history::{Epoch, SharedHistory},
     log::GroupLog,
     machine::{SnapshotData, StateMachine},
-    types::{GroupSnapshot, Types, Vote},
+    tail::take_within_bytes,
+    types::{GroupSnapshot, Types, Vote, size},
     wire::{
         self, AppendProto, AppendReplyProto, RaftMessage, SnapshotProto, TransferProto,
         TransferReplyProto, VoteReplyProto, VoteRequestProto, WireError,
@@ -49,7 +53,8 @@ pub enum TransportError {
 
 /// Delivers Raft messages between voters.
 pub trait Transport: Send + Sync + 'static {
-    /// Sends a message and waits up to `timeout` for the response.
+    /// Sends a message and waits for the response. It must fail once the message has not advanced
+    /// for `timeout`, but not while it advances. A small message must not wait behind a large one.
     fn call(
         &self,
         to: NodeId,
@@ -58,11 +63,17 @@ pub trait Transport: Send + Sync + 'static {
     ) -> Pin<Box<dyn Future<Output = Result<Bytes, TransportError>> + Send>>;
 }
 
-/// Maximum size of a snapshot part, unless a single chunk is larger. Kept small so that parts do
-/// not delay heartbeats.
+/// Maximum size of a snapshot part, unless a single chunk is larger, and of the first append to a
+/// member. That takes two seconds at 1 Mbit/s.
 const PART_BYTES: usize = 256 << 10;
-/// Timeout per part. For the last part, it includes installing the snapshot.
-const PART_TIMEOUT: Duration = Duration::from_secs(30);
+/// Appends grow while they take less than this, and shrink if they take twice as long.
+const APPEND_TIME: Duration = Duration::from_secs(2);
+/// How long a snapshot part may make no progress.
+const PART_STALL: Duration = Duration::from_secs(5);
+/// The time to install a snapshot, which the response to its last part waits for: this much, and
+/// [`INSTALL_TIME_PER_PART`] for each part.
+const INSTALL_TIME: Duration = Duration::from_secs(30);
+const INSTALL_TIME_PER_PART: Duration = Duration::from_millis(250);
 /// Attempts per part before the snapshot transfer restarts.
 const PART_MAX_ATTEMPTS: u32 = 10;
 const PART_RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -90,8 +101,9 @@ pub(crate) struct Network {
     pub(crate) log: GroupLog,
     pub(crate) generation: u32,
     pub(crate) progress: SharedProgress,
-    /// The timeout of a heartbeat or of entries. openraft suggests less than its heartbeat
-    /// interval, which a voter in another region cannot meet, but it accepts a later response.
+    /// How long a heartbeat or an append may make no progress. openraft suggests less than its
+    /// heartbeat interval, which a voter in another region cannot meet, but it accepts a later
+    /// response.
     pub(crate) append_timeout: Duration,
 }
 
@@ -110,6 +122,7 @@ impl RaftNetworkFactory<Types> for Network {
             history: Arc::clone(&self.history),
             log: self.log.clone(),
             accepted: None,
+            append_bytes: PART_BYTES,
             append_timeout: self.append_timeout,
         }
     }
@@ -127,6 +140,8 @@ pub(crate) struct Connection {
     log: GroupLog,
     /// The latest epoch that the voter accepted. Reset on failure.
     accepted: Option<Epoch>,
+    /// The size limit of the next append. It has at least one entry regardless.
+    append_bytes: usize,
     append_timeout: Duration,
     progress: SharedProgress,
 }
@@ -164,10 +179,7 @@ impl Connection {
             kind,
             body,
         };
-        // The transport also enforces the timeout, but a request that hangs would stall replication
-        // to this peer forever.
-        let call = self.transport.call(self.target.node(), message, timeout);
-        tokio::time::timeout(timeout, call).await.unwrap_or(Err(TransportError::Timeout))
+        self.transport.call(self.target.node(), message, timeout).await
     }
 
     async fn rpc<R: Message + Default>(
@@ -180,15 +192,34 @@ impl Connection {
         Ok(R::decode(response).map_err(WireError::from)?)
     }
 
+    /// Sends an append that has `bytes` of entries, and adapts the size of the next one.
+    async fn send_append(
+        &mut self,
+        body: &AppendProto,
+        bytes: usize,
+    ) -> Result<AppendReplyProto, RPCError<Types>> {
+        let started = Instant::now();
+        let response = self.call(wire::APPEND, body, self.append_timeout).await;
+        self.append_bytes = match &response {
+            Ok(_) => next_append_bytes(self.append_bytes, bytes, Some(started.elapsed())),
+            Err(TransportError::Timeout) => next_append_bytes(self.append_bytes, bytes, None),
+            Err(_) => self.append_bytes.min(PART_BYTES),
+        };
+        Ok(AppendReplyProto::decode(response?).map_err(WireError::from)?)
+    }
+
     /// Sends one snapshot part, with retries, and returns the peer's vote.
     async fn send_part(&self, part: &SnapshotProto) -> Result<Vote, RPCError<Types>> {
+        let parts = u32::try_from(part.part).unwrap_or(u32::MAX);
+        let timeout =
+            if part.is_last { INSTALL_TIME + INSTALL_TIME_PER_PART * parts } else { PART_STALL };
         let mut attempts = 1;
         loop {
             // An error from the state machine itself would stop Raft. This one makes it back off.
             if !self.machine.may_send_snapshot() {
                 return Err(TransportError::Unreachable("the state is withheld".to_owned()).into());
             }
-            match self.rpc::<VoteReplyProto>(wire::SNAPSHOT, part, PART_TIMEOUT).await {
+            match self.rpc::<VoteReplyProto>(wire::SNAPSHOT, part, timeout).await {
                 Ok(reply) => return Ok(wire::read_vote(reply.vote)?),
                 Err(error) if attempts == PART_MAX_ATTEMPTS => return Err(error),
                 Err(error) => {
@@ -246,19 +277,22 @@ impl RaftNetworkV2<Types> for Connection {
         };
         let acked = self.progress.lock().get(&self.target).and_then(|progress| progress.acked);
         let acked = acked.filter(|(vote, _)| *vote == rpc.vote).map(|(_, index)| index);
+        // openraft sends the rest once this prefix is acknowledged.
+        let entries = take_within_bytes(rpc.entries.into_iter(), self.append_bytes);
         let body = AppendProto {
             vote: Some(wire::vote(&rpc.vote)),
             prev: rpc.prev_log_id.as_ref().map(wire::log_id),
-            entries: rpc.entries.iter().map(wire::entry).collect(),
+            entries: entries.iter().map(wire::entry).collect(),
             commit: rpc.leader_commit.as_ref().map(wire::log_id),
             history,
             is_prev_acked: acked.is_some() && rpc.prev_log_id.map(|id| id.index) <= acked,
         };
-        let reply: AppendReplyProto = self.rpc(wire::APPEND, &body, self.append_timeout).await?;
+        let bytes = entries.iter().map(size).sum();
+        let reply = self.send_append(&body, bytes).await?;
         self.accepted = epoch;
         Ok(match reply.kind {
             0 => {
-                let last_id = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
+                let last_id = entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
                 let last = last_id.map(|id| id.index);
                 let mut all = self.progress.lock();
                 let progress = all.entry(self.target).or_default();
@@ -347,6 +381,17 @@ impl RaftNetworkV2<Types> for Connection {
     }
 }
 
+/// Returns the size limit that follows `limit`, after an append with `sent` bytes of entries.
+/// `elapsed` is `None` if it timed out. Only a recent large append justifies a large limit.
+fn next_append_bytes(limit: usize, sent: usize, elapsed: Option<Duration>) -> usize {
+    match elapsed {
+        _ if sent == 0 => limit.min(PART_BYTES),
+        Some(elapsed) if elapsed < APPEND_TIME => (2 * sent).max((2 * limit).min(PART_BYTES)),
+        Some(elapsed) if elapsed < 2 * APPEND_TIME => limit,
+        _ => sent / 2,
+    }
+}
+
 /// Lazily splits a snapshot into one or more parts, and flags the last one.
 fn parts(
     vote: &Vote,
@@ -381,6 +426,25 @@ fn parts(
 mod tests {
     use super::*;
     use crate::{History, receive::SnapshotReceiver, types::SnapshotMeta};
+
+    #[test]
+    fn appends_follow_the_speed_of_the_link() {
+        // Sizes are in KiB, and times in seconds.
+        for (case, limit, sent, elapsed, expected) in [
+            ("a fast link", 256, 250, Some(0), 500),
+            ("a slow link", 256, 250, Some(3), 256),
+            ("a slower link", 256, 250, Some(9), 125),
+            ("a timeout", 256, 250, None, 125),
+            ("a timeout of a small append", 256, 2, None, 1),
+            ("recovery", 16, 1, Some(0), 32),
+            ("recovery from one entry", 1, 56, Some(0), 112),
+            ("the member has caught up", 2_048, 1, Some(0), 256),
+            ("no entries", 64, 0, None, 64),
+        ] {
+            let next = next_append_bytes(limit << 10, sent << 10, elapsed.map(Duration::from_secs));
+            assert_eq!(next, expected << 10, "{case}");
+        }
+    }
 
     #[test]
     fn snapshot_round_trips_through_parts() {

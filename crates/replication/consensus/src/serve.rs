@@ -12,6 +12,7 @@ use openraft::{
 use parking_lot::Mutex;
 use prost::Message;
 use tidegate_store::NodeStore;
+use tokio::time::Instant;
 
 use crate::{
     history::{History, SharedHistory},
@@ -76,6 +77,7 @@ pub(crate) struct Server {
     initial_position: u64,
     snapshot_receiver: Mutex<SnapshotReceiver>,
     is_rolled_back: AtomicBool,
+    received_at: Mutex<Option<Instant>>,
 }
 
 impl Server {
@@ -85,8 +87,19 @@ impl Server {
         history: SharedHistory,
         initial_position: u64,
     ) -> Self {
-        let (snapshot_receiver, is_rolled_back) = Default::default();
-        Self { raft, store, history, initial_position, snapshot_receiver, is_rolled_back }
+        Self {
+            raft,
+            store,
+            history,
+            initial_position,
+            snapshot_receiver: Mutex::default(),
+            is_rolled_back: AtomicBool::new(false),
+            received_at: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn received_at(&self) -> Option<Instant> {
+        *self.received_at.lock()
     }
 
     pub(crate) fn is_rolled_back(&self) -> bool {
@@ -147,6 +160,7 @@ impl Server {
         if prev_log_id.is_none() && !entries.is_empty() {
             self.check_position(0)?;
         }
+        let has_entries = !entries.is_empty();
         let request = AppendEntriesRequest {
             vote: wire::read_vote(w.vote)?,
             prev_log_id,
@@ -154,7 +168,12 @@ impl Server {
             leader_commit: w.commit.map(wire::read_log_id),
         };
         let reply = match self.raft.append_entries(request).await.map_err(raft_error)? {
-            Ok(_) => AppendReplyProto::default(),
+            Ok(_) => {
+                if has_entries {
+                    *self.received_at.lock() = Some(Instant::now());
+                }
+                AppendReplyProto::default()
+            }
             Err(AppendError::Conflict { .. }) => {
                 if w.is_prev_acked {
                     self.is_rolled_back.store(true, Ordering::Release);
@@ -201,6 +220,7 @@ impl Server {
             return Err(ServeError::Fork(last.index));
         }
         let assembled = self.snapshot_receiver.lock().push_part(w)?;
+        *self.received_at.lock() = Some(Instant::now());
         let response_vote = match assembled {
             None => vote,
             Some(chunks) => {

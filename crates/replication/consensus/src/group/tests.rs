@@ -27,6 +27,7 @@ use crate::{
 mod durability;
 mod idle;
 mod recovery;
+mod slow_link;
 
 /// An applied entry: log index, time and payload.
 type Row = (u64, u64, Bytes);
@@ -114,9 +115,9 @@ impl StateMachine for RecordingMachine {
     }
 }
 
-/// The running voters, and the number of messages sent.
+/// The running voters, the number of messages sent, and the link to one voter.
 #[derive(Clone, Default)]
-struct LocalTransport(Arc<Mutex<BTreeMap<NodeId, Group>>>, Arc<AtomicU64>);
+struct LocalTransport(Arc<Mutex<BTreeMap<NodeId, Group>>>, Arc<AtomicU64>, slow_link::SlowLink);
 
 impl Transport for LocalTransport {
     fn call(
@@ -127,10 +128,12 @@ impl Transport for LocalTransport {
     ) -> Pin<Box<dyn Future<Output = Result<Bytes, TransportError>> + Send>> {
         self.1.fetch_add(1, Ordering::Relaxed);
         let target = self.0.lock().get(&to).cloned();
+        let link = self.2.clone();
         Box::pin(async move {
             let Some(group) = target else {
                 return Err(TransportError::Unreachable("down".into()));
             };
+            link.carry(to, message.body.len(), deadline).await?;
             let response = tokio::time::timeout(deadline, group.handle(message));
             response.await.map_err(|_| TransportError::Timeout)?.map_err(TransportError::Rejected)
         })
