@@ -1,25 +1,51 @@
 //! Chooses among the nodes that can serve a request. All forwarding uses this.
 //!
-//! A node counts as responsive while its gossip arrives. Unlike the outcomes of earlier requests,
-//! that needs no request to fail first, and clients cannot influence it.
+//! The choice follows the peer table. Unlike the outcomes of earlier requests, that needs no
+//! request to fail first, and clients cannot influence it.
 
 use std::time::Duration;
 
 use tidegate_base::Timeout;
-use tidegate_proto::peer::v1::peer_service_client::PeerServiceClient;
 use tidegate_replica::NodeId;
-use tonic::transport::Channel;
 
-use crate::{cluster::Cluster, peer_authz::time_since_last_gossip, peers::PeerCallError};
+use crate::{
+    cluster::Cluster,
+    peers::{Contact, HEARTBEAT_INTERVAL},
+};
 
-/// A node that has sent nothing for this long has missed two pings.
-const SILENCE: Timeout = Timeout::from_secs(1);
-/// The number of hubs that a node pings at a time. If there are more, pings are less frequent.
-const PINGED_PEERS: usize = 64;
-/// How often a waiting request checks whether its node is still responsive.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time that a node gets for a request, even if it is late.
+const ATTEMPT_MIN: Timeout = Timeout::from_secs(1);
 
-/// Yields each node once: always the first remaining one that is responsive, if there is one.
+/// How likely a node is to respond, best first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    Responsive,
+    /// It is alive, but has missed a heartbeat.
+    Late,
+    Unknown,
+    /// This node has kept trying to reach it, in vain.
+    Silent,
+}
+
+/// Returns the silence after which a node has missed a heartbeat.
+fn late_after() -> Duration {
+    HEARTBEAT_INTERVAL * 3 / 2
+}
+
+impl Rank {
+    fn of(contact: &Contact) -> Self {
+        if contact.is_alive() {
+            if contact.silence <= late_after() { Self::Responsive } else { Self::Late }
+        } else if contact.is_linked && contact.is_silent() {
+            Self::Silent
+        } else {
+            Self::Unknown
+        }
+    }
+}
+
+/// Yields each node at most once: always the first of the best remaining ones. It omits the silent
+/// nodes if another peer is alive, because an attempt at one could only put a write in doubt.
 #[derive(Debug)]
 pub struct Turns<'a> {
     cluster: &'a Cluster,
@@ -32,47 +58,78 @@ impl Cluster {
     pub fn in_turn(&self, nodes: Vec<NodeId>) -> Turns<'_> {
         Turns { cluster: self, remaining: nodes.clone(), all: nodes }
     }
+
+    /// Waits until a peer is known not to be alive.
+    pub async fn wait_until_silent(&self, node: NodeId) {
+        self.watch_peer(node, || self.peers.contact(node).is_silent()).await;
+    }
+
+    /// Returns true for this node, and for a live peer that has not missed a heartbeat.
+    pub(crate) fn is_responsive(&self, node: NodeId) -> bool {
+        self.rank(node) == Rank::Responsive
+    }
+
+    fn rank(&self, node: NodeId) -> Rank {
+        if node == self.me { Rank::Responsive } else { Rank::of(&self.peers.contact(node)) }
+    }
+
+    /// Waits for a `condition` on the peer table that can hold only once `node` is not responsive.
+    async fn watch_peer(&self, node: NodeId, condition: impl Fn() -> bool) {
+        let mut changes = self.peers.changes();
+        while !condition() {
+            // A missed heartbeat is not an event.
+            let until_late = late_after().saturating_sub(self.peers.contact(node).silence);
+            let wait = until_late.max(HEARTBEAT_INTERVAL / 4);
+            let _timed_out = tokio::time::timeout(wait, changes.changed()).await;
+        }
+    }
 }
 
 impl Iterator for Turns<'_> {
     type Item = NodeId;
 
     fn next(&mut self) -> Option<NodeId> {
-        let index = self.remaining.iter().position(|node| self.is_responsive(*node));
-        (!self.remaining.is_empty()).then(|| self.remaining.remove(index.unwrap_or(0)))
+        let ranks = self.remaining.iter().map(|node| self.cluster.rank(*node));
+        let (index, rank) = ranks.enumerate().min_by_key(|(_, rank)| *rank)?;
+        if rank == Rank::Silent && self.has_better_peer(rank) {
+            return None;
+        }
+        Some(self.remaining.remove(index))
     }
 }
 
 impl Turns<'_> {
-    fn is_responsive(&self, node: NodeId) -> bool {
-        let peers = self.cluster.peers.hub_count();
-        let rounds = u32::try_from(peers.div_ceil(PINGED_PEERS).max(1)).unwrap_or(u32::MAX);
-        node == self.cluster.me
-            || time_since_last_gossip(self.cluster, node) < SILENCE.get() * rounds
+    /// Returns true if one of the nodes is a live peer with a better rank.
+    fn has_better_peer(&self, rank: Rank) -> bool {
+        let mut peers = self.all.iter().filter(|node| **node != self.cluster.me);
+        peers.any(|node| self.cluster.rank(*node) < rank.min(Rank::Unknown))
     }
 
-    /// Runs an RPC that is safe to repeat at another node. If `node` is silent while another one is
-    /// responsive, it times out after a third of `timeout`, but not within the first second.
-    pub async fn call<T, F, R>(
-        &self,
-        node: NodeId,
-        timeout: Duration,
-        rpc: F,
-    ) -> Result<T, PeerCallError>
-    where
-        F: FnOnce(PeerServiceClient<Channel>) -> R,
-        R: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-    {
-        let fell_silent = async {
-            tokio::time::sleep(SILENCE.get().max(timeout / 3)).await;
-            while self.is_responsive(node) || !self.all.iter().any(|n| self.is_responsive(*n)) {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        };
-        tokio::select! {
-            biased;
-            response = self.cluster.peers.call(node, timeout, rpc) => response,
-            () = fell_silent => Err(PeerCallError::Timeout),
+    /// Waits until an attempt at `node` should make way for a peer that is more likely to respond.
+    /// That takes at least a third of the attempt's `timeout`, and at least a second.
+    pub(crate) async fn wait_until_outranked(&self, node: NodeId, timeout: Duration) {
+        tokio::time::sleep(ATTEMPT_MIN.get().max(timeout / 3)).await;
+        self.cluster.watch_peer(node, || self.has_better_peer(self.cluster.rank(node))).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::peers::Liveness;
+
+    #[test]
+    fn ranks_follow_the_peer_table() {
+        for (liveness, is_linked, millis, expected) in [
+            (Liveness::Alive, true, 1_500, Rank::Responsive),
+            (Liveness::Alive, true, 1_501, Rank::Late),
+            (Liveness::Unknown, true, 0, Rank::Unknown),
+            (Liveness::Silent, false, 9_000, Rank::Unknown),
+            (Liveness::Silent, true, 9_000, Rank::Silent),
+        ] {
+            let silence = Duration::from_millis(millis);
+            let contact = Contact { liveness, is_linked, silence, ..Contact::default() };
+            assert_eq!(Rank::of(&contact), expected, "{contact:?}");
         }
     }
 }

@@ -1,41 +1,33 @@
 //! Routes proposals and linearizable reads to the leader of a Raft group.
 //!
-//! The router has no per-request state: it takes an encoded log entry and a timeout, and retries
-//! across voters for as long as a retry cannot apply the entry twice.
+//! The router has no per-request state: it takes an encoded log entry and a timeout, and
+//! [`forwarding`](crate::forwarding) tries the voters in turn. A node that cannot reach the leader
+//! has another voter [relay](remote) its request.
 //!
 //! The voters of an ended generation may still have a leader, because they were unreachable during
 //! the recovery. A node that knows of a later generation neither writes nor reads through it.
 
 mod precheck;
+pub mod remote;
+mod requests;
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use prost::Message as _;
-use tidegate_base::{AccountId, Timeout};
+use tidegate_base::AccountId;
 use tidegate_consensus::{Group, ProposeError, ReadError};
 use tidegate_model::{
     Command, Envelope, Outcome,
     command::{VersionedReply, caller_kind},
 };
-use tidegate_proto::peer::v1::{
-    ForwardRequest, GroupPosition, ReadIndexRequest, forward_response::Result as Forwarded,
-};
 use tidegate_replica::{Clock, GroupId, NodeId, Origin};
 use tidegate_service::{Reason, ServiceError};
-use tonic::Code;
 
-use crate::{cluster::Cluster, forks, peers::PeerCallError};
+use self::requests::{Read, Submission};
+use crate::{cluster::Cluster, forks, forwarding::Doubt};
 
-/// Pause between two rounds of looking for a leader.
-pub const LEADER_RETRY: Duration = Duration::from_millis(40);
 /// Longest pause before retrying at a group that an account is migrating away from.
 const MIGRATION_RETRY: Duration = Duration::from_millis(250);
-/// Timeout of one attempt at one voter. A proposal's doubles after each round with an unanswered
-/// attempt: a retry is committed too, so with a slow disk no attempt would ever be answered.
-const ATTEMPT_TIMEOUT: Timeout = Timeout::from_secs(3);
-/// How long a client's proposal waits for a group that reports no leader. Elections take far less.
-const LEADERLESS_MAX: Timeout = Timeout::from_secs(5);
 
 /// An encoded log entry, and the properties that determine how it is retried.
 #[derive(Clone, Debug)]
@@ -70,18 +62,9 @@ pub fn no_quorum(group: GroupId) -> ServiceError {
     )
 }
 
-/// Returns the error for a proposal that may still take effect.
-pub fn unknown_outcome(group: GroupId) -> ServiceError {
-    let message = format!(
-        "timed out waiting for Raft group {group}; the change may still take effect, so retry \
-         with the same request ID"
-    );
-    ServiceError::new(Reason::UnknownOutcome, message)
-}
-
 impl Cluster {
-    /// Returns the group's voters, with the most likely leader first: the last known one, and then
-    /// those in the home region.
+    /// Returns the group's voters, with the most likely leader first: the last known one, then
+    /// those that reach it, and then those in the home region.
     pub fn candidates(&self, group: GroupId) -> Vec<NodeId> {
         let view = self.views.load();
         let mut voters: Vec<NodeId> = match view.directory.placement(group) {
@@ -96,7 +79,10 @@ impl Cluster {
         let known = self.group(group).and_then(|g| g.leader()).or_else(|| self.last_leader(group));
         let home = view.directory.placement(group).map(|placement| &placement.region);
         let is_home = |voter: NodeId| view.directory.node(voter.0).map(|n| &n.region) == home;
-        voters.sort_by_key(|v| (Some(*v) != known, !is_home(*v), *v));
+        let reaches_leader = |voter: NodeId| {
+            known.is_none_or(|leader| voter == self.me || self.peers.contact(voter).reaches(leader))
+        };
+        voters.sort_by_cached_key(|v| (Some(*v) != known, !reaches_leader(*v), !is_home(*v), *v));
         voters
     }
 
@@ -115,6 +101,9 @@ impl Cluster {
     /// Submits a proposal to the group's leader. Returns its log index and its outcome, which may
     /// be a rejection by the state machine.
     ///
+    /// If the account is migrating, the caller can submit the proposal again with the same `doubt`.
+    /// It must [check](Doubt::check) that before it reports a failure.
+    ///
     /// # Errors
     ///
     /// [`Reason::UnknownOutcome`] if the entry may still take effect. After any other error,
@@ -124,64 +113,12 @@ impl Cluster {
         group: GroupId,
         proposal: &Proposal,
         timeout: Duration,
+        doubt: &mut Doubt,
     ) -> Result<(u64, Outcome), ServiceError> {
         forks::check(self, group)?;
-        let deadline = self.platform.monotonic() + timeout;
-        // Whether an earlier attempt may still take effect.
-        let mut in_doubt = false;
-        let timed_out = |in_doubt| if in_doubt { unknown_outcome(group) } else { no_quorum(group) };
-        let mut leaderless_since = None;
-        let mut next_timeout = ATTEMPT_TIMEOUT.get();
-        loop {
-            let candidates = self.candidates(group);
-            // A sole voter has no other node to try, so a stall must not end its attempt early.
-            let attempt_timeout = if candidates == [self.me] { timeout } else { next_timeout };
-            for node in self.in_turn(candidates) {
-                let remaining = deadline.saturating_sub(self.platform.monotonic());
-                if remaining.is_zero() {
-                    return Err(timed_out(in_doubt));
-                }
-                let entry = proposal.entry.clone();
-                match self.propose_at(node, group, entry, remaining.min(attempt_timeout)).await {
-                    Ok((index, outcome)) => {
-                        self.note_leader(group, node);
-                        let mut outcome =
-                            Outcome::decode(outcome).map_err(ServiceError::internal)?;
-                        // The earlier attempt was part of this call, so the change is its own.
-                        outcome.is_replay &= !in_doubt;
-                        return Ok((index, outcome));
-                    }
-                    Err(ProposeFailure::NotLeader(leader)) => {
-                        if let Some(leader) = leader {
-                            self.note_leader(group, leader);
-                        }
-                    }
-                    Err(ProposeFailure::Leaderless) if proposal.is_system => {}
-                    Err(ProposeFailure::Leaderless) => {
-                        let now = self.platform.monotonic();
-                        let since = *leaderless_since.get_or_insert(now);
-                        if now.saturating_sub(since) >= LEADERLESS_MAX.get() {
-                            return Err(timed_out(in_doubt));
-                        }
-                    }
-                    Err(ProposeFailure::Unknown) if proposal.is_idempotent => {
-                        in_doubt = true;
-                        next_timeout = attempt_timeout.saturating_mul(2);
-                    }
-                    // Without a request id, a retry could apply the command twice.
-                    Err(ProposeFailure::Unknown) => return Err(unknown_outcome(group)),
-                    // A rejection reveals nothing about the earlier attempt. A migration is the
-                    // exception: the idempotency records move to the new group with the account.
-                    Err(ProposeFailure::Rejected(error))
-                        if in_doubt && error.reason != Reason::NotReady =>
-                    {
-                        return Err(unknown_outcome(group));
-                    }
-                    Err(ProposeFailure::Rejected(error)) => return Err(error),
-                }
-            }
-            tokio::time::sleep(LEADER_RETRY).await;
-        }
+        let mut submission = Submission { cluster: self, group, proposal };
+        let answer = self.forward(&mut submission, timeout, doubt).await?;
+        answer.unwrap_or_else(|| Err(no_quorum(group)))
     }
 
     /// Submits a command that has no audit event, and returns its log index and reply.
@@ -200,7 +137,10 @@ impl Cluster {
             is_system: envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM),
             is_idempotent: !envelope.request_id.is_empty(),
         };
-        let (index, outcome) = self.submit(group, &proposal, timeout).await?;
+        let mut doubt = Doubt::default();
+        let submitted = self.submit(group, &proposal, timeout, &mut doubt).await;
+        doubt.check()?;
+        let (index, outcome) = submitted?;
         Ok((index, outcome.into_result()?))
     }
 
@@ -223,53 +163,6 @@ impl Cluster {
         let _timed_out = tokio::time::timeout(timeout.min(MIGRATION_RETRY), migrated).await;
     }
 
-    async fn propose_at(
-        &self,
-        node: NodeId,
-        group: GroupId,
-        envelope: Bytes,
-        timeout: Duration,
-    ) -> Result<(u64, Bytes), ProposeFailure> {
-        if node == self.me {
-            return self.propose_locally(group, envelope, timeout).await;
-        }
-        let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
-        let generation = self.generation(&self.views.load(), group);
-        let request = ForwardRequest { group: group.0, envelope, timeout_ms, generation };
-        let response = self
-            .peers
-            .call(node, timeout, |mut client| async move { client.forward(request).await })
-            .await;
-        match response.map(|a| a.result) {
-            Ok(Some(Forwarded::Applied(applied))) => Ok((applied.index, applied.outcome)),
-            Ok(Some(Forwarded::Leader(leader))) => {
-                Err(ProposeFailure::NotLeader((leader != 0).then_some(NodeId(leader))))
-            }
-            Ok(Some(Forwarded::Reason(number))) => match Reason::from_number(number) {
-                Some(Reason::UnknownOutcome) => Err(ProposeFailure::Unknown),
-                Some(Reason::NoQuorum) => Err(ProposeFailure::Leaderless),
-                None => Err(ProposeFailure::NotLeader(None)),
-                Some(reason) => Err(ProposeFailure::Rejected(ServiceError::new(
-                    reason,
-                    format!("{node} rejected the change: {}", reason.row().0),
-                ))),
-            },
-            Ok(None) | Err(PeerCallError::Unknown(_) | PeerCallError::Connect(..)) => {
-                Err(ProposeFailure::NotLeader(None))
-            }
-            // The peer did not process the command; it may not know yet that this node is a voter.
-            Err(PeerCallError::Status(status)) if status.code() == Code::PermissionDenied => {
-                Err(ProposeFailure::NotLeader(None))
-            }
-            Err(
-                PeerCallError::Timeout
-                | PeerCallError::Status(_)
-                | PeerCallError::Rejected(_)
-                | PeerCallError::ConnectionLost,
-            ) => Err(ProposeFailure::Unknown),
-        }
-    }
-
     /// Proposes an entry to this node's own Raft instance, and returns its index and outcome.
     pub async fn propose_locally(
         &self,
@@ -282,7 +175,7 @@ impl Cluster {
 
     /// Like [`Self::propose_locally`], for a sender that knows of the group's `generation`. A log
     /// whose generation has ended, as far as either node knows, does not count as the leader.
-    pub async fn propose_in_generation(
+    async fn propose_in_generation(
         &self,
         group: GroupId,
         generation: u32,
@@ -388,41 +281,8 @@ impl Cluster {
         timeout: Duration,
     ) -> Result<Clock, ServiceError> {
         forks::check(self, group)?;
-        let deadline = self.platform.monotonic() + timeout;
-        loop {
-            let mut turns = self.in_turn(self.candidates(group));
-            while let Some(node) = turns.next() {
-                let remaining = deadline.saturating_sub(self.platform.monotonic());
-                if remaining.is_zero() {
-                    return Err(no_quorum(group));
-                }
-                let wait = remaining.min(ATTEMPT_TIMEOUT.get());
-                let mut positions = if node == self.me {
-                    // A leader without a quorum would block.
-                    let local = self.local_read_index(vec![group]);
-                    tokio::time::timeout(wait, local).await.unwrap_or_default()
-                } else {
-                    let request = ReadIndexRequest { groups: vec![group.0] };
-                    let response = turns
-                        .call(node, wait, |mut c| async move { c.read_index(request).await })
-                        .await;
-                    let positions = response.map_or_default(|a| a.positions);
-                    let to_position = |p: GroupPosition| {
-                        let group = GroupId(p.group);
-                        (Origin::Group { group, generation: p.generation }, p.index)
-                    };
-                    positions.into_iter().map(to_position).collect()
-                };
-                let latest = self.generation(&self.views.load(), group);
-                positions.retain(|(origin, _)| {
-                    matches!(origin, Origin::Group { generation, .. } if *generation >= latest)
-                });
-                if !positions.is_empty() {
-                    self.note_leader(group, node);
-                    return Ok(positions.into_iter().collect());
-                }
-            }
-            tokio::time::sleep(LEADER_RETRY).await;
-        }
+        let mut read = Read { cluster: self, group };
+        let positions = self.forward(&mut read, timeout, &mut Doubt::default()).await?;
+        positions.ok_or_else(|| no_quorum(group))
     }
 }

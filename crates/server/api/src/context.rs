@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use tidegate_audit_log::AuditLog;
 use tidegate_authn::{ClusterKey, Session};
 use tidegate_base::{AccountId, Tenancy, Timeout, UnixMillis};
-use tidegate_cluster::{Cluster, config::NodeConfig};
+use tidegate_cluster::{Cluster, config::NodeConfig, forwarding::Doubt};
 use tidegate_net::{blocking, fair_limiter::Permit, platform::random_id};
 use tidegate_replica::{Clock, GroupId, NodeId};
 use tidegate_service::{Caller, Reason, ServiceError, View};
@@ -92,6 +92,8 @@ struct State {
     is_authorized: bool,
     /// True once a command may have reached a Raft log.
     has_proposed: bool,
+    /// Carries an attempt without a response from an account's old Raft group to its new one.
+    doubt: Doubt,
     /// See [`Context::check_secret_retry`].
     withholds_secrets: bool,
     /// See [`Context::skip_visibility_wait`].
@@ -451,6 +453,17 @@ impl Context {
 
     pub(crate) fn forward_target(&self) -> Option<Target> {
         self.state.lock().forward
+    }
+
+    /// Fails if the handler has ended while a command may still take effect. The request is then
+    /// not forwarded, because the next voter would not know of that.
+    pub(crate) fn check_doubt(&self) -> Result<(), ServiceError> {
+        let mut state = self.state.lock();
+        let result = state.doubt.check();
+        if result.is_err() {
+            state.forward = None;
+        }
+        result
     }
 
     pub(crate) fn has_proposed(&self) -> bool {

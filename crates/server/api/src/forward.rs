@@ -13,15 +13,16 @@ mod tests;
 
 use core::time::Duration;
 
+use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue};
 use tidegate_authn::merkle;
 use tidegate_base::Timeout;
 use tidegate_cluster::{
     Cluster,
-    peer_authz::{is_gateway_call, is_reachable},
-    peer_choice::Turns,
+    forwarding::{self, Attempt, Doubt, Effect, Policy, Turn, millis},
+    peer_authz::is_gateway_call,
     peers::PeerCallError,
-    router::{LEADER_RETRY, no_quorum, unknown_outcome},
+    router::no_quorum,
 };
 use tidegate_proto::peer::v1::{Endpoint, ForwardCallRequest, ForwardCallResponse, ForwardedCall};
 use tidegate_replica::{GroupId, NodeId};
@@ -33,8 +34,6 @@ pub use self::encoding::{
 };
 use crate::{error::ApiError, operation::Kind};
 
-/// How long one voter gets before the next is tried. Doubled after each round, for slow links.
-const ATTEMPT_TIMEOUT: Timeout = Timeout::from_secs(3);
 /// A sign-in or a gateway's call fails immediately if the node has had no contact with the nodes
 /// that could serve it for this long.
 const PARTITIONED_AFTER: Timeout = Timeout::from_secs(3);
@@ -88,10 +87,24 @@ fn voter_failure(response: &ForwardCallResponse) -> Option<Reason> {
     Reason::from_number(str::from_utf8(&header.value).ok()?.parse().ok()?)
 }
 
-/// Returns true if the error comes from the voter's own condition, so the next one may succeed.
-fn should_try_next(response: &ForwardCallResponse) -> bool {
-    let reason = voter_failure(response);
-    matches!(reason, Some(Reason::AccountFenced | Reason::DiskFull | Reason::NotReady))
+/// Classifies a voter's response. `is_overdue` is true if the voter has used up the time that it
+/// had for a command, and would have kept trying otherwise.
+fn classify(
+    response: ForwardCallResponse,
+    is_sign_in: bool,
+    is_overdue: bool,
+) -> Attempt<Option<ForwardCallResponse>> {
+    match voter_failure(&response) {
+        None => Attempt::Done(Some(response)),
+        // A sign-in step consumes its code, so it is not repeated after a response.
+        Some(_) if is_sign_in => Attempt::Refused(Some(response)),
+        Some(Reason::UnknownOutcome) if is_overdue => Attempt::Unknown,
+        Some(Reason::NoQuorum) if is_overdue => Attempt::Leaderless,
+        Some(Reason::AccountFenced | Reason::DiskFull | Reason::NotReady) => {
+            Attempt::Unavailable(Some(response))
+        }
+        Some(_) => Attempt::Refused(Some(response)),
+    }
 }
 
 /// Sends a request to the target's voters in turn until one responds or `timeout` expires.
@@ -114,102 +127,127 @@ pub(crate) async fn send(
     if target.is_optional {
         return Ok(sessions::try_voters(cluster, target.group, request, timeout).await);
     }
-    let mut in_doubt = None;
-    let result = send_in_turn(cluster, target.group, request, timeout, &mut in_doubt).await;
-    let is_handled = matches!(&result, Ok(Some(response)) if voter_failure(response).is_none());
-    match in_doubt {
-        Some(group) if !is_handled => Err(unknown_outcome(group)),
-        _ => result,
-    }
-}
-
-/// Makes the attempts of [`send`]. Sets `in_doubt` to the group in which an attempt that got no
-/// response may have committed.
-async fn send_in_turn(
-    cluster: &Cluster,
-    mut group: GroupId,
-    request: &ForwardedCall,
-    timeout: Duration,
-    in_doubt: &mut Option<GroupId>,
-) -> Result<Option<ForwardCallResponse>, ServiceError> {
-    // A sign-in step consumes its code, so a slow voter must not be overtaken by the next one.
-    let is_sign_in = request.endpoint() == Endpoint::SignIn;
-    let is_for_gateway = is_gateway_call(request);
-    let nodes = |group| {
-        if is_for_gateway {
-            return secret_holders(cluster, group);
-        }
-        voters(cluster, group, is_sign_in.then_some(&request.source))
+    let group = target.group;
+    let mut call = Call {
+        cluster,
+        group,
+        request,
+        is_sign_in: request.endpoint() == Endpoint::SignIn,
+        is_for_gateway: is_gateway_call(request),
+        last_error: must_forward(),
     };
-    if (is_sign_in || is_for_gateway) && is_partitioned(cluster, group, &nodes(group)) {
+    if (call.is_sign_in || call.is_for_gateway) && is_partitioned(cluster, group, &call.nodes()) {
         return Err(no_quorum(group));
     }
-    let mut attempt_timeout =
-        if is_sign_in { 3 * ATTEMPT_TIMEOUT.get() } else { ATTEMPT_TIMEOUT.get() };
-    let deadline = cluster.platform.monotonic() + timeout;
-    let mut last_error = must_forward();
-    loop {
-        let mut turns = cluster.in_turn(nodes(group));
-        let mut rejection = None;
-        while let Some(node) = turns.next() {
-            let remaining = deadline.saturating_sub(cluster.platform.monotonic());
-            if remaining.is_zero() {
-                return Err(last_error);
+    let answer = cluster.forward(&mut call, timeout, &mut Doubt::default()).await?;
+    answer.ok_or(call.last_error)
+}
+
+/// A client's request on its way to a voter.
+struct Call<'a> {
+    cluster: &'a Cluster,
+    group: GroupId,
+    request: &'a ForwardedCall,
+    is_sign_in: bool,
+    is_for_gateway: bool,
+    /// The error to return if no voter takes the request.
+    last_error: ServiceError,
+}
+
+impl Call<'_> {
+    fn nodes(&self) -> Vec<NodeId> {
+        if self.is_for_gateway {
+            return secret_holders(self.cluster, self.group);
+        }
+        voters(self.cluster, self.group, self.is_sign_in.then_some(&self.request.source))
+    }
+
+    async fn try_at(&mut self, turn: Turn) -> Attempt<Option<ForwardCallResponse>> {
+        let (cluster, group) = (self.cluster, self.group);
+        // The voter responds before the attempt times out, so that waiting for a leader does not
+        // put the request in doubt.
+        let request = ForwardedCall {
+            proposal_timeout_ms: millis(turn.timeout * 9 / 10),
+            ..self.request.clone()
+        };
+        let overdue_at = cluster.platform.monotonic() + turn.timeout * 3 / 4;
+        match send_to(cluster, group, request, turn).await {
+            // That node does not vote in the group yet, or lacks the sealing key.
+            Ok(response) if response.group == Some(group.0) => {
+                self.last_error = must_forward();
+                Attempt::Declined
             }
-            let (request, wait) =
-                (address(cluster, group, request), remaining.min(attempt_timeout));
-            last_error = match send_to(&turns, node, request, wait).await {
-                // That node does not vote in the group yet, or lacks the sealing key.
-                Ok(response) if response.group == Some(group.0) => must_forward(),
-                // The account was migrated, and this node has not seen the migration yet.
-                Ok(ForwardCallResponse { group: Some(other), .. }) => {
-                    group = GroupId(other);
-                    last_error = must_forward();
-                    rejection = None;
-                    break;
-                }
-                Ok(response) if should_try_next(&response) && !is_sign_in => {
-                    rejection = Some(response);
-                    continue;
-                }
-                Ok(response) => return Ok(Some(response)),
-                Err(PeerCallError::Unknown(_) | PeerCallError::Connect(..)) => no_quorum(group),
-                Err(PeerCallError::Status(status)) if was_not_processed(&status) => {
-                    ServiceError::new(Reason::NotReady, format!("{node}: {}", status.message()))
-                }
-                Err(_) => {
-                    *in_doubt = Some(group);
-                    unknown_outcome(group)
-                }
-            };
-        }
-        if rejection.is_some() && in_doubt.is_none() {
-            return Ok(rejection);
-        }
-        attempt_timeout = attempt_timeout.saturating_mul(2);
-        tokio::time::sleep(LEADER_RETRY).await;
-        if cluster.platform.monotonic() >= deadline {
-            return Err(last_error);
-        }
-        if cluster.group(group).is_some() {
-            return Ok(None);
+            // The account was migrated, and this node has not seen the migration yet.
+            Ok(ForwardCallResponse { group: Some(other), .. }) => {
+                self.group = GroupId(other);
+                self.last_error = must_forward();
+                Attempt::Redirected
+            }
+            Ok(response) => {
+                self.last_error = no_quorum(group);
+                classify(response, self.is_sign_in, cluster.platform.monotonic() >= overdue_at)
+            }
+            Err(PeerCallError::Unknown(_) | PeerCallError::Connect(..)) => {
+                self.last_error = no_quorum(group);
+                Attempt::Declined
+            }
+            Err(PeerCallError::Status(status)) if was_not_processed(&status) => {
+                let message = format!("{}: {}", turn.node, status.message());
+                self.last_error = ServiceError::new(Reason::NotReady, message);
+                Attempt::Declined
+            }
+            Err(_) => Attempt::Unknown,
         }
     }
 }
 
-/// Addresses `call` to the latest generation of `group` that this node knows.
-fn address(cluster: &Cluster, group: GroupId, call: &ForwardedCall) -> ForwardCallRequest {
-    let generation = cluster.generation(&cluster.views.load(), group);
-    ForwardCallRequest { call: Some(call.clone()), group: group.0, generation }
+/// The answer is `None` if this node has become a voter.
+impl forwarding::Request<Option<ForwardCallResponse>> for Call<'_> {
+    fn policy(&self) -> Policy {
+        let mut policy = Policy::new(Effect::Idempotent);
+        if self.is_sign_in {
+            // A sign-in step consumes its code, so the next voter must not overtake a slow one.
+            policy.attempt_timeout *= 3;
+        }
+        policy
+    }
+
+    fn group(&self) -> GroupId {
+        self.group
+    }
+
+    fn candidates(&self) -> Vec<NodeId> {
+        self.nodes()
+    }
+
+    fn attempt(&mut self, turn: Turn) -> BoxFuture<'_, Attempt<Option<ForwardCallResponse>>> {
+        Box::pin(self.try_at(turn))
+    }
+
+    fn before_retry(&self) -> Attempt<Option<ForwardCallResponse>> {
+        match self.cluster.group(self.group) {
+            Some(_) => Attempt::Refused(None),
+            None => Attempt::Declined,
+        }
+    }
 }
 
+/// Sends `call` to one node, addressed to the latest generation of `group` that this node knows.
 async fn send_to(
-    turns: &Turns<'_>,
-    node: NodeId,
-    request: ForwardCallRequest,
-    timeout: Duration,
+    cluster: &Cluster,
+    group: GroupId,
+    call: ForwardedCall,
+    turn: Turn,
 ) -> Result<ForwardCallResponse, PeerCallError> {
-    turns.call(node, timeout, |mut client| async move { client.forward_call(request).await }).await
+    let request = ForwardCallRequest {
+        call: Some(ForwardedCall { timeout_ms: millis(turn.remaining), ..call }),
+        group: group.0,
+        generation: cluster.generation(&cluster.views.load(), group),
+    };
+    let peers = cluster.peers();
+    peers
+        .transfer(turn.node, turn.timeout, |mut c| async move { c.forward_call(request).await })
+        .await
 }
 
 /// Returns the other voters of `group`, the likely leader first. Sign-ins are instead spread by
@@ -245,7 +283,7 @@ fn is_partitioned(cluster: &Cluster, group: GroupId, nodes: &[NodeId]) -> bool {
     // In a large cluster, a group's updates may arrive only through relays.
     let age = cluster.gossip().staleness(cluster.platform.monotonic(), &[group]);
     age.is_none_or(|age| age > PARTITIONED_AFTER.get())
-        && !nodes.iter().any(|node| is_reachable(cluster, *node))
+        && nodes.iter().all(|node| cluster.peers().contact(*node).is_silent())
 }
 
 /// Returns true if the voter rejected the request without looking at it.

@@ -101,6 +101,8 @@ pub async fn run<C: Codec>(
 ) -> Response<C::Output> {
     let wait_max = api.cluster.wait_max();
     let timeout = head.timeout.map_or(wait_max, |timeout| timeout.min(wait_max));
+    let time_left = head.source.forwarded.as_ref().and_then(|forwarded| forwarded.timeout);
+    let timeout = time_left.map_or(timeout, |time_left| time_left.min(timeout));
     let started = api.cluster.platform.monotonic();
     let deadline = started + timeout;
     let codec = Arc::new(codec);
@@ -156,6 +158,7 @@ async fn attempt<C: Codec>(
         Ok((permit, input)) => (permit, execute(&api, &cx, codec, input).await),
         Err(error) => (None, Err(error)),
     };
+    let result = result.map_err(|error| cx.check_doubt().err().map_or(error, ApiError::from));
     let local = result.map_or_else(Outcome::Error, Outcome::Success);
     let outcome = match cx.forward_target() {
         Some(target) if !cx.head().is_forwarded() => {

@@ -60,6 +60,10 @@ pub struct Forwarded {
     pub region: String,
     /// The event id, time and TLS details at that node.
     pub arrival: Option<IngressInfo>,
+    /// The time that was left until the request's deadline at that node.
+    pub timeout: Option<Duration>,
+    /// How long this node may try to commit a command, before that node tries another voter.
+    pub proposal_timeout: Option<Duration>,
 }
 
 impl Source {

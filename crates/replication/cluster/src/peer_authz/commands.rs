@@ -11,7 +11,7 @@ use tidegate_model::{
 use tidegate_replica::{GroupId, NodeId};
 use tonic::Status;
 
-use super::{check_is_self, is_voter, rate_limit, require};
+use super::{check_is_self, check_member, check_trusted, is_voter, rate_limit, require};
 use crate::{
     cluster::{Cluster, ClusterHandle},
     sealing::is_standby_proof,
@@ -84,6 +84,31 @@ pub(super) fn check_forwarded_command(
             if group == GroupId::DIRECTORY { check_small() } else { Ok(()) }
         }
     }
+}
+
+/// Checks the node for which a voter relays a command. The relay must be allowed to send the
+/// command too, so that neither of the two gains the other's authority.
+pub(super) fn check_origin(
+    cluster: &Cluster,
+    relay: NodeId,
+    origin: NodeId,
+    group: GroupId,
+    envelope: &Bytes,
+) -> Result<(), Status> {
+    require(is_voter(cluster, relay, group), "only a Raft group's voters may relay its commands")?;
+    let view = cluster.views.load();
+    check_trusted(&view, origin)?;
+    check_member(cluster, &view, origin)?;
+    // Only its sender's certificate vouches for such a command, and it uses up their rate limit.
+    let is_open_to_all = match Envelope::from_bytes(envelope).unwrap_or_default().command {
+        Some(Command::AnnounceNode(_) | Command::AddSigningKey(_) | Command::ClaimLogs(_)) => true,
+        Some(Command::ChangeMembership(c)) => {
+            matches!(c.change, Some(MembershipChange::Readmit(_)))
+        }
+        _ => false,
+    };
+    require(!is_open_to_all, "a node's command about itself cannot be relayed")?;
+    check_forwarded_command(cluster, origin, group, envelope)
 }
 
 /// Returns true if this node has closed every generation in the command. The signed plan lists no

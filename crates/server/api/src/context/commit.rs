@@ -329,7 +329,16 @@ impl Context {
         let proposal =
             Proposal { entry, is_system, is_idempotent: !envelope.request_id.is_empty() };
         self.state.lock().has_proposed = true;
-        let (index, outcome) = cluster.submit(group, &proposal, self.remaining()).await?;
+        // The forwarding node makes the further attempts, and needs a response before it does.
+        let limit = self.head.source.forwarded.as_ref().and_then(|from| from.proposal_timeout);
+        let timeout = match limit {
+            Some(limit) if proposal.is_idempotent => limit.min(self.remaining()),
+            _ => self.remaining(),
+        };
+        let mut doubt = core::mem::take(&mut self.state.lock().doubt);
+        let submitted = cluster.submit(group, &proposal, timeout, &mut doubt).await;
+        self.state.lock().doubt.join(doubt);
+        let (index, outcome) = submitted?;
         self.audit.note("position", format_args!("{group}:{index}"));
         if outcome.is_replay {
             self.audit.note("replayed", true);

@@ -1,6 +1,9 @@
 //! The peer protocol's representation of forwarded HTTP requests and responses.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::stream;
@@ -64,6 +67,8 @@ pub fn encode_request(
         body,
         source: head.source.address.to_string(),
         ingress: arrival,
+        timeout_ms: 0,
+        proposal_timeout_ms: 0,
     }
 }
 
@@ -95,13 +100,23 @@ pub fn decode_request(request: ForwardedCall, region: String) -> Option<Forwarde
     if parts.headers.remove(RELAYED_HEADER).is_some() {
         parts.extensions.insert(Relayed);
     }
+    // A peer must not be able to end a sign-in before its failure is counted.
+    let limit = |millis: u64| {
+        (millis > 0 && protocol != Protocol::Browser).then(|| Duration::from_millis(millis))
+    };
+    let forwarded = Forwarded {
+        region,
+        arrival: request.ingress,
+        timeout: limit(request.timeout_ms),
+        proposal_timeout: limit(request.proposal_timeout_ms),
+    };
     let source = Source {
         address: request.source.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
         tls: "".into(),
         is_plaintext: parts.headers.remove(PLAINTEXT_HEADER).is_some(),
         slot: None,
         permits: None,
-        forwarded: Some(Forwarded { region, arrival: request.ingress }),
+        forwarded: Some(forwarded),
     };
     Some(ForwardedRequest { protocol, parts, body: request.body, source })
 }

@@ -6,17 +6,18 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tidegate_authn::Session;
 use tidegate_base::AccountId;
-use tidegate_cluster::{Cluster, ClusterHandle, peer_authz::is_reachable};
+use tidegate_cluster::{
+    Cluster, ClusterHandle,
+    forwarding::{Attempt, Doubt, Effect, Policy, Request, Turn},
+};
 use tidegate_proto::peer::v1::{ForwardCallResponse, ForwardedCall};
-use tidegate_replica::GroupId;
+use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::{Reason, ServiceError};
 
-use super::{address, send_to};
-
-/// How often a waiting request checks whether its voter is still reachable.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+use super::send_to;
 
 /// Returns the Raft group whose voters should issue `session`, or `None` if every node accepts this
 /// node's.
@@ -54,28 +55,48 @@ pub(super) async fn try_voters(
     request: &ForwardedCall,
     timeout: Duration,
 ) -> Option<ForwardCallResponse> {
-    let deadline = cluster.platform.monotonic() + timeout * 3 / 4;
-    let voters = cluster.nearest_voters(group);
-    let mut directory_voters = cluster.nearest_voters(GroupId::DIRECTORY);
-    directory_voters.retain(|node| !voters.contains(node));
-    let mut turns = cluster.in_turn([voters, directory_voters].concat());
-    while let Some(node) = turns.next() {
-        let remaining = deadline.saturating_sub(cluster.platform.monotonic());
-        let unreachable = async {
-            while is_reachable(cluster, node) {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        };
-        let request = address(cluster, group, request);
-        let response = tokio::select! {
-            biased;
-            () = unreachable => None,
-            response = send_to(&turns, node, request, remaining) => response.ok(),
-        };
-        if response.as_ref().is_some_and(is_success) {
-            return response;
-        }
+    let mut issuance = Issuance { cluster, group, request };
+    let answer = cluster.forward(&mut issuance, timeout * 3 / 4, &mut Doubt::default()).await;
+    let response = answer.ok().flatten();
+    if response.is_none() {
+        tracing::info!(%group, "no voter issued the session, so this node has issued a short one");
     }
-    tracing::info!(%group, "no voter issued the session, so this node has issued a short one");
-    None
+    response
+}
+
+/// A request for a session, on its way to a voter.
+struct Issuance<'a> {
+    cluster: &'a Cluster,
+    group: GroupId,
+    request: &'a ForwardedCall,
+}
+
+impl Request<ForwardCallResponse> for Issuance<'_> {
+    fn policy(&self) -> Policy {
+        Policy { attempt_timeout: Duration::MAX, is_one_round: true, ..Policy::new(Effect::None) }
+    }
+
+    fn group(&self) -> GroupId {
+        self.group
+    }
+
+    fn candidates(&self) -> Vec<NodeId> {
+        let voters = self.cluster.nearest_voters(self.group);
+        let mut directory_voters = self.cluster.nearest_voters(GroupId::DIRECTORY);
+        directory_voters.retain(|node| !voters.contains(node));
+        [voters, directory_voters].concat()
+    }
+
+    fn attempt(&mut self, turn: Turn) -> BoxFuture<'_, Attempt<ForwardCallResponse>> {
+        let (cluster, group) = (self.cluster, self.group);
+        let request = self.request.clone();
+        Box::pin(async move {
+            let response = tokio::select! {
+                biased;
+                () = cluster.wait_until_silent(turn.node) => None,
+                response = send_to(cluster, group, request, turn) => response.ok(),
+            };
+            response.filter(is_success).map_or(Attempt::Declined, Attempt::Done)
+        })
+    }
 }

@@ -5,17 +5,22 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use futures::future::BoxFuture;
 use tidegate_audit_log::DAY_MILLIS;
 use tidegate_authn::{RequestSignature, Secret, SigningKey, amz_date};
 use tidegate_base::UnixMillis;
-use tidegate_cluster::{Cluster, ClusterHandle, peers::PeerCallError};
+use tidegate_cluster::{
+    Cluster, ClusterHandle,
+    forwarding::{Attempt, Doubt, Effect, Policy, Request, Turn},
+    peers::PeerCallError,
+};
 use tidegate_decision_protocol::status_message;
 use tidegate_proto::peer::v1::{DayKey, ForwardedCall, GrantRequest};
-use tidegate_replica::GroupId;
+use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::{Reason, RejectionKind, ServiceError};
 use tonic::Status;
 
-use super::{ATTEMPT_TIMEOUT, secret_holders};
+use super::secret_holders;
 use crate::state::Api;
 
 /// The number of days after today for which a replica gets signing keys.
@@ -96,36 +101,69 @@ pub(crate) async fn fetch(
 ) -> Result<(), ServiceError> {
     let cluster = &api.cluster;
     let group = locate(cluster, &signature.access_key_id).unwrap_or_default();
-    let deadline = cluster.platform.monotonic() + timeout;
-    let mut cause = "no voter was reached".to_owned();
-    let mut turns = cluster.in_turn(secret_holders(cluster, group));
-    while let Some(node) = turns.next() {
-        let remaining = deadline.saturating_sub(cluster.platform.monotonic());
-        if remaining.is_zero() {
-            break;
+    let mut grant = Grant { cluster, group, request, cause: "no voter was reached".to_owned() };
+    let answer = cluster.forward(&mut grant, timeout, &mut Doubt::default()).await?;
+    if let Some(keys) = answer {
+        for key in &keys? {
+            api.signing_keys.grant(signature, &key.date, key.secret_version, &key.key);
         }
-        let request = GrantRequest { call: Some(request.clone()) };
-        let grant =
-            turns.call(node, remaining.min(ATTEMPT_TIMEOUT.get()), |mut client| async move {
-                client.grant(request).await
-            });
-        match grant.await {
-            Ok(response) => {
-                for key in &response.keys {
-                    api.signing_keys.grant(signature, &key.date, key.secret_version, &key.key);
-                }
-                return Ok(());
-            }
-            Err(PeerCallError::Status(status)) if status.code() == tonic::Code::Unauthenticated => {
-                return Err(rejection_from_status(&status));
-            }
-            Err(error) => cause = format!("{node}: {error}"),
-        }
+        return Ok(());
     }
+    let cause = grant.cause;
     let message = format!(
         "this node stores no secrets, has no cached signing key for access key {}, and cannot \
          reach a voter or standby: {cause}",
         signature.access_key_id
     );
     Err(ServiceError::new(Reason::NotReady, message).with_detail("node", cluster.me))
+}
+
+/// A request for signing keys, on its way to a node that has the secret.
+struct Grant<'a> {
+    cluster: &'a Cluster,
+    group: GroupId,
+    request: ForwardedCall,
+    /// Why the last attempt failed.
+    cause: String,
+}
+
+/// The signing keys, or the reason why the signature was rejected.
+type Granted = Result<Vec<DayKey>, ServiceError>;
+
+impl Request<Granted> for Grant<'_> {
+    fn policy(&self) -> Policy {
+        Policy { is_one_round: true, ..Policy::new(Effect::None) }
+    }
+
+    fn group(&self) -> GroupId {
+        self.group
+    }
+
+    fn candidates(&self) -> Vec<NodeId> {
+        secret_holders(self.cluster, self.group)
+    }
+
+    fn attempt(&mut self, turn: Turn) -> BoxFuture<'_, Attempt<Granted>> {
+        let Turn { node, timeout, .. } = turn;
+        let peers = self.cluster.peers();
+        let request = GrantRequest { call: Some(self.request.clone()) };
+        // This remains if the attempt is abandoned.
+        self.cause = format!("{node}: {}", PeerCallError::Timeout);
+        Box::pin(async move {
+            let grant =
+                peers.transfer(node, timeout, |mut c| async move { c.grant(request).await });
+            match grant.await {
+                Ok(response) => Attempt::Done(Ok(response.keys)),
+                Err(PeerCallError::Status(status))
+                    if status.code() == tonic::Code::Unauthenticated =>
+                {
+                    Attempt::Done(Err(rejection_from_status(&status)))
+                }
+                Err(error) => {
+                    self.cause = format!("{node}: {error}");
+                    Attempt::Declined
+                }
+            }
+        })
+    }
 }

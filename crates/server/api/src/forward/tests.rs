@@ -111,7 +111,44 @@ async fn only_errors_that_leave_an_earlier_attempt_in_doubt_are_marked() {
         mark_voter_failure(response.headers_mut(), kind, &ServiceError::new(reason, "").into());
         let encoded = encode_response(response).await.unwrap();
         assert_eq!(voter_failure(&encoded), is_marked.then_some(reason));
-        assert_eq!(should_try_next(&encoded), tries_next, "{reason:?}");
+        let attempt = classify(encoded.clone(), false, false);
+        assert_eq!(matches!(attempt, Attempt::Unavailable(_)), tries_next, "{reason:?}");
+        assert_eq!(matches!(attempt, Attempt::Done(_)), !is_marked, "{reason:?}");
         assert!(ForwardedResponse::decode(encoded).unwrap().headers.is_empty());
+    }
+}
+
+#[test]
+fn a_voter_that_ran_out_of_time_is_followed_by_the_next() {
+    let failure = |reason: Reason| {
+        let value = (reason as i32).to_string().into();
+        let headers = vec![Header { name: VOTER_FAILURE_HEADER.to_owned(), value }];
+        ForwardCallResponse { headers, ..ForwardCallResponse::default() }
+    };
+    assert!(matches!(classify(failure(Reason::UnknownOutcome), false, true), Attempt::Unknown));
+    assert!(matches!(classify(failure(Reason::NoQuorum), false, true), Attempt::Leaderless));
+    for (is_sign_in, is_overdue) in [(false, false), (true, true)] {
+        let attempt = classify(failure(Reason::UnknownOutcome), is_sign_in, is_overdue);
+        assert!(matches!(attempt, Attempt::Refused(_)), "{is_sign_in}, {is_overdue}");
+    }
+}
+
+#[test]
+fn a_peer_can_limit_the_time_of_any_request_but_a_sign_in() {
+    for (endpoint, millis, expected) in [
+        (Endpoint::Aws, 7, Some(Duration::from_millis(7))),
+        (Endpoint::Aws, 0, None),
+        (Endpoint::SignIn, 7, None),
+    ] {
+        let call = ForwardedCall {
+            endpoint: endpoint.into(),
+            method: "POST".to_owned(),
+            uri: "/".to_owned(),
+            timeout_ms: millis,
+            proposal_timeout_ms: millis,
+            ..ForwardedCall::default()
+        };
+        let forwarded = decode_request(call, String::new()).unwrap().source.forwarded.unwrap();
+        assert_eq!((forwarded.timeout, forwarded.proposal_timeout), (expected, expected));
     }
 }
