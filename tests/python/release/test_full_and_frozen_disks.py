@@ -142,11 +142,12 @@ def test_a_leader_with_a_frozen_disk_gives_way(tidegate, disk):
             assert "n1 has a stalled disk" in doctor and "#stalled-disks" in doctor
             assert cluster.get(2, "/safe-to-stop")[0] == 503
 
-            # By then, a node that does not advance for another reason fails /readyz.
-            wait_until(lambda: cluster.metric(1, STALL) > 35, "a long stall")
+            wait_until(lambda: cluster.get(1, "/readyz")[0] == 503, "n1 to be stuck", timeout=20)
+            assert "n1 has a stalled disk, and is stuck" in cluster.get(1, "/readyz")[1]
+            assert cluster.get(1, "/livez")[0] == 200
             assert cluster.metric(1, LEADER) == 0
-            assert [cluster.get(1, path)[0] for path in ("/livez", "/readyz")] == [200, 200]
-            cluster.client("sts", 1).get_caller_identity()
+            with pytest.raises(ClientError, match="n1 is stuck"):
+                cluster.client("sts", 1).get_caller_identity()
 
         cluster.wait_healthy()
         cluster.client("iam", 1).create_user(UserName="late")

@@ -10,14 +10,15 @@ use std::{cell::RefCell, collections::BTreeSet, rc::Rc, time::Duration};
 use futures::future::join_all;
 use rand::{RngExt, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
-use tidegate_doctor::{Finding, Level, NodeInfo, Sample, diagnose};
+use tidegate_client::CallError;
+use tidegate_doctor::{Failure, Finding, Level, NodeInfo, Sample, Unreachable, diagnose};
 use tidegate_proto::{
     cluster::v1::{DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest},
     common::v1::{Consistency, consistency::Mode},
     iam::v1::{CreateUserRequest, ListUsersRequest},
     propagation::v1::GetReplicationStatusRequest,
 };
-use tidegate_service::{LOG_REPLAY, STORE_CATCHING_UP};
+use tidegate_service::{CAUSE_DETAIL, NotServing};
 use turmoil::Sim;
 
 use crate::{
@@ -80,6 +81,15 @@ pub(crate) async fn sample(node: u64) -> Result<(Sample, DescribeClusterResponse
     ))
 }
 
+/// Describes a node for which [`sample`] has failed.
+pub(crate) fn classify(node: u64, error: &BoxError) -> Unreachable {
+    let failure = error.downcast_ref::<CallError>().map_or(Failure::Other, |call| {
+        let cause = call.detail(CAUSE_DETAIL).and_then(NotServing::from_name);
+        Failure::of_response(call.reason(), cause)
+    });
+    Unreachable { name: host(node), failure, message: error.to_string() }
+}
+
 /// Queries and diagnoses all nodes, as `tidegate doctor` does.
 async fn doctor() -> Vec<Finding> {
     let (mut samples, mut unreachable, mut cluster) = (Vec::new(), Vec::new(), None);
@@ -90,7 +100,7 @@ async fn doctor() -> Vec<Finding> {
                 samples.push(sample);
                 cluster = Some(description);
             }
-            Err(error) => unreachable.push((host(*node), error.to_string())),
+            Err(error) => unreachable.push(classify(*node, &error)),
         }
     }
     diagnose(cluster.as_ref(), &samples, &[], &unreachable, 0)
@@ -114,12 +124,14 @@ async fn majority_has_all_writes(written: &AckedWrites) -> bool {
 /// Returns whether the witness is waiting for a leader, and the other voters report that they have
 /// lost their stores. No node then describes the Raft groups to the doctor.
 fn serves_nothing(findings: &[Finding], witness: u64) -> bool {
-    let reports = |node: u64, text: &str| {
-        findings.iter().any(|f| f.subject == host(node) && f.message.contains(text))
+    let reports = |node: u64, cause: NotServing| {
+        findings.iter().any(|f| f.subject == host(node) && f.message.contains(&cause.to_string()))
     };
     VOTERS.contains(&witness)
         && VOTERS.into_iter().all(|voter| {
-            reports(voter, if voter == witness { LOG_REPLAY } else { STORE_CATCHING_UP })
+            let cause =
+                if voter == witness { NotServing::LogReplay } else { NotServing::CatchingUp };
+            reports(voter, cause)
         })
 }
 

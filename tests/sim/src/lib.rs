@@ -40,6 +40,7 @@ pub mod plan;
 mod power_loss;
 pub mod pure;
 mod region_loss;
+mod restart;
 pub mod run;
 pub mod scenario;
 pub mod settings;

@@ -1,14 +1,18 @@
 //! `tidegate doctor`: checks each node's health and its view of its peers, and suggests fixes.
 
 use std::{
+    error::Error,
+    io,
     process::ExitCode,
     time::{Duration, Instant},
 };
 
-use tidegate_client::Client;
+use rustls::CertificateError;
+use tidegate_client::{CallError, Client};
 use tidegate_doctor::{
-    Description, Finding, Level, NodeInfo, Outage, REGION_LOSS, Sample, check_identity,
-    check_migration, check_profile, diagnose, explain_outage, find_causes,
+    CAUSE_DETAIL, Description, Failure, Finding, Level, NodeInfo, NotServing, Outage, REGION_LOSS,
+    Sample, Unreachable, check_identity, check_migration, check_profile, diagnose, explain_outage,
+    find_causes,
 };
 use tidegate_proto::{
     cluster::v1::{DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest},
@@ -75,6 +79,33 @@ async fn sample_node(
     };
     let sample = Sample { name: endpoint.node.clone(), info, status };
     Ok((sample, cluster))
+}
+
+/// Returns true if the error, or one of its causes, is a certificate from another CA.
+fn is_foreign_certificate(error: &(dyn Error + 'static)) -> bool {
+    if let Some(rustls::Error::InvalidCertificate(reason)) = error.downcast_ref() {
+        return matches!(reason, CertificateError::UnknownIssuer | CertificateError::BadSignature);
+    }
+    // The source of an I/O error skips the error that it wraps.
+    match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
+        Some(wrapped) => is_foreign_certificate(wrapped),
+        None => error.source().is_some_and(is_foreign_certificate),
+    }
+}
+
+fn classify(endpoint: &Endpoint, error: &(dyn Error + 'static)) -> Unreachable {
+    let failure = match error.downcast_ref::<CallError>() {
+        Some(CallError::Rpc { status, .. }) if is_foreign_certificate(&**status) => {
+            Failure::WrongCertificate
+        }
+        Some(call) => {
+            let cause = call.detail(CAUSE_DETAIL).and_then(NotServing::from_name);
+            Failure::of_response(call.reason(), cause)
+        }
+        None if is_foreign_certificate(error) => Failure::WrongCertificate,
+        None => Failure::Other,
+    };
+    Unreachable { name: endpoint.node.clone(), failure, message: error.to_string() }
 }
 
 /// The result of all checks.
@@ -231,7 +262,7 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
             Err(_) if endpoint.source == Source::Departed && globals.at.is_empty() => {}
             // Behind a load balancer, this machine may have no route to the nodes themselves.
             Err(_) if endpoint.source == Source::Learned && has_load_balancer => {}
-            Err(error) => unreachable.push((endpoint.node.clone(), error.to_string())),
+            Err(error) => unreachable.push(classify(endpoint, &*error)),
         }
     }
     let mut nodes = Vec::new();

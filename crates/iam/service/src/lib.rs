@@ -30,6 +30,7 @@ pub mod follower;
 #[cfg(test)]
 mod golden;
 pub mod inactivity;
+mod not_serving;
 mod quarantine;
 pub mod quarantine_expiry;
 mod quarantine_status;
@@ -62,6 +63,7 @@ pub use external_access::{ExternalGrant, external_grant, policy_authors};
 pub use federation::{
     AssumeFederated, ProviderAssertion, assume_federated, derived_session_name, find_oidc_provider,
 };
+pub use not_serving::{CAUSE_DETAIL, NotServing};
 pub use quarantine::{
     QuarantineRequest, QuarantineTarget, account_arn, check_foreign_lift, check_list,
     count_expiring_quarantines, is_operator, lift, list_quarantines, quarantine,
@@ -86,12 +88,4 @@ pub use trusted::{
     display_role, display_trust_policy, find_principals, find_unknown_principal,
     outside_principals,
 };
-pub use view::{LOG_REPLAY, UNSUPPORTED_VERSION, View};
-
-/// The status that a node reports while it runs without its store, followed by the reason.
-pub const UNTRUSTED_STORE: &str = "does not trust its store";
-/// The status that a node reports while its store is too incomplete to serve decisions.
-pub const STORE_CATCHING_UP: &str =
-    "has a new or restored store and is fetching the missing records";
-/// The status that a node reports while a write to its disk does not return.
-pub const DISK_STALLED: &str = "has a stalled disk";
+pub use view::View;

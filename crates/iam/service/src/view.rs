@@ -11,11 +11,7 @@ use tidegate_model::{
 };
 use tidegate_replica::{Clock, Dot, GroupId, Origin, Record};
 
-pub use self::version::UNSUPPORTED_VERSION;
-use crate::{Reason, ServiceError};
-
-/// The status that a node reports for a Raft group in [`View::replaying`].
-pub const LOG_REPLAY: &str = "did not shut down cleanly and is waiting for a leader";
+use crate::{NotServing, Reason, ServiceError};
 
 /// An immutable snapshot of the whole cluster's state. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
@@ -153,11 +149,13 @@ impl View {
         let Some(group) = groups.into_iter().find(|group| self.is_replaying(*group)) else {
             return Ok(());
         };
+        let cause = NotServing::LogReplay;
         let message = format!(
-            "this node {LOG_REPLAY} of Raft group {group}: retry, or use another node. If the \
+            "this node {cause} of Raft group {group}: retry, or use another node. If the \
              group has lost its quorum, run `tidegate cluster recover` with the recovery key"
         );
-        Err(ServiceError::new(Reason::AccountFenced, message).with_detail("group", group))
+        let error = ServiceError::new(Reason::AccountFenced, message);
+        Err(error.with_detail("group", group).with_cause(cause))
     }
 
     /// Returns true if any account of a Raft group is fenced. No copy of that group may leave this

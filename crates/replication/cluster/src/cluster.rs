@@ -1,14 +1,12 @@
 //! The [`Cluster`] type: the components of one node's replicated state.
 
+mod operator_choice;
 mod stall;
 
 use std::{
     collections::BTreeMap,
     ops::Deref,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -25,7 +23,7 @@ use tidegate_net::{
     tls::{NodeTls, Reloader},
 };
 use tidegate_replica::{Clock, GroupId, NodeId, Origin, RegionName};
-use tidegate_service::{Reason, STORE_CATCHING_UP, ServiceError, Token, UNSUPPORTED_VERSION, View};
+use tidegate_service::{NotServing, Reason, ServiceError, Token, View};
 use tidegate_store::NodeStore;
 
 pub use self::stall::YieldedGroups;
@@ -37,9 +35,9 @@ use crate::{
     local_log::LocalLog,
     peer_activity::PeerAuthz,
     peers::Peers,
-    progress::Progress,
     propagation_delay::PropagationDelay,
     recovery::Recoveries,
+    serving::{NodeStatus, ServingState, StopReason},
     signing::Attestation,
     state_machine::{MachineContext, StateHashes},
     trust::{Trust, Untrusted, run_blocking},
@@ -82,18 +80,17 @@ pub struct Cluster {
     pub(crate) cluster_key: ClusterKey,
     /// The Raft groups in which this node votes.
     pub(crate) groups: RwLock<BTreeMap<GroupId, Group>>,
+    pub(crate) operator_choices: Mutex<BTreeMap<GroupId, operator_choice::OperatorChoice>>,
+    pub(crate) group_changes: tokio::sync::watch::Sender<()>,
     /// The most recently encoded consistency token, and the positions that it covers.
     pub(crate) last_token: ArcSwap<Option<(Clock, String)>>,
     /// Wall-clock time at which the view was last known to be fresh before this start, if recorded.
     pub(crate) fresh_before_start: Option<UnixMillis>,
     pub(crate) leaders: RwLock<BTreeMap<GroupId, NodeId>>,
-    pub(crate) status: tokio::sync::watch::Sender<NodeStatus>,
+    pub(crate) serving: Arc<ServingState>,
     pub(crate) store: NodeStore,
     pub(crate) trust: Arc<Trust>,
-    pub(crate) has_discarded_entries: AtomicBool,
-    pub(crate) store_incomplete: Arc<AtomicBool>,
     pub(crate) recoveries: Arc<Recoveries>,
-    pub(crate) progress: Mutex<Progress>,
     pub(crate) forks: Arc<Forks>,
     pub(crate) recovery_key: Option<[u8; PUBLIC_KEY_BYTES]>,
     pub(crate) reconcile_now: tokio::sync::Notify,
@@ -111,47 +108,6 @@ impl Deref for Cluster {
 
     fn deref(&self) -> &ClusterHandle {
         &self.handle
-    }
-}
-
-/// A node's participation in its cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeStatus {
-    /// Normal operation.
-    Serving,
-    /// Being decommissioned; accepts no more requests.
-    Leaving,
-    /// Serves no more requests in this run.
-    Excluded(StopReason),
-    /// Serves no more requests, and must restart now.
-    RestartRequired(StopReason),
-}
-
-/// The reason why a node has stopped serving requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StopReason {
-    /// It does not trust its store. See [`crate::trust`].
-    Untrusted,
-    /// It was permanently removed.
-    Removed,
-    /// Its store is an old copy.
-    RolledBack,
-    /// Another node runs with the same ID.
-    DuplicateNode,
-    /// Its peers reject its cluster key.
-    WrongClusterKey,
-}
-
-impl StopReason {
-    /// Returns the text that follows the node's name in an error.
-    fn describe(self) -> &'static str {
-        match self {
-            Self::Untrusted => "must replace its store and resync",
-            Self::Removed => "was permanently removed from the cluster",
-            Self::RolledBack => "was started from an old copy of its store and must resync",
-            Self::DuplicateNode => "is stopping because another node is running with its ID",
-            Self::WrongClusterKey => "is stopping because its peers use a different cluster key",
-        }
     }
 }
 
@@ -195,66 +151,67 @@ impl Cluster {
 
     /// Rejects requests while this node is not ready to serve them.
     pub fn check_ready(&self) -> Result<(), ServiceError> {
-        self.check_serving()?;
-        if !self.views.load().is_unsupported(GroupId::DIRECTORY) {
-            return Ok(());
-        }
-        let message = format!(
-            "{} {UNSUPPORTED_VERSION} of its cluster; upgrade it, or try another node",
-            self.me
-        );
-        Err(ServiceError::new(Reason::NotReady, message).with_detail("node", self.me))
+        self.refusal_cause().map_or(Ok(()), |cause| Err(self.refusal(cause)))
     }
 
-    /// Like [`Self::check_ready`], but accepts a node that only needs an upgrade.
+    /// Like [`Self::check_ready`], but accepts a node that has just started or needs an upgrade.
     pub fn check_serving(&self) -> Result<(), ServiceError> {
-        if let Some(message) = self.trust.describe(&self.config.data) {
-            return Err(ServiceError::new(Reason::NotReady, message).with_detail("node", self.me));
+        match self.refusal_cause() {
+            None | Some(NotServing::Starting | NotServing::UnsupportedVersion) => Ok(()),
+            Some(cause) => Err(self.refusal(cause)),
         }
-        let reason = match *self.status.borrow() {
-            // The node knows no access keys yet, so clients would conclude that theirs were
-            // revoked.
-            NodeStatus::Serving if self.views.load().directory.cluster().is_none() => {
-                "has not joined its cluster yet"
-            }
-            NodeStatus::Serving if self.store_incomplete.load(Ordering::Acquire) => {
-                STORE_CATCHING_UP
-            }
-            NodeStatus::Serving if self.has_discarded_entries.load(Ordering::Acquire) => {
-                "has changes that a recovery discarded and must resync"
-            }
-            NodeStatus::Serving if self.trust.has_pending_denials() => {
-                "is restoring the quarantines and session revocations of its old store"
-            }
-            NodeStatus::Serving => return Ok(()),
-            NodeStatus::Leaving => "is leaving the cluster",
-            NodeStatus::Excluded(reason) | NodeStatus::RestartRequired(reason) => reason.describe(),
+    }
+
+    /// Returns the cause for which this node refuses all requests, if it does.
+    pub(crate) fn refusal_cause(&self) -> Option<NotServing> {
+        let view = self.views.load();
+        let of_view = if view.directory.cluster().is_none() {
+            // The node knows no access keys, so clients would conclude that theirs were revoked.
+            Some(NotServing::NotJoined)
+        } else {
+            view.is_unsupported(GroupId::DIRECTORY).then_some(NotServing::UnsupportedVersion)
         };
-        // Such a node rejects `DescribeNode` too, so this is all that `doctor` learns from it.
-        let is_stuck = reason == STORE_CATCHING_UP
-            && !self.progress.lock().stuck(self.platform.monotonic()).is_empty();
-        let stuck = if is_stuck { ", but is stuck" } else { "" };
-        let message = format!("{} {reason}{stuck}; try another node", self.me);
-        Err(ServiceError::new(Reason::NotReady, message).with_detail("node", self.me))
+        match self.serving.first().into_iter().chain(of_view).min()? {
+            // Such a node rejects `DescribeNode` too, so this is all that `doctor` learns from it.
+            NotServing::CatchingUp if self.serving.is_stuck() => Some(NotServing::StuckCatchingUp),
+            cause => Some(cause),
+        }
+    }
+
+    /// Returns the error for a result of [`Self::refusal_cause`].
+    pub(crate) fn refusal(&self, cause: NotServing) -> ServiceError {
+        let me = self.me;
+        let message = match self.trust.describe(&self.config.data) {
+            Some(evidence) => evidence,
+            None if cause == NotServing::UnsupportedVersion => {
+                format!("{me} {cause} of its cluster; upgrade it, or try another node")
+            }
+            None => format!("{me} {cause}; try another node"),
+        };
+        ServiceError::new(Reason::NotReady, message).with_detail("node", me).with_cause(cause)
+    }
+
+    /// Rejects a request that depends on a Raft group in which this node is
+    /// [stuck](crate::progress), with [`Reason::AccountFenced`].
+    pub fn check_not_stuck(&self, groups: &[GroupId]) -> Result<(), ServiceError> {
+        let Some(group) = self.serving.first_stuck(groups) else { return Ok(()) };
+        let (me, cause) = (self.me, NotServing::Stuck);
+        let message = format!(
+            "{me} {cause}: the voters have changes to {group} that do not reach it; try another \
+             node"
+        );
+        let error = ServiceError::new(Reason::AccountFenced, message).with_cause(cause);
+        Err(error.with_detail("node", me).with_detail("group", group))
     }
 
     /// Returns whether this node is serving, leaving or excluded.
     pub fn status(&self) -> NodeStatus {
-        *self.status.borrow()
+        self.serving.status()
     }
 
     /// Changes the node's status. An excluded node cannot return to serving or leaving.
     pub fn set_status(&self, new_status: NodeStatus) {
-        let is_member = |status| matches!(status, NodeStatus::Serving | NodeStatus::Leaving);
-        self.status.send_if_modified(|current| {
-            let is_changed =
-                *current != new_status && (is_member(*current) || !is_member(new_status));
-            if is_changed {
-                tracing::warn!(?new_status, "node status changed");
-                *current = new_status;
-            }
-            is_changed
-        });
+        self.serving.set_status(new_status);
     }
 
     /// Returns the evidence against this node's store, if the node runs on an empty one instead.
@@ -281,14 +238,17 @@ impl Cluster {
     /// Records whether the store has entries that a recovery discarded. While it has, the node
     /// rejects requests, even if it cannot reach a voter to confirm that it may resync.
     pub fn set_has_discarded_entries(&self, has_entries: bool) {
-        self.has_discarded_entries.store(has_entries, Ordering::Release);
+        self.serving.set(NotServing::DiscardedEntries, has_entries);
+    }
+
+    /// Returns true until a new or outdated store has caught up.
+    pub fn is_store_incomplete(&self) -> bool {
+        self.serving.has(NotServing::CatchingUp)
     }
 
     /// Waits until the status is [`NodeStatus::RestartRequired`].
     pub async fn restart_required(&self) {
-        let is_required = |status: &NodeStatus| matches!(status, NodeStatus::RestartRequired(_));
-        // The sender is a field of `self`, so waiting cannot fail.
-        let _ = self.status.subscribe().wait_for(is_required).await;
+        self.serving.restart_required().await;
     }
 
     /// Returns true until a replacement store has confirmed the directory's generation.
@@ -337,6 +297,18 @@ impl Cluster {
     pub fn add_group(&self, group: Group) {
         let running = self.groups.write().insert(group.id(), group);
         assert!(running.is_none(), "two instances of {running:?} share one log");
+        self.note_group_change();
+    }
+
+    /// Subscribes to the starts and stops of this node's Raft groups, and to changes of their
+    /// leaders and members.
+    pub fn group_changes(&self) -> tokio::sync::watch::Receiver<()> {
+        self.group_changes.subscribe()
+    }
+
+    /// Wakes the subscribers of [`Self::group_changes`].
+    pub fn note_group_change(&self) {
+        self.group_changes.send_replace(());
     }
 
     /// Stops voting in a Raft group. Returns false if it was not running.
@@ -344,6 +316,7 @@ impl Cluster {
         let handle = self.groups.write().remove(&group);
         if let Some(handle) = &handle {
             handle.shutdown_and_join().await;
+            self.note_group_change();
         }
         self.attestation.clear_state_hashes(group);
         handle.is_some()
@@ -502,10 +475,9 @@ impl Cluster {
         &self.forks
     }
 
-    /// Returns the flag that rejects requests until a new or outdated store has caught up. It
-    /// starts as `true`; the admission controller maintains it.
-    pub fn store_incomplete(&self) -> &Arc<AtomicBool> {
-        &self.store_incomplete
+    /// Returns the state that says whether this node serves requests.
+    pub fn serving(&self) -> &Arc<ServingState> {
+        &self.serving
     }
 
     /// Returns the public recovery key, if one is configured.

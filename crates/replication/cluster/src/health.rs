@@ -10,62 +10,73 @@ use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
 use tidegate_base::AccountId;
 use tidegate_model::record::{Placement, node_state};
-use tidegate_replica::GroupId;
-use tidegate_service::{LOG_REPLAY, Reason, View};
+use tidegate_replica::{GroupId, NodeId};
+use tidegate_service::{NotServing, Reason, View};
 
 pub use self::{
     quorum::{StopCheck, available_groups},
-    status::voter_status,
+    status::{voter_health, voter_status},
 };
-use crate::{clock_status, cluster::Cluster, forks};
+use crate::{clock_status, cluster::Cluster, forks, progress};
+
+/// A reason why this node should not receive client traffic.
+#[derive(Clone, Debug)]
+pub struct NotReady {
+    /// The cause.
+    pub cause: NotServing,
+    /// The text for an operator.
+    pub message: String,
+}
+
+impl NotReady {
+    fn new(me: NodeId, cause: NotServing) -> Self {
+        Self { cause, message: format!("{me} {cause}") }
+    }
+}
+
+/// Returns the messages of [`not_ready`].
+pub fn readiness(cluster: &Cluster) -> Vec<String> {
+    not_ready(cluster).into_iter().map(|reason| reason.message).collect()
+}
 
 /// Returns the reasons why this node should not receive client traffic, if any.
-pub fn readiness(cluster: &Cluster) -> Vec<String> {
-    if let Err(error) = cluster.check_ready() {
-        return vec![error.message];
+pub fn not_ready(cluster: &Cluster) -> Vec<NotReady> {
+    if let Some(cause) = cluster.refusal_cause() {
+        return vec![NotReady { cause, message: cluster.refusal(cause).message }];
     }
     let (me, view) = (cluster.me, cluster.views.load());
     let mut reasons = Vec::new();
     if cluster.health.is_stopping.load(Ordering::Acquire) {
-        reasons.push(format!("{me} is shutting down"));
+        reasons.push(NotReady::new(me, NotServing::Stopping));
     }
     match view.directory.node(me.0).map(|node| node.state) {
         Some(node_state::ACTIVE) => {}
-        Some(node_state::LEAVING) => reasons.push(format!("{me} is being decommissioned")),
-        Some(_) => reasons.push(format!("{me} is drained")),
-        None => reasons.push(format!("{me} is not a member of the cluster")),
+        Some(node_state::LEAVING) => reasons.push(NotReady::new(me, NotServing::Decommissioning)),
+        Some(_) => reasons.push(NotReady::new(me, NotServing::Drained)),
+        None => reasons.push(NotReady::new(me, NotServing::NotListed)),
     }
     if !has_operator_account(&view) {
-        reasons.push(format!("{me} has not received the operator's account yet"));
+        reasons.push(NotReady::new(me, NotServing::NoOperatorAccount));
     }
     let replaying: Vec<_> = view.replaying.keys().filter(|g| view.is_replaying(**g)).collect();
     if !replaying.is_empty() {
-        reasons.push(format!("{me} {LOG_REPLAY} of {}", list(&replaying)));
+        let cause = NotServing::LogReplay;
+        reasons.push(NotReady { cause, message: format!("{me} {cause} of {}", list(&replaying)) });
     }
-    reasons.extend(describe_stuck(cluster));
+    // Being stuck is no reason by itself, or one Raft group could take every node out of service.
+    if cluster.serving.is_stuck()
+        && let Some(cause) = progress::disk_fault(cluster)
+    {
+        let stuck = list(&cluster.serving.stuck_groups());
+        reasons.push(NotReady { cause, message: format!("{me} {cause}, and is stuck in {stuck}") });
+    }
     reasons.extend(check_staleness(cluster, &view));
     // A majority is required, so that one wrong clock cannot take other nodes out of service.
     let clocks = clock_status::compare(cluster);
-    let skewed = clocks.iter().find(|clock| clock.agreement.is_outvoted());
-    reasons.extend(skewed.map(|clock| clock.describe_skew(me)));
-    reasons
-}
-
-/// Returns the Raft groups in which the directory's voters advance and this node does not.
-pub fn stuck_groups(cluster: &Cluster) -> Vec<GroupId> {
-    // Like a partitioned node, a stalled one decides until it is too stale.
-    if cluster.disk_stall().is_some() {
-        return Vec::new();
+    if let Some(clock) = clocks.iter().find(|clock| clock.agreement.is_outvoted()) {
+        reasons.push(NotReady { cause: NotServing::WrongClock, message: clock.describe_skew(me) });
     }
-    cluster.progress.lock().stuck(cluster.platform.monotonic())
-}
-
-/// Describes the [`stuck_groups`], if there are any.
-pub fn describe_stuck(cluster: &Cluster) -> Option<String> {
-    let (me, stuck) = (cluster.me, stuck_groups(cluster));
-    (!stuck.is_empty()).then(|| {
-        format!("{me} is stuck: the voters have changes to {} that do not reach it", list(&stuck))
-    })
+    reasons
 }
 
 /// Returns the reasons why this node is not a caught-up voter wherever it should be one, if any.
@@ -101,7 +112,7 @@ fn has_operator_account(view: &View) -> bool {
 
 /// Checks the Raft groups that share most of their voters with the directory. Any other group only
 /// affects its own accounts, and its loss must not take every node out of service.
-fn check_staleness(cluster: &Cluster, view: &View) -> Option<String> {
+fn check_staleness(cluster: &Cluster, view: &View) -> Option<NotReady> {
     let directory = view.directory.placement(GroupId::DIRECTORY);
     let voters: BTreeSet<u64> = directory.into_iter().flat_map(Placement::members).collect();
     let groups: Vec<GroupId> = view
@@ -122,9 +133,10 @@ fn check_staleness(cluster: &Cluster, view: &View) -> Option<String> {
     let groups: Vec<GroupId> =
         groups.into_iter().filter(|group| !is_unknown(group) || has_accounts(group)).collect();
     if cluster.fresh_before_start.is_none() && groups.iter().any(is_unknown) {
-        return Some(format!("{} has not caught up with the voters yet", cluster.me));
+        return Some(NotReady::new(cluster.me, NotServing::NeverSynced));
     }
-    cluster.check_staleness_ceiling(&freshness, &groups).err().map(|error| error.message)
+    let error = cluster.check_staleness_ceiling(&freshness, &groups).err()?;
+    Some(NotReady { cause: NotServing::TooStale, message: error.message })
 }
 
 /// Formats IDs for a message, abbreviating a long list.

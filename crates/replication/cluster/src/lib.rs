@@ -8,10 +8,10 @@
 //! | area | modules |
 //! |---|---|
 //! | state | [`views`], [`state_machine`], [`local_log`], [`audit_outbox`], [`recovery`] |
-//! | replication | [`router`], [`gossip`], [`peers`] |
+//! | replication | [`router`], [`forwarding`], [`gossip`], [`peers`] |
 //! | trust | [`trust`], [`peer_authz`], [`attestation`], [`forks`], [`sealing`], [`join_token`] |
 //! | time | [`clock`], [`clock_status`] |
-//! | monitoring | [`health`] |
+//! | serving | [`ServingState`], [`progress`], [`health`] |
 //! | settings | [`config`]; in development mode, [`propagation_delay`] |
 //!
 //! # Invariants
@@ -34,11 +34,11 @@ pub mod join_token;
 pub mod local_log;
 mod peer_activity;
 pub mod peers;
-mod progress;
 pub mod propagation_delay;
 mod read_ahead;
 pub mod recovery;
 mod resync;
+mod serving;
 mod signing;
 pub mod state_machine;
 mod storage;
@@ -51,12 +51,14 @@ pub mod clock_status;
 mod cluster;
 mod cluster_keys;
 pub mod forks;
+pub mod forwarding;
 #[cfg(test)]
 mod golden;
 pub mod health;
 pub mod hubs;
 pub mod peer_authz;
 pub mod peer_choice;
+pub mod progress;
 mod replay;
 pub mod rosters;
 pub mod router;
@@ -64,6 +66,7 @@ pub mod sealing;
 mod staleness;
 mod startup;
 
-pub use cluster::{Cluster, ClusterHandle, LocalHealth, NodeStatus, StopReason, YieldedGroups};
+pub use cluster::{Cluster, ClusterHandle, LocalHealth, YieldedGroups};
+pub use serving::{NodeStatus, ServingState, StopReason};
 pub use startup::GossipTask;
 pub use storage::{OpenError, Storage, read_keys};

@@ -1,80 +1,200 @@
-//! Detects Raft groups in which the directory's voters advance and this node does not.
+//! Detects the Raft groups in which this node is *stuck*: their voters advance, and it does not.
+//!
+//! Each voter announces its signed positions. A node that is behind one of them, and makes no
+//! progress for ten seconds, refuses the group's requests. Nothing here waits for the store or the
+//! gossip driver, because both hang with the disk.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use tidegate_replica::{GroupId, Origin};
+use tidegate_model::record::Placement;
+use tidegate_proto::peer::v1::{GroupPosition, SignedProgress};
+use tidegate_replica::{Clock, GroupId, NodeId, Origin};
+use tidegate_service::{NotServing, View};
 
-/// How long a node may store nothing of a group while it is told of a later position.
-const STUCK_AFTER: Duration = Duration::from_secs(20);
-/// A node that has had no such report for this long is cut off, not stuck.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(7);
+use crate::{cluster::Cluster, rosters::has_leader};
+
+/// How long a node may make no progress toward a signed position.
+const STUCK_AFTER: Duration = Duration::from_secs(10);
+/// The domain separation label for positions.
+const PROGRESS_PURPOSE: &str = "tidegate progress v1";
 
 /// A generation of a Raft group, and a position in it.
 type Position = (Origin, u64);
 
-#[derive(Debug)]
+/// The state of one Raft group at one moment. Times are monotonic.
+#[derive(Clone, Copy, Debug, Default)]
+struct Observation {
+    reached: Option<Position>,
+    /// The lowest position beyond `reached` that an answering voter of the group has signed.
+    signed: Option<Position>,
+    /// When a leader last confirmed that this node was current. That refutes any earlier claim.
+    confirmed_at: Option<Duration>,
+    /// When a part of a transfer last arrived.
+    received_at: Option<Duration>,
+    has_disk_fault: bool,
+}
+
+/// This node's lag in one Raft group.
+#[derive(Clone, Copy, Debug)]
 struct Lag {
-    stored: Option<Position>,
-    /// The monotonic times of the first and the last report of a later position.
-    first: Duration,
-    last: Duration,
+    /// When the node fell behind, or last made progress.
+    since: Duration,
+    reached: Option<Position>,
+    target: Position,
+    is_stuck: bool,
+}
+
+impl Lag {
+    /// Returns the lag after an observation, or `None` if the node is not behind.
+    fn after(previous: Option<Self>, seen: &Observation, now: Duration) -> Option<Self> {
+        let since = match previous {
+            Some(lag) if lag.is_stuck && !lag.is_resolved(seen) => return previous,
+            Some(lag) if !lag.is_stuck && seen.reached <= lag.reached => lag.since,
+            _ => now,
+        };
+        // Data that cannot be stored is no progress.
+        let received_at = if seen.has_disk_fault { None } else { seen.received_at };
+        let since = since.max(seen.confirmed_at.max(received_at).unwrap_or_default());
+        let is_stuck = now >= since + STUCK_AFTER;
+        Some(Self { since, reached: seen.reached, target: seen.signed?, is_stuck })
+    }
+
+    /// Returns true if a stuck node may serve again. Partial progress is not enough, or it would
+    /// alternate between refusing a deleted key and accepting it.
+    fn is_resolved(&self, seen: &Observation) -> bool {
+        // A node whose disk is to blame would not advance with an answering voter either.
+        let is_cut_off = seen.signed.is_none() && !seen.has_disk_fault;
+        seen.reached >= Some(self.target) || seen.confirmed_at > Some(self.since) || is_cut_off
+    }
 }
 
 /// The Raft groups in which this node is behind.
 #[derive(Debug, Default)]
-pub(crate) struct Progress(BTreeMap<GroupId, Lag>);
+pub struct Lags(BTreeMap<GroupId, Lag>);
 
-impl Progress {
-    /// Records that a voter has signed `signed`, while this node has `stored`.
-    pub(crate) fn record(
-        &mut self,
-        now: Duration,
-        group: GroupId,
-        stored: Option<Position>,
-        signed: Position,
-    ) {
-        let is_over = |lag: &Lag| lag.stored != stored || now >= lag.last + REPORT_TIMEOUT;
-        if self.0.get(&group).is_some_and(is_over) {
-            self.0.remove(&group);
-        }
-        if stored < Some(signed) {
-            self.0.entry(group).or_insert(Lag { stored, first: now, last: now }).last = now;
-        }
+impl Lags {
+    /// Returns true if this node is not behind, so that time alone changes nothing.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
-    /// Returns the groups in which this node is stuck.
-    pub(crate) fn stuck(&self, now: Duration) -> Vec<GroupId> {
-        let is_stuck =
-            |lag: &Lag| lag.last >= lag.first + STUCK_AFTER && now < lag.last + REPORT_TIMEOUT;
-        self.0.iter().filter(|(_, lag)| is_stuck(lag)).map(|(group, _)| *group).collect()
+    /// Compares this node with the voters' announcements, and publishes the groups in which it is
+    /// stuck. Returns true if those have changed.
+    pub fn update(&mut self, cluster: &Cluster) -> bool {
+        // A propagation delay holds back changes that this node has received.
+        let mut reached = cluster.propagation_delay.last_queued_positions();
+        let view = cluster.views.load();
+        reached.join(&view.positions);
+        let signed = signed_positions(cluster, &view, &reached);
+        let groups: BTreeSet<GroupId> = signed.keys().chain(self.0.keys()).copied().collect();
+        let has_disk_fault = !groups.is_empty() && disk_fault(cluster).is_some();
+        let (freshness, now) = (cluster.gossip.freshness.load(), cluster.platform.monotonic());
+        for group in groups {
+            let appended_at = cluster.group(group).and_then(|handle| handle.received_at());
+            let appended_at = appended_at.map(|at| now.saturating_sub(at.elapsed()));
+            let seen = Observation {
+                reached: reached.latest_of_group(group),
+                signed: signed.get(&group).copied(),
+                confirmed_at: freshness.get(&group).copied(),
+                received_at: cluster.gossip.advanced_at(group).max(appended_at),
+                has_disk_fault,
+            };
+            if let Some(lag) = Lag::after(self.0.remove(&group), &seen, now) {
+                self.0.insert(group, lag);
+            }
+        }
+        let stuck = self.0.iter().filter(|(_, lag)| lag.is_stuck).map(|(group, _)| *group);
+        cluster.serving.set_stuck(stuck.collect())
     }
+}
+
+/// Returns the fault of this node's disk that can keep it from advancing, if there is one.
+pub(crate) fn disk_fault(cluster: &Cluster) -> Option<NotServing> {
+    if cluster.disk_stall().is_some() {
+        return Some(NotServing::DiskStalled);
+    }
+    cluster.store.engine().is_nearly_full().then_some(NotServing::DiskFull)
+}
+
+fn signed_bytes(positions: &[GroupPosition]) -> Vec<u8> {
+    positions.iter().flat_map(prost::Message::encode_length_delimited_to_vec).collect()
+}
+
+/// Returns the positions beyond `reached` in the Raft groups in which `node` is a trusted voter.
+fn claims_ahead(
+    view: &View,
+    node: u64,
+    positions: &[GroupPosition],
+    reached: &Clock,
+) -> BTreeMap<GroupId, Position> {
+    let claim = |&GroupPosition { group, generation, index }: &GroupPosition| {
+        let group = GroupId(group);
+        let position = (Origin::Group { group, generation }, index);
+        let is_ahead = Some(position) > reached.latest_of_group(group);
+        (is_ahead && view.directory.is_trusted_voter(node, group)).then_some((group, position))
+    };
+    positions.iter().filter_map(claim).collect()
+}
+
+/// Returns [`Observation::signed`] for each Raft group that has one.
+fn signed_positions(cluster: &Cluster, view: &View, reached: &Clock) -> BTreeMap<GroupId, Position> {
+    let voters: BTreeSet<u64> = view.directory.placements().flat_map(Placement::members).collect();
+    let mut lowest = BTreeMap::new();
+    for voter in voters {
+        let contact = cluster.peers.contact(NodeId(voter));
+        let Some(SignedProgress { positions, key, signature }) = &contact.announcement.progress
+        else {
+            continue;
+        };
+        let claims = claims_ahead(view, voter, positions, reached);
+        let is_signed = || {
+            let bytes = signed_bytes(positions);
+            cluster.attestation.verify_bytes(voter, key, PROGRESS_PURPOSE, &bytes, signature)
+        };
+        if contact.is_answering && !claims.is_empty() && is_signed() {
+            for (group, position) in claims {
+                let known = lowest.entry(group).or_insert(position);
+                *known = position.min(*known);
+            }
+        }
+    }
+    lowest
+}
+
+/// Announces this node's positions in the Raft groups in which it votes, if they have changed.
+///
+/// A group without a leader is left out, because even a healthy voter cannot catch up in it.
+/// Returns false in that case: a leader's confirmation is no event, so the caller must try again.
+pub fn announce(cluster: &Cluster) -> bool {
+    let view = cluster.views.load();
+    let mut is_complete = true;
+    let mut positions = Vec::new();
+    for placement in view.directory.placements() {
+        let group = GroupId(placement.group);
+        if cluster.group(group).is_none() {
+            continue;
+        }
+        let index = view.positions.get(view.origin(group));
+        if index > 0 && has_leader(cluster, group) {
+            let generation = placement.generation();
+            positions.push(GroupPosition { group: group.0, generation, index });
+        } else {
+            is_complete = false;
+        }
+    }
+    let own = cluster.peers.announcement();
+    let announced = own.progress.as_ref().map_or_default(|signed| signed.positions.as_slice());
+    if positions != announced {
+        let signed = cluster.attestation.sign_bytes(PROGRESS_PURPOSE, &signed_bytes(&positions));
+        let progress =
+            signed.map_or_default(|(key, signature)| SignedProgress { positions, key, signature });
+        cluster.peers.announce(|own| own.progress = Some(progress));
+    }
+    is_complete
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns whether a node is stuck after a minute. `report` maps each second to the stored and
-    /// the signed position.
-    fn is_stuck(report: impl Fn(u64) -> Option<(u64, u64)>) -> bool {
-        let (mut progress, group) = (Progress::default(), GroupId(1));
-        let at = |position| (Origin::Group { group, generation: 0 }, position);
-        for second in 0..60 {
-            if let Some((stored, signed)) = report(second) {
-                progress.record(Duration::from_secs(second), group, Some(at(stored)), at(signed));
-            }
-        }
-        !progress.stuck(Duration::from_secs(60)).is_empty()
-    }
-
-    #[test]
-    fn only_a_connected_node_that_stores_nothing_is_stuck() {
-        assert!(is_stuck(|_| Some((5, 6))));
-        assert!(is_stuck(|second| Some((5, 5 + second % 2))), "one voter is behind too");
-        assert!(!is_stuck(|_| Some((5, 5))), "idle");
-        assert!(!is_stuck(|second| Some((second / 10, 100))), "slow");
-        assert!(!is_stuck(|second| (second < 40).then_some((5, 6))), "cut off");
-        assert!(!is_stuck(|second| (second % 55 < 5).then_some((5, 6))), "just reconnected");
-        assert!(!is_stuck(|second| Some((5 + second / 59, 6))), "caught up");
-    }
-}
+mod tests;

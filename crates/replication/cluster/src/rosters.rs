@@ -1,7 +1,5 @@
 //! Signs, exchanges and verifies rosters, from which a node that is behind learns the directory's
 //! current voters. See `docs/adr/0042-give-each-raft-log-its-own-id.md`.
-//!
-//! The same exchange carries the voters' signed positions, which show a node that it is stuck.
 
 pub(crate) mod stored;
 
@@ -14,9 +12,9 @@ use tidegate_base::Timeout;
 use tidegate_model::record::{Node, Placement, Roster, SignedRoster};
 use tidegate_proto::{
     membership::v1::RecoveryPlan,
-    peer::v1::{ExchangeRostersRequest, ExchangeRostersResponse, GroupPosition, SignedProgress},
+    peer::v1::{ExchangeRostersRequest, ExchangeRostersResponse, GroupPosition},
 };
-use tidegate_replica::{GroupId, NodeId, Origin, RegionName};
+use tidegate_replica::{GroupId, NodeId, RegionName};
 use tidegate_service::View;
 
 use crate::{cluster::Cluster, peers::PeerAddress, views::DirectoryVersion};
@@ -25,20 +23,13 @@ use crate::{cluster::Cluster, peers::PeerAddress, views::DirectoryVersion};
 pub(crate) const ROSTERS_MAX: usize = 32;
 /// The timeout of a peer request.
 const RESPONSE_TIMEOUT: Timeout = Timeout::from_secs(2);
-/// A voter reports only the groups that had a leader this recently. In the others, even a healthy
-/// voter cannot catch up.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// A Raft group has a leader if one has confirmed this node's state this recently.
+pub const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The domain separation label for rosters.
 const ROSTER_PURPOSE: &str = "tidegate roster v1";
-/// The domain separation label for positions.
-const PROGRESS_PURPOSE: &str = "tidegate progress v1";
 
 fn roster_bytes(signed: &SignedRoster) -> Vec<u8> {
     [&signed.generation.to_be_bytes()[..], &signed.position.to_be_bytes(), &signed.roster].concat()
-}
-
-fn progress_bytes(positions: &[GroupPosition]) -> Vec<u8> {
-    positions.iter().flat_map(prost::Message::encode_length_delimited_to_vec).collect()
 }
 
 /// Returns true if the directory's last signed roster describes its current members.
@@ -178,55 +169,39 @@ pub fn has_leader(cluster: &Cluster, group: GroupId) -> bool {
     staleness.is_some_and(|staleness| staleness < LEADER_TIMEOUT)
 }
 
-/// Signs this node's positions, if it has a log of the directory.
-pub fn sign_progress(cluster: &Cluster) -> Option<SignedProgress> {
-    cluster.group(GroupId::DIRECTORY)?;
-    let view = cluster.views.load();
-    let led = view.directory.placements().filter(|p| has_leader(cluster, GroupId(p.group)));
-    let position = |placement: &Placement| GroupPosition {
-        group: placement.group,
-        generation: placement.generation(),
-        index: view.positions.get(view.origin(GroupId(placement.group))),
-    };
-    let positions: Vec<_> = led.map(position).filter(|position| position.index > 0).collect();
-    let (key, signature) =
-        cluster.attestation.sign_bytes(PROGRESS_PURPOSE, &progress_bytes(&positions))?;
-    Some(SignedProgress { positions, key, signature })
+/// Returns the version of the latest roster that this node can send.
+fn latest(cluster: &Cluster) -> DirectoryVersion {
+    cluster.views.load().directory.signed_rosters().next_back().map_or_default(SignedRoster::version)
 }
 
-fn record_progress(cluster: &Cluster, from: NodeId, progress: &SignedProgress) {
-    let (view, SignedProgress { positions, key, signature }) = (cluster.views.load(), progress);
-    let bytes = progress_bytes(positions);
-    if !view.directory.is_trusted_voter(from.0, GroupId::DIRECTORY)
-        || !cluster.attestation.verify_bytes(from.0, key, PROGRESS_PURPOSE, &bytes, signature)
-    {
-        return;
-    }
-    // The store, unlike the view, is not affected by a propagation delay.
-    let stored = match cluster.store.clock() {
-        Ok(stored) => stored,
-        Err(error) => return tracing::warn!(%error, "failed to check whether this node is stuck"),
-    };
-    let (now, mut progress) = (cluster.platform.monotonic(), cluster.progress.lock());
-    for &GroupPosition { group, generation, index } in positions {
-        let group = GroupId(group);
-        if view.directory.placement(group).is_some() {
-            let signed = (Origin::Group { group, generation }, index);
-            progress.record(now, group, stored.latest_of_group(group), signed);
-        }
-    }
+/// Announces the latest roster that this node can send.
+pub fn announce(cluster: &Cluster) {
+    let (generation, index) = latest(cluster);
+    cluster.peers.announce(|own| own.rosters = Some(GroupPosition { group: 0, generation, index }));
 }
 
-/// Handles a peer's rosters and positions, and returns the rosters that it lacks.
+/// Returns the answering nodes that announce a roster that this node lacks.
+///
+/// For a voter of the directory, it adds those that lack one: they may not know its address.
+pub fn peers_out_of_step(cluster: &Cluster) -> Vec<NodeId> {
+    let known = known(cluster).map_or_default(|at| (at.generation, at.index));
+    let (latest, is_voter) = (latest(cluster), cluster.group(GroupId::DIRECTORY).is_some());
+    let is_out_of_step = |at: GroupPosition| {
+        let announced = (at.generation, at.index);
+        announced > known || (is_voter && announced < latest)
+    };
+    let mut peers = cluster.peers.answering();
+    peers.retain(|(_, contact)| contact.announcement.rosters.is_some_and(is_out_of_step));
+    peers.into_iter().map(|(node, _)| node).collect()
+}
+
+/// Handles a peer's rosters, and returns those that it lacks.
 pub fn handle(
     cluster: &Cluster,
     from: NodeId,
     request: &ExchangeRostersRequest,
 ) -> ExchangeRostersResponse {
     accept(cluster, from, &request.rosters);
-    if let Some(progress) = &request.progress {
-        record_progress(cluster, from, progress);
-    }
     ExchangeRostersResponse {
         known: known(cluster),
         rosters: rosters_after(cluster, request.known),
@@ -234,18 +209,18 @@ pub fn handle(
 }
 
 /// Fetches the rosters that this node lacks from a peer, and sends those that the peer lacks.
-pub async fn exchange(cluster: &Cluster, peer: NodeId, progress: Option<SignedProgress>) {
-    let send = |rosters, progress| {
-        let request = ExchangeRostersRequest { known: known(cluster), rosters, progress };
+pub async fn exchange(cluster: &Cluster, peer: NodeId) {
+    let send = |rosters| {
+        let request = ExchangeRostersRequest { known: known(cluster), rosters };
         cluster.peers.call(peer, RESPONSE_TIMEOUT.get(), |mut c| async move {
             c.exchange_rosters(request).await
         })
     };
-    let Ok(response) = send(Vec::new(), progress).await else { return };
+    let Ok(response) = send(Vec::new()).await else { return };
     accept(cluster, peer, &response.rosters);
     let missing = rosters_after(cluster, response.known);
     if !missing.is_empty() {
-        let _retried_by_next_exchange = send(missing, None).await;
+        let _retried_by_next_exchange = send(missing).await;
     }
 }
 

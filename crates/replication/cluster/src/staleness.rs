@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use tidegate_replica::GroupId;
-use tidegate_service::{Reason, ServiceError};
+use tidegate_service::{NotServing, Reason, ServiceError};
 
 use crate::{cluster::Cluster, gossip::max_staleness};
 
@@ -22,8 +22,10 @@ impl Cluster {
         let staleness = max_staleness(freshness, self.platform.monotonic(), groups);
         if staleness.unwrap_or_else(unconfirmed) > hard {
             let (node, seconds) = (self.me, hard.as_secs());
-            let message = format!("the view of {node} exceeds the staleness limit of {seconds} s");
-            return Err(ServiceError::new(Reason::TooStale, message).with_detail("node", node));
+            let cause = NotServing::TooStale;
+            let message = format!("the view of {node} {cause} of {seconds} s");
+            let error = ServiceError::new(Reason::TooStale, message);
+            return Err(error.with_detail("node", node).with_cause(cause));
         }
         Ok(())
     }

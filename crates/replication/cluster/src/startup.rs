@@ -16,11 +16,13 @@ use tidegate_net::{
     tls::NodeTls,
 };
 use tidegate_replica::{Clock, GroupId, NodeId, RegionName, Replica, ReplicaConfig};
-use tokio::sync::{Notify, watch};
+use tidegate_service::NotServing;
+use tidegate_store::{NodeStore, StoreError};
+use tokio::sync::Notify;
 
 use crate::{
     clock::ClusterClock,
-    cluster::{Cluster, ClusterHandle, LocalHealth, NodeStatus, StopReason, YieldedGroups},
+    cluster::{Cluster, ClusterHandle, LocalHealth, YieldedGroups},
     config::NodeConfig,
     gossip::{Gossip, Queues},
     gossip_driver::{ConfirmFn, GossipDriver, PendingMerges, TombstoneGc, read_freshness},
@@ -31,9 +33,10 @@ use crate::{
     propagation_delay::PropagationDelay,
     recovery::Recoveries,
     replay,
+    serving::{NodeStatus, ServingState, StopReason},
     signing::{self, Attestation, AttestationContext},
     storage::{OpenError, Storage},
-    trust,
+    trust::{self, Trust},
     views::Views,
 };
 
@@ -69,10 +72,9 @@ impl Cluster {
             Arc::clone(&platform),
             config.limits.local_log_bytes_max,
         );
-        let (mut local_log, mut status) = (local_log.await?, NodeStatus::Serving);
+        let mut local_log = local_log.await?;
         if trust.untrusted().is_some() {
             local_log.set_read_only();
-            status = NodeStatus::Excluded(StopReason::Untrusted);
         }
         let local_log = Arc::new(local_log);
         let node_key = Arc::new(signing::signing_key(&store, platform.as_ref()).await?);
@@ -94,15 +96,14 @@ impl Cluster {
             peer_authz: PeerAuthz::default(),
             cluster_key,
             groups: RwLock::default(),
+            operator_choices: parking_lot::Mutex::default(),
+            group_changes: tokio::sync::watch::Sender::new(()),
             last_token: arc_swap::ArcSwap::default(),
             fresh_before_start: read_freshness(&store)?,
             leaders: RwLock::default(),
-            status: watch::Sender::new(status),
+            serving: Arc::new(new_serving_state(&trust, &store, is_new)?),
             trust,
-            has_discarded_entries: AtomicBool::new(false),
-            store_incomplete: Arc::new(AtomicBool::new(true)),
             recoveries,
-            progress: parking_lot::Mutex::default(),
             forks: Arc::new(Forks::open(&store)?),
             store,
             recovery_key,
@@ -119,6 +120,22 @@ fn new_seed(platform: &dyn Platform) -> u64 {
     let mut seed = [0; 8];
     platform.entropy(&mut seed);
     u64::from_le_bytes(seed)
+}
+
+fn new_serving_state(
+    trust: &Trust,
+    store: &NodeStore,
+    is_new: bool,
+) -> Result<ServingState, StoreError> {
+    let serving = ServingState::new();
+    serving.set(NotServing::RestoringDenials, trust::has_salvaged_records(store)?);
+    if trust.untrusted().is_some() {
+        serving.set(NotServing::UntrustedStore, true);
+        serving.set_status(NodeStatus::Excluded(StopReason::Untrusted));
+    } else {
+        serving.set(NotServing::Starting, !is_new);
+    }
+    Ok(serving)
 }
 
 fn new_health(started: Duration, tls: Option<NodeTls>) -> LocalHealth {

@@ -121,7 +121,6 @@ impl Storage {
             }
         }
         trust.set_healing(trust::is_taking_over(&store)?);
-        trust.set_has_pending_denials(trust::has_salvaged_records(&store)?);
         view.supports_test_version = config.raft.apply_version_max == TEST_VERSION;
         if !store.clock()?.is_empty() {
             let previous = cluster_keys::recorded(&store)?;

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use tidegate_base::UnixMillis;
 use tidegate_net::platform::Platform;
 use tidegate_replica::NodeId;
-use tidegate_service::UNTRUSTED_STORE;
+use tidegate_service::NotServing;
 use tidegate_store::{Batch, Disk, NodeStore, StoreError, Tree, UNTRUSTED_FILE};
 
 pub use self::salvage::{Salvaged, delete_salvaged, read_salvaged};
@@ -154,20 +154,12 @@ pub struct Trust {
     /// The reason why an untrusted store cannot be set aside yet.
     obstacle: Mutex<String>,
     is_healing: AtomicBool,
-    has_pending_denials: AtomicBool,
 }
 
 impl Trust {
     pub(crate) fn new(node: NodeId, disk: Arc<dyn Disk>, untrusted: Option<Untrusted>) -> Self {
         let obstacle = Mutex::new("asking the other voters whether they have a quorum".to_owned());
-        Self {
-            node,
-            disk,
-            untrusted,
-            obstacle,
-            is_healing: AtomicBool::new(false),
-            has_pending_denials: AtomicBool::new(false),
-        }
+        Self { node, disk, untrusted, obstacle, is_healing: AtomicBool::new(false) }
     }
 
     /// Returns the disk.
@@ -195,23 +187,13 @@ impl Trust {
         self.is_healing.store(is_healing, Ordering::SeqCst);
     }
 
-    /// Returns true while the old store's quarantines and session revocations are not in effect.
-    pub(crate) fn has_pending_denials(&self) -> bool {
-        self.has_pending_denials.load(Ordering::SeqCst)
-    }
-
-    /// Records whether salvaged denials have yet to be appended. Until then, the node rejects
-    /// requests.
-    pub fn set_has_pending_denials(&self, are_pending: bool) {
-        self.has_pending_denials.store(are_pending, Ordering::SeqCst);
-    }
-
     /// Returns the error message for clients of a node that runs without its store. Anyone can read
     /// it, so files are named without the data directory, `data`.
     pub(crate) fn describe(&self, data: &Path) -> Option<String> {
         let detail = &self.untrusted()?.detail;
         let detail = detail.replace(&format!("`{}", data.join("").display()), "`");
-        Some(format!("{} {UNTRUSTED_STORE}: {detail}; {}", self.node, self.obstacle.lock()))
+        let cause = NotServing::UntrustedStore;
+        Some(format!("{} {cause}: {detail}; {}", self.node, self.obstacle.lock()))
     }
 
     /// Returns the number of stores that were set aside because of this disk, and are still there.

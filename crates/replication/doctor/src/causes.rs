@@ -9,6 +9,7 @@ use tidegate_proto::cluster::v1::DescribeClusterResponse;
 use super::{
     Finding, Level, REGION_LOSS,
     identity::{CLUSTER_ID, GENERATION},
+    links::BROKEN_LINK,
     serving_voters,
 };
 
@@ -95,6 +96,7 @@ const RULES: &[Rule] = {
         ),
         rule("recovery", always, &[(Anywhere, &["leader", "position", "staleness"])]),
         rule("disk", fails, &[(Subject, &["stuck"]), (Subject, LAG)]),
+        rule(BROKEN_LINK, always, &[(Subject, &["stuck", "vote"]), (Subject, LAG)]),
         rule("stuck", always, &[(Subject, &["reachable", "vote"]), (Subject, LAG)]),
         rule(
             "reachable",

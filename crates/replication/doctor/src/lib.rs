@@ -13,10 +13,12 @@ use tidegate_proto::{
     cluster::v1::{DescribeClusterResponse, DescribeNodeResponse},
     propagation::v1::GetReplicationStatusResponse,
 };
+pub use tidegate_service::{CAUSE_DETAIL, NotServing};
 
 use self::replication::STALENESS_WARN;
 pub use self::{
     causes::find_causes,
+    failure::{Failure, Unreachable},
     identity::{Description, check_identity},
     migrations::{check_migration, describe_migration, migration_advice},
     outage::{Outage, explain_outage},
@@ -360,13 +362,13 @@ fn check_versions(samples: &[Sample], findings: &mut Findings) {
 /// Runs all checks and returns the findings, most severe first.
 ///
 /// `resamples` contains a second, later status by node name, which distinguishes stuck nodes from
-/// slow ones. `unreachable` contains the name and error of each node that did not respond. `now_ms`
-/// is in Unix milliseconds.
+/// slow ones. `unreachable` contains the nodes that gave no sample. `now_ms` is in Unix
+/// milliseconds.
 pub fn diagnose(
     cluster: Option<&DescribeClusterResponse>,
     samples: &[Sample],
     resamples: &[(String, GetReplicationStatusResponse)],
-    unreachable: &[(String, String)],
+    unreachable: &[Unreachable],
     now_ms: i64,
 ) -> Vec<Finding> {
     let mut findings = Findings::default();
@@ -379,6 +381,7 @@ pub fn diagnose(
         replication::check_connectivity(sample, &mut findings);
         check_node(sample, development, now_ms, &mut findings);
     }
+    links::check(samples, &mut findings);
     check_redaction(samples, &mut findings);
     check_versions(samples, &mut findings);
     authorities::check_authorities(samples, &mut findings);
@@ -405,9 +408,11 @@ mod causes;
 mod clocks;
 mod cluster_keys;
 mod durability;
+mod failure;
 mod forks;
 mod identity;
 mod keys;
+mod links;
 mod migrations;
 mod outage;
 mod quarantines;

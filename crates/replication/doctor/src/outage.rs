@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tidegate_base::text::escape;
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, Group};
 
-use super::{Sample, serving_voters, voters::Responses};
+use super::{Sample, Unreachable, serving_voters, voters::Responses};
 
 /// The cause of a loss of quorum or of a split, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub struct Outage {
 pub fn explain_outage(
     cluster: &DescribeClusterResponse,
     trusted: &[&Sample],
-    unreachable: &[(String, String)],
+    unreachable: &[Unreachable],
 ) -> Option<Outage> {
     let responses = Responses { samples: trusted, unreachable };
     let has_no_quorum =

@@ -3,13 +3,11 @@
 use std::collections::BTreeSet;
 
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, Group};
-use tidegate_service::{
-    DISK_STALLED, LOG_REPLAY, STORE_CATCHING_UP, UNSUPPORTED_VERSION, UNTRUSTED_STORE,
-};
+use tidegate_service::NotServing;
 
 use super::{
-    Finding, Findings, Level, Sample, level,
-    voters::{Responses, STUCK, VoterState, check_change, names},
+    Failure, Finding, Findings, Level, Sample, Unreachable, level,
+    voters::{Responses, STALLED, STUCK, VoterState, check_change, names},
 };
 
 const RESTART: &str = "check whether the process is running, read its log, and restart it; \
@@ -26,8 +24,6 @@ const REPLAYING: &str = "the node is running; start a majority of the voters. If
     lost, run `tidegate cluster recover --recovery-key`; see docs/guides/recovery.md";
 const HEALING: &str = "the details end with what the node needs in order to rejoin; see \
     docs/guides/operations.md#disk-failures";
-const STALLED: &str = "check the node's disk, and do not stop the other voters; it resumes once \
-    the disk responds; see docs/guides/operations.md#stalled-disks";
 const UPGRADE: &str = "start a newer build on its data; see docs/guides/upgrade.md";
 const WRONG_CLOCK: &str = "synchronize the clocks of the node and of this machine";
 const WRONG_CLUSTER: &str =
@@ -121,11 +117,33 @@ pub fn check_profile(cluster: &DescribeClusterResponse, sample: &Sample) -> Opti
     })
 }
 
+/// Returns the advice for a failure that has its own. `is_everywhere` is true if no node responds.
+fn advise(failure: Failure, is_everywhere: bool) -> Option<&'static str> {
+    let cause = match failure {
+        Failure::Refused(cause) => cause,
+        Failure::WrongClock => return Some(WRONG_CLOCK),
+        Failure::WrongCertificate => return Some(WRONG_CLUSTER),
+        Failure::Other => return None,
+    };
+    Some(match cause {
+        NotServing::UntrustedStore => HEALING,
+        NotServing::NotJoined if is_everywhere => EMPTY_STORE,
+        NotServing::NotJoined => JOINING,
+        NotServing::CatchingUp | NotServing::StuckCatchingUp if is_everywhere => NO_COMPLETE_STORE,
+        NotServing::Stuck | NotServing::StuckCatchingUp => "see the `stuck` check",
+        NotServing::CatchingUp | NotServing::Starting => CATCHING_UP,
+        NotServing::DiskStalled => STALLED,
+        NotServing::LogReplay => REPLAYING,
+        NotServing::UnsupportedVersion => UPGRADE,
+        _ => return None,
+    })
+}
+
 /// Checks that every node in the directory is in the profile and responds.
 pub(super) fn check_reachability(
     cluster: Option<&DescribeClusterResponse>,
     samples: &[Sample],
-    unreachable: &[(String, String)],
+    unreachable: &[Unreachable],
     findings: &mut Findings,
 ) {
     let is_member = |name: &str| {
@@ -134,24 +152,11 @@ pub(super) fn check_reachability(
     for sample in samples {
         findings.add(Level::Ok, "reachable", &sample.name, "responding".to_owned(), "");
     }
-    for (name, error) in unreachable {
-        let advice = match error {
-            _ if error.contains(UNTRUSTED_STORE) => HEALING,
-            _ if samples.is_empty() && error.contains("has not joined") => EMPTY_STORE,
-            _ if samples.is_empty() && error.contains(STORE_CATCHING_UP) => NO_COMPLETE_STORE,
-            _ if error.contains("has not joined") => JOINING,
-            _ if error.contains("is stuck") => "see the `stuck` check",
-            _ if error.contains(STORE_CATCHING_UP) => CATCHING_UP,
-            _ if error.contains(DISK_STALLED) => STALLED,
-            _ if error.contains(LOG_REPLAY) => REPLAYING,
-            _ if error.contains(UNSUPPORTED_VERSION) => UPGRADE,
-            _ if error.contains("invalid peer certificate") => WRONG_CLUSTER,
-            _ if error.contains("from this node's clock") => WRONG_CLOCK,
-            _ if is_member(name) => RESTART,
-            _ => NOT_A_MEMBER,
-        };
-        findings.add(Level::Fail, "reachable", name, format!("not responding: {error}"), advice);
-        if error.contains("is stuck") {
+    for Unreachable { name, failure, message } in unreachable {
+        let fallback = if is_member(name) { RESTART } else { NOT_A_MEMBER };
+        let advice = advise(*failure, samples.is_empty()).unwrap_or(fallback);
+        findings.add(Level::Fail, "reachable", name, format!("not responding: {message}"), advice);
+        if matches!(failure, Failure::Refused(NotServing::Stuck | NotServing::StuckCatchingUp)) {
             let message = "does not advance, although the voters do".to_owned();
             findings.add(Level::Fail, "stuck", name, message, STUCK);
         }
@@ -169,7 +174,7 @@ pub(super) fn check_reachability(
     let known: BTreeSet<String> = samples
         .iter()
         .map(|s| s.info.node.node.clone())
-        .chain(unreachable.iter().map(|(n, _)| n.clone()))
+        .chain(unreachable.iter().map(|node| node.name.clone()))
         .collect();
     for node in &cluster.nodes {
         let name = format!("n{}", node.id);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tidegate_base::text::escape;
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, Group};
 
-use super::{Findings, level, serving_voters};
+use super::{Findings, Unreachable, level, serving_voters};
 
 /// The name of the check. Reports show its findings even if they pass.
 pub const REGION_LOSS: &str = "region loss";
@@ -28,10 +28,10 @@ fn survives(cluster: &DescribeClusterResponse, group: &Group, region: &str) -> b
 /// not show what would stop, and the quorum check describes the risk instead.
 pub(super) fn check(
     cluster: &DescribeClusterResponse,
-    unreachable: &[(String, String)],
+    unreachable: &[Unreachable],
     findings: &mut Findings,
 ) {
-    let is_down = |id: &u64| unreachable.iter().any(|(name, _)| *name == format!("n{id}"));
+    let is_down = |id: &u64| unreachable.iter().any(|node| node.name == format!("n{id}"));
     if cluster.groups.iter().flat_map(serving_voters).any(is_down) {
         return;
     }
@@ -78,7 +78,7 @@ mod tests {
         describe_without(voters, &[])
     }
 
-    fn describe_without(voters: &[[u64; 3]], unreachable: &[(String, String)]) -> Vec<String> {
+    fn describe_without(voters: &[[u64; 3]], unreachable: &[Unreachable]) -> Vec<String> {
         let node =
             |(id, region): (u64, char)| Node { id, region: region.into(), ..Node::default() };
         let group = |(id, voters): (u32, &[u64; 3])| Group {
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn promises_nothing_while_a_voter_is_down() {
-        let down = |name: &str| [(name.to_owned(), "refused".to_owned())];
+        let down = |name: &str| [Unreachable::down(name)];
         assert!(describe_without(&[[1, 4, 7]], &down("n1")).is_empty());
         assert_eq!(describe_without(&[[1, 4, 7]], &down("n2")).len(), 3);
     }

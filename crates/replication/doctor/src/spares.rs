@@ -3,7 +3,7 @@
 use tidegate_base::{text::escape, units};
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, Spare};
 
-use super::{Findings, Level, Sample, duration, replication::STALENESS_WARN, serving_voters};
+use super::{Findings, Level, Sample, Unreachable, duration, replication::STALENESS_WARN, serving_voters};
 
 const CHECK: &str = "spare";
 
@@ -11,12 +11,12 @@ const CHECK: &str = "spare";
 pub(super) fn check(
     cluster: &DescribeClusterResponse,
     samples: &[Sample],
-    unreachable: &[(String, String)],
+    unreachable: &[Unreachable],
     findings: &mut Findings,
 ) {
     for spare in &cluster.spares {
         let name = format!("n{}", spare.node);
-        let is_unreachable = unreachable.iter().any(|(node, _)| *node == name);
+        let is_unreachable = unreachable.iter().any(|node| node.name == name);
         if spare.replaces != 0 {
             let message = format!("replacing the voter n{}", spare.replaces);
             let advice = "check again in a minute; the `voters` checks show what it waits for";

@@ -199,7 +199,7 @@ fn ignores_small_lag_while_catching_up() {
 
 #[test]
 fn unreachable_voter_loses_quorum() {
-    let unreachable = [("n2".to_owned(), "gone".to_owned())];
+    let unreachable = [Unreachable::down("n2")];
     let findings = diagnose(Some(&cluster()), &[sample(1)], &[], &unreachable, NOW);
     let failed: Vec<_> =
         findings.iter().filter(|f| f.level == Level::Fail).map(|f| f.check).collect();
@@ -210,7 +210,7 @@ fn unreachable_voter_loses_quorum() {
 
 #[test]
 fn does_not_suggest_restarting_an_evicted_node() {
-    let unreachable = ["n2", "n3"].map(|name| (name.to_owned(), "gone".to_owned()));
+    let unreachable = ["n2", "n3"].map(Unreachable::down);
     let findings = diagnose(Some(&cluster()), &[sample(1)], &[], &unreachable, NOW);
     let advice =
         |name: &str| findings.iter().find(|f| f.subject == name).unwrap().advice_for_subject();
@@ -228,7 +228,7 @@ fn voter_missing_from_profile_is_not_reported_as_down() {
 
 #[test]
 fn distinguishes_lost_stores_from_stopped_voters() {
-    let unreachable = [("n2".to_owned(), format!("n2 {}", tidegate_service::STORE_CATCHING_UP))];
+    let unreachable = [Unreachable::refusing("n2", NotServing::CatchingUp)];
     let findings = diagnose(Some(&cluster()), &[sample(1)], &[], &unreachable, NOW);
     let quorum = findings.iter().find(|f| f.check == "quorum").unwrap();
     assert!(quorum.message.contains("1 of 2 voters have lost their stores (n2)"), "{quorum:?}");
@@ -239,8 +239,8 @@ fn distinguishes_lost_stores_from_stopped_voters() {
 #[test]
 fn a_voter_that_waits_for_a_leader_after_a_crash_is_intact() {
     let unreachable = [
-        ("n1".to_owned(), format!("n1 {}", tidegate_service::LOG_REPLAY)),
-        ("n2".to_owned(), format!("n2 {}", tidegate_service::STORE_CATCHING_UP)),
+        Unreachable::refusing("n1", NotServing::LogReplay),
+        Unreachable::refusing("n2", NotServing::CatchingUp),
     ];
     let findings = diagnose(Some(&cluster()), &[], &[], &unreachable, NOW);
     let quorum = findings.iter().find(|f| f.check == "quorum").unwrap();
@@ -476,7 +476,7 @@ fn outage_names_the_cause_and_a_trusted_node_to_recover_on() {
     let mut cluster = cluster();
     (cluster.groups[0].voters, cluster.standbys) = (vec![1, 2, 3], vec![4]);
     let explain = |down: &[u64], trusted: &[u64]| {
-        let down: Vec<_> = down.iter().map(|id| (format!("n{id}"), "gone".to_owned())).collect();
+        let down: Vec<_> = down.iter().map(|id| Unreachable::down(&format!("n{id}"))).collect();
         let samples: Vec<Sample> = trusted.iter().copied().map(sample).collect();
         explain_outage(&cluster, &samples.iter().collect::<Vec<_>>(), &down)
     };
@@ -504,7 +504,7 @@ fn diagnose_change(has_joined: bool, change: fn(&mut Sample)) -> (bool, String) 
     waiting.extend([4, 5]);
     let mut samples = [1, 2, 3].map(sample);
     samples.iter_mut().for_each(change);
-    let down = ["n4", "n5"].map(|name| (name.to_owned(), "gone".to_owned()));
+    let down = ["n4", "n5"].map(Unreachable::down);
     let findings = diagnose(Some(&cluster), &samples, &[], &down, NOW);
     let suggests_recovery = findings.iter().any(|f| f.advice.contains("cluster recover"));
     assert_eq!(explain_outage(&cluster, &samples.each_ref(), &down).is_some(), suggests_recovery);
@@ -544,7 +544,7 @@ fn does_not_suggest_a_restart_for_a_full_or_stalled_disk() {
     let mut full = sample(1);
     full.info.node.stuck = vec![1];
     full.info.node.disk_available = Some(0);
-    let stalled = [("n2".to_owned(), format!("n2 {}", tidegate_service::DISK_STALLED))];
+    let stalled = [Unreachable::refusing("n2", NotServing::DiskStalled)];
     let findings = diagnose(Some(&cluster()), &[full], &[], &stalled, NOW);
     let advice = |check: &str| findings.iter().find(|f| f.check == check).unwrap().advice;
     assert!(advice("stuck").starts_with("free up disk space"), "{findings:?}");

@@ -1,9 +1,9 @@
 //! Determines which voters a Raft group depends on, and reports unfinished membership changes.
 
-use tidegate_proto::cluster::v1::Group;
-use tidegate_service::{LOG_REPLAY, STORE_CATCHING_UP, UNTRUSTED_STORE};
+use tidegate_proto::{cluster::v1::Group, common::v1::NotServingCause};
+use tidegate_service::NotServing;
 
-use super::{Findings, Level, Sample, duration, replication::STALENESS_WARN};
+use super::{Failure, Findings, Level, Sample, Unreachable, duration, replication::STALENESS_WARN};
 
 /// The advice about a node that does not advance.
 pub(super) const STUCK: &str = "restart the node; if it stays stuck, replace its disk: see \
@@ -11,6 +11,10 @@ pub(super) const STUCK: &str = "restart the node; if it stays stuck, replace its
 
 /// The advice if a full disk explains that.
 const STUCK_ON_FULL_DISK: &str = "free up disk space, and the node resumes without a restart";
+
+/// The advice about a node whose disk has stalled.
+pub(super) const STALLED: &str = "check the node's disk, and do not stop the other voters; it \
+    resumes once the disk responds; see docs/guides/operations.md#stalled-disks";
 
 /// Returns the voters that serve a Raft group until its pending change, if any, is complete.
 pub fn serving_voters(group: &Group) -> &[u64] {
@@ -57,7 +61,7 @@ pub(super) enum VoterState {
 /// The responses and errors of the queried nodes.
 pub(super) struct Responses<'a> {
     pub(super) samples: &'a [&'a Sample],
-    pub(super) unreachable: &'a [(String, String)],
+    pub(super) unreachable: &'a [Unreachable],
 }
 
 impl Responses<'_> {
@@ -89,9 +93,8 @@ impl Responses<'_> {
                 || (is_rejoining && !self.has_leader(group));
             return if is_lost { VoterState::Lost } else { VoterState::Up };
         }
-        match self.unreachable.iter().find(|(node, _)| *node == name) {
-            Some((_, error)) if error.contains(STORE_CATCHING_UP) => VoterState::Lost,
-            Some((_, error)) if error.contains(UNTRUSTED_STORE) => VoterState::Lost,
+        match self.unreachable.iter().find(|node| node.name == name) {
+            Some(node) if node.failure.has_lost_store() => VoterState::Lost,
             Some(_) => VoterState::Down,
             None => VoterState::Unchecked,
         }
@@ -101,8 +104,9 @@ impl Responses<'_> {
     /// from a leader.
     pub(super) fn is_intact(&self, group: &Group, id: u64) -> bool {
         let name = format!("n{id}");
-        let is_replaying =
-            |(node, error): &(String, String)| *node == name && error.contains(LOG_REPLAY);
+        let is_replaying = |node: &Unreachable| {
+            node.name == name && node.failure == Failure::Refused(NotServing::LogReplay)
+        };
         self.state(group, id) == VoterState::Up || self.unreachable.iter().any(is_replaying)
     }
 
@@ -156,7 +160,13 @@ pub(super) fn check_participation(sample: &Sample, findings: &mut Findings) {
     let mut learning = node.learning.clone();
     learning.retain(|group| !node.lost_logs.contains(group));
     let is_disk_full = node.disk_available.is_some_and(|bytes| bytes < node.disk_reserve);
-    let stuck_advice = if is_disk_full { STUCK_ON_FULL_DISK } else { STUCK };
+    let stuck_advice = if node.not_ready().any(|cause| cause == NotServingCause::DiskStalled) {
+        STALLED
+    } else if is_disk_full {
+        STUCK_ON_FULL_DISK
+    } else {
+        STUCK
+    };
     for (groups, check, problem, advice) in [
         (
             &learning,

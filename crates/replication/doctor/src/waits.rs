@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tidegate_proto::cluster::v1::DescribeClusterResponse;
 
-use super::{Findings, Level, Sample, serving_voters};
+use super::{Findings, Level, Sample, Unreachable, serving_voters};
 
 const MESSAGE: &str = "no voter hears from it, so it can accept revoked credentials; waits, audit \
     searches and backups report it as missing";
@@ -16,7 +16,7 @@ const ADVICE: &str = "reconnect it; or stop it, and then run `tidegate cluster d
 pub(super) fn check(
     cluster: &DescribeClusterResponse,
     samples: &[Sample],
-    unreachable: &[(String, String)],
+    unreachable: &[Unreachable],
     findings: &mut Findings,
 ) {
     let voters = cluster.groups.iter().flat_map(serving_voters);
@@ -28,7 +28,7 @@ pub(super) fn check(
         }
     }
     for (node, is_heard) in is_heard {
-        if !is_heard && unreachable.iter().all(|(name, _)| name != node) {
+        if !is_heard && unreachable.iter().all(|down| down.name != node) {
             findings.add(Level::Warn, "waits", node, MESSAGE.to_owned(), ADVICE);
         }
     }
@@ -64,7 +64,7 @@ mod tests {
             sample("n3", &[("n3", true)]),
         ];
         let mut findings = Findings::default();
-        check(&cluster, &samples, &[("n5".to_owned(), "refused".to_owned())], &mut findings);
+        check(&cluster, &samples, &[Unreachable::down("n5")], &mut findings);
         let subjects: Vec<&str> = findings.0.iter().map(|f| f.subject.as_str()).collect();
         assert_eq!(subjects, ["n3"]);
     }

@@ -14,7 +14,7 @@ use tidegate_proto::follower::v1::{
     self as pb, FollowRequest, FollowResponse, follow_response::Event,
 };
 use tidegate_service::{
-    Reason, ServiceError, UNSUPPORTED_VERSION,
+    NotServing, Reason, ServiceError,
     follower::{Entry, Fold, FoldError},
 };
 use tokio::{
@@ -281,8 +281,8 @@ impl Task {
                         "the follower has lost access to its account",
                     );
                 } else {
-                    let message =
-                        format!("the follower {UNSUPPORTED_VERSION} of its account: upgrade it");
+                    let cause = NotServing::UnsupportedVersion;
+                    let message = format!("the follower {cause} of its account: upgrade it");
                     self.revoke(Reason::AccountFenced, &message);
                 }
                 (self.cursor, progress.is_revoked) = (revocation.cursor, true);

@@ -1,6 +1,7 @@
 //! Authenticates requests by Signature Version 4, console session or bearer token.
 
 mod bearer;
+mod stuck;
 
 use std::time::Duration;
 
@@ -124,6 +125,7 @@ pub async fn verify_signature(
         }
         Protocol::Browser => return Err(AuthnError::MissingAuthenticationToken.into()),
     };
+    stuck::check_key(cluster, &head.operation, &signature.access_key_id)?;
     let is_aws = head.protocol == Protocol::Aws;
     let region =
         if is_aws { &signature.region } else { head.endpoint_region(cluster.region.as_str()) };

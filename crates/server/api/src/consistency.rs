@@ -139,7 +139,7 @@ impl ReadView {
     /// Returns a view of `groups` that satisfies `consistency`, waiting up to `timeout`.
     ///
     /// # Errors
-    /// `NotYetPropagated`, `TooStale` or `NoQuorum`.
+    /// `NotYetPropagated`, `TooStale`, `NoQuorum` or `AccountFenced`.
     pub async fn for_groups(
         cluster: &Cluster,
         consistency: &Consistency,
@@ -156,6 +156,10 @@ impl ReadView {
             view.check_bound(cluster, groups, *bound)?;
         }
         view.check_replayed(groups.iter().copied())?;
+        // A strong read has just proved that the view is current.
+        if !matches!(consistency, Consistency::Strong) {
+            cluster.check_not_stuck(groups)?;
+        }
         view.check_ceiling(cluster, groups)?;
         Ok(view)
     }

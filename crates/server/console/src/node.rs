@@ -13,7 +13,7 @@ use tidegate_model::{
 use tidegate_policy::{Explanation, Principal, catalog::ServiceDefinitions};
 use tidegate_policy_analysis::snapshot::Account;
 use tidegate_service::{
-    AuthorizationRequest, AuthorizationResponse, Caller, ServiceError, View, check_permissions,
+    AuthorizationRequest, AuthorizationResponse, Caller, NotServing, ServiceError, View, check_permissions,
     display_resource_policy,
     inactivity::{AccountActivity, Coverage, LastUse},
 };
@@ -215,12 +215,14 @@ pub struct ConsoleError {
     pub code: String,
     /// The human-readable message.
     pub message: String,
+    /// Why the node does not serve, if that is the reason.
+    pub cause: Option<NotServing>,
 }
 
 impl ConsoleError {
     /// Creates an error.
     pub fn new(code: &str, message: impl Into<String>) -> Self {
-        Self { code: code.to_owned(), message: message.into() }
+        Self { code: code.to_owned(), message: message.into(), cause: None }
     }
 
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
@@ -258,7 +260,7 @@ impl ConsoleError {
 
 impl From<ServiceError> for ConsoleError {
     fn from(error: ServiceError) -> Self {
-        Self::new(error.reason.row().0, error.to_string())
+        Self { cause: error.not_serving(), ..Self::new(error.reason.row().0, error.to_string()) }
     }
 }
 

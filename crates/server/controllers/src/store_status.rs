@@ -1,16 +1,14 @@
 //! Records whether this node's store is new or rolled back, and its pending claims on Raft IDs.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
-use tidegate_cluster::Cluster;
+use tidegate_cluster::{Cluster, ServingState};
 use tidegate_consensus::LogIdentity;
 use tidegate_replica::GroupId;
+use tidegate_service::NotServing;
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 /// The key of the row in the store.
@@ -45,8 +43,7 @@ pub(crate) struct StatusRow {
 pub(crate) struct StoreStatus {
     store: NodeStore,
     row: Mutex<StatusRow>,
-    /// Shared with [`Cluster::store_incomplete`], which every request checks.
-    incomplete: Arc<AtomicBool>,
+    serving: Arc<ServingState>,
 }
 
 impl StoreStatus {
@@ -56,8 +53,8 @@ impl StoreStatus {
         let stored = store.metadata(STORE_KEY)?.map(StatusRow::decode).transpose();
         let stored =
             stored.map_err(|e| StoreError::Corrupt(format!("invalid store status: {e}")))?;
-        let incomplete = Arc::clone(cluster.store_incomplete());
-        let status = Self { store, row: Mutex::default(), incomplete };
+        let serving = Arc::clone(cluster.serving());
+        let status = Self { store, row: Mutex::default(), serving };
         // A store that was restored from a backup has no such row, but it has a directory.
         let is_new = cluster.views.load().directory.cluster().is_none();
         match stored {
@@ -72,7 +69,7 @@ impl StoreStatus {
     }
 
     fn publish(&self, row: StatusRow) {
-        self.incomplete.store(row.is_new || row.is_behind, Ordering::Release);
+        self.serving.set(NotServing::CatchingUp, row.is_new || row.is_behind);
         *self.row.lock() = row;
     }
 

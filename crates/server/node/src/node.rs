@@ -15,13 +15,13 @@ use tidegate_cluster::{
     trust::{Cause, Untrusted},
 };
 use tidegate_controllers::{
-    Controllers, StatusLog, membership::decommission, rollback_detection, runner,
+    StatusLog, leaders, runner,
 };
 use tidegate_model::Command;
 use tidegate_net::fault_injection::LinkModel;
 use tidegate_replica::{Clock, GroupId, NodeId};
 use tidegate_service::{
-    AssumeRoleAsService, AssumedRole, OutsidePrincipal, ServiceError, Token, View,
+    AssumeRoleAsService, AssumedRole, NotServing, OutsidePrincipal, ServiceError, Token, View,
 };
 use tidegate_store::StoreError;
 
@@ -36,14 +36,11 @@ use crate::{
 
 /// How long a retiring node waits for requests in flight. Streams never finish on their own.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often [`Node::ready`] checks whether a new store has caught up.
-const READY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A running node.
 #[derive(Debug)]
 pub struct Node {
     pub(crate) cluster: Arc<Cluster>,
-    pub(crate) controllers: Arc<Controllers>,
     pub(crate) audit_log: Arc<AuditLog>,
     pub(crate) audit_writer: writer::Writer,
     pub(crate) api: Arc<Api>,
@@ -60,9 +57,8 @@ impl Node {
             operator.is_some_and(|operator| view.account(operator).is_ok())
         })
         .await;
-        // This can change without a new view.
-        while self.cluster.store_incomplete().load(Ordering::Acquire) {
-            tokio::time::sleep(READY_POLL_INTERVAL).await;
+        for cause in [NotServing::CatchingUp, NotServing::Starting] {
+            self.cluster.serving().wait_until_over(cause).await;
         }
     }
 
@@ -336,7 +332,7 @@ impl Node {
     pub fn retire(mut self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.cluster.health().is_stopping.store(true, Ordering::Release);
-            decommission::before_stop(&self.cluster).await;
+            leaders::before_stop(&self.cluster).await;
             self.supervisor.begin_shutdown();
             self.listeners.stop_clients();
             self.api.drain();
@@ -364,8 +360,6 @@ impl Node {
             self.supervisor.abort_all().await;
             if self.cluster.untrusted().is_none() {
                 writer::shutdown(&self.audit_log, self.audit_writer).await;
-                let counters = &self.controllers.store_counters;
-                rollback_detection::announce_shutdown(&self.cluster, counters).await;
             }
             self.cluster.close();
         })

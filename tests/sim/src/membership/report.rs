@@ -11,7 +11,7 @@ use tidegate_doctor::{Finding, Level, Sample, diagnose, explain_outage};
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, Group};
 
 use super::executor::Executor;
-use crate::{BoxError, data_loss::sample, network::host, operator::GROUPS};
+use crate::{BoxError, data_loss::{classify, sample}, operator::GROUPS};
 
 /// The most findings, and the most logged errors, in a report.
 const LINES_MAX: usize = 12;
@@ -79,7 +79,7 @@ impl Executor<'_, '_> {
         for (node, result) in nodes.into_iter().zip(results) {
             match result {
                 Ok(response) => drop(responses.insert(node, response)),
-                Err(error) => drop(errors.insert(node, error.to_string())),
+                Err(error) => drop(errors.insert(node, error)),
             }
         }
         let freshest = responses.values().min_by_key(|(sample, _)| sample.directory_age());
@@ -94,8 +94,8 @@ impl Executor<'_, '_> {
             if let Some((sample, _)) = responses.get(node) {
                 samples.push(sample.clone());
             } else {
-                let error = errors.remove(node).unwrap_or_else(|| "connection refused".to_owned());
-                unreachable.push((host(*node), error));
+                let error = errors.remove(node).unwrap_or_else(|| "connection refused".into());
+                unreachable.push(classify(*node, &error));
             }
         }
         let mut findings = diagnose(cluster.as_ref(), &samples, &[], &unreachable, 0);

@@ -16,10 +16,7 @@ use tidegate_model::{
 use tidegate_replica::{GroupId, Record};
 
 use super::View;
-use crate::{Reason, ServiceError};
-
-/// The status that a node or follower reports for data that is newer than its build.
-pub const UNSUPPORTED_VERSION: &str = "does not support the apply version";
+use crate::{NotServing, Reason, ServiceError};
 
 impl View {
     /// Returns a Raft group's apply version.
@@ -58,11 +55,13 @@ impl View {
         let Some(group) = self.dependencies(account).find(|g| self.is_unsupported(*g)) else {
             return Ok(());
         };
+        let cause = NotServing::UnsupportedVersion;
         let message = format!(
-            "this node {UNSUPPORTED_VERSION} of Raft group {group}, which account {account} \
+            "this node {cause} of Raft group {group}, which account {account} \
              depends on: use another node, or upgrade this one"
         );
-        Err(ServiceError::new(Reason::AccountFenced, message).with_detail("group", group))
+        let error = ServiceError::new(Reason::AccountFenced, message);
+        Err(error.with_detail("group", group).with_cause(cause))
     }
 
     /// Returns the directory, and the Raft groups of `account` and of the operator's account, which

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
 use tidegate_base::Timeout;
 use tidegate_replica::GroupId;
-use tidegate_service::{DISK_STALLED, Reason, ServiceError};
+use tidegate_service::{NotServing, Reason, ServiceError};
 use tokio::sync::watch;
 
 use super::Cluster;
@@ -43,9 +43,9 @@ impl Cluster {
     pub fn check_disk(&self) -> Result<(), ServiceError> {
         let Some(duration) = self.disk_stall() else { return Ok(()) };
         let (me, seconds) = (self.me, duration.as_secs());
-        let message =
-            format!("{me} {DISK_STALLED}: a write has waited for {seconds} s; try another node");
-        Err(ServiceError::new(Reason::NotReady, message).with_detail("node", me))
+        let cause = NotServing::DiskStalled;
+        let message = format!("{me} {cause}: a write has waited for {seconds} s; try another node");
+        Err(ServiceError::new(Reason::NotReady, message).with_detail("node", me).with_cause(cause))
     }
 
     /// Fails if the disk has stalled and other voters can serve writes instead. Otherwise, a write

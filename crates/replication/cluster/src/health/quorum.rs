@@ -75,7 +75,7 @@ impl StopCheck {
 
 async fn query(cluster: &Cluster) -> Vec<String> {
     let (me, view) = (cluster.me, cluster.views.load());
-    if view.directory.cluster().is_none() || cluster.store_incomplete.load(Ordering::Acquire) {
+    if view.directory.cluster().is_none() || cluster.is_store_incomplete() {
         return vec![format!("{me} has not caught up, so the current voters are unknown")];
     }
     let placements: Vec<&Placement> =

@@ -8,7 +8,7 @@ use http::{HeaderName, header::AUTHORIZATION, request::Parts};
 use tidegate_authn::{Session, SessionError};
 use tidegate_cluster::{Cluster, NodeStatus};
 use tidegate_replica::GroupId;
-use tidegate_service::{Reason, ServiceError, unknown_key_error};
+use tidegate_service::{NotServing, Reason, ServiceError, unknown_key_error};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{
@@ -64,6 +64,10 @@ pub(super) fn admit_to_reserve(api: &Api, cx: &Context) -> Result<(), ApiError> 
 /// consistency tokens: the caller's key may have been created just now at another node.
 pub(super) async fn admit(api: &Api, cx: &Context) -> Result<(), ServiceError> {
     let (cluster, head) = (&api.cluster, cx.head());
+    if cluster.serving().has(NotServing::Starting) {
+        let started = cluster.serving().wait_until_over(NotServing::Starting);
+        let _refused_below = Box::pin(tokio::time::timeout(cx.remaining(), started)).await;
+    }
     if !(head.operation.has(Flag::Recovery) && has_every_group(cluster)) {
         cluster.check_ready()?;
     }

@@ -79,6 +79,7 @@ async fn open(req: &Request<'_>, handle: &Handle) -> Result<SignedIn, HandlerErr
     if let Ok(account) = AccountId::from_u64(handle.account) {
         let view = cluster.views.load();
         view.check_replayed(view.groups_of(account))?;
+        cluster.check_not_stuck(&view.groups_of(account))?;
         view.check_supported(account)?;
     }
     req.wait_for(&handle.token).await;

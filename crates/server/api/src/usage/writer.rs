@@ -5,7 +5,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
     time::Duration,
 };
 
@@ -109,7 +109,7 @@ impl Writer {
     fn can_write(&self) -> bool {
         // A leaving node must still report the uses that it served.
         let is_leaving = self.cluster.status() == NodeStatus::Leaving
-            && !self.cluster.store_incomplete().load(Ordering::Acquire);
+            && !self.cluster.is_store_incomplete();
         is_leaving || self.cluster.check_serving().is_ok()
     }
 

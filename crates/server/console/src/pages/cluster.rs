@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tidegate_doctor::{
-    Finding, Level, NodeInfo, Sample, describe_pending_change, diagnose, serving_voters,
+    Failure, Finding, Level, NodeInfo, Sample, Unreachable, describe_pending_change, diagnose,
+    serving_voters,
 };
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, DescribeNodeResponse};
 
@@ -96,7 +97,11 @@ async fn run_checks(
     {
         match response {
             Ok(sample) => samples.push(sample),
-            Err(error) => unreachable.push((format!("n{}", member.node), error.message)),
+            Err(error) => unreachable.push(Unreachable {
+                name: format!("n{}", member.node),
+                failure: Failure::of_response(&error.code, error.cause),
+                message: error.message,
+            }),
         }
     }
     if queried

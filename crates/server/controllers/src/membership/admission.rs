@@ -3,10 +3,7 @@
 //! [`crate::topology`] creates the log once the directory shows the claim, and the group's leader
 //! then adds it as a learner. See `docs/adr/0042-give-each-raft-log-its-own-id.md`.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use tidegate_base::Timeout;
@@ -18,7 +15,7 @@ use tidegate_model::{
     record::Placement,
 };
 use tidegate_replica::GroupId;
-use tidegate_service::{Reason, View};
+use tidegate_service::{NotServing, Reason, View};
 use tidegate_store::{Batch, Tree};
 
 use super::{bootstrap_permit, rejoin::has_discarded_entries, startup_checks::check_key};
@@ -30,12 +27,10 @@ use crate::{
     store_status::{StatusRow, claim_key, read_claim},
 };
 
-/// The longest delay between passes.
+/// The delay between passes while a Raft group in which this node should vote is not running.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The delay between passes while the node is waiting for something.
 const WAIT_INTERVAL: Duration = Duration::from_millis(100);
-/// The shortest delay between passes.
-const DEBOUNCE: Duration = Duration::from_millis(20);
 /// The timeout of a read or a proposal.
 const RESPONSE_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// A view at most this stale counts as caught up.
@@ -65,6 +60,7 @@ impl Admission {
 
 impl Controller for Admission {
     const NAME: &'static str = "admission";
+    const DEBOUNCE: Duration = Duration::from_millis(20);
     const RETRY_DELAY: Duration = WAIT_INTERVAL;
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
@@ -89,9 +85,18 @@ impl Controller for Admission {
                 cluster.set_status(NodeStatus::RestartRequired(StopReason::WrongClusterKey));
             }
         }
-        let max_wait = if waiting.is_some() { WAIT_INTERVAL } else { POLL_INTERVAL };
-        Ok(Requeue::OnViewChange { max_wait, debounce: DEBOUNCE })
+        if waiting.is_some() {
+            return Ok(Requeue::on_view(Some(WAIT_INTERVAL)));
+        }
+        // The deletion of a log is no event.
+        Ok(Requeue::on_view(has_stopped_group(cluster).then_some(POLL_INTERVAL)))
     }
+}
+
+fn has_stopped_group(cluster: &Cluster) -> bool {
+    cluster.views.load().directory.placements().any(|placement| {
+        placement.log_of(cluster.me.0).is_some() && cluster.group(GroupId(placement.group)).is_none()
+    })
 }
 
 /// Returns a claim for each Raft group in which this node needs a log. The claim's number is 0
@@ -222,7 +227,7 @@ async fn propose(cluster: &Cluster, mut claims: Vec<LogClaim>) -> Result<(), Con
 /// own accounts, so that a compromised node or a lost region cannot block all others.
 fn is_caught_up(cluster: &Cluster, view: &View) -> bool {
     let (fresh, now) = (cluster.gossip().freshness.load(), cluster.platform.monotonic());
-    let is_serving = !cluster.store_incomplete().load(Ordering::Acquire);
+    let is_serving = !cluster.is_store_incomplete();
     let is_stale = |placement: &&Placement| {
         let group = GroupId(placement.group);
         (!is_serving || view.unsynced.contains(&group))
@@ -242,7 +247,7 @@ fn is_caught_up(cluster: &Cluster, view: &View) -> bool {
     }
     let is_done = waiting().next().is_none();
     if !is_done {
-        cluster.store_incomplete().store(false, Ordering::Release);
+        cluster.serving().set(NotServing::CatchingUp, false);
     }
     is_done
 }

@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
     time::Duration,
 };
 
@@ -20,6 +20,7 @@ use tidegate_cluster::{
 use tidegate_model::record::Placement;
 use tidegate_proto::peer::v1::ReadVoterStatusRequest;
 use tidegate_replica::{GroupId, NodeId};
+use tidegate_service::NotServing;
 
 use super::admission::confirm_directory;
 use crate::{
@@ -193,7 +194,7 @@ impl Controller for TakeOver {
             return Ok(Requeue::Done);
         }
         // Peers accept this node's records only after its new key is registered.
-        if cluster.store_incomplete().load(Ordering::Acquire)
+        if cluster.is_store_incomplete()
             || !cluster.attestation().is_registered(&cluster.views.load())
         {
             return Ok(Requeue::After(POLL_INTERVAL));
@@ -204,7 +205,7 @@ impl Controller for TakeOver {
             for writes in salvaged.writes.chunks(APPEND_RECORDS) {
                 cluster.local_log().append(writes.to_vec()).await?;
             }
-            cluster.trust().set_has_pending_denials(false);
+            cluster.serving().set(NotServing::RestoringDenials, false);
             if let Some(message) = salvaged.alarm {
                 self.audit_log.report(Rule::RecordsLost, self.audit_log.operator(), message);
             }

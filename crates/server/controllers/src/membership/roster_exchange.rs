@@ -1,64 +1,80 @@
-//! Exchanges rosters with the peers, and logs when this node is stuck.
+//! Announces this node's latest roster, and exchanges rosters with the peers that have another.
 
 use std::time::Duration;
 
 use futures::future::{join, join_all};
-use tidegate_cluster::{Cluster, health, rosters};
+use tidegate_cluster::{Cluster, rosters};
+use tidegate_model::record::Node;
 use tidegate_replica::{GroupId, NodeId};
 
 use crate::{
     error::ControllerError,
+    leader_loss::LeaderLoss,
     runner::{Controller, Requeue},
 };
 
-/// The delay between passes.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The shortest time between two rounds of exchanges.
+const ROUND_INTERVAL: Duration = Duration::from_secs(2);
+/// The shortest delay between passes.
+const DEBOUNCE: Duration = Duration::from_millis(250);
 
-/// Contacts all peers if this node votes in the directory, because they may not know its address.
-/// Any other node contacts its linked peers while it cannot reach the directory's leader, and one
-/// other peer in each pass, because all voters that it knows may have been replaced.
+/// Exchanges rosters when an announcement calls for it. While this node cannot reach the
+/// directory's leader, it also tries one unlinked peer in each round, because all voters that it
+/// knows may have been replaced.
 #[derive(Default)]
 pub(crate) struct RosterExchange {
-    /// The last logged reason why this node is stuck.
-    stuck: Option<String>,
+    leader_loss: LeaderLoss,
+    /// The monotonic time before which no round starts.
+    next_round: Duration,
     /// The peer without a link that was contacted last.
     last_unlinked: Option<NodeId>,
 }
 
 impl RosterExchange {
-    fn next_peers(&mut self, cluster: &Cluster) -> Vec<NodeId> {
-        let peers = cluster.peers().known().into_iter();
-        let (mut linked, unlinked): (Vec<_>, Vec<_>) =
-            peers.partition(|peer| cluster.peers().is_linked(*peer));
-        let last = self.last_unlinked.unwrap_or(cluster.me);
-        self.last_unlinked = unlinked.into_iter().min_by_key(|peer| (*peer <= last, *peer));
-        linked.extend(self.last_unlinked);
-        linked
+    fn next_unlinked(&self, cluster: &Cluster) -> Option<NodeId> {
+        let (linked, last) = (cluster.peers().linked(), self.last_unlinked.unwrap_or(cluster.me));
+        let unlinked = cluster.peers().known().into_iter().filter(|peer| !linked.contains(peer));
+        unlinked.min_by_key(|peer| (*peer <= last, *peer))
     }
+}
+
+/// Returns the evicted nodes that this node must notify, as the leader of the directory.
+fn evicted_nodes(cluster: &Cluster) -> Vec<Node> {
+    if !cluster.leads(GroupId::DIRECTORY) {
+        return Vec::new();
+    }
+    let view = cluster.views.load();
+    let departed = view.directory.departed_nodes();
+    let evicted = departed.filter(|(id, node)| node.can_rejoin && !view.directory.is_revoked(*id));
+    evicted.filter_map(|(_, departed)| departed.node.clone()).collect()
 }
 
 impl Controller for RosterExchange {
     const NAME: &'static str = "roster_exchange";
+    const DEBOUNCE: Duration = DEBOUNCE;
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
-        let progress = rosters::sign_progress(cluster);
-        if progress.is_some() || !rosters::has_leader(cluster, GroupId::DIRECTORY) {
-            let peers = self.next_peers(cluster).into_iter();
-            let exchanges = peers.map(|peer| rosters::exchange(cluster, peer, progress.clone()));
-            let view = cluster.views.load();
-            let evicted = view.directory.departed_nodes().filter_map(|(id, departed)| {
-                let is_due = cluster.leads(GroupId::DIRECTORY)
-                    && departed.can_rejoin
-                    && !view.directory.is_revoked(id);
-                Some(rosters::notify_evicted(cluster, departed.node.as_ref().filter(|_| is_due)?))
-            });
-            join(join_all(exchanges), join_all(evicted)).await;
+        rosters::announce(cluster);
+        let may_lose_leader = self.leader_loss.is_possible(cluster);
+        let has_leader = rosters::has_leader(cluster, GroupId::DIRECTORY);
+        let unlinked = if has_leader { None } else { self.next_unlinked(cluster) };
+        let mut peers = rosters::peers_out_of_step(cluster);
+        peers.extend(unlinked);
+        let evicted = evicted_nodes(cluster);
+        let has_work = !peers.is_empty() || !evicted.is_empty();
+        let now = cluster.platform.monotonic();
+        if has_work && now >= self.next_round {
+            self.next_round = now + ROUND_INTERVAL;
+            self.last_unlinked = unlinked.or(self.last_unlinked);
+            let exchanges = peers.iter().map(|peer| rosters::exchange(cluster, *peer));
+            let notices = evicted.iter().map(|node| rosters::notify_evicted(cluster, node));
+            join(join_all(exchanges), join_all(notices)).await;
         }
-        let stuck = health::describe_stuck(cluster);
-        if let Some(reason) = stuck.as_ref().filter(|_| stuck != self.stuck) {
-            tracing::error!(%reason, "this node is not ready; run `tidegate doctor`");
-        }
-        self.stuck = stuck;
-        Ok(Requeue::Every(POLL_INTERVAL))
+        let within = if has_work {
+            Some(self.next_round.saturating_sub(cluster.platform.monotonic()).max(DEBOUNCE))
+        } else {
+            may_lose_leader.then_some(ROUND_INTERVAL)
+        };
+        Ok(Requeue::On { view: true, peers: true, within })
     }
 }

@@ -1,7 +1,7 @@
 //! The recovery steps that each node runs at the coordinator's request.
 
 use std::{
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
     time::Duration,
 };
 
@@ -177,7 +177,7 @@ fn inspect(cluster: &Cluster, target: &RecoverGroup) -> Result<RecoveryState, St
     let voter_sets = running.as_ref().map_or_default(Group::members).voters.into_iter();
     let key = (group == GroupId::DIRECTORY).then(|| cluster.attestation().key().public().to_vec());
     // An old copy of a store cannot tell whether the original went on to open the generation.
-    let is_reliable = !cluster.store_incomplete().load(Ordering::Acquire);
+    let is_reliable = !cluster.is_store_incomplete();
     let age = cluster.gossip().staleness(cluster.platform.monotonic(), &[group]);
     let age = age.or_else(|| cluster.staleness_since_previous_run());
     Ok(RecoveryState {

@@ -17,6 +17,7 @@ use tidegate_console::node::{AccessKey, ConsoleError, IamResponse, TargetNode};
 use tidegate_net::platform::random_id;
 use tidegate_proto::peer::v1::{ForwardCallRequest, IngressInfo};
 use tidegate_replica::NodeId;
+use tidegate_service::{CAUSE_DETAIL, NotServing};
 use tonic::{Code, Status, body::Body};
 use tonic_types::StatusExt as _;
 
@@ -36,8 +37,11 @@ fn check_status(headers: &HeaderMap) -> Result<(), ConsoleError> {
     let Some(status) = Status::from_header_map(headers).filter(|s| s.code() != Code::Ok) else {
         return Ok(());
     };
-    let reason = status.get_details_error_info().map(|info| info.reason);
-    Err(ConsoleError::new(&reason.unwrap_or_default(), status.message()))
+    let Some(info) = status.get_details_error_info() else {
+        return Err(ConsoleError::new("", status.message()));
+    };
+    let cause = info.metadata.get(CAUSE_DETAIL).and_then(|name| NotServing::from_name(name));
+    Err(ConsoleError { cause, ..ConsoleError::new(&info.reason, status.message()) })
 }
 
 impl ConsoleAgent<'_> {

@@ -110,7 +110,8 @@ fn public_health(cluster: &Cluster) -> pb::DescribeNodeResponse {
         propagation_frozen: frozen,
         held_changes: cluster.propagation_delay().delayed_changes().len() as u64,
         learning: learning_groups(cluster),
-        stuck: health::stuck_groups(cluster).iter().map(|group| group.0).collect(),
+        stuck: cluster.serving().stuck_groups().iter().map(|group| group.0).collect(),
+        not_ready: health::not_ready(cluster).iter().map(|reason| reason.cause as i32).collect(),
         recovering: recovering_groups(cluster),
         ..pb::DescribeNodeResponse::default()
     }

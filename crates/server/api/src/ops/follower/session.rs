@@ -9,7 +9,7 @@ use tidegate_model::node_local::follower_phase;
 use tidegate_policy::{Principal, catalog};
 use tidegate_proto::follower::v1::{self as pb, follow_response::Event};
 use tidegate_service::{
-    Caller, Reason, ServiceError, UNSUPPORTED_VERSION, check,
+    Caller, NotServing, Reason, ServiceError, check,
     follower::{
         AuditSelector, Cursor, NodeSettings, Projector, TOKENS_PER_MESSAGE_MAX,
         USES_PER_MESSAGE_MAX,
@@ -200,11 +200,13 @@ impl Session {
         if apply_version > self.apply_version_max {
             let cursor = self.cursor.requiring(&view, &view.positions_of(&view.groups_of(account)));
             self.revocation = Some(pb::Revocation { cursor: cursor.to_bytes(), apply_version });
-            let message =
-                format!("the follower {UNSUPPORTED_VERSION} of account {account}: upgrade it");
+            let cause = NotServing::UnsupportedVersion;
+            let message = format!("the follower {cause} of account {account}: upgrade it");
             return Err(ServiceError::new(Reason::AccountFenced, message));
         }
-        view.check_ceiling(cluster, &view.groups_of(caller.account))?;
+        let groups = view.groups_of(account);
+        cluster.check_not_stuck(&groups)?;
+        view.check_ceiling(cluster, &groups)?;
         // An open stream is a use, or the inactivity control would deactivate its access key.
         self.api.usage.record_stream(caller, "follower", &mut self.used_minute, now);
         Ok(view)

@@ -284,7 +284,7 @@ fn with_progress(error: ConsoleError, done: usize, total: usize) -> ConsoleError
     if done == 0 {
         return error;
     }
-    let ConsoleError { code, message } = error.into_user_facing();
+    let ConsoleError { code, message, .. } = error.into_user_facing();
     ConsoleError::new(&code, format!("Saved {done} of {total} identities, then failed: {message}"))
 }
 
