@@ -1,24 +1,43 @@
-"""A rolling upgrade from the real previous release, with the steps of docs/guides/upgrade.md.
+"""An upgrade from the real previous release, as "Move the majority" in docs/guides/upgrade.md says.
 
-`tidegate check` from each version verifies the consistency guarantees throughout. The upgraded
-cluster then changes its voters and loses a region. After every step, `Application`
-verifies that all sessions and tokens issued so far still work everywhere.
+`tidegate check` from each version verifies the consistency guarantees throughout, each in its own
+Raft group. All voters hold the apply version back, so only the drain keeps the spare from acting.
 """
 
 import contextlib
+import pathlib
 
+from support.agent import write_profile
 from support.checker import running_checker
-from support.members import roles, voters
-from support.upgrade import MARKS, REPLICA, SNAPSHOT_EVERY, STANDBY, Operator, previous_cluster
+from support.gateway import Tenant, unique
+from support.members import roles
+from support.upgrade import (
+    HOME,
+    MARKS,
+    REPLICA,
+    SNAPSHOT_EVERY,
+    SPARE,
+    STANDBY,
+    VOTERS,
+    Operator,
+    previous_cluster,
+)
 from support.upgrade_application import Application, running_application
 from support.wait import wait_until
 
 pytestmark = MARKS
 
-HOME = "eu-central-1"
-# The nodes that join after the upgrade.
-SPARE = 6
-INVITED_VOTER = 7
+OPERATOR_GROUP = 1
+# `tidegate init` creates four Raft groups for accounts.
+ADDED_GROUP = 5
+CHECKED_GROUPS = (OPERATOR_GROUP, ADDED_GROUP)
+
+SPARE_DELAY = "5s"
+# Long enough that a swap would have begun by the time a wait fails.
+WAIT_TIMEOUT = "12s"
+
+PREVIOUS_REFUSAL = "incompatible peer protocol: run the same build on both nodes"
+CURRENT_REFUSAL = "incompatible peer protocol: the two nodes run different releases"
 
 
 def print_report(name: str, report: dict) -> None:
@@ -28,114 +47,106 @@ def print_report(name: str, report: dict) -> None:
     print(f"{name}: {checks} checks passed; {succeeded} requests succeeded and {failed} failed")
 
 
-def replace_a_voter_with_a_spare(operator: Operator, application: Application) -> None:
+def create_account_in_added_group(operator: Operator, profile: pathlib.Path) -> None:
     cluster = operator.cluster
-    operator.invite(SPARE, "--spare", HOME)
-    assert roles(cluster)[SPARE] == "spare"
-    application.verify("invite a spare")
-
-    cluster.tidegate("cluster", "set-spare", SPARE, "--after", "5s")
-    operator.lead_from(3)
-    cluster.kill(3)
-    wait_until(lambda: roles(cluster)[3] == "replica", "the end of the swap")
-    assert voters(cluster) == {(1, 2, SPARE)}
-    application.verify("let the spare replace a killed leader")
-
-    operator.start(3)
-    operator.wait_for(3, "ready")
-    application.verify("start the replaced voter")
+    tenant = Tenant(cluster)
+    cluster.tidegate("cluster", "add-group", ",".join(map(str, VOTERS)))
+    cluster.tidegate("cluster", "migrate-account", tenant.id, ADDED_GROUP, "--timeout", "2m")
+    write_profile(cluster, tenant.root.keys, profile)
 
 
-def span_regions(operator: Operator, application: Application) -> None:
+def kill_leader(operator: Operator, leader: int, majority: tuple[int, int]) -> None:
+    """Kills the leader of all Raft groups. The majority needs it, so it starts again at once."""
+    operator.lead_from(leader)
+    operator.cluster.kill(leader)
+    operator.start(leader)
+    operator.wait_for(leader, "voter")
+    operator.wait_for_leaders(leader, among=majority)
+    operator.wait_for_writes(leader, CHECKED_GROUPS, count=5)
+
+
+def assert_wait_fails_without_a_swap(operator: Operator, node: int, cut_off: int) -> None:
+    write = ["user", "create", unique("user"), "--wait=all", "--timeout", WAIT_TIMEOUT]
+    result = operator.cluster.tidegate("--at", f"n{node}", *write, code=3)
+    assert f"n{cut_off}" in result.stdout + result.stderr
+    assert {tuple(map(int, group["voters"])) for group in operator.placements(node)} == {VOTERS}
+
+
+def upgrade_the_minority(operator: Operator, application: Application) -> None:
     cluster = operator.cluster
-    operator.invite(INVITED_VOTER, "--voter", "ap-southeast-2")
-    application.verify("invite a voter in another region")
+    operator.drain(3)
+    cluster.tidegate("cluster", "set-spare", SPARE, "--after", SPARE_DELAY)
+    operator.upgrade(3)
+    operator.wait_until_drained(3)
+    wait_until(lambda: PREVIOUS_REFUSAL in cluster.logs(1), "n1 to refuse the current version")
+    wait_until(lambda: CURRENT_REFUSAL in cluster.logs(3), "n3 to refuse the previous release")
 
-    spanning = (1, STANDBY, INVITED_VOTER)
-    cluster.tidegate("cluster", "change-voters", ",".join(map(str, spanning)), "--timeout", "2m")
-    assert voters(cluster) == {spanning}
-    application.verify("spread the voters across three regions")
+    # n3 will have to catch up from a snapshot that the previous release took.
+    for _ in range(2 * SNAPSHOT_EVERY):
+        application.tenant.iam.create_user(UserName=unique("filler"))
+    kill_leader(operator, 1, majority=(1, 2))
+    application.issue_at(1)
+    assert_wait_fails_without_a_swap(operator, 1, cut_off=3)
 
 
-def lose_the_home_region(operator: Operator, application: Application) -> None:
+def move_the_majority(operator: Operator, application: Application) -> None:
     cluster = operator.cluster
-    lost = [node for node in cluster.nodes if cluster.endpoint(node)["region"] == HOME]
-    operator.wait_for(1, "safe-to-stop")
-    cluster.kill(*lost)
-    for node in (STANDBY, INVITED_VOTER):
-        operator.wait_for_leaders(node, among=(STANDBY, INVITED_VOTER))
-        application.sessions.append(application.assume(application.role, node))
-        application.grants.append(application.grant(node))
-    application.verify_issued()
+    # Only a spare of its own version could tempt the new majority.
+    operator.upgrade(2, SPARE)
+    operator.wait_for(2, "voter")
+    operator.wait_for_leaders(2, among=(2,))
+    kill_leader(operator, 2, majority=(2,))
+    application.issue_at(2)
 
-    for node in lost:
-        operator.start(node)
-    for node in lost:
-        operator.wait_for(node, "voter")
-    operator.wait_for_leaders(1, among=(1,))
-    application.verify("lose the home region, and start it again")
+    user = application.users.pop(0)
+    iam = cluster.client("iam", 2, keys=application.tenant.root.keys)
+    iam.delete_access_key(UserName=user.name, AccessKeyId=user.key_id)
+    application.revoked.append(user)
+    assert_wait_fails_without_a_swap(operator, 2, cut_off=1)
+    assert application.is_rejected(user, 2)
+    assert application.identify(user, 1) == user.arn, "an old node decides on its last state"
 
 
-def test_rolling_upgrade(tidegate, previous, tmp_path):
+def upgrade_the_rest(operator: Operator) -> None:
+    operator.upgrade(1, STANDBY, REPLICA)
+    operator.wait_for(1, "voter")
+    # The voters restart again later, which can take longer than the short delay.
+    operator.cluster.tidegate("cluster", "set-spare", SPARE, "--after", "10m")
+    operator.end_drain(3)
+
+
+def test_moving_the_majority(tidegate, previous, tmp_path):
     with contextlib.ExitStack() as stack:
         operator = stack.enter_context(previous_cluster(previous, tidegate))
         cluster = operator.cluster
+        operator.invite(SPARE, "--spare", HOME)
+        profile = tmp_path / "profile.toml"
+        create_account_in_added_group(operator, profile)
         application = stack.enter_context(running_application(cluster))
-        gateway = application.gateway
-        agent = application.agent
-
-        # The previous checker's followers stop deciding when the apply version rises, so only the
-        # current checker runs until the end.
-        previous_checker = stack.enter_context(
-            running_checker(previous, cluster, tmp_path / "previous", "--clients=4")
-        )
-        current_checker = stack.enter_context(
-            running_checker(tidegate, cluster, tmp_path / "current", "--clients=4")
-        )
-        operator.wait_for_writes(1, 3 * SNAPSHOT_EVERY)
-        application.verify("start the previous release")
-
-        agent.process.terminate()
-        assert agent.process.wait(90) == 0
-        agent.command[0] = tidegate
-        agent.start()
+        application.upgrade_agent(tidegate)
         application.verify("upgrade the agent")
 
-        for node in (REPLICA, STANDBY, 1):
-            operator.upgrade(node)
-            application.verify(f"upgrade n{node}")
+        previous_checker = stack.enter_context(
+            running_checker(previous, cluster.profile_path, tmp_path / "previous", "--clients=4")
+        )
+        current_checker = stack.enter_context(
+            running_checker(tidegate, profile, tmp_path / "current", "--clients=4")
+        )
+        operator.wait_for_writes(1, CHECKED_GROUPS, SNAPSHOT_EVERY)
 
-        operator.kill_leader(2, successor=1)
-        application.verify("kill a leader that runs the previous release")
-        operator.kill_leader(1, successor=2)
-        application.verify("kill a leader that runs the current version")
+        upgrade_the_minority(operator, application)
+        move_the_majority(operator, application)
+        upgrade_the_rest(operator)
+        application.verify("upgrade all nodes")
 
-        for node in (2, 3):
-            operator.upgrade(node)
-            application.verify(f"upgrade n{node}")
-
-        gateway.process.terminate()
-        assert gateway.process.wait(90) == 0
-        gateway.stop()
-        gateway.launch(tidegate)
-        application.verify("upgrade the gateway")
-
+        # The previous checker's followers stop deciding when the apply version rises.
         print_report("previous checker", previous_checker.finish())
+        application.upgrade_gateway(tidegate)
         cluster.program = tidegate
         operator.raise_apply_version()
         application.verify("let the apply version rise")
         print_report("current checker", current_checker.finish())
 
         application.verify_audit_log(node=1)
-
-        replace_a_voter_with_a_spare(operator, application)
-        span_regions(operator, application)
-        lose_the_home_region(operator, application)
-
-        application.verify_audit_log(node=INVITED_VOTER)
-        cluster.wait_ready()
-        cluster.wait_healthy()
-        counts = len(application.sessions), len(application.grants), len(application.revoked)
-        print(
-            "{} sessions and {} tokens stayed valid; {} credentials stayed revoked".format(*counts)
-        )
+        assert roles(cluster)[SPARE] == "spare"
+        operator.wait_for_clean_report()

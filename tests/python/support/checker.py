@@ -12,13 +12,13 @@ from support.wait import wait_until
 
 
 class Checker:
-    """One run of `tidegate check` against all nodes of a cluster."""
+    """One run of `tidegate check` against the nodes of a profile, in its account."""
 
-    def __init__(self, program: str, cluster, folder: pathlib.Path, args):
+    def __init__(self, program: str, profile: pathlib.Path, folder: pathlib.Path, args):
         self.log = folder / "log"
         self.report = folder / "report.json"
         self.has_followers = "--followers=0" not in args
-        command = [program, "--profile", cluster.profile_path, "check", "--duration", "1h"]
+        command = [program, "--profile", profile, "check", "--duration", "1h"]
         with self.log.open("w") as log:
             self.process = subprocess.Popen(
                 [*command, "--report", self.report, *args], stdout=log, stderr=log
@@ -45,10 +45,12 @@ class Checker:
 
 
 @contextlib.contextmanager
-def running_checker(program: str, cluster, folder: pathlib.Path, *args: str) -> Iterator[Checker]:
+def running_checker(
+    program: str, profile: pathlib.Path, folder: pathlib.Path, *args: str
+) -> Iterator[Checker]:
     """Yields a checker that has connected to the nodes. `args` are added to its command line."""
     folder.mkdir()
-    checker = Checker(program, cluster, folder, args)
+    checker = Checker(program, profile, folder, args)
     RUNNING.append(checker)
 
     def has_started() -> bool:

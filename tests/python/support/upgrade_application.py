@@ -1,4 +1,4 @@
-"""A tenant whose sessions, tokens and revocations must outlast every step of an upgrade."""
+"""A tenant whose keys, sessions, tokens and revocations must outlast every step of an upgrade."""
 
 import contextlib
 import dataclasses
@@ -45,6 +45,7 @@ class Application:
         self.role = tenant.role(self.may_read)
         self.assumer = tenant.user({"Action": "sts:AssumeRole"})
 
+        self.users: list[Identity] = []
         self.sessions: list[Identity] = []
         self.revoked: list[Identity] = []
         self.grants: list[Grant] = []
@@ -71,11 +72,31 @@ class Application:
         response = iam.put_user_policy(UserName=name, PolicyName="Read", PolicyDocument=document)
         return Grant(name, arn, token_of(response))
 
+    def issue_at(self, node: int) -> None:
+        """Gets a session, a token and an access key from a node."""
+        self.sessions.append(self.assume(self.role, node))
+        grant = self.grant(node)
+        self.grants.append(grant)
+        iam = self.cluster.client("iam", node, keys=self.tenant.root.keys)
+        key = iam.create_access_key(UserName=grant.name)["AccessKey"]
+        self.users.append(Identity.of(key, grant.arn))
+
+    def upgrade_agent(self, program: str) -> None:
+        self.agent.process.terminate()
+        assert self.agent.process.wait(90) == 0
+        self.agent.command[0] = program
+        self.agent.start()
+
+    def upgrade_gateway(self, program: str) -> None:
+        self.gateway.process.terminate()
+        assert self.gateway.process.wait(90) == 0
+        self.gateway.stop()
+        self.gateway.launch(program)
+
     def issue(self) -> None:
-        """Gets a session and a token from every node, and revokes a key and another session."""
+        """Gets credentials and a token from every node, and revokes a key and another session."""
         for node in self.nodes:
-            self.sessions.append(self.assume(self.role, node))
-            self.grants.append(self.grant(node))
+            self.issue_at(node)
 
         user = self.tenant.user(self.may_read)
         self.tenant.iam.delete_access_key(UserName=user.name, AccessKeyId=user.key_id)
@@ -113,8 +134,8 @@ class Application:
             assert not client.check("s3:PutObject", self.object_arn, **options), grant
 
     def verify_node(self, node: int) -> None:
-        for session in self.sessions:
-            assert self.identify(session, node) == session.arn, f"on n{node}"
+        for who in self.users + self.sessions:
+            assert self.identify(who, node) == who.arn, f"on n{node}"
         for who in self.revoked:
             assert self.is_rejected(who, node), f"{who.arn} on n{node}"
         with Client(
@@ -126,9 +147,13 @@ class Application:
             self.verify_tokens(client)
 
     def verify_gateway(self) -> None:
-        for session in self.sessions:
-            response = self.gateway.request(session, "GET", self.object_path)
-            assert (response.status, response.body) == (200, b"data"), session.arn
+        wait_until(
+            lambda: self.gateway.request(self.users[-1], "GET", self.object_path).status == 200,
+            "the gateway to accept the newest key",
+        )
+        for who in self.users + self.sessions:
+            response = self.gateway.request(who, "GET", self.object_path)
+            assert (response.status, response.body) == (200, b"data"), who.arn
         for who in self.revoked:
             code = self.gateway.request(who, "GET", self.object_path).code
             assert code == ("AccessDenied" if who.token else "InvalidAccessKeyId"), who.arn
@@ -147,14 +172,14 @@ class Application:
             self.verify_tokens(client)
 
     def verify_issued(self) -> None:
-        """Uses all sessions and tokens everywhere."""
+        """Uses all credentials and tokens everywhere."""
         for node in self.nodes:
             self.verify_node(node)
         self.verify_gateway()
         self.verify_agent()
 
     def verify(self, step: str) -> None:
-        """Issues more sessions and tokens, and then uses all. Needs n1 and all other members."""
+        """Issues more credentials and tokens, and then uses all. Needs n1 and all other members."""
         print(f"verifying after this step: {step}")
         self.issue()
         self.verify_issued()
