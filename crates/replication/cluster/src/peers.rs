@@ -136,6 +136,7 @@ impl Peers {
     /// can call them, but they do not consider it alive.
     pub fn serve(&self, inbox: &Arc<dyn Inbox>) {
         *self.inbox.write() = Some(Arc::downgrade(inbox));
+        self.clock.start_measuring();
         self.send_heartbeats();
     }
 
@@ -233,7 +234,8 @@ impl Peers {
     }
 
     /// Changes the state that this node tells its peers, with its next heartbeat to each. Returns
-    /// true if it differs from before. Set a part to its default instead of removing it.
+    /// true if it differs from before. Set a part to its default instead of removing it. `change`
+    /// runs under a lock, and must not use `self`.
     pub fn announce(&self, change: impl FnOnce(&mut Announcement)) -> bool {
         let mut own = self.own.lock();
         let mut changed = Announcement::clone(&own);

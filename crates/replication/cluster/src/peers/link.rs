@@ -14,10 +14,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{
-    StreamExt as _,
-    stream::{self, BoxStream},
-};
+use futures::{Stream, StreamExt as _, stream};
 use parking_lot::Mutex;
 use prost::Message as _;
 use tidegate_net::fault_injection::{
@@ -85,14 +82,14 @@ impl Link {
     }
 
     /// Returns the packets to send, starting with `hello`.
-    pub(super) fn packets(self: &Arc<Self>, hello: Hello) -> BoxStream<'static, Packet> {
+    pub(super) fn packets(self: &Arc<Self>, hello: Hello) -> impl Stream<Item = Packet> + Send + use<> {
         let first = Packet { hello: Some(hello), ..Packet::default() };
         let rest = stream::unfold(Arc::clone(self), |link| async move {
             let packet = core::future::poll_fn(|cx| link.outbox.lock().poll_packet(cx)).await?;
             delay_bytes(&link.model, &link.ends, packet.encoded_len()).await;
             Some((packet, link))
         });
-        stream::iter([first]).chain(rest).boxed()
+        stream::iter([first]).chain(rest)
     }
 
     /// Delays, drops and duplicates gossip and heartbeats while faults are injected. Never returns.

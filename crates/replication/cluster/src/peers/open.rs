@@ -64,6 +64,9 @@ impl Peers {
         }
         let mut packets = requests.map_ok(|request| request.packet.unwrap_or_default()).boxed();
         let hello = self.read_hello(from, &mut packets).await?;
+        if self.table.lock().rows.get(&from).is_some_and(Peer::has_too_many_links) {
+            return Err(Status::resource_exhausted("the caller has too many links open"));
+        }
         let region = match self.address(from) {
             Some(address) => address.region,
             None => RegionName::new(&hello.region)

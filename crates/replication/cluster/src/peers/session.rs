@@ -34,6 +34,9 @@ use super::{
 const IDLE_TICKS_MAX: u64 = 5;
 /// The limit on a peer's calls in progress. The methods have lower limits of their own.
 const CALLS_MAX: usize = 16_384;
+/// The limit on the Raft messages among them. They cannot be canceled, so they pile up while the
+/// disk hangs, and must leave room for methods.
+const RAFT_CALLS_MAX: usize = 1_024;
 /// The limits on one channel's gossip that waits for room in the driver's queue.
 const GOSSIP_MAX: usize = 4_096;
 const GOSSIP_BYTES_MAX: usize = 16 << 20;
@@ -215,7 +218,7 @@ impl Session {
             let lane = fragment.lane();
             match lane {
                 Lane::Large => self.link.record_large(fragment.data.len()),
-                Lane::Urgent | Lane::Bulk if fragment.is_partial => {
+                Lane::Urgent | Lane::Bulk if fragment.is_partial && !fragment.data.is_empty() => {
                     let now = self.peers.now();
                     self.peers.table.lock().row(self.node, now).transferred_at = Some(now.monotonic);
                 }
@@ -314,6 +317,9 @@ impl Session {
             Request::Method(call) => Ok(inbox.method(self.node, call)),
             Request::Raft(_) if self.role() == Role::Duplicate => {
                 Err("another process with the caller's ID has a link open")
+            }
+            Request::Raft(_) if self.handlers.len() >= self.cancelable.len() + RAFT_CALLS_MAX => {
+                Err("too many Raft messages are in progress")
             }
             Request::Raft(request) => Ok(inbox.raft(self.node, request)),
         }

@@ -23,6 +23,8 @@ use super::link::{
 const ROUND_TRIPS: usize = 6;
 /// The limit on gossip messages that wait for a link to open.
 const QUEUED_MAX: usize = 256;
+/// The limit on one node's open links, each of which has buffers of its own.
+const LINKS_MAX: usize = 8;
 
 /// A peer's region and network address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,6 +140,11 @@ impl Peer {
     /// A second process with the peer's ID never displaces the first.
     pub(super) fn current(&self) -> Option<&OpenLink> {
         self.links.iter().filter(|open| open.run == self.run).max_by_key(|open| open.is_preferred)
+    }
+
+    /// Returns true if the peer may open no further link.
+    pub(super) fn has_too_many_links(&self) -> bool {
+        self.links.len() >= LINKS_MAX
     }
 
     /// Keeps a message until a link opens, unless the last attempt has failed.

@@ -13,6 +13,8 @@ pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 pub const SILENCE_MAX: Timeout = Timeout::from_secs(3);
 /// How late a digest may be before a heartbeat is sent without one.
 const DIGEST_GRACE: Duration = Duration::from_millis(250);
+/// The limit on each list in an announcement. An honest one has at most three items per Raft group.
+const LIST_ITEMS_MAX: usize = 16_384;
 
 /// The news in a peer's heartbeat.
 #[derive(Clone, Debug)]
@@ -75,7 +77,7 @@ impl Heartbeats {
             return None;
         }
         self.latest = Some((heartbeat.sent_micros, now));
-        if let Some(changes) = heartbeat.changes.take() {
+        if let Some(changes) = heartbeat.changes.take().filter(is_bounded) {
             let updated = with_changes(Announcement::clone(&self.received), changes);
             if updated != *self.received {
                 self.received = Arc::new(updated);
@@ -95,6 +97,18 @@ impl Heartbeats {
 
 fn to_micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// Returns true if no list is too long to keep. An empty item is far larger in memory than encoded.
+fn is_bounded(changes: &Announcement) -> bool {
+    let lengths = [
+        changes.reach.as_ref().map(|reach| reach.nodes.len()),
+        changes.health.as_ref().map(|health| health.available.len()),
+        changes.histories.as_ref().map(|set| set.histories.len()),
+        changes.progress.as_ref().map(|progress| progress.positions.len()),
+        changes.audit.as_ref().map(|head| head.complete.len()),
+    ];
+    lengths.into_iter().flatten().all(|length| length <= LIST_ITEMS_MAX)
 }
 
 /// Returns the parts of `new` that differ from `old`.
@@ -167,6 +181,15 @@ mod tests {
         let own = announcement(2, 1);
         assert_eq!(receive(&mut b, 1, send(&mut a, 1, &own, true)).unwrap().announcement, own);
         assert!(receive(&mut b, 2, late).is_none());
+    }
+
+    #[test]
+    fn an_announcement_with_a_huge_list_is_ignored() {
+        let (mut a, mut b) = (Heartbeats::default(), Heartbeats::default());
+        let reach = Some(Reach { nodes: vec![0; LIST_ITEMS_MAX + 1] });
+        let huge = Arc::new(Announcement { reach, ..Announcement::default() });
+        let heard = receive(&mut b, 0, send(&mut a, 0, &huge, true)).unwrap();
+        assert_eq!(*heard.announcement, Announcement::default());
     }
 
     #[test]
