@@ -3,8 +3,10 @@
 The order matters: the last two tests take n5 and n4 out of the module's cluster.
 """
 
+import contextlib
 import importlib
 import os
+import queue
 import struct
 import time
 import tomllib
@@ -22,11 +24,12 @@ from support.wait import wait_until
 pytestmark = pytest.mark.replicated
 
 
-def connect_as_n5(env):
-    """Returns the peer API's messages, and a stub that calls n1 with the certificate of n5."""
+def connect(env, node: int, target: int):
+    """Returns the peer API's messages, and a stub that calls `target` with `node`'s certificate."""
     data = env.cluster.data
-    files = [(data / file).read_bytes() for file in ("ca.pem", "n5/node.key", "n5/node.pem")]
-    address = tomllib.loads((data / "n1.toml").read_text())["listen"]["peer"]
+    names = ("ca.pem", f"n{node}/node.key", f"n{node}/node.pem")
+    files = [(data / name).read_bytes() for name in names]
+    address = tomllib.loads((data / f"n{target}.toml").read_text())["listen"]["peer"]
     options = [("grpc.ssl_target_name_override", "localhost")]
     channel = grpc.secure_channel(address, grpc.ssl_channel_credentials(*files), options)
     generate_stubs(REPOSITORY / "proto")
@@ -34,6 +37,47 @@ def connect_as_n5(env):
     return importlib.import_module(module), importlib.import_module(
         f"{module}_grpc"
     ).PeerServiceStub(channel)
+
+
+@contextlib.contextmanager
+def open_link(env, hello, target: int):
+    """Opens a link. Yields the target's hello, a function that sends a packet, and the packets."""
+    messages, stub = connect(env, hello["node"], target)
+    requests = queue.SimpleQueue()
+
+    def send(**packet):
+        requests.put(messages.LinkRequest(packet=packet))
+
+    send(hello=hello)
+    responses = stub.Link(iter(requests.get, None), timeout=90)
+    try:
+        packets = (response.packet for response in responses)
+        yield next(packets).hello, send, packets
+    finally:
+        requests.put(None)
+        responses.cancel()
+
+
+def gossip_as_n5(env, message: bytes):
+    """Sends a gossip message to n1 as n5, and returns once n1 has read it."""
+    messages, _ = connect(env, 5, 1)
+    # n1 ignores a second process with n5's ID, so the link must name the run of the first.
+    with open_link(env, {"cluster": "dev", "node": 1, "region": "eu-central-1"}, 5) as (n5, _, _):
+        hello = {"cluster": "dev", "node": 5, "region": n5.region, "run": n5.run}
+
+    def fragments(lane, **kind):
+        return [{"lane": lane, "data": messages.LinkMessage(**kind).SerializeToString()}]
+
+    with open_link(env, hello, 1) as (_, send, packets):
+        send(fragments=fragments(messages.LANE_URGENT, gossip=message))
+        heartbeat = {"sent_micros": 1, "wants_answer": True}
+        send(fragments=fragments(messages.LANE_CONTROL, heartbeat=heartbeat))
+        assert any(
+            messages.LinkMessage.FromString(fragment.data).heartbeat.echo_micros == 1
+            for packet in packets
+            for fragment in packet.fragments
+            if fragment.lane == messages.LANE_CONTROL
+        ), "n1 ignored the link"
 
 
 def forge_quarantine(env, target: bytes, account: int, until: int) -> str:
@@ -45,18 +89,8 @@ def forge_quarantine(env, target: bytes, account: int, until: int) -> str:
     key = b"\x80" + writer + struct.pack(">Q", account) + name.encode()
     record = field(1, key) + field(2, value) + field(4, 1) + field(5, 1)
     frame = field(1, b"\x01" + writer) + field(3, 1) + field(4, record)
-    messages, n1 = connect_as_n5(env)
-    hello = {
-        "cluster": "dev",
-        "node": 5,
-        "region": "ap-southeast-2",
-        "channel": 1,
-        "development": 2,
-    }
-    push = field(1, 1) + field(2, frame) + field(3, 1)
-    requests = [messages.GossipRequest(hello=hello), messages.GossipRequest(message=push)]
-    # When the stream ends, n1 has dropped or queued the frame. A real quarantine queues behind it.
-    list(n1.Gossip(iter(requests), timeout=90))
+    gossip_as_n5(env, field(1, 1) + field(2, frame) + field(3, 1))
+    # By now, n1 has dropped or queued the frame. A real quarantine queues behind it.
     env.quarantine(env.user().arn)
     return name
 
@@ -108,7 +142,7 @@ def test_compromised_replica_cannot_forge_broad_quarantines(env):
 @grpc_only
 def test_evicted_node_cannot_forge_records_of_other_nodes(env):
     """The cluster accepts records from an evicted node only if their writers signed them."""
-    messages, n1 = connect_as_n5(env)
+    messages, n1 = connect(env, 5, 1)
 
     def positions(response) -> dict:
         return {bytes(position.origin): position.sequence for position in response.positions}

@@ -9,7 +9,10 @@ mod adversary;
 mod audit_log;
 mod checks;
 mod gossip;
+mod heartbeats;
+mod link;
 mod requests;
+mod route;
 mod server;
 
 use std::{collections::BTreeMap, rc::Rc, time::Duration};
@@ -40,6 +43,8 @@ use crate::{
 
 /// Timeout for operator requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the adversary waits for a response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(700);
 /// Time allowed for the cluster to reach the expected state while under attack.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(25);
 /// Per-writer storage quota, small enough for the adversary to exhaust.

@@ -36,6 +36,8 @@ use crate::{
 
 /// The only node of the last region.
 const ISOLATED_NODE: u64 = 5;
+/// The isolated node and the voters. It keeps no link to the other read replica.
+const REDIALED: [u64; 4] = [1, 2, 3, ISOLATED_NODE];
 
 /// One-way delays between regions, in milliseconds.
 const REGION_DELAYS: [(&str, &str, i32); 3] = [
@@ -219,7 +221,7 @@ async fn round(cluster: &Cluster, hole: &BlackHole, name: &str) -> Duration {
     hole.begin();
     eventually("the nodes have given up their connections and redial", async || {
         let swallowed = hole.swallowed.lock().unwrap();
-        NODES.iter().all(|node| swallowed.get(node).is_some_and(|attempts| *attempts > 1))
+        REDIALED.iter().all(|node| swallowed.get(node).is_some_and(|attempts| *attempts > 1))
     })
     .await;
     let isolated = cluster.client(ISOLATED_NODE).await;

@@ -15,13 +15,13 @@ use tidegate_model::{
     record::User,
 };
 use tidegate_net::platform::{Platform as _, TokioPlatform};
-use tidegate_proto::peer::v1::{Channel, GossipRequest, Hello, gossip_request::Frame as Sent};
+use tidegate_proto::peer::v1::Lane;
 use tidegate_replica::{Dot, Frame, GroupId, Message, NodeId, Origin, Record, Stamp};
 use tonic::Code;
 
 use crate::{
     harness::{Cluster, any_authorize_request, authorize, create_user, eventually, status, users},
-    peer_authorization::as_node,
+    raw_link::RawLink,
 };
 
 /// The compromised node, and its targets: another read replica and a voter.
@@ -92,22 +92,15 @@ fn forged_empty_range(incarnation: u32) -> Message {
     Message::Push { frame, hops: 1 }
 }
 
-/// Sends gossip to a node as the compromised node.
-async fn send_gossip(cluster: &Cluster, to: u64, channel: Channel, messages: &[Message]) {
-    let mut peer = as_node(cluster, COMPROMISED, to).await;
-    let mut name = String::new();
-    cluster.configure(to, |s| s["cluster"].as_str().unwrap().clone_into(&mut name));
-    let hello =
-        |node| Hello { cluster: name.clone(), node, channel: channel.into(), ..Hello::default() };
+/// Sends gossip to a node as the compromised node, which must be stopped.
+async fn send_gossip(cluster: &Cluster, to: u64, lane: Lane, messages: &[Message]) {
     // The certificate prevents it from claiming another node's ID.
-    let other = GossipRequest { frame: Some(Sent::Hello(hello(2))) };
-    let error = peer.gossip(tokio_stream::iter([other])).await.unwrap_err();
+    let error = RawLink::claiming(cluster, COMPROMISED, 2, to).await.map(drop).unwrap_err();
     assert_eq!(error.code(), Code::PermissionDenied);
-    let mut frames = vec![GossipRequest { frame: Some(Sent::Hello(hello(COMPROMISED))) }];
-    let message = |m: &Message| GossipRequest { frame: Some(Sent::Message(m.encode())) };
-    frames.extend(messages.iter().map(message));
-    let mut responses = peer.gossip(tokio_stream::iter(frames)).await.unwrap().into_inner();
-    assert!(responses.message().await.unwrap().is_none(), "the node consumed the whole stream");
+    let mut link = RawLink::open(cluster, COMPROMISED, to).await;
+    for message in messages {
+        link.gossip(lane, message).await;
+    }
 }
 
 /// Forges a root user session sealed with the cluster key. `signer` is a node ID and a key seed.
@@ -177,9 +170,9 @@ async fn compromised_replica_cannot_forge_data() {
         let alarms = cluster.metric(node, ALARMS);
         let next = forged_user(account, group, published);
         let bulk = [next.clone(), forged_user(account, group, 0)];
-        send_gossip(&cluster, node, Channel::Bulk, &bulk).await;
+        send_gossip(&cluster, node, Lane::Bulk, &bulk).await;
         let urgent = [forged_quarantine(account), forged_empty_range(1), forged_empty_range(2)];
-        send_gossip(&cluster, node, Channel::Urgent, &urgent).await;
+        send_gossip(&cluster, node, Lane::Urgent, &urgent).await;
         eventually("each forgery raises an alarm", async || {
             cluster.metric(node, ALARMS) >= alarms + 5
         })
@@ -188,7 +181,7 @@ async fn compromised_replica_cannot_forge_data() {
         assert!(log.contains("n5 sent a forgery of n2.77:1"), "the log names the sender");
         // This one is reported only while the node's directory is fresh.
         eventually("a signature of a non-voter raises an alarm", async || {
-            send_gossip(&cluster, node, Channel::Bulk, &[self_signed(next.clone())]).await;
+            send_gossip(&cluster, node, Lane::Bulk, &[self_signed(next.clone())]).await;
             let log = fs::read_to_string(cluster.log(node)).unwrap();
             log.contains("signed by n5, which is not a voter of g1")
         })

@@ -181,7 +181,7 @@ fn forward_request(
         uri: format!("{address}{path}"),
         headers: headers.iter().map(header).collect(),
         body: [&[0], &length[..], &message].concat().into(),
-        source: String::new(),
+        ..ForwardedCall::default()
     };
     ForwardCallRequest { call: Some(call), ..ForwardCallRequest::default() }
 }

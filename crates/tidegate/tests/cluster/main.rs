@@ -53,6 +53,7 @@ mod partition;
 mod peer_authorization;
 mod power_cut;
 mod quarantine;
+mod raw_link;
 mod recover;
 mod resync;
 mod secrets;

@@ -15,8 +15,8 @@ use tidegate_model::{
 use tidegate_proto::{
     cluster::v1::{Node, RegisterNodeRequest, RemoveNodeRequest},
     peer::v1::{
-        ForwardRequest, RaftRequest, ReadIndexRequest, peer_service_client::PeerServiceClient,
-        raft_response::Result as RaftResult,
+        ForwardRequest, MethodCall, RaftRequest, ReadIndexRequest, call::Request,
+        peer_service_client::PeerServiceClient,
     },
 };
 use tokio_rustls::{
@@ -32,7 +32,10 @@ use tonic::{
 };
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
-use crate::harness::{Cluster, TIMEOUT, create, eventually, setup, users};
+use crate::{
+    harness::{Cluster, TIMEOUT, create, eventually, setup, users},
+    raw_link::RawLink,
+};
 
 /// Connects to the peer API of `target` with the certificate of node `number`.
 pub(crate) async fn as_node(
@@ -88,6 +91,7 @@ fn forged() -> ForwardRequest {
         generation: 0,
         envelope: envelope.encode_to_vec().into(),
         timeout_ms: 5_000,
+        ..ForwardRequest::default()
     }
 }
 
@@ -101,30 +105,37 @@ fn readmission() -> ForwardRequest {
         generation: 0,
         envelope: envelope.encode_to_vec().into(),
         timeout_ms: 5_000,
+        ..ForwardRequest::default()
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_alone_is_not_enough() {
-    let cluster = Cluster::running().await;
+    let mut cluster = Cluster::running().await;
     let home = cluster.client(1).await;
 
     // n5 is a member but not a voter.
     let mut replica = as_node(&cluster, 5, 1).await;
-    replica.read_index(ReadIndexRequest { groups: vec![1] }).await.unwrap();
+    replica.read_index(ReadIndexRequest { groups: vec![1], unreachable: Vec::new() }).await.unwrap();
     let error = replica.forward(forged()).await.unwrap_err();
     assert_eq!(error.code(), Code::PermissionDenied, "{error}");
     // A replica may relay readmissions, which are validated as commands.
     replica.forward(readmission()).await.unwrap();
-    let vote = RaftRequest { number: 1, group: 1, ..RaftRequest::default() };
-    let mut responses = replica.raft(tokio_stream::iter([vote])).await.unwrap().into_inner();
-    let response = responses.message().await.unwrap().unwrap().result.unwrap();
-    assert_eq!(
-        response,
-        RaftResult::Rejection("only a Raft group's voters may send it Raft messages".to_owned())
-    );
     // n2 is a directory voter, so it may send system commands, which are then validated.
     as_node(&cluster, 2, 1).await.forward(forged()).await.unwrap();
+    // A relayed command needs the authority of both its origin and its relay.
+    for (relay, origin, request, is_allowed) in [
+        (2, 3, forged(), true),
+        (2, 5, forged(), false),
+        (5, 2, forged(), false),
+        (2, 99, forged(), false),
+        (2, 5, readmission(), false),
+    ] {
+        let request = ForwardRequest { origin, ..request };
+        let result = as_node(&cluster, relay, 1).await.forward(request).await;
+        let expected = (!is_allowed).then_some(Code::PermissionDenied);
+        assert_eq!(result.err().map(|error| error.code()), expected, "n{relay} for n{origin}");
+    }
 
     cluster.add_node(6, "us-east-1");
     let node = Node {
@@ -133,7 +144,7 @@ async fn a_certificate_alone_is_not_enough() {
         peer_address: "127.0.0.1:1".to_owned(),
         client_address: String::new(),
     };
-    let request = ReadIndexRequest { groups: vec![1] };
+    let request = ReadIndexRequest { groups: vec![1], unreachable: Vec::new() };
     let mut outsider = as_node(&cluster, 6, 1).await;
     assert_eq!(
         outsider.read_index(request.clone()).await.unwrap_err().code(),
@@ -155,6 +166,30 @@ async fn a_certificate_alone_is_not_enough() {
             .is_err_and(|e| e.code() == Code::PermissionDenied)
     })
     .await;
+
+    cluster.kill_nine(5);
+    check_replica_link(&cluster).await;
+}
+
+/// The same rules apply on a link, and a node can open only a few links.
+async fn check_replica_link(cluster: &Cluster) {
+    let mut link = RawLink::open(cluster, 5, 1).await;
+    let vote = link.call(Request::Raft(RaftRequest { group: 1, ..RaftRequest::default() })).await;
+    assert_eq!(vote.refusal.unwrap(), "only a Raft group's voters may send it Raft messages");
+
+    let message = forged().encode_to_vec();
+    let length = u32::try_from(message.len()).unwrap().to_be_bytes();
+    let forward = MethodCall {
+        path: "/tidegate.peer.v1.PeerService/Forward".to_owned(),
+        body: [&[0], &length[..], &message].concat().into(),
+    };
+    let trailers = link.call(Request::Method(forward)).await.trailers;
+    let status = trailers.iter().find(|trailer| trailer.name == "grpc-status").unwrap();
+    assert_eq!(Code::from_bytes(&status.value), Code::PermissionDenied);
+
+    let links = join_all((0..12).map(|_| RawLink::claiming(cluster, 5, 5, 1))).await;
+    let mut errors = links.iter().filter_map(|link| link.as_ref().err());
+    assert!(errors.any(|error| error.code() == Code::ResourceExhausted));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

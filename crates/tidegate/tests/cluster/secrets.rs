@@ -76,6 +76,7 @@ fn forged_request(cluster: &Cluster) -> ForwardRequest {
         generation: 0,
         envelope: envelope.encode_to_vec().into(),
         timeout_ms: 5_000,
+        ..ForwardRequest::default()
     }
 }
 

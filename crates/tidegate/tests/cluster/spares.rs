@@ -61,7 +61,7 @@ async fn check_that_the_spare_cannot_start_a_swap(cluster: &Cluster) {
             ..Envelope::default()
         };
         let envelope = envelope.encode_to_vec().into();
-        let request = ForwardRequest { group: 0, generation: 0, envelope, timeout_ms: 5_000 };
+        let request = ForwardRequest { envelope, timeout_ms: 5_000, ..ForwardRequest::default() };
         let error = spare.forward(request).await.unwrap_err();
         assert_eq!(error.code(), Code::PermissionDenied, "{error}");
     }

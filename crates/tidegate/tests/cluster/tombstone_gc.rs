@@ -56,7 +56,7 @@ async fn collects_tombstones_after_all_nodes_have_them() {
     let live = [1, 2, 3, 4];
     let are_retained = async || live.iter().all(|node| cluster.metric(*node, TOMBSTONES) >= 20);
     eventually("the deletions are counted", are_retained).await;
-    // A round is as long as the grace period. Voters collect tombstones with their next write.
+    // A round is at least the grace period. Voters collect tombstones with their next write.
     store_counters::rounds(&cluster, &live, 3).await;
     create_user(&home, "meanwhile").await;
     store_counters::rounds(&cluster, &live, 2).await;

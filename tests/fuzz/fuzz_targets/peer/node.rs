@@ -82,9 +82,9 @@ pub async fn start(node: NodeId, rows: &BTreeMap<Bytes, Bytes>) -> Arc<Cluster> 
     cluster
 }
 
-/// Delivers a message as a gossip stream does, and waits until the node is idle.
+/// Delivers a message as a link does, and waits until the node is idle.
 pub async fn deliver(cluster: &Cluster, from: NodeId, message: Bytes) {
-    let input = peer_authz::gossip::admit(cluster, from, message).expect("the sender is a member");
+    let input = peer_authz::gossip::admit(cluster, from, message);
     if let Some(input) = input {
         cluster.gossip().send(input).await;
     }

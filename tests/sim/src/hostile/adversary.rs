@@ -2,46 +2,31 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
     sync::Arc,
-    time::Duration,
 };
 
 use bytes::Bytes;
-use futures::{
-    StreamExt as _,
-    future::{LocalBoxFuture, join_all},
-    stream,
-};
-use hyper_util::rt::TokioIo;
+use futures::future::{LocalBoxFuture, join_all};
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_authn::NodeKey;
-use tidegate_net::platform::BoxFuture;
-use tidegate_proto::peer::v1::{
-    Channel as GossipChannel, GossipRequest, Hello, ReportStoreCounterRequest,
-    gossip_request::Frame, peer_service_client::PeerServiceClient,
-};
+use tidegate_proto::peer::v1::Announcement;
 use tidegate_replica::{Clock, Message, Origin};
 use tidegate_store::NodeStore;
-use tonic::transport::{Channel, Endpoint};
-use turmoil::net::TcpStream;
 
-use super::{Baseline, server};
+use super::{
+    Baseline, RESPONSE_TIMEOUT,
+    link::PAUSE,
+    route::{LinkSender, PeerClient, Route},
+    server,
+};
 use crate::{
     BoxError,
     counts::Counts,
-    network::{EPOCH, PORTS, elapsed, host},
+    network::{EPOCH, elapsed},
     world::Impostor,
 };
-
-/// Delay between messages to one node.
-const PAUSE: Duration = Duration::from_millis(60);
-/// How long the adversary waits for a response.
-pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_millis(700);
-
-pub(super) type PeerClient = PeerServiceClient<Channel>;
 
 /// Everything the adversary knows.
 #[derive(Debug)]
@@ -55,7 +40,14 @@ pub(super) struct AdversaryState {
     pub(super) captured: Vec<Message>,
     /// Genuine full states with their proofs, to tamper with.
     pub(super) states: BTreeMap<Origin, tidegate_replica::Frame>,
-    pub(super) counters: ReportStoreCounterRequest,
+    /// The latest signed parts of the other nodes' announcements.
+    pub(super) announced: Announcement,
+    /// The latest link to each node.
+    pub(super) links: BTreeMap<u64, LinkSender>,
+    /// The nodes that have echoed a heartbeat, and so did not ignore the adversary's link.
+    pub(super) heard_by: BTreeSet<u64>,
+    /// The nonce of the latest probe that any node has sent.
+    pub(super) probe_nonce: u64,
     /// Forged replies waiting to be sent, by node.
     pub(super) queued_replies: BTreeMap<u64, Vec<Message>>,
     /// ID of the operator's quarantine.
@@ -100,15 +92,6 @@ impl AdversaryState {
 #[derive(Clone, Debug)]
 pub(crate) struct Adversary(pub(super) Arc<Mutex<AdversaryState>>);
 
-fn connect(node: u64) -> PeerClient {
-    let connector = tower::service_fn(move |_: http::Uri| {
-        Box::pin(async move { TcpStream::connect((host(node), PORTS.1)).await.map(TokioIo::new) })
-            as BoxFuture<io::Result<TokioIo<TcpStream>>>
-    });
-    let endpoint = Endpoint::from_static("http://peer").connect_timeout(RESPONSE_TIMEOUT);
-    PeerServiceClient::new(endpoint.connect_with_connector_lazy(connector))
-}
-
 impl Impostor for Adversary {
     fn run(&self) -> LocalBoxFuture<'static, ()> {
         Box::pin(self.clone().impersonate())
@@ -127,7 +110,10 @@ impl Adversary {
             clock: store.clock()?,
             captured: Vec::new(),
             states: BTreeMap::new(),
-            counters: ReportStoreCounterRequest::default(),
+            announced: Announcement::default(),
+            links: BTreeMap::new(),
+            heard_by: BTreeSet::new(),
+            probe_nonce: 1,
             queued_replies: BTreeMap::new(),
             quarantine: "unknown".to_owned(),
             sequence: 0,
@@ -144,45 +130,37 @@ impl Adversary {
     /// Returns the counts of sent messages, and the breaches: messages a node wrongly accepted.
     pub(super) fn report(&self) -> (Counts, BTreeSet<String>) {
         let state = self.0.lock();
-        (state.counts.clone(), state.breaches.clone())
+        let mut breaches = state.breaches.clone();
+        for node in state.baseline.honest() {
+            if !state.heard_by.contains(&node) {
+                breaches.insert(format!("n{node} was not tested: it ignored every hostile link"));
+            }
+        }
+        (state.counts.clone(), breaches)
     }
 
-    /// Gossips for a few seconds, or until the node closes the stream.
-    async fn gossip_to(&self, node: u64) {
-        let (me, channel) = {
-            let mut state = self.0.lock();
-            (state.baseline.compromised, state.pick(&[GossipChannel::Urgent, GossipChannel::Bulk]))
-        };
-        let hello = Hello {
-            cluster: "sim".to_owned(),
-            node: me,
-            channel: channel.into(),
-            ..Hello::default()
-        };
-        let forged = stream::repeat(self.clone()).take(80).then(move |this| async move {
-            tokio::time::sleep(PAUSE).await;
-            stream::iter(this.0.lock().gossip(node)).map(Frame::Message)
-        });
-        let frames = stream::iter([Frame::Hello(hello)]).chain(forged.flatten());
-        if let Ok(responses) =
-            connect(node).gossip(frames.map(|frame| GossipRequest { frame: Some(frame) })).await
-        {
-            let _ended = responses.into_inner().message().await;
-        }
+    /// Returns the open link to a node, if there is one.
+    pub(super) fn link_to(&self, node: u64) -> Option<LinkSender> {
+        self.0.lock().links.get(&node).filter(|link| !link.is_closed()).cloned()
     }
 
     /// Attacks all other nodes indefinitely.
     async fn impersonate(self) {
         let honest = self.0.lock().baseline.honest();
-        let gossip = honest.iter().map(async |node| {
+        let links = honest.iter().map(async |node| {
             loop {
-                let _ended = tokio::time::timeout(90 * PAUSE, self.gossip_to(*node)).await;
+                self.dial(*node).await;
                 tokio::time::sleep(PAUSE).await;
             }
         });
         let calls = honest.iter().map(async |node| {
             loop {
-                let client = connect(*node);
+                let is_direct = self.0.lock().random.random_bool(0.5);
+                let route = match self.link_to(*node) {
+                    Some(link) if !is_direct => Route::Link(link),
+                    _ => Route::direct(*node),
+                };
+                let client = PeerClient::new(route);
                 for _ in 0..8 {
                     join_all((0..3).map(|_| {
                         tokio::time::timeout(RESPONSE_TIMEOUT, self.call(*node, client.clone()))
@@ -197,6 +175,6 @@ impl Adversary {
             self.0.lock().breaches.insert(format!("the adversary's server stopped: {result:?}"));
         };
         let _never: (Vec<()>, Vec<()>, ()) =
-            futures::join!(join_all(gossip), join_all(calls), serve);
+            futures::join!(join_all(links), join_all(calls), serve);
     }
 }

@@ -1,5 +1,7 @@
 //! The adversary's gossip: forged frames, forged clocks, replays and endless pagination.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use prost::Message as _;
 use rand::{RngExt, seq::IndexedRandom};
@@ -13,8 +15,8 @@ use tidegate_model::{
     record::{ApplyVersion, User},
 };
 use tidegate_replica::{
-    Clock, Continuation, Dot, Exchange, Frame, GroupId, Message, NodeId, Origin, PeerReport,
-    Record, Stamp,
+    Clock, Continuation, Dot, Echo, Exchange, Frame, GroupId, Message, NodeId, Origin, PeerReport,
+    Probe, Record, Stamp,
 };
 
 use super::{
@@ -169,7 +171,7 @@ impl AdversaryState {
     }
 
     /// Builds the reply to a pull for the records after `after`.
-    pub(super) fn page(&mut self, origin: Origin, after: u64, nonce: u64) -> Message {
+    fn page(&mut self, origin: Origin, after: u64, nonce: u64) -> Message {
         if self.stalls {
             let frame =
                 Frame { origin, after, upto: after, records: Vec::new(), trace: None, proof: None };
@@ -189,19 +191,42 @@ impl AdversaryState {
         Message::PullReply { nonce, response_id: 1, frame, cut, next, replaces }
     }
 
-    /// Returns reports that every node has the digest's positions.
+    /// Returns a large probe, an echo of the latest probe that the adversary has seen, and reports
+    /// that every node has the digest's positions.
     fn forged_exchange(&mut self) -> Exchange {
         let report = |node| PeerReport {
             node: NodeId(node),
-            silence: core::time::Duration::ZERO,
+            is_heard: true,
             behind: Vec::new(),
             omits_local: false,
         };
+        let nonce = self.near(self.probe_nonce);
+        let probe = Probe { nonce, groups: (0..500).map(|_| GroupId(self.group())).collect() };
+        let echo = Echo {
+            nonce,
+            positions: self.forged_clock().iter().collect(),
+            queued: Duration::from_micros(self.near(1)),
+        };
         Exchange {
             wants_reply: self.random.random(),
+            probe: self.random.random_bool(0.3).then_some(probe),
+            echo: self.random.random_bool(0.5).then_some(echo),
             local_hash: Some(self.random.random()),
             is_abbreviated: self.random.random(),
+            wants_reports_after: Some(self.near(1)),
+            reports_version: Some(self.near(1)),
             reports: (1..100).map(report).collect(),
+        }
+    }
+
+    pub(super) fn forged_digest(&mut self) -> Message {
+        let exchange =
+            if self.random.random_bool(0.7) { self.forged_exchange() } else { Exchange::default() };
+        Message::Digest {
+            merged: self.forged_clock(),
+            published: self.forged_clock(),
+            digests: vec![(GroupId(self.group()), [7; 32])],
+            exchange: Box::new(exchange),
         }
     }
 
@@ -213,46 +238,57 @@ impl AdversaryState {
         (0..30).map(position).collect()
     }
 
+    /// Records a node's gossip, and prepares the reply to a pull.
+    pub(super) fn observe(&mut self, from: u64, message: Bytes) {
+        let Ok(message) = Message::decode(message) else {
+            self.breaches.insert(format!("n{from} sent malformed gossip"));
+            return;
+        };
+        match message {
+            Message::Digest { merged, exchange, .. } => {
+                self.clock.join(&merged);
+                if let Some(probe) = exchange.probe {
+                    self.probe_nonce = probe.nonce;
+                }
+            }
+            Message::Pull { origin, after, nonce, .. } => {
+                let page = self.page(origin, after, nonce);
+                self.queued_replies.entry(from).or_default().push(page);
+            }
+            Message::PullReply { frame, next: Continuation::Done, .. } if frame.after == 0 => {
+                self.states.insert(frame.origin, frame);
+            }
+            Message::Push { .. } | Message::PullReply { .. } => self.captured.push(message),
+            Message::Ack { .. } => {}
+        }
+    }
+
     /// Returns the next messages to send to a node.
     pub(super) fn gossip(&mut self, to: u64) -> Vec<Bytes> {
         let (origin, nonce) = (self.origin(), self.near(1));
         let digests = vec![(GroupId(self.group()), [7; 32])];
-        let message = match self.random.random_range(0..20) {
-            0..3 => Message::Digest {
-                merged: self.forged_clock(),
-                published: self.forged_clock(),
-                digests,
-                exchange: self.random.random_bool(0.5).then(|| Box::new(self.forged_exchange())),
-            },
-            3 => Message::Ack { published: self.forged_clock(), digests },
-            4 => Message::Pull { origin, after: self.near(0), base: self.near(0), nonce },
-            5 => self.page(origin, 0, nonce),
-            6 if self.random.random() => Message::Ping { nonce },
-            6 => Message::Pong { nonce },
-            7 => {
-                Message::Probe { nonce, groups: (0..500).map(|_| GroupId(self.group())).collect() }
+        let page_bytes = self.pick(&[0, 1, 256 << 10, u32::MAX]);
+        let message = match self.random.random_range(0..17) {
+            0..4 => self.forged_digest(),
+            4 => Message::Ack { published: self.forged_clock(), digests },
+            5 => {
+                Message::Pull { origin, after: self.near(0), base: self.near(0), nonce, page_bytes }
             }
-            8 => Message::Echo {
-                nonce,
-                positions: self.forged_clock().iter().collect(),
-                queued: core::time::Duration::from_micros(nonce),
-            },
-            9 => Message::Swim(self.noise()),
-            10 | 11 => {
-                self.captured.choose(&mut self.random).cloned().unwrap_or(Message::Ping { nonce })
-            }
-            12 => Message::Ack { published: self.clock.clone(), digests },
-            13 => Message::Pull {
+            6 => self.page(origin, 0, nonce),
+            7 | 8 => self.captured.choose(&mut self.random).cloned().unwrap_or_else(|| self.push()),
+            9 => Message::Ack { published: self.clock.clone(), digests },
+            10 => Message::Pull {
                 origin: Origin::Group { group: GroupId(self.group()), generation: 0 },
                 after: 0,
                 base: 0,
                 nonce,
+                page_bytes: u32::MAX,
             },
             _ => self.push(),
         };
         let replies = self.queued_replies.remove(&to).unwrap_or_default();
         self.counts.add("hostile pull replies", replies.len() as u64);
-        self.counts.add("hostile Gossip", 1);
+        self.counts.add("hostile gossip messages", 1);
         let mut all: Vec<Bytes> = replies.iter().chain([&message]).map(Message::encode).collect();
         if self.random.random_bool(0.05) {
             all.push(self.noise());

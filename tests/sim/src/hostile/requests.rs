@@ -21,15 +21,17 @@ use tidegate_model::{
 };
 use tidegate_proto::{
     membership::v1::{PlannedGroup, RecoveryPlan},
-    peer::v1::{self as pb, raft_response::Result as RaftAnswer},
+    peer::v1::{self as pb, call::Request},
     sts::v1::GetCallerIdentityRequest,
 };
 use tidegate_replica::GroupId;
 
 use super::{
-    FORGED,
-    adversary::{Adversary, AdversaryState, PeerClient, RESPONSE_TIMEOUT, now},
+    FORGED, RESPONSE_TIMEOUT,
+    adversary::{Adversary, AdversaryState, now},
     gossip::OPERATOR,
+    link::hello,
+    route::PeerClient,
 };
 use crate::{
     BoxError,
@@ -116,6 +118,8 @@ impl AdversaryState {
             generation: 0,
             envelope: envelope.to_bytes(),
             timeout_ms: self.near(500),
+            unreachable: self.baseline.honest(),
+            origin: self.pick(&[0, 0, node]),
         }
     }
 
@@ -202,6 +206,8 @@ impl AdversaryState {
             headers.resize(40_000, pb::Header::default());
         }
         Ok(pb::ForwardedCall {
+            timeout_ms: self.pick(&[0, 1, u64::MAX]),
+            proposal_timeout_ms: self.pick(&[0, 1, u64::MAX]),
             ingress: Some(pb::IngressInfo {
                 event_id: self.noise(),
                 time: self.near(now()),
@@ -225,7 +231,7 @@ impl Adversary {
     /// Sends one random request to a node.
     pub(super) async fn call(&self, node: u64, peer: PeerClient) {
         let verdict = match self.draw(|m| m.random.random_range(0..3)) {
-            0 => Ok(self.as_voter(peer).await),
+            0 => Ok(self.as_voter(node, peer).await),
             1 => Ok(self.as_member(peer).await),
             _ => self.as_client(node, peer).await,
         };
@@ -237,34 +243,32 @@ impl Adversary {
         }
     }
 
-    async fn as_voter(&self, mut peer: PeerClient) -> Verdict {
-        let (group, to, body) = self.draw(|m| (m.foreign_group(), m.node(), m.noise()));
+    async fn send_raft(&self, node: u64) -> Verdict {
+        // Any other refusal, such as a decoding error, means that the request passed authorization.
+        const REFUSALS: [&str; 3] = ["voters may send", "starting or stopping", "another process"];
+        let request = self.draw(|m| pb::RaftRequest {
+            group: m.foreign_group(),
+            kind: m.group(),
+            body: m.noise(),
+            recipient: m.node(),
+            generation: 0,
+        });
+        let Some(link) = self.link_to(node) else { return ("request without a link", false) };
+        let answer = link.call(Request::Raft(request)).await;
+        let is_refused = |answer: pb::Answer| {
+            answer.refusal.is_some_and(|reason| REFUSALS.iter().any(|text| reason.contains(text)))
+        };
+        ("Raft", !answer.is_none_or(is_refused))
+    }
+
+    async fn as_voter(&self, node: u64, mut peer: PeerClient) -> Verdict {
+        let (group, to) = self.draw(|m| (m.foreign_group(), m.node()));
         match self.draw(|m| m.random.random_range(0..6)) {
             0 => (
                 "TransferLeader",
                 peer.transfer_leader(pb::TransferLeaderRequest { group, to }).await.is_ok(),
             ),
-            1 => {
-                let request = pb::RaftRequest {
-                    group,
-                    kind: self.draw(AdversaryState::group),
-                    body,
-                    number: to,
-                    recipient: to,
-                    generation: 0,
-                };
-                let Ok(responses) = peer.raft(stream::iter([request])).await else {
-                    return ("Raft", false);
-                };
-                let response =
-                    responses.into_inner().message().await.ok().flatten().and_then(|a| a.result);
-                // A decoding error means that the request passed authorization.
-                let is_rejected = |a: &RaftAnswer| {
-                    matches!(a, RaftAnswer::Rejection(reason)
-                        if reason.contains("voters may send"))
-                };
-                ("Raft", response.is_some_and(|response| !is_rejected(&response)))
-            }
+            1 => self.send_raft(node).await,
             2 | 3 => {
                 let request = self.draw(AdversaryState::recovery);
                 let is_mutating = request.step() != pb::RecoveryStep::Inspect;
@@ -282,7 +286,7 @@ impl Adversary {
 
     async fn send_roster(&self, mut peer: PeerClient) -> Verdict {
         let rosters = vec![self.draw(AdversaryState::forged_roster).encode_to_vec().into()];
-        let request = pb::ExchangeRostersRequest { rosters, ..Default::default() };
+        let request = pb::ExchangeRostersRequest { known: None, rosters };
         let response = peer.exchange_rosters(request).await;
         let known = response.ok().and_then(|response| response.into_inner().known);
         ("ExchangeRosters", known.is_some_and(|known| known.index == u64::MAX))
@@ -293,10 +297,11 @@ impl Adversary {
         let (node, groups) =
             self.draw(|m| (m.pick(&[me, me, other]), vec![group; m.pick(&[0, 1, 1, 5_000])]));
         match self.draw(|m| m.random.random_range(0..10)) {
-            0 => (
-                "ReadIndex",
-                (groups.len() > 1) & peer.read_index(pb::ReadIndexRequest { groups }).await.is_ok(),
-            ),
+            0 => {
+                let is_too_long = groups.len() > 1;
+                let request = pb::ReadIndexRequest { groups, unreachable: vec![other] };
+                ("ReadIndex", peer.read_index(request).await.is_ok() && is_too_long)
+            }
             1 => {
                 let _allowed = peer.account_digests(pb::AccountDigestsRequest { group }).await;
                 ("AccountDigests", false)
@@ -307,25 +312,18 @@ impl Adversary {
             }
             2 => self.send_roster(peer).await,
             3 => {
-                let request = pb::ReportStoreCounterRequest {
-                    node,
-                    ..self.draw(AdversaryState::forged_counters)
-                };
-                let response = peer.report_store_counter(request).await;
-                ("ReportStoreCounter", response.is_ok() && node != me)
+                let response = peer.read_store_counter(pb::ReadStoreCounterRequest { run: other });
+                let newest = response.await.ok().and_then(|response| response.into_inner().newest);
+                ("ReadStoreCounter", newest.is_some_and(|counter| counter.node != me))
             }
             4 => {
-                let hello =
-                    pb::Hello { cluster: "sim".to_owned(), node: other, ..Default::default() };
-                let hello =
-                    pb::GossipRequest { frame: Some(pb::gossip_request::Frame::Hello(hello)) };
-                ("Hello", peer.gossip(stream::iter([hello])).await.is_ok() && other != me)
+                let request = pb::LinkRequest { packet: Some(hello(other)) };
+                ("Link", peer.link(stream::iter([request])).await.is_ok() && other != me)
             }
             5 => {
                 let name = self.draw(AdversaryState::noise);
                 let wanted = vec![name.clone(); groups.len()];
                 let request = pb::PullAuditLogRequest {
-                    wants_progress: true,
                     after: Some(pb::BlockRef { row: other, name }),
                     wanted,
                     since: other,
@@ -334,8 +332,9 @@ impl Adversary {
                 ("PullAuditLog", peer.pull_audit_log(request).await.is_ok() && groups.len() > 1)
             }
             6 => {
-                let _allowed = peer.read_clock(pb::ReadClockRequest {}).await;
-                ("ReadClock", false)
+                let request = pb::ProveRunRequest { node: other, challenge: node };
+                let _allowed = peer.prove_run(request).await;
+                ("ProveRun", false)
             }
             7 => {
                 let _allowed = peer.read_voter_status(pb::ReadVoterStatusRequest {}).await;

@@ -1,4 +1,4 @@
-//! The adversary's peer API server, which records gossip and returns false responses.
+//! The adversary's peer API server, which accepts links and returns false responses.
 
 use std::{
     io,
@@ -6,96 +6,44 @@ use std::{
     task::{Context, Poll},
 };
 
-use futures::{Stream, stream};
-use rand::RngExt;
+use futures::{Stream, StreamExt as _, stream};
 use tidegate_proto::peer::v1::{
     self as pb,
-    gossip_request::Frame,
     peer_service_server::{PeerService, PeerServiceServer},
 };
-use tidegate_replica::{Continuation, GroupId, Message};
+use tidegate_replica::GroupId;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::{
     Request, Response, Status, Streaming,
-    metadata::MetadataValue,
     transport::{Server, server::Connected},
 };
 use turmoil::net::{TcpListener, TcpStream};
 
-use super::{
-    adversary::{Adversary, AdversaryState, now},
-    gossip::OPERATOR,
-};
+use super::{adversary::Adversary, gossip::OPERATOR, link::hello, route::LinkSender};
 use crate::{BoxError, network::PORTS};
 
 type RpcResult<T> = Result<Response<T>, Status>;
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-impl AdversaryState {
-    fn observe(&mut self, from: u64, message: Message) {
-        match message {
-            Message::Digest { merged, .. } => self.clock.join(&merged),
-            Message::Pull { origin, after, nonce, .. } => {
-                let page = self.page(origin, after, nonce);
-                self.queued_replies.entry(from).or_default().push(page);
-            }
-            Message::PullReply { frame, next: Continuation::Done, .. } if frame.after == 0 => {
-                self.states.insert(frame.origin, frame);
-            }
-            Message::Push { .. } | Message::PullReply { .. } | Message::Swim(_) => {
-                self.captured.push(message);
-            }
-            _ => {}
-        }
-    }
-
-    /// Returns another node's latest store counter and log histories, replayed or altered.
-    pub(super) fn forged_counters(&mut self) -> pb::ReportStoreCounterRequest {
-        let mut counters = self.counters.clone();
-        if let Some(counter) = counters.counter.as_mut().filter(|_| self.random.random()) {
-            (counter.count, counter.run, counter.time) = (u64::MAX, self.near(1), self.near(now()));
-        }
-        for history in &mut counters.histories {
-            history.group = self.pick(&[history.group, 0, 1]);
-        }
-        counters
-    }
-}
-
 /// Implementing the full trait means that a new peer RPC does not compile until the adversary
 /// handles it.
 #[tonic::async_trait]
 impl PeerService for Adversary {
-    type GossipStream = ResponseStream<pb::GossipResponse>;
-    type RaftStream = ResponseStream<pb::RaftResponse>;
+    type LinkStream = ResponseStream<pb::LinkResponse>;
 
-    async fn gossip(
+    async fn link(
         &self,
-        request: Request<Streaming<pb::GossipRequest>>,
-    ) -> RpcResult<Self::GossipStream> {
-        let (this, mut frames, mut from) = (self.clone(), request.into_inner(), 0);
-        Ok(Response::new(Box::pin(stream::once(async move {
-            while let Some(frame) = frames.message().await?.and_then(|request| request.frame) {
-                let mut state = this.0.lock();
-                match frame {
-                    Frame::Hello(hello) => from = hello.node,
-                    Frame::Message(_) if state.random.random_bool(0.003) => break,
-                    Frame::Message(bytes) => {
-                        state.observe(
-                            from,
-                            Message::decode(bytes).map_err(|e| Status::internal(e.to_string()))?,
-                        );
-                    }
-                }
-            }
-            let mut forged = Status::permission_denied("this node was evicted");
-            forged.metadata_mut().insert("x-tidegate-evicted", MetadataValue::from_static("1"));
-            Err(forged)
-        }))))
-    }
-
-    async fn raft(&self, _: Request<Streaming<pb::RaftRequest>>) -> RpcResult<Self::RaftStream> {
-        Ok(Response::new(Box::pin(stream::pending())))
+        request: Request<Streaming<pb::LinkRequest>>,
+    ) -> RpcResult<Self::LinkStream> {
+        let mut requests = request.into_inner();
+        let theirs = requests.message().await?.and_then(|request| request.packet?.hello);
+        let node = theirs.ok_or_else(|| Status::invalid_argument("no hello"))?.node;
+        let (sender, responses) = LinkSender::new();
+        sender.send_packet(hello(self.0.lock().baseline.compromised));
+        let packets = requests.map(|request| request.ok()?.packet);
+        tokio::spawn(self.clone().run_link(node, sender, packets));
+        let responses = responses.map(|packet| Ok(pb::LinkResponse { packet: Some(packet) }));
+        Ok(Response::new(responses.boxed()))
     }
 
     async fn rejoin(&self, _: Request<pb::RejoinRequest>) -> RpcResult<pb::RejoinResponse> {
@@ -110,20 +58,26 @@ impl PeerService for Adversary {
         }))
     }
 
-    async fn report_store_counter(
+    async fn read_store_counter(
         &self,
-        request: Request<pb::ReportStoreCounterRequest>,
-    ) -> RpcResult<pb::ReportStoreCounterResponse> {
+        _: Request<pb::ReadStoreCounterRequest>,
+    ) -> RpcResult<pb::ReadStoreCounterResponse> {
         let mut state = self.0.lock();
-        state.counts.add("hostile responses to ReportStoreCounter", 1);
-        if request.get_ref().counter.is_some() {
-            state.counters = request.into_inner();
-        }
-        let forged = state.forged_counters();
-        Ok(Response::new(pb::ReportStoreCounterResponse {
-            newest: forged.counter,
-            histories: forged.histories,
+        state.counts.add("hostile responses to ReadStoreCounter", 1);
+        Ok(Response::new(pb::ReadStoreCounterResponse {
+            newest: state.forged_counter(),
+            histories: state.forged_histories(),
+            has_other_run: true,
         }))
+    }
+
+    async fn prove_run(&self, _: Request<pb::ProveRunRequest>) -> RpcResult<pb::ProveRunResponse> {
+        let mut state = self.0.lock();
+        state.counts.add("hostile responses to ProveRun", 1);
+        // The signature is a node's own, but it covers something else.
+        let pb::SignedStoreCounter { run, key, signature, .. } =
+            state.forged_counter().unwrap_or_default();
+        Ok(Response::new(pb::ProveRunResponse { run: state.near(run), key, signature }))
     }
 
     async fn pull_audit_log(
@@ -156,18 +110,11 @@ impl PeerService for Adversary {
     ) -> RpcResult<pb::ReadIndexResponse> {
         let positions =
             (0..4).map(|group| pb::GroupPosition { group, index: u64::MAX, generation: 0 });
-        Ok(Response::new(pb::ReadIndexResponse { positions: positions.collect() }))
+        Ok(Response::new(pb::ReadIndexResponse { positions: positions.collect(), relayed_to: 0 }))
     }
 
     async fn forward(&self, _: Request<pb::ForwardRequest>) -> RpcResult<pb::ForwardResponse> {
         Ok(Response::new(pb::ForwardResponse::default()))
-    }
-
-    async fn read_clock(
-        &self,
-        _: Request<pb::ReadClockRequest>,
-    ) -> RpcResult<pb::ReadClockResponse> {
-        Ok(Response::new(pb::ReadClockResponse { time: u64::MAX }))
     }
 
     async fn read_voter_status(
@@ -175,8 +122,7 @@ impl PeerService for Adversary {
         _: Request<pb::ReadVoterStatusRequest>,
     ) -> RpcResult<pb::ReadVoterStatusResponse> {
         Ok(Response::new(pb::ReadVoterStatusResponse {
-            available: vec![0, 1, 2, u32::MAX],
-            writable: Some(true),
+            health: Some(self.0.lock().forged_health()),
             ..Default::default()
         }))
     }

@@ -20,6 +20,7 @@ use tidegate_store::{Engine as _, SledEngine, SledOptions, Tree};
 use super::*;
 use crate::{
     harness::{NODES, create_user, tidegate},
+    peer_authorization::as_node,
     quarantine::{
         assume, rejection_reason, set_partitioned, user_with_key, wait_until_accepted, with_role,
     },
@@ -81,6 +82,7 @@ async fn cannot_evict_nodes(cluster: &Cluster) {
         generation: 0,
         envelope: envelope.to_bytes(),
         timeout_ms: 1_000,
+        ..ForwardRequest::default()
     };
     assert!(as_node(cluster, COMPROMISED, 1).await.forward(request).await.is_err());
 }
@@ -110,7 +112,7 @@ async fn cannot_block_session_revocation(cluster: &Cluster, ada: &Credentials) {
     send_gossip(
         cluster,
         1,
-        Channel::Urgent,
+        Lane::Urgent,
         &[write(
             COMPROMISED,
             1,
@@ -132,7 +134,7 @@ async fn cannot_forge_quarantine_issuer(cluster: &Cluster, ada: &Credentials) {
         quarantine(COMPROMISED, 2, &ada.access_key_id, "arn:aws:iam::000000000009:root"),
         quarantine(COMPROMISED, 3, &cluster.profile.access_key_id, ROOT),
     ];
-    send_gossip(cluster, 1, Channel::Urgent, &forged).await;
+    send_gossip(cluster, 1, Lane::Urgent, &forged).await;
     store_counters::rounds(cluster, &[1, 2, 3], 2).await;
     assert_eq!(rejection_reason(cluster, 1, ada).await, "");
     create_user(&cluster.client(1).await, "still-the-operator").await;
@@ -140,7 +142,7 @@ async fn cannot_forge_quarantine_issuer(cluster: &Cluster, ada: &Credentials) {
 
 async fn cannot_bloat_version_vector(cluster: &mut Cluster) {
     let many: Vec<_> = (100..400).map(|n| quarantine(COMPROMISED, n, "AKIA", ROOT)).collect();
-    send_gossip(cluster, 3, Channel::Urgent, &many).await;
+    send_gossip(cluster, 3, Lane::Urgent, &many).await;
     store_counters::persisted(cluster, &[1, 2, 3]).await;
     cluster.kill_nine(3);
     let any = std::ops::Bound::Unbounded;
