@@ -41,7 +41,7 @@ static HISTORY: LazyLock<History> = LazyLock::new(|| node::block_on(History::new
 
 #[derive(Arbitrary, Debug)]
 struct Input {
-    has_hubs: bool,
+    is_hub: bool,
     steps: Vec<Step>,
 }
 
@@ -125,9 +125,9 @@ struct Victim {
 }
 
 impl Victim {
-    async fn start(has_hubs: bool) -> Self {
+    async fn start(is_hub: bool) -> Self {
         let cluster = node::start(VICTIM, &HISTORY.rows).await;
-        cluster.gossip().send(GossipInput::Members(history::members(has_hubs))).await;
+        cluster.gossip().send(GossipInput::Members(history::members(is_hub))).await;
         Self { cluster, positions: Clock::default() }
     }
 
@@ -244,7 +244,7 @@ fuzz_target!(
     },
     |input: Input| {
         node::block_on(async {
-            let mut victim = Victim::start(input.has_hubs).await;
+            let mut victim = Victim::start(input.is_hub).await;
             for step in input.steps.iter().take(STEPS_MAX) {
                 victim.run(step).await;
             }

@@ -5,16 +5,26 @@
 //! it omits keys that were overwritten later. Nothing is published, and the clock does not advance,
 //! before the last page. On a timeout, the missing page is requested again. Switching sources
 //! restarts the pull, because the new source may not have the omitted writes.
+//!
+//! A pull times out only if its source stops sending. A page may wait behind other messages, so
+//! their arrival counts as progress too.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::{Continuation, Frame, NodeId, Origin, Record, message::PAGES_PER_RESPONSE};
+use crate::{
+    Continuation, Frame, NodeId, Origin, Record,
+    message::{PAGE_BYTES, PAGE_BYTES_MIN, PAGES_PER_RESPONSE},
+};
 
-/// The time after which a request is retried: more than two round trips on Earth.
+/// The time without progress after which a request is retried: over two round trips on Earth.
 pub(crate) const PULL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest wait for a page of a group, however much else arrives: the request may be lost.
+const GROUP_WAIT_MAX: Duration = Duration::from_secs(30);
+/// The same for a node-local log, whose pages do not wait behind those of groups.
+const LOCAL_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Retries per source before the pull restarts with another.
 pub(crate) const RETRIES: u32 = 2;
 /// The retry count doubles with each restart up to this limit, so that a slow link eventually
@@ -94,7 +104,10 @@ struct Pull {
     /// The response whose pages are accepted. A duplicated request gets two responses, from
     /// different states.
     response_id: Option<u64>,
+    /// When the last request was sent, or the last page arrived.
     last_activity: Duration,
+    /// When a page, or something that the next one may wait behind, last arrived.
+    advanced_at: Option<Duration>,
     /// The maximum number of consecutive retries.
     retries: u32,
     /// The number of consecutive retries so far.
@@ -122,6 +135,12 @@ struct Pull {
 }
 
 impl Pull {
+    fn deadline(&self, origin: Origin) -> Duration {
+        let wait_max = if origin.group().is_some() { GROUP_WAIT_MAX } else { LOCAL_WAIT_MAX };
+        let progress = self.last_activity.max(self.advanced_at.unwrap_or_default());
+        (progress + PULL_TIMEOUT).min(self.last_activity + wait_max)
+    }
+
     fn next_request(&mut self, origin: Origin, nonce: u64) -> PullRequest {
         self.nonce = nonce;
         self.response_id = None;
@@ -166,12 +185,14 @@ impl Pull {
 pub(crate) struct Pulls {
     active: BTreeMap<Origin, Pull>,
     nonce: u64,
+    /// The page size, which the pulls from one source divide among them.
+    page_bytes: usize,
 }
 
 impl Pulls {
     /// Nonces start at `nonce`, which must be far from any that an earlier run of this node used.
     pub(crate) fn new(nonce: u64) -> Self {
-        Self { active: BTreeMap::new(), nonce }
+        Self { active: BTreeMap::new(), nonce, page_bytes: PAGE_BYTES }
     }
 
     /// Starts pulling the writes of `origin` after `after`, unless it is already being pulled or
@@ -218,6 +239,7 @@ impl Pulls {
             nonce: 0,
             response_id: None,
             last_activity: now,
+            advanced_at: None,
             retries,
             retried: 0,
             next: after,
@@ -241,6 +263,7 @@ impl Pulls {
     pub(crate) fn receive_page(&mut self, now: Duration, from: NodeId, page: Page) -> PullStep {
         let staged_bytes: usize = self.active.values().map(|p| p.bytes).sum();
         let origin = page.frame.origin;
+        self.record_page(now, from, origin);
         self.nonce += 1;
         let is_expected = |p: &&mut Pull| {
             p.from == from
@@ -266,6 +289,9 @@ impl Pulls {
         }
         (pull.last_activity, pull.retried) = (now, 0);
         pull.response_id = Some(page.response_id);
+        if page.next != Continuation::Follows {
+            self.page_bytes = PAGE_BYTES.min(2 * self.page_bytes);
+        }
         pull.early.insert(page.frame.after, page);
         if pull.early.len() > EARLY_MAX {
             pull.early.pop_last();
@@ -296,9 +322,50 @@ impl Pulls {
         step
     }
 
+    /// Counts a page as progress of every pull that shares its source and its channel.
+    fn record_page(&mut self, now: Duration, from: NodeId, origin: Origin) {
+        for (other, pull) in &mut self.active {
+            if pull.from == from && other.group().is_some() == origin.group().is_some() {
+                pull.advanced_at = Some(now);
+            }
+        }
+    }
+
+    /// Counts a part of a message as progress of every pull from its sender.
+    pub(crate) fn record_transfers(&mut self, transferred_at: impl Fn(NodeId) -> Option<Duration>) {
+        for pull in self.active.values_mut() {
+            let at = transferred_at(pull.from).filter(|at| *at > pull.last_activity);
+            pull.advanced_at = pull.advanced_at.max(at);
+        }
+    }
+
+    /// Returns the origin and the source of each pull that has advanced, and when it last did.
+    pub(crate) fn advancing(&self) -> impl Iterator<Item = (Origin, NodeId, Duration)> {
+        self.active
+            .iter()
+            .filter_map(|(origin, pull)| Some((*origin, pull.from, pull.advanced_at?)))
+    }
+
+    /// Returns the page size to request from `source`. Many pulls together then ask for little
+    /// more than one, which keeps the source's queue from overflowing.
+    pub(crate) fn page_bytes(&self, source: NodeId) -> usize {
+        let count = self.active.values().filter(|pull| pull.from == source).count();
+        PAGE_BYTES_MIN.max(self.page_bytes / count.max(1))
+    }
+
+    /// Halves the page size. Each complete response doubles it again.
+    pub(crate) fn shrink_pages(&mut self) {
+        self.page_bytes = PAGE_BYTES_MIN.max(self.page_bytes / 2);
+    }
+
+    /// Returns true if the pull of `origin` has received records.
+    pub(crate) fn has_pages(&self, origin: Origin) -> bool {
+        self.active.get(&origin).is_some_and(|pull| pull.spilled || !pull.staged.is_empty())
+    }
+
     /// Returns the pulls that have timed out.
     pub(crate) fn timed_out(&self, now: Duration) -> Vec<PullTimeout> {
-        let timed_out = self.active.iter().filter(|(_, p)| now >= p.last_activity + PULL_TIMEOUT);
+        let timed_out = self.active.iter().filter(|(origin, p)| now >= p.deadline(**origin));
         let to_timeout = |(origin, pull): (&Origin, &Pull)| PullTimeout {
             origin: *origin,
             source: pull.from,

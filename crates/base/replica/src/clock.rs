@@ -71,6 +71,17 @@ impl Clock {
         self.0.iter().copied()
     }
 
+    /// Returns the positions of Raft groups, which sort before the node-local ones.
+    pub(crate) fn group_positions(&self) -> &[(Origin, u64)] {
+        let end = self.0.partition_point(|(origin, _)| origin.group().is_some());
+        self.0.get(..end).unwrap_or_default()
+    }
+
+    /// Returns a copy without the node-local positions.
+    pub(crate) fn of_groups(&self) -> Self {
+        Self(self.group_positions().to_vec())
+    }
+
     /// Returns true if the clock has no positions.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

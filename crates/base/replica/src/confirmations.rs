@@ -12,6 +12,9 @@ use crate::{GroupId, NodeId};
 
 /// The longest interval between rounds. Well below the time after which a probe is considered lost.
 const INTERVAL_MAX: Duration = Duration::from_millis(250);
+/// The longest interval after a round that confirmed nothing. Rounds cost a follower little, and
+/// its refusal sends a node on to the next voter.
+const FOLLOWER_INTERVAL_MAX: Duration = Duration::from_millis(40);
 /// Maximum unfinished rounds. The oldest are dropped first.
 const ROUNDS_MAX: usize = 64;
 
@@ -40,6 +43,8 @@ pub(crate) struct Confirmations {
     last_started_at: Option<Duration>,
     /// The nodes in the last round that have not probed again.
     expected: BTreeSet<NodeId>,
+    /// True if the last finished round confirmed no group.
+    is_follower: bool,
 }
 
 impl Confirmations {
@@ -57,7 +62,8 @@ impl Confirmations {
     /// Returns the start of the next round, if a probe is queued. The round waits briefly for the
     /// previous round's nodes. A node that just missed it would have twice the staleness bound.
     pub(crate) fn due_at(&self, probe_interval: Duration) -> Option<Duration> {
-        let interval = probe_interval.min(INTERVAL_MAX);
+        let interval_max = if self.is_follower { FOLLOWER_INTERVAL_MAX } else { INTERVAL_MAX };
+        let interval = probe_interval.min(interval_max);
         let wait = if self.expected.is_empty() { interval } else { interval + interval / 4 };
         let due = self.last_started_at.map_or(Duration::ZERO, |last| last + wait);
         (!self.queued.is_empty()).then_some(due)
@@ -78,7 +84,8 @@ impl Confirmations {
     }
 
     /// Removes and returns a round, unless it was finished or dropped.
-    pub(crate) fn finish(&mut self, id: u64) -> Option<Round> {
+    pub(crate) fn finish(&mut self, id: u64, has_positions: bool) -> Option<Round> {
+        self.is_follower = !has_positions;
         self.in_flight.remove(&id)
     }
 }
@@ -108,9 +115,9 @@ mod tests {
         assert!(confirmations.is_due(at(0), INTERVAL));
         assert_eq!(confirmations.start(at(0), 7), [0, 1, 2].map(GroupId));
         probe(&mut confirmations, 3, 1, 1);
-        let answered: Vec<_> = confirmations.finish(7).unwrap().probes.into_keys().collect();
+        let answered: Vec<_> = confirmations.finish(7, true).unwrap().probes.into_keys().collect();
         assert_eq!(answered, [NodeId(1), NodeId(2)]);
-        assert!(confirmations.finish(7).is_none());
+        assert!(confirmations.finish(7, true).is_none());
     }
 
     #[test]

@@ -39,11 +39,9 @@ fn golden_messages_round_trip() {
             next: 2,
             replaces: true,
             nonce: 4,
-            groups: vec![3, 0],
-            packet: "packet".into(),
             base: 5,
             response_id: 6,
-            queued_micros: 7,
+            page_bytes: 7,
             exchange: None,
         };
         let message = Message::decode(message.encode_to_vec().into()).ok()?;
@@ -60,6 +58,8 @@ fn golden_messages_round_trip() {
         Format::message::<wire::Record>(),
         Format::message::<wire::Frame>(),
         Format::message::<wire::PeerReport>(),
+        Format::message::<wire::Probe>(),
+        Format::message::<wire::Echo>(),
         Format::message::<wire::Exchange>(),
         Format::message::<wire::Message>(),
     ];

@@ -104,17 +104,14 @@ mod message;
 mod machine;
 
 mod catch_up;
-mod push;
 mod reorder_buffer;
 
 mod confirmations;
 mod coverage;
 mod digest;
 mod exchange;
-mod liveness;
 mod period;
 mod propagation;
-mod round_trips;
 mod scheduler;
 mod set_hash;
 mod sha256;
@@ -123,7 +120,7 @@ mod staleness;
 pub use clock::{Clock, INCARNATIONS_MAX};
 pub use coverage::{Coverage, CoverageScope};
 pub use digest::StateDigest;
-pub use exchange::{Exchange, LocalHash, PeerReport};
+pub use exchange::{Echo, Exchange, LocalHash, PeerReport, Probe};
 pub use id::{Dot, GroupId, NodeId, Origin, RaftId, RegionName, RegionNameError};
 pub use machine::{
     Alarm, CaughtUp, Channel, ConfirmId, MergeBatch, MergeId, Output, PullResponse, Replacement,

@@ -2,21 +2,23 @@
 
 mod acks;
 mod config;
+mod digests;
 mod generations;
-mod hubs;
 mod incarnations;
 mod merging;
 mod output;
 mod pull;
 mod queries;
+mod reports;
 mod rewind;
 mod timers;
 mod trust;
+mod visits;
 
 use core::{fmt, time::Duration};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -29,23 +31,24 @@ pub use output::{
 
 use crate::{
     Clock, Dot, Frame, GroupId, LocalHash, Member, Members, Message, NodeId, Origin, Record,
-    Records, RegionName,
+    Records,
     catch_up::{Page, PullRequest, Pulls},
-    confirmations::{Confirmations, QueuedProbe},
-    liveness::Liveness,
+    confirmations::Confirmations,
     propagation::Propagation,
-    push,
     reorder_buffer::ReorderBuffer,
-    round_trips::RoundTrips,
     staleness::Staleness,
 };
 
-/// The limit on outstanding pings and unpersisted merges. Beyond it, the oldest ping is dropped,
-/// and the oldest merge is coalesced with the next.
+/// The limit on unpersisted merges. Beyond it, the oldest is coalesced with the next.
 const IN_FLIGHT_MAX: usize = 4_096;
 
 /// The maximum size of a pushed frame. Larger ones are announced with a digest and pulled in pages.
 const PUSH_BYTES_MAX: usize = 1 << 20;
+
+/// A peer is *heard* for this many anti-entropy intervals after its last message.
+const SILENT_ROUNDS: u32 = 3;
+/// The shortest time for which a peer is heard.
+const SILENCE_MIN: Duration = Duration::from_secs(3);
 
 /// This node's view of a peer.
 #[derive(Debug, Default)]
@@ -56,25 +59,19 @@ struct PeerState {
     published: Clock,
     /// Positions of the peer's own origins that this node lacked, and when that was seen.
     offered: Option<Box<(Duration, Clock)>>,
-    round_trips: RoundTrips,
-    last_seen: Option<Duration>,
+    /// When the peer's last message arrived. It only serves to choose whom to ask.
+    heard_at: Option<Duration>,
     /// The position of each group at its last digest mismatch.
     last_mismatch: BTreeMap<GroupId, (Origin, u64)>,
     /// The hash of the node-local positions in the peer's last digest.
     local_hash: Option<LocalHash>,
-    /// When this node last responded to a digest of the peer.
+    /// The hash of the node-local positions that were last restored from an abbreviated digest.
+    expanded_hash: Option<LocalHash>,
+    /// When the peer last asked for a digest.
+    requested_at: Option<Duration>,
+    /// When this node last responded to the peer without an echo.
     replied_at: Option<Duration>,
-}
-
-/// The next deadline of each periodic task.
-#[derive(Debug, Default)]
-struct Timers {
-    /// The time of the first tick. Intervals count from it, so their messages share packets.
-    start: Option<Duration>,
-    digest: Duration,
-    antientropy: Duration,
-    probe: Duration,
-    ping: Duration,
+    pending_reply: Option<digests::PendingReply>,
 }
 
 impl PeerState {
@@ -89,10 +86,15 @@ impl PeerState {
         self.ahead.retain_ahead_of(&self.published);
     }
 
-    fn record_published(&mut self, published: &Clock) {
+    /// Returns true if a position has advanced.
+    fn record_published(&mut self, published: &Clock) -> bool {
+        if self.published.covers_clock(published) {
+            return false;
+        }
         self.published.join(published);
         self.published.trim();
         self.ahead.retain_ahead_of(&self.published);
+        true
     }
 }
 
@@ -113,8 +115,8 @@ impl fmt::Debug for Validator {
 ///
 /// A single task owns the machine. It calls [`receive`](Self::receive),
 /// [`committed`](Self::committed) and [`confirmed`](Self::confirmed) as events occur, and
-/// [`tick`](Self::tick) at least every 20 ms, always with the same monotonic clock. After each call
-/// it drains [`poll`](Self::poll) and handles each output:
+/// [`tick`](Self::tick) at [`next_tick`](Self::next_tick), always with the same monotonic clock.
+/// After each call it drains [`poll`](Self::poll) and handles each output:
 ///
 /// - `Send`: send the message on the given channel. It may be lost, delayed, duplicated or
 ///   reordered.
@@ -178,22 +180,19 @@ pub struct Replica {
     published: Clock,
     digests: BTreeMap<GroupId, [u8; 32]>,
     peers: BTreeMap<NodeId, PeerState>,
-    /// Recent round trips to any node of each region.
-    region_round_trips: BTreeMap<RegionName, RoundTrips>,
-    hubs: hubs::HubState,
+    /// The hash of the node-local positions. It must be reset whenever one of them changes.
+    local_hash: OnceLock<Option<LocalHash>>,
+    reports: reports::Reports,
+    visits: visits::Visits,
+    takeovers: BTreeMap<Origin, trust::Takeover>,
     pulls: Pulls,
     reorder_buffer: ReorderBuffer,
-    liveness: Liveness,
     propagation: Propagation,
     staleness: Staleness,
-    pings: BTreeMap<u64, (NodeId, Duration)>,
     confirmations: Confirmations,
     rng: StdRng,
     last_id: u64,
-    timers: Timers,
-    digest_cursor: usize,
-    ping_cursor: usize,
-    non_hub_ping_cursor: usize,
+    timers: timers::Timers,
     counters: ReplicaCounters,
     outputs: VecDeque<Output>,
 }
@@ -226,21 +225,18 @@ impl Replica {
             published: clock,
             digests: BTreeMap::new(),
             peers: BTreeMap::new(),
-            region_round_trips: BTreeMap::new(),
-            hubs: hubs::HubState::new(u16::try_from(number % 65_536).unwrap_or_default()),
+            local_hash: OnceLock::new(),
+            reports: reports::Reports::default(),
+            takeovers: BTreeMap::new(),
+            visits: visits::Visits::new(u16::try_from(number % 65_536).unwrap_or_default()),
             pulls: Pulls::new(number),
             reorder_buffer: ReorderBuffer::default(),
-            liveness: Liveness::new(config.me, rng.random()),
             propagation: Propagation::default(),
             staleness: Staleness::default(),
-            pings: BTreeMap::new(),
             confirmations: Confirmations::default(),
             last_id: number,
             rng,
-            timers: Timers::default(),
-            digest_cursor: 0,
-            ping_cursor: 0,
-            non_hub_ping_cursor: 0,
+            timers: timers::Timers::default(),
             counters: ReplicaCounters::default(),
             outputs: VecDeque::new(),
             config,
@@ -259,9 +255,12 @@ impl Replica {
     /// dominates memory use in a large cluster.
     pub fn share_members(&mut self, members: Arc<Members>) {
         self.peers.retain(|node, _| members.contains(*node));
-        self.liveness.set_members(Arc::clone(&members));
+        if members.hubs() != self.members.hubs() || members.voters() != self.members.voters() {
+            self.timers.probe = Duration::ZERO;
+            self.timers.round = None;
+        }
         self.members = members;
-        self.retain_trusted_reports();
+        self.reset_reports();
     }
 
     /// Sets the Raft groups in which this node votes, and abandons any pulls of them.
@@ -306,6 +305,7 @@ impl Replica {
 
     /// Reports a durable frame from a Raft group in which this node votes. If `push` is set, this
     /// node is the leader: it sends the frame out and measures propagation from `started_at`.
+    #[expect(clippy::needless_pass_by_value, reason = "inputs are passed by value")]
     pub fn committed(&mut self, started_at: Duration, frame: Frame, push: bool) {
         let dot = Dot { origin: frame.origin, sequence: frame.upto };
         self.merged.advance(dot.origin, dot.sequence);
@@ -319,23 +319,23 @@ impl Replica {
                 self.propagation.record_commit(started_at, change);
             }
         }
-        let targets = if self.members.has_hubs() {
-            push::direct_targets(dot, self.members.by_node())
-        } else {
-            let alive = |node| self.liveness.is_alive(node);
-            push::home_targets(dot, &self.config.region, self.members.by_node(), alive)
-        };
-        if frame.size() > PUSH_BYTES_MAX {
-            for (to, _) in targets {
-                self.send_digest(to, false);
+        // Voters get the change from the Raft log.
+        let votes = |node| dot.origin.group().is_some_and(|g| self.members.votes_in(node, g));
+        let targets = self.peer_ids().into_iter().filter(|node| !votes(*node)).collect();
+        self.push(&frame, targets, None);
+    }
+
+    /// Sends a new frame to `targets`, or announces it if it is large. `relay` passes it on.
+    fn push(&mut self, frame: &Frame, targets: BTreeSet<NodeId>, relay: Option<NodeId>) {
+        let fits_in_push = frame.size() <= PUSH_BYTES_MAX;
+        for to in targets {
+            if fits_in_push {
+                let push =
+                    Message::Push { frame: frame.clone(), hops: u32::from(Some(to) != relay) };
+                self.send(to, pull::channel_for(frame.origin), push);
+            } else {
+                self.send_digest(to);
             }
-            return;
-        }
-        let to_relay = Message::Push { frame: frame.clone(), hops: 0 };
-        let to_last = Message::Push { frame, hops: 1 };
-        for (to, hops) in targets {
-            let push = if hops == 0 { &to_relay } else { &to_last };
-            self.send(to, Channel::Bulk, push.clone());
         }
     }
 
@@ -352,16 +352,10 @@ impl Replica {
         self.durable.advance(dot.origin, dot.sequence);
         self.track(dot.origin);
         self.propagation.record_commit(started_at, dot);
-        let fits_in_push = frame.size() <= PUSH_BYTES_MAX;
-        let relay = if self.is_hub() { None } else { self.live_directory_voters().pop() };
-        for to in self.linked_ids() {
-            if fits_in_push {
-                let hops = u32::from(Some(to) != relay);
-                self.send(to, Channel::Urgent, Message::Push { frame: frame.clone(), hops });
-            } else {
-                self.send_digest(to, false);
-            }
-        }
+        self.local_hash.take();
+        let relay = if self.is_hub() { None } else { self.choose_relay(started_at, dot) };
+        let targets = self.linked_ids().into_iter().chain(self.visits.nodes()).collect();
+        self.push(frame, targets, relay);
     }
 
     /// Handles a peer's message. The transport must have authenticated `from`.
@@ -373,24 +367,21 @@ impl Replica {
         records: &dyn Records,
     ) {
         if self.members.contains(from) {
-            self.peers.entry(from).or_default().last_seen = Some(now);
+            self.peers.entry(from).or_default().heard_at = Some(now);
+            self.record_response(from);
         } else if !self.members.is_empty() {
             self.counters.from_non_members += 1;
             return;
         }
         match message {
             Message::Push { frame, hops } => self.handle_push(now, from, frame, hops, records),
-            Message::Digest { mut merged, mut published, digests, exchange } => {
-                if let Some(exchange) = &exchange {
-                    self.expand(exchange, &mut merged, &mut published);
-                }
-                self.handle_ack(now, from, &published, &digests);
-                self.handle_peer_clock(now, from, &merged);
-                self.handle_exchange(now, from, exchange, published, !digests.is_empty());
+            Message::Digest { merged, published, digests: hashes, exchange } => {
+                let digest = digests::Digest { merged, published, hashes, exchange: *exchange };
+                self.handle_digest(now, from, digest);
             }
-            Message::Pull { origin, after, base, nonce } => {
+            Message::Pull { origin, after, base, nonce, page_bytes } => {
                 let request = PullRequest { to: self.config.me, origin, after, base, nonce };
-                self.handle_pull(from, request, records);
+                self.handle_pull(from, request, page_bytes, records);
             }
             Message::PullReply { nonce, response_id, frame, cut, next, replaces } => {
                 self.handle_page(
@@ -402,33 +393,6 @@ impl Replica {
             }
             Message::Ack { published, digests } => {
                 self.handle_ack(now, from, &published, &digests);
-            }
-            Message::Ping { nonce } => self.send(from, Channel::Urgent, Message::Pong { nonce }),
-            Message::Pong { nonce } => self.handle_pong(now, from, nonce),
-            Message::Probe { nonce, groups } => self.handle_probe(now, from, nonce, groups),
-            Message::Echo { nonce, positions, queued } => {
-                self.handle_echo(from, nonce, &positions, queued);
-            }
-            Message::Swim(_) if self.members.has_hubs() => {}
-            Message::Swim(packet) => {
-                let packets = self.liveness.receive(now, from, &packet);
-                self.send_swim_packets(packets);
-            }
-        }
-    }
-
-    /// Completes a confirmation with the `ReadIndex` position of each group that this node leads.
-    #[expect(clippy::needless_pass_by_value, reason = "inputs are passed by value")]
-    pub fn confirmed(&mut self, _now: Duration, id: ConfirmId, positions: Vec<(Origin, u64)>) {
-        let Some(round) = self.confirmations.finish(id) else { return };
-        for (from, QueuedProbe { nonce, groups, arrived_at }) in round.probes {
-            let queued = round.started_at.saturating_sub(arrived_at);
-            let mut positions = positions.clone();
-            positions.retain(|(origin, _)| origin.group().is_some_and(|g| groups.contains(&g)));
-            if from == self.config.me {
-                self.handle_echo(from, nonce, &positions, queued);
-            } else {
-                self.send(from, Channel::Urgent, Message::Echo { nonce, positions, queued });
             }
         }
     }
@@ -450,41 +414,8 @@ impl Replica {
         }
     }
 
-    fn send_swim_packets(&mut self, packets: Vec<(NodeId, bytes::Bytes)>) {
-        for (to, packet) in packets {
-            self.send(to, Channel::Urgent, Message::Swim(packet));
-        }
-    }
-
     fn alarm(&mut self, alarm: Alarm) {
         self.outputs.push_back(Output::Alarm(alarm));
-    }
-
-    fn handle_echo(
-        &mut self,
-        from: NodeId,
-        nonce: u64,
-        positions: &[(Origin, u64)],
-        queued: Duration,
-    ) {
-        if let Some(due) = self.staleness.align(from, nonce, queued, self.config.probe_interval) {
-            self.timers.probe = self.timers.probe.min(due);
-        }
-        self.staleness.record_echo(from, nonce, positions, &self.published);
-    }
-
-    fn handle_probe(&mut self, now: Duration, from: NodeId, nonce: u64, groups: Vec<GroupId>) {
-        self.confirmations.enqueue(from, QueuedProbe { nonce, groups, arrived_at: now });
-        self.confirm_if_due(now);
-    }
-
-    /// Requests the current positions from the driver, on behalf of all queued probes.
-    fn confirm_if_due(&mut self, now: Duration) {
-        if self.confirmations.is_due(now, self.config.probe_interval) {
-            let id = self.next_id();
-            let groups = self.confirmations.start(now, id);
-            self.outputs.push_back(Output::Confirm { id, groups });
-        }
     }
 
     fn is_own(&self, origin: Origin) -> bool {
@@ -500,7 +431,45 @@ impl Replica {
 
     /// Returns the members that this node keeps in contact with.
     fn linked_ids(&self) -> Vec<NodeId> {
-        if self.is_hub() { self.peer_ids() } else { self.hub_ids() }
+        if self.is_hub() { self.peer_ids() } else { self.hub_ids().collect() }
+    }
+
+    /// Returns the other hubs.
+    fn hub_ids(&self) -> impl Iterator<Item = NodeId> {
+        self.members.hubs().iter().copied().filter(|node| *node != self.config.me)
+    }
+
+    /// Returns the other members that are not hubs.
+    fn replica_ids(&self) -> Vec<NodeId> {
+        let mut replicas = self.peer_ids();
+        replicas.retain(|node| !self.members.is_hub(*node));
+        replicas
+    }
+
+    fn is_hub(&self) -> bool {
+        self.members.is_hub(self.config.me) || !self.own_groups.is_empty()
+    }
+
+    fn is_directory_voter(&self) -> bool {
+        self.members.votes_in(self.config.me, GroupId::DIRECTORY)
+    }
+
+    fn last_heard(&self, node: NodeId) -> Option<Duration> {
+        self.peers.get(&node)?.heard_at
+    }
+
+    fn silence_max(&self) -> Duration {
+        SILENCE_MIN.max(self.config.anti_entropy_interval * SILENT_ROUNDS)
+    }
+
+    /// Returns true if a message from `node` has arrived recently.
+    fn is_heard(&self, node: NodeId) -> bool {
+        self.last_heard(node).is_some_and(|at| self.now < at + self.silence_max())
+    }
+
+    fn heard_directory_voters(&self) -> Vec<NodeId> {
+        let voters = self.members.voters().get(&GroupId::DIRECTORY).into_iter().flatten();
+        voters.copied().filter(|node| self.is_heard(*node)).collect()
     }
 }
 

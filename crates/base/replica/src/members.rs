@@ -21,8 +21,7 @@ pub struct Members {
     by_node: BTreeMap<NodeId, Member>,
     nodes: Vec<NodeId>,
     voters: BTreeMap<GroupId, Vec<NodeId>>,
-    /// `None` if every member keeps in contact with every other.
-    hubs: Option<BTreeSet<NodeId>>,
+    hubs: BTreeSet<NodeId>,
 }
 
 impl FromIterator<Member> for Members {
@@ -34,26 +33,27 @@ impl FromIterator<Member> for Members {
                 voters.entry(*group).or_default().push(member.node);
             }
         }
-        Self { nodes: by_node.keys().copied().collect(), by_node, voters, hubs: None }
+        let hubs = voters.values().flatten().copied().collect();
+        Self { nodes: by_node.keys().copied().collect(), by_node, voters, hubs }
     }
 }
 
 impl Members {
-    /// Sets the hubs, which must include all voters. Two members keep in contact only if one of
-    /// them is a hub.
+    /// Adds hubs to the voters, which always are. Two members keep in contact only if one of them
+    /// is a hub.
     #[must_use]
-    pub fn with_hubs(self, hubs: Option<BTreeSet<NodeId>>) -> Self {
-        Self { hubs, ..self }
+    pub fn with_hubs(mut self, hubs: BTreeSet<NodeId>) -> Self {
+        self.hubs.extend(hubs.into_iter().filter(|node| self.by_node.contains_key(node)));
+        self
     }
 
-    /// Returns true if only some members are hubs.
-    pub(crate) fn has_hubs(&self) -> bool {
-        self.hubs.is_some()
+    pub(crate) fn hubs(&self) -> &BTreeSet<NodeId> {
+        &self.hubs
     }
 
     /// Returns true if `node` keeps in contact with all members.
     pub(crate) fn is_hub(&self, node: NodeId) -> bool {
-        self.hubs.as_ref().is_none_or(|hubs| hubs.contains(&node))
+        self.hubs.contains(&node)
     }
 
     /// Returns true if `node` votes in `group`.
@@ -89,10 +89,6 @@ impl Members {
     /// Returns the voters of each group, in order.
     pub(crate) fn voters(&self) -> &BTreeMap<GroupId, Vec<NodeId>> {
         &self.voters
-    }
-
-    pub(crate) fn by_node(&self) -> &BTreeMap<NodeId, Member> {
-        &self.by_node
     }
 }
 

@@ -1,14 +1,14 @@
 //! The gossip protocol's messages and their encoding.
 
-use core::time::Duration;
-
 use bytes::Bytes;
 use prost::Message as _;
 
 use crate::{Clock, Exchange, Frame, GroupId, Origin, Weight};
 
-/// The size of a page. Kept small so that it does not delay other traffic on its connection.
+/// The size of a page, unless the request asks for less.
 pub(crate) const PAGE_BYTES: usize = 256 << 10;
+/// The smallest size that a request can ask for.
+pub(crate) const PAGE_BYTES_MIN: usize = 8 << 10;
 /// Pages sent per request. With only one, a catch-up would advance one page per round trip.
 pub(crate) const PAGES_PER_RESPONSE: usize = 4;
 pub(crate) const RESPONSE_BYTES: usize = PAGES_PER_RESPONSE * PAGE_BYTES;
@@ -27,10 +27,11 @@ pub enum Message {
     Push {
         /// The frame.
         frame: Frame,
-        /// 0 if the receiver should relay the frame, otherwise 1.
+        /// 0 if the receiver should relay the frame, otherwise 1. Only node-local frames are
+        /// relayed.
         hops: u32,
     },
-    /// The sender's replication progress.
+    /// The sender's replication progress. This is the only periodic message.
     Digest {
         /// The sender's merged positions.
         merged: Clock,
@@ -38,8 +39,8 @@ pub enum Message {
         published: Clock,
         /// The sender's state digest of each group at its published position.
         digests: Vec<(GroupId, [u8; 32])>,
-        /// Set in a cluster with hubs.
-        exchange: Option<Box<Exchange>>,
+        /// The sender's requests, and its responses to the receiver's.
+        exchange: Box<Exchange>,
     },
     /// A request for the writes of `origin` after `after`.
     Pull {
@@ -52,6 +53,8 @@ pub enum Message {
         base: u64,
         /// Echoed in the replies.
         nonce: u64,
+        /// The preferred size of a page. The receiver keeps it within its own limits.
+        page_bytes: u32,
     },
     /// One page of a pull. It is complete only together with all later pages.
     PullReply {
@@ -78,35 +81,6 @@ pub enum Message {
         /// The sender's state digest of each group that advanced.
         digests: Vec<(GroupId, [u8; 32])>,
     },
-    /// A liveness and round-trip time check.
-    Ping {
-        /// Echoed in the pong.
-        nonce: u64,
-    },
-    /// The response to a ping.
-    Pong {
-        /// The nonce of the ping.
-        nonce: u64,
-    },
-    /// A request for the current positions of Raft groups.
-    Probe {
-        /// Echoed in the response.
-        nonce: u64,
-        /// Groups in which the receiver votes.
-        groups: Vec<GroupId>,
-    },
-    /// The response to a probe: positions that a quorum confirmed after the probe arrived.
-    Echo {
-        /// The nonce of the probe.
-        nonce: u64,
-        /// The position of each group that could be confirmed.
-        positions: Vec<(Origin, u64)>,
-        /// The time from the arrival of the probe to the start of the confirmation. It only
-        /// affects when the next probe is sent.
-        queued: Duration,
-    },
-    /// A packet of the SWIM failure detector.
-    Swim(Bytes),
 }
 
 /// Indicates what follows a page.
@@ -160,7 +134,7 @@ impl Message {
             }
             Self::Pull { origin, .. } => origin.group().is_none(),
             Self::Ack { published, .. } => published.iter().any(|(o, _)| o.group().is_none()),
-            _ => false,
+            Self::Digest { .. } => false,
         }
     }
 
@@ -181,11 +155,12 @@ impl Message {
                 (proto.kind, proto.frame, proto.hops) = (1, Some(frame(f)), *hops);
             }
             Self::Digest { merged, published, digests: d, exchange: e } => {
-                proto.exchange = e.as_deref().map(exchange);
+                proto.exchange = Some(exchange(e));
                 (proto.kind, proto.merged, proto.published, proto.digests) =
                     (2, positions(merged.iter()), positions(published.iter()), digests(d));
             }
-            Self::Pull { origin, after, base, nonce } => {
+            Self::Pull { origin, after, base, nonce, page_bytes } => {
+                proto.page_bytes = *page_bytes;
                 (proto.kind, proto.base, proto.nonce) = (3, *base, *nonce);
                 proto.merged = positions(core::iter::once((*origin, *after)));
             }
@@ -199,17 +174,6 @@ impl Message {
                 (proto.kind, proto.published, proto.digests) =
                     (5, positions(published.iter()), digests(d));
             }
-            Self::Ping { nonce } => (proto.kind, proto.nonce) = (6, *nonce),
-            Self::Pong { nonce } => (proto.kind, proto.nonce) = (7, *nonce),
-            Self::Probe { nonce, groups } => {
-                (proto.kind, proto.nonce, proto.groups) =
-                    (8, *nonce, groups.iter().map(|g| g.0).collect());
-            }
-            Self::Echo { nonce, positions: p, queued } => {
-                proto.queued_micros = u64::try_from(queued.as_micros()).unwrap_or(u64::MAX);
-                (proto.kind, proto.nonce, proto.merged) = (9, *nonce, positions(p.iter().copied()));
-            }
-            Self::Swim(packet) => (proto.kind, proto.packet) = (10, packet.clone()),
         }
         proto.encode_to_vec().into()
     }
@@ -227,7 +191,7 @@ impl Message {
                 merged: merged.into_iter().collect(),
                 published,
                 digests,
-                exchange: proto.exchange.map(read_exchange).transpose()?.map(Box::new),
+                exchange: Box::new(read_exchange(proto.exchange.unwrap_or_default())?),
             },
             3 => match merged.as_slice() {
                 [(origin, after)] => Self::Pull {
@@ -235,6 +199,7 @@ impl Message {
                     after: *after,
                     base: proto.base,
                     nonce: proto.nonce,
+                    page_bytes: proto.page_bytes,
                 },
                 _ => return Err(DecodeError("a pull must name exactly one origin".to_owned())),
             },
@@ -247,18 +212,6 @@ impl Message {
                 replaces: proto.replaces,
             },
             5 => Self::Ack { published, digests },
-            6 => Self::Ping { nonce: proto.nonce },
-            7 => Self::Pong { nonce: proto.nonce },
-            8 => Self::Probe {
-                nonce: proto.nonce,
-                groups: proto.groups.into_iter().map(GroupId).collect(),
-            },
-            9 => Self::Echo {
-                nonce: proto.nonce,
-                positions: merged,
-                queued: Duration::from_micros(proto.queued_micros),
-            },
-            10 => Self::Swim(proto.packet),
             other => return Err(DecodeError(format!("unknown kind {other}"))),
         })
     }

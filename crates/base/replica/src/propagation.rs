@@ -21,8 +21,16 @@ pub struct PropagationEvent {
     pub region: RegionName,
     /// Time from commit to acknowledgment, an upper bound on the propagation time.
     pub upper: Duration,
-    /// The upper bound minus half the minimum round-trip time.
+    /// The upper bound, minus half the round trip if the driver [knows it](Self::with_round_trip).
     pub estimate: Duration,
+}
+
+impl PropagationEvent {
+    /// Corrects the estimate for the acknowledgment's way back, given the shortest round trip.
+    #[must_use]
+    pub fn with_round_trip(self, round_trip: Duration) -> Self {
+        Self { estimate: self.upper.saturating_sub(round_trip / 2), ..self }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -56,7 +64,6 @@ impl Propagation {
         now: Duration,
         node: NodeId,
         region: &RegionName,
-        rtt: Option<Duration>,
         published: &Clock,
     ) -> Vec<PropagationEvent> {
         let mut events = Vec::new();
@@ -77,7 +84,7 @@ impl Propagation {
                     node,
                     region: region.clone(),
                     upper,
-                    estimate: upper.saturating_sub(rtt.unwrap_or_default() / 2),
+                    estimate: upper,
                 });
             }
         }
@@ -86,7 +93,7 @@ impl Propagation {
 
     /// Drops commits that all `members` have acknowledged.
     pub(crate) fn prune(&mut self, members: &[NodeId]) {
-        for in_flight in self.origins.values_mut() {
+        for in_flight in self.origins.values_mut().filter(|origin| !origin.commits.is_empty()) {
             let acked = &in_flight.acked;
             let acked_by = |member| acked.get(member).copied().unwrap_or(0);
             let min_acked = members.iter().map(acked_by).min().unwrap_or(0);

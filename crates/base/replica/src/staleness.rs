@@ -20,6 +20,9 @@ const PROBES_MAX: usize = 4_096;
 /// How long to wait for a voter before trying the next. It covers the wait for a round and three
 /// round trips of 300 ms: the probe's, and two for a confirmation by voters in other regions.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// How many refusals in a row cause the next voter to be probed at once. After that, the group
+/// probably has no leader, and the probes return to their interval.
+const QUICK_RETRIES: u32 = 4;
 
 #[derive(Debug)]
 struct Probe {
@@ -52,6 +55,8 @@ struct Bound {
     source: Option<NodeId>,
     /// When the oldest unacknowledged probe to the source was sent.
     awaiting_since: Option<Duration>,
+    /// The number of voters that have refused since the last confirmation.
+    refusals: u32,
 }
 
 impl Bound {
@@ -71,16 +76,22 @@ pub(crate) struct Staleness {
 }
 
 impl Staleness {
-    /// Returns the voter to probe: the current one while it responds, otherwise the next. Returns
-    /// `None` if there are no voters.
+    /// Returns the voter to probe: the current one while it responds, otherwise the next. Skips
+    /// those that are not `heard`, if any is. Returns `None` if there are no voters.
     pub(crate) fn source(
         &mut self,
         now: Duration,
         group: GroupId,
         voters: &[NodeId],
+        heard: &[NodeId],
     ) -> Option<NodeId> {
         let bound = self.bounds.entry(group).or_default();
         if bound.awaiting_since.is_some_and(|since| now > since + PROBE_TIMEOUT) {
+            bound.try_next_voter();
+        }
+        let index = bound.voter_index.checked_rem(voters.len())?;
+        let mut in_turn = voters.iter().cycle().skip(index).take(voters.len());
+        for _ in 0..in_turn.position(|voter| heard.contains(voter)).unwrap_or(0) {
             bound.try_next_voter();
         }
         bound.source = voters.get(bound.voter_index.checked_rem(voters.len())?).copied();
@@ -101,6 +112,11 @@ impl Staleness {
             self.schedules.insert(*to, Schedule { last_sent_at: now, due_at: now + interval });
         }
         self.schedules.values().map(|schedule| schedule.due_at).min().unwrap_or(now + interval)
+    }
+
+    /// Returns the time of the next probe to a voter, if one is scheduled.
+    pub(crate) fn due_at(&self, voter: NodeId) -> Option<Duration> {
+        self.schedules.get(&voter).map(|schedule| schedule.due_at)
     }
 
     /// Shifts the probes to a voter by the time that it queued an outstanding one. Returns the time
@@ -134,22 +150,25 @@ impl Staleness {
     }
 
     /// Records the response to a probe. Ignores unknown nonces and responses from the wrong node.
+    /// Returns true if another voter should be probed at once.
     pub(crate) fn record_echo(
         &mut self,
         from: NodeId,
         nonce: u64,
         positions: &[(Origin, u64)],
         published: &Clock,
-    ) {
+    ) -> bool {
         if self.sent.get(&nonce).is_none_or(|q| q.to != from) {
-            return;
+            return false;
         }
-        let Some(probe) = self.sent.remove(&nonce) else { return };
+        let Some(probe) = self.sent.remove(&nonce) else { return false };
+        let mut should_retry = false;
         for group in probe.groups {
             let confirmed = positions.iter().find(|(origin, _)| origin.group() == Some(group));
             let bound = self.bounds.entry(group).or_default();
             if let Some((origin, position)) = confirmed {
                 bound.awaiting_since = None;
+                bound.refusals = 0;
                 let sent_at = probe.sent_at;
                 self.waiting.push_back(PendingEcho {
                     origin: *origin,
@@ -161,12 +180,15 @@ impl Staleness {
                 // responses advance to the next voter only once.
                 bound.try_next_voter();
                 bound.source = None;
+                bound.refusals = bound.refusals.saturating_add(1);
+                should_retry |= bound.refusals <= QUICK_RETRIES;
             }
         }
         while self.waiting.len() > WAITING_MAX {
             self.waiting.pop_front();
         }
         self.record_publish(published);
+        should_retry
     }
 
     /// Records that the view was published at these positions.

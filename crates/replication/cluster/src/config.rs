@@ -272,9 +272,10 @@ impl Default for RaftConfig {
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields, default)]
 pub struct GossipConfig {
-    /// Milliseconds between clock exchanges with a peer. Bounds the time to detect a lost push.
+    /// Milliseconds between clock exchanges with a visited read replica, and with the hubs while
+    /// none responds.
     pub digest_ms: u64,
-    /// Milliseconds between anti-entropy rounds with a random peer.
+    /// Milliseconds between comparisons of clocks and state hashes with each hub.
     pub anti_entropy_ms: u64,
     /// Milliseconds between probes of a Raft group's home region. The staleness bound cannot be
     /// lower than this.

@@ -126,12 +126,6 @@ impl GossipInput {
 pub struct PeerStatus {
     /// The peer's id.
     pub node: NodeId,
-    /// Whether the failure detector considers it alive.
-    pub alive: bool,
-    /// True if this node has no link to it, and no voter of the directory reports on it.
-    pub is_unknown: bool,
-    /// Its round-trip time, once measured.
-    pub rtt: Option<Duration>,
     /// The positions that it last reported as published.
     pub published: Clock,
 }
@@ -157,6 +151,8 @@ pub struct Gossip {
     recent: Arc<Mutex<VecDeque<PropagationEvent>>>,
     /// When the view of each group was last known to be current.
     pub freshness: Arc<Freshness>,
+    /// When the pull of each group from an authoritative source last advanced.
+    pub(crate) advanced: Arc<Mutex<BTreeMap<GroupId, Duration>>>,
     /// The positions up to which tombstones may be collected.
     pub(crate) collectable: Arc<ArcSwap<Clock>>,
     /// Groups in which this node's state differed from a voter's.
@@ -178,6 +174,7 @@ impl Gossip {
                 events,
                 recent: Arc::default(),
                 freshness: Arc::default(),
+                advanced: Arc::default(),
                 collectable: Arc::default(),
                 suspicions: Suspicions::default(),
                 overflowed: Arc::default(),
@@ -196,9 +193,14 @@ impl Gossip {
         is_sent
     }
 
+    /// Returns true if a commit notification was dropped and has not been recovered.
+    pub(crate) fn has_overflowed(&self) -> bool {
+        self.overflowed.load(Ordering::Acquire)
+    }
+
     /// Returns true, once, if the queue overflowed and has since been drained.
     pub(crate) fn take_overflow(&self) -> bool {
-        self.overflowed.load(Ordering::Acquire)
+        self.has_overflowed()
             && self.inputs.capacity() == self.inputs.max_capacity()
             && self.overflowed.swap(false, Ordering::AcqRel)
     }
@@ -254,6 +256,12 @@ impl Gossip {
         if self.urgent.send(input).await.is_err() {
             tracing::trace!("gossip driver has stopped");
         }
+    }
+
+    /// Returns the monotonic time at which a pull of `group` from an authoritative source last
+    /// advanced. The group's position moves only when the whole pull has arrived.
+    pub fn advanced_at(&self, group: GroupId) -> Option<Duration> {
+        self.advanced.lock().get(&group).copied()
     }
 
     /// Returns the staleness bound of `groups` at `now`, or `None` if the home region of one of

@@ -22,7 +22,7 @@ use tidegate_base::UnixMillis;
 use tidegate_net::{
     platform::Platform,
     telemetry::{
-        metrics::{Metrics, NodeLabel, RouteLabel},
+        metrics::{Metrics, RouteLabel},
         trace,
     },
 };
@@ -50,8 +50,6 @@ use crate::{
 
 /// The shortest interval between timer ticks of the state machine.
 const TICK: Duration = Duration::from_millis(10);
-/// How often the silence of each peer is exported as a metric.
-const EXPORT_INTERVAL: Duration = Duration::from_millis(500);
 const FULL_DISK_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a node persists the time at which its view was fresh, for use after a restart.
 const FRESHNESS_PERSIST_INTERVAL: Duration = Duration::from_secs(10);
@@ -147,8 +145,6 @@ pub(crate) struct GossipDriver {
     pub(crate) last_maintenance: Duration,
     /// When group states were last checked against their signed hashes.
     pub(crate) last_self_check: Duration,
-    /// When the silence of each peer was last exported.
-    pub(crate) last_export: Duration,
 }
 
 impl GossipDriver {
@@ -169,7 +165,7 @@ impl GossipDriver {
     }
 
     /// Returns the monotonic time of the next tick. Unless the driver has unfinished work, it
-    /// sleeps until the state machine has some, which is at least twice a second.
+    /// sleeps until the state machine has some, which is once per probe on an idle node.
     fn next_tick(&self) -> Duration {
         let earliest = self.replica.last_tick() + TICK;
         let is_busy = self.has_lost_writes
@@ -185,11 +181,12 @@ impl GossipDriver {
     async fn step(&mut self, queues: &mut Queues, ticks: &mut tokio::time::Interval) -> bool {
         tokio::select! {
             biased;
-            // Ticks come first, so that peers get heartbeats even under constant load.
+            // Ticks come first, so that peers get digests even under constant load.
             _ = ticks.tick() => {
                 self.recover_dropped_commits();
                 let now = self.platform.monotonic();
                 let records = AttestedStore { store: &self.store, attestation: &self.attestation };
+                self.replica.transferred(|node| self.peers.transferred_at(node));
                 self.replica.tick(now, &records);
                 self.publish_due(now);
                 if let Err(error) = self.collect_tombstones(now) {
@@ -205,7 +202,6 @@ impl GossipDriver {
                 for (from, forgery) in self.attestation.take_confirmed_forgeries() {
                     self.replica.rejected(now, from, forgery.dot, forgery.reason);
                 }
-                self.export_last_heard(now);
                 self.self_check_all(now);
                 self.maintain_local_log(now).await;
             }
@@ -220,6 +216,7 @@ impl GossipDriver {
             self.handle_input(input);
         }
         queues.turns.finish_batch();
+        self.gossip.advanced.lock().extend(self.replica.advancing_groups());
         self.send_next_page();
         if let Err(error) = self.process_outputs().await {
             tracing::error!(%error, "store failed; stopping gossip");
@@ -234,6 +231,9 @@ impl GossipDriver {
 
     /// Reports local commits whose notification was dropped because the queue was full.
     fn recover_dropped_commits(&mut self) {
+        if !self.gossip.has_overflowed() {
+            return;
+        }
         let view = self.views.load();
         let is_ahead = |(origin, n): &(Origin, u64)| {
             origin.group().is_some_and(|g| self.replica.votes_in(g))
@@ -330,9 +330,6 @@ impl GossipDriver {
     fn status(&self) -> GossipStatus {
         let peer = |m: &Member| PeerStatus {
             node: m.node,
-            alive: self.replica.is_alive(m.node),
-            is_unknown: !self.replica.knows_liveness_of(m.node),
-            rtt: self.replica.rtt(m.node),
             published: self.replica.peer_clock(m.node).unwrap_or_default(),
         };
         GossipStatus {
@@ -347,6 +344,9 @@ impl GossipDriver {
             loop {
                 while let Some(output) = self.replica.poll() {
                     match output {
+                        Output::Send { to, message: digest @ Message::Digest { .. }, .. } => {
+                            self.peers.send_digest(to, digest.encode());
+                        }
                         Output::Send { to, channel, message } => {
                             self.peers.send(to, channel, message.encode());
                         }
@@ -385,6 +385,8 @@ impl GossipDriver {
     }
 
     fn record_propagation(&self, event: PropagationEvent) {
+        let round_trip = self.peers.contact(event.node).round_trip.unwrap_or_default();
+        let event = event.with_round_trip(round_trip);
         for (bound, duration) in [("upper", event.upper), ("estimate", event.estimate)] {
             let route = RouteLabel {
                 from_region: self.home_region.clone(),
@@ -417,32 +419,11 @@ impl GossipDriver {
         tracing::error!(%alarm, "replication alarm requires operator attention");
     }
 
-    fn export_last_heard(&mut self, now: Duration) {
-        if now < self.last_export + EXPORT_INTERVAL {
-            return;
-        }
-        self.last_export = now;
-        for member in self.replica.members() {
-            let Some(last_seen) = self.replica.last_seen(member.node) else { continue };
-            let label = NodeLabel { node: member.node.to_string() };
-            if self.replica.is_linked(member.node) {
-                let silence = now.saturating_sub(last_seen).as_secs_f64();
-                self.metrics.peer_last_heard.get_or_create(&label).set(silence);
-            } else {
-                self.metrics.peer_last_heard.remove(&label);
-            }
-        }
-    }
-
     /// Publishes each group's freshness, so that requests can read it without querying this task.
     fn refresh_freshness(&mut self) {
         let now = self.platform.monotonic();
-        let mut fresh = BTreeMap::new();
-        for group in self.replica.members().flat_map(|member| &member.voter_of) {
-            if !fresh.contains_key(group) {
-                fresh.extend(self.replica.fresh_since(*group).map(|since| (*group, since)));
-            }
-        }
+        let fresh_since = |group| Some((group, self.replica.fresh_since(group)?));
+        let fresh: BTreeMap<_, _> = self.replica.groups().filter_map(fresh_since).collect();
         self.persist_freshness(now, &fresh);
         if **self.gossip.freshness.load() != fresh {
             self.gossip.freshness.store(Arc::new(fresh));
@@ -455,8 +436,7 @@ impl GossipDriver {
         if self.freshness_persisted_at.is_some_and(|at| now < at + FRESHNESS_PERSIST_INTERVAL) {
             return;
         }
-        let groups: Vec<GroupId> =
-            self.replica.members().flat_map(|m| m.voter_of.iter().copied()).collect();
+        let groups: Vec<GroupId> = self.replica.groups().collect();
         let Some(age) = max_staleness(fresh, now, &groups).filter(|_| !groups.is_empty()) else {
             return;
         };

@@ -89,14 +89,14 @@ fn region() -> RegionName {
     RegionName::new("r").expect("the name is valid")
 }
 
-pub fn members(has_hubs: bool) -> Members {
+pub fn members(is_victim_hub: bool) -> Members {
     let voter_of = |node| match node {
         VOTER => vec![GroupId::DIRECTORY, GroupId(1)],
         ATTACKER => vec![GroupId(2)],
         _ => Vec::new(),
     };
     let member = |node| Member { node, region: region(), voter_of: voter_of(node) };
-    Members::from_iter(NODES.map(member)).with_hubs(has_hubs.then(|| [VOTER, ATTACKER].into()))
+    Members::from_iter(NODES.map(member)).with_hubs(is_victim_hub.then_some(VICTIM).into_iter().collect())
 }
 
 fn directory() -> Log {
@@ -190,7 +190,7 @@ fn first_nonce(store: &NodeStore) -> u64 {
 /// Returns the digest of a node that has an origin's writes up to `position`.
 pub fn digest(origin: Origin, position: u64) -> Message {
     let merged = Clock::from_iter([(origin, position)]);
-    Message::Digest { published: merged.clone(), merged, digests: Vec::new(), exchange: None }
+    Message::Digest { published: merged.clone(), merged, digests: Vec::new(), exchange: Box::default() }
 }
 
 pub struct History {

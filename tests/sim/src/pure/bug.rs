@@ -28,7 +28,7 @@ pub enum Bug {
     EchoByLease,
     /// Acknowledgments report the merged position instead of the published one.
     AcknowledgeMerged,
-    /// A relay modifies a record that it forwards.
+    /// A node modifies a record that it pushes or relays.
     RelayAlters,
     /// A voter accepts its own Raft groups' records from gossip.
     OwnGossip,
@@ -60,8 +60,8 @@ pub enum Bug {
     StalenessFromReply,
     /// A change is reported as fully propagated once a majority has it.
     WaitAtMajority,
-    /// SWIM packets are dropped.
-    DropSwim,
+    /// The response to a probe lacks the echo.
+    DropEcho,
     /// A partially written batch is treated as complete.
     TornApplied,
     /// A corrupt row is used in decisions and replicated.
@@ -114,9 +114,8 @@ impl Bug {
                     *clock = clock.iter().filter(|(origin, _)| origin.group().is_some()).collect();
                 }
             }
-            (Self::NoDigests, Message::Digest { .. }) | (Self::DropSwim, Message::Swim(_)) => {
-                return false;
-            }
+            (Self::NoDigests, Message::Digest { .. }) => return false,
+            (Self::DropEcho, Message::Digest { exchange, .. }) => exchange.echo = None,
             _ => {}
         }
         true

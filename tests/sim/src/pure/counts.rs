@@ -105,11 +105,6 @@ fn kind(message: &Message) -> &'static str {
         Message::Pull { .. } => "pull",
         Message::PullReply { .. } => "page",
         Message::Ack { .. } => "acknowledgement",
-        Message::Ping { .. } | Message::Pong { .. } => "ping",
-        Message::Probe { .. } | Message::Echo { .. } => "probe",
-        Message::Swim(_) => "liveness",
-        #[allow(unreachable_patterns, reason = "keeps counting if a message kind is added")]
-        _ => "other",
     }
 }
 

@@ -68,8 +68,6 @@ pub(crate) struct PeerKnowledge {
     pub(crate) node: NodeId,
     /// The node's staleness bound.
     pub(crate) bound: Option<Duration>,
-    /// Live nodes that this node considers dead.
-    pub(crate) dead: Vec<NodeId>,
     /// For each Raft group that the node leads, the peers that have not acknowledged the whole log.
     pub(crate) unacked: Vec<(GroupId, Vec<NodeId>)>,
 }

@@ -16,8 +16,7 @@ use crate::{
     timeline::Timeline,
 };
 
-/// Extra time for peer state to converge. A node considered dead is retried every second and
-/// trusted after a round of probes.
+/// Extra time for peer state to converge. A node may probe each voter before it finds the leader.
 const PEER_STATE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Time allowed for migrations and account writes to finish after repair: about ten sequential
 /// steps that each cross the network.
@@ -176,7 +175,6 @@ impl PureWorld {
             all.push(PeerKnowledge {
                 node: *id,
                 bound: replica.staleness(node.clock.at(self.now), &groups),
-                dead: alive.iter().copied().filter(|n| !replica.is_alive(*n)).collect(),
                 unacked: led.map(unacked).filter(|(_, peers)| !peers.is_empty()).collect(),
             });
         }

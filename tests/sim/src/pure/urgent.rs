@@ -11,7 +11,7 @@ use std::{
 };
 
 use tidegate_replica::{
-    BatchScheduler, Channel, Clock, Dot, Frame, GroupId, Member, MergeBatch, Message, NodeId,
+    BatchScheduler, Channel, Clock, Dot, Frame, GroupId, Member, Members, MergeBatch, Message, NodeId,
     Origin, Output, Record, Replica, ReplicaConfig, SchedulerStep, Stamp, Weight,
 };
 
@@ -160,7 +160,9 @@ impl World {
             let id = NodeId(id);
             let config = ReplicaConfig::new(id, region_name(region));
             let mut replica = Replica::new(config, Clock::default(), id.0);
-            replica.set_members(NODES.map(member));
+            // There is no directory, whose voters would relay node-local records.
+            let hubs = NODES.iter().map(|(node, _)| NodeId(*node)).collect();
+            replica.share_members(Members::from_iter(NODES.map(member)).with_hubs(hubs).into());
             replica.set_own_groups((region == 0).then_some(GROUP));
             replica.set_incarnation(1);
             let store = ModelStore::new(Bug::None, 2_000);

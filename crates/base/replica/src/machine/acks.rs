@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use super::{Alarm, Channel, MergeId, Output, Replica};
-use crate::{Clock, Dot, Exchange, GroupId, Message, NodeId, Origin};
+use crate::{Clock, Dot, GroupId, Message, NodeId, Origin};
 
 impl Replica {
     /// Reports that a batch and all earlier ones are durable.
@@ -41,6 +41,10 @@ impl Replica {
         }
         // A local group's publication may be reported before its frame.
         self.merged.join(&advanced);
+        if advanced.iter().any(|(origin, _)| origin.node().is_some()) {
+            self.local_hash.take();
+        }
+        self.reports.invalidate();
         self.staleness.record_publish(&self.published);
         self.acknowledge(&advanced);
     }
@@ -56,13 +60,11 @@ impl Replica {
     }
 
     /// Returns the nodes that measure the propagation of these origins: a group's voters (any may
-    /// be the leader) or the writing node. Falls back to all peers if those are unknown. With hubs,
-    /// the voters of the directory are included, because they report to the read replicas.
+    /// be the leader) or the writing node. Falls back to all peers if those are unknown.
+    /// The voters of the directory are included, because they report to the read replicas.
     fn ack_recipients(&self, advanced: &Clock) -> Vec<NodeId> {
         let mut recipients: BTreeSet<NodeId> = BTreeSet::new();
-        if self.members.has_hubs() {
-            recipients.extend(self.members.voters().get(&GroupId::DIRECTORY).into_iter().flatten());
-        }
+        recipients.extend(self.members.voters().get(&GroupId::DIRECTORY).into_iter().flatten());
         for (origin, _) in advanced.iter() {
             match origin {
                 Origin::Group { group, .. } => match self.members.voters().get(&group) {
@@ -77,19 +79,8 @@ impl Replica {
         }
         recipients
             .into_iter()
-            .filter(|node| self.is_linked(*node) || self.is_heard(*node))
+            .filter(|node| self.is_hub() || self.members.is_hub(*node) || self.is_heard(*node))
             .collect()
-    }
-
-    /// Sends this node's clocks to a peer, with its state digests if `digests` is set.
-    pub(super) fn send_digest(&mut self, to: NodeId, digests: bool) {
-        if self.members.has_hubs() {
-            return self.send_exchange(to, digests, Exchange::default());
-        }
-        let digests = self.digests.iter().filter(|_| digests).map(|(g, d)| (*g, *d)).collect();
-        let (merged, published) = (self.merged.clone(), self.published.clone());
-        let digest = Message::Digest { merged, published, digests, exchange: None };
-        self.send(to, Channel::Urgent, digest);
     }
 
     /// Handles a peer's published positions.
@@ -100,11 +91,12 @@ impl Replica {
         published: &Clock,
         digests: &[(GroupId, [u8; 32])],
     ) {
-        let rtt = self.rtt(from);
         let Some(member) = self.members.get(from) else { return };
         let peer = self.peers.entry(from).or_default();
-        peer.record_published(published);
-        let events = self.propagation.record_ack(now, from, &member.region, rtt, published);
+        if peer.record_published(published) {
+            self.reports.invalidate();
+        }
+        let events = self.propagation.record_ack(now, from, &member.region, published);
         self.outputs.extend(events.into_iter().map(Output::Propagated));
         for (group, digest) in digests {
             self.compare_digest(from, *group, published.latest_of_group(*group), digest);
@@ -128,7 +120,7 @@ impl Replica {
         let is_past = |o: Origin| o.group() == Some(group) && o != position.0;
         let peer_clock = &peer.published;
         let differs = |(o, sequence): (Origin, u64)| is_past(o) && peer_clock.get(o) != sequence;
-        if self.published.iter().any(differs) {
+        if self.published.group_positions().iter().copied().any(differs) {
             return;
         }
         if self.digests.get(&group).is_none_or(|ours| ours == digest) {

@@ -11,14 +11,12 @@ pub struct ReplicaConfig {
     pub me: NodeId,
     /// This node's region.
     pub region: RegionName,
-    /// How often clocks are exchanged with a peer. A lost push is detected after about this long,
-    /// so it determines tail propagation latency. Should not exceed `anti_entropy_interval`.
+    /// How often clocks are exchanged with a visited member, and with the hubs while none responds.
     pub digest_interval: Duration,
-    /// How often clocks and state digests are compared with a random peer. This catches what the
-    /// round-robin exchange misses.
+    /// How often clocks and state digests are compared with each hub.
     pub anti_entropy_interval: Duration,
     /// How often each group's home region is probed for its position. The staleness bound is at
-    /// least this plus one round trip.
+    /// least this plus one round trip, and a lost push is detected after about as long.
     pub probe_interval: Duration,
 }
 

@@ -7,8 +7,8 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Alarm, Channel, Replica};
-use crate::{Clock, Dot, Frame, INCARNATIONS_MAX, Message, NodeId, Origin};
+use super::{Alarm, Replica};
+use crate::{Clock, Dot, Frame, INCARNATIONS_MAX, NodeId, Origin, catch_up::PullRequest};
 
 /// The minimum interval at which a node's new incarnations may displace old ones.
 const DISPLACE_INTERVAL: Duration = Duration::from_mins(1);
@@ -78,6 +78,8 @@ impl Replica {
     fn untrack(&mut self, origin: Origin) {
         self.rewind(origin, 0);
         self.published.retain(|other| other != origin);
+        self.reports.invalidate();
+        self.takeovers.remove(&origin);
         self.relayed.retain(|(other, _), _| *other != origin);
     }
 
@@ -103,11 +105,7 @@ impl Replica {
         if self.trusts(from, origin) && (sequence > after || clock.supersedes(origin)) {
             self.abandon_incarnation(from, Dot { origin, sequence });
         } else if sequence > after {
-            self.send(
-                from,
-                Channel::Urgent,
-                Message::Pull { origin, after, base: after, nonce: 0 },
-            );
+            self.send_pull_request(PullRequest { to: from, origin, after, base: after, nonce: 0 });
         }
     }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::{Alarm, Channel, IN_FLIGHT_MAX, MergeBatch, Output, Replacement, Replica};
-use crate::{Clock, Dot, Frame, GroupId, Message, NodeId, Origin, Record, Records, push};
+use crate::{Clock, Dot, Frame, GroupId, Message, NodeId, Origin, Record, Records};
 
 /// A voter relays node-local frames of up to this size. Read replicas pull larger ones.
 const RELAY_BYTES_MAX: usize = 16 << 10;
@@ -35,8 +35,7 @@ impl Incoming {
 }
 
 impl Replica {
-    /// Handles a pushed frame. It is relayed even if this node already has it, which keeps the two
-    /// paths into a region independent.
+    /// Handles a pushed frame.
     pub(super) fn handle_push(
         &mut self,
         now: Duration,
@@ -48,12 +47,6 @@ impl Replica {
         let origin = frame.origin;
         if self.is_own(origin) || self.stuck.contains(&origin) || !self.trusts(from, origin) {
             return;
-        }
-        if hops == 0 && origin.group().is_some() {
-            let dot = Dot { origin, sequence: frame.upto };
-            for to in push::relay_targets(dot, self.config.me, self.members.by_node()) {
-                self.send(to, Channel::Bulk, Message::Push { frame: frame.clone(), hops: 1 });
-            }
         }
         let position = self.merged.get(origin);
         if frame.upto <= position || !self.accepts(origin, frame.upto) {
@@ -78,11 +71,11 @@ impl Replica {
     /// directory for that. One with another version of the directory might report a forgery, so it
     /// is left to pull the frame.
     fn relay_to_replicas(&mut self, writer: NodeId, frame: &Frame) {
-        if !self.members.votes_in(self.config.me, GroupId::DIRECTORY) {
+        if !self.is_directory_voter() {
             return;
         }
         let directory = |clock: &Clock| {
-            let mut clock = clock.clone();
+            let mut clock = clock.of_groups();
             clock.retain(|origin| origin.group() == Some(GroupId::DIRECTORY));
             clock
         };
@@ -140,6 +133,9 @@ impl Replica {
         let rejected = self.validate(from, &writes, records);
         let clock: Clock = upto.map(|upto| (origin, upto)).into_iter().collect();
         self.merged.join(&clock);
+        if origin.node().is_some() {
+            self.local_hash.take();
+        }
         let id = self.next_id();
         self.unsaved.push_back((id, clock.clone()));
         if self.unsaved.len() > IN_FLIGHT_MAX

@@ -7,11 +7,10 @@ use bytes::Bytes;
 
 use crate::{Clock, Dot, GroupId, Message, NodeId, Origin, PropagationEvent, Record};
 
-/// One of the two connections to a peer.
+/// One of the two lanes for gossip on the link to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Channel {
-    /// Latency-sensitive traffic: acknowledgments, probes, digests, liveness and node-local
-    /// records.
+    /// Latency-sensitive traffic: acknowledgments, digests, requests and node-local records.
     Urgent,
     /// Pushes and pages of Raft groups.
     Bulk,
@@ -171,6 +170,7 @@ pub struct PullResponse {
     pub(super) published: u64,
     /// The number of pages left to send.
     pub(super) pages: usize,
+    pub(super) page_bytes: usize,
     pub(super) replaces: bool,
 }
 
@@ -181,7 +181,7 @@ pub enum Output {
     Send {
         /// The recipient.
         to: NodeId,
-        /// The connection to use.
+        /// The lane to use.
         channel: Channel,
         /// The message.
         message: Message,

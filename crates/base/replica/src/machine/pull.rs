@@ -6,17 +6,31 @@ use rand::RngExt;
 
 use super::{CaughtUp, Channel, Output, PullResponse, Replacement, Replica, merging::Incoming};
 use crate::{
-    Clock, Continuation, Frame, Message, NodeId, Origin, Proof, Records,
+    Clock, Continuation, Frame, GroupId, Message, NodeId, Origin, Proof, Records,
     catch_up::{PULL_TIMEOUT, Page, PullRequest, PullStep, PullTimeout, RETRIES, Staged},
-    message::{PAGE_BYTES, PAGES_PER_RESPONSE},
+    message::{PAGE_BYTES, PAGE_BYTES_MIN, PAGES_PER_RESPONSE},
 };
 
 /// Node-local records use the urgent channel, so that they never wait behind a group's pages.
-fn channel_for(origin: Origin) -> Channel {
+pub(super) fn channel_for(origin: Origin) -> Channel {
     if origin.group().is_some() { Channel::Bulk } else { Channel::Urgent }
 }
 
 impl Replica {
+    /// Reports when a part of an unfinished message last arrived from each peer. A pull does not
+    /// time out while its source is sending. Call it before each [`tick`](Self::tick).
+    pub fn transferred(&mut self, transferred_at: impl Fn(NodeId) -> Option<Duration>) {
+        self.pulls.record_transfers(transferred_at);
+    }
+
+    /// Returns the groups that are being pulled from an authoritative source, each with the time at
+    /// which its pull last advanced.
+    pub fn advancing_groups(&self) -> impl Iterator<Item = (GroupId, Duration)> {
+        let pulls = self.pulls.advancing();
+        let pulls = pulls.filter(|(origin, source, _)| self.is_authoritative(*source, *origin));
+        pulls.filter_map(|(origin, _, at)| Some((origin.group()?, at)))
+    }
+
     /// Starts pulling `origin`, unless a pull is in progress.
     pub(super) fn pull(&mut self, now: Duration, origin: Origin, from: NodeId) {
         self.begin_pull(now, origin, from, RETRIES);
@@ -32,7 +46,8 @@ impl Replica {
 
     pub(super) fn send_pull_request(&mut self, request: PullRequest) {
         let PullRequest { to, origin, after, base, nonce } = request;
-        self.send(to, Channel::Urgent, Message::Pull { origin, after, base, nonce });
+        let page_bytes = u32::try_from(self.pulls.page_bytes(to)).unwrap_or(u32::MAX);
+        self.send(to, Channel::Urgent, Message::Pull { origin, after, base, nonce, page_bytes });
     }
 
     /// Handles a peer's clock, and pulls the origins in which it is ahead.
@@ -62,8 +77,10 @@ impl Replica {
     /// out of retries.
     pub(super) fn retry_timed_out_pulls(&mut self, now: Duration) {
         for PullTimeout { origin, source, is_exhausted, retries } in self.pulls.timed_out(now) {
-            let last_seen = self.peers.get(&source).and_then(|p| p.last_seen);
-            let is_responsive = last_seen.is_some_and(|at| now < at + PULL_TIMEOUT);
+            self.pulls.shrink_pages();
+            // Another source would have to send the staged pages again.
+            let is_responsive = self.has_just_sent(now, source)
+                || (self.pulls.has_pages(origin) && self.is_heard(source));
             if is_responsive && !is_exhausted {
                 if let Some(request) = self.pulls.retry(now, origin) {
                     self.send_pull_request(request);
@@ -78,10 +95,12 @@ impl Replica {
         }
     }
 
-    /// Picks a random peer that is ahead, avoiding `failed` if possible.
-    ///
-    /// Prefers recently seen peers over those that are merely considered alive, because the failure
-    /// detector lags behind crashes and removals.
+    fn has_just_sent(&self, now: Duration, node: NodeId) -> bool {
+        self.last_heard(node).is_some_and(|at| now < at + PULL_TIMEOUT)
+    }
+
+    /// Picks a random peer that is ahead, avoiding `failed` if possible. Prefers those that were
+    /// heard most recently.
     pub(super) fn another_source(
         &mut self,
         now: Duration,
@@ -97,14 +116,10 @@ impl Replica {
         if sources.iter().any(|n| *n != failed) {
             sources.retain(|n| *n != failed);
         }
-        let recently_seen = |node: &NodeId| {
-            let recently_seen = self.peers.get(node).and_then(|p| p.last_seen);
-            recently_seen.is_some_and(|at| now < at + PULL_TIMEOUT)
-        };
-        if sources.iter().any(recently_seen) {
-            sources.retain(recently_seen);
-        } else if sources.iter().any(|n| self.is_alive(*n)) {
-            sources.retain(|n| self.is_alive(*n));
+        if sources.iter().any(|n| self.has_just_sent(now, *n)) {
+            sources.retain(|n| self.has_just_sent(now, *n));
+        } else if sources.iter().any(|n| self.is_heard(*n)) {
+            sources.retain(|n| self.is_heard(*n));
         }
         if sources.is_empty() {
             return None;
@@ -113,12 +128,19 @@ impl Replica {
     }
 
     /// Starts a response of several pages, and sends the first.
-    pub(super) fn handle_pull(&mut self, to: NodeId, request: PullRequest, records: &dyn Records) {
+    pub(super) fn handle_pull(
+        &mut self,
+        to: NodeId,
+        request: PullRequest,
+        page_bytes: u32,
+        records: &dyn Records,
+    ) {
         let PullRequest { origin, after, base, nonce, .. } = request;
         let replaces = base < records.floor(origin);
         let after = if replaces { 0 } else { after };
         let (response_id, published) = (self.next_id(), self.published.get(origin));
         let pages = PAGES_PER_RESPONSE;
+        let page_bytes = usize::try_from(page_bytes).unwrap_or(PAGE_BYTES);
         let response = PullResponse {
             to,
             origin,
@@ -128,6 +150,7 @@ impl Replica {
             after,
             published,
             pages,
+            page_bytes: page_bytes.clamp(PAGE_BYTES_MIN, PAGE_BYTES),
             replaces,
         };
         self.send_next_page(response, records);
@@ -144,7 +167,7 @@ impl Replica {
         if !replaces && base.max(after) < records.floor(origin) {
             return;
         }
-        let page = records.range(origin, after, PAGE_BYTES);
+        let page = records.range(origin, after, response.page_bytes);
         let upto = page.upto.max(after);
         let published = response.published.max(self.published.get(origin));
         // A page that ends early or makes no progress indicates a read failure. Never report it as

@@ -46,36 +46,9 @@ impl Replica {
         })
     }
 
-    /// Returns true if a node is considered alive. For one that is not
-    /// [linked](Self::is_linked), a report from a voter of the directory counts too.
-    pub fn is_alive(&self, node: NodeId) -> bool {
-        node == self.config.me
-            || self.is_reachable(node)
-            || (!self.is_linked(node) && self.is_reported_alive(node))
-    }
-
-    /// Returns false if this node has no means to tell whether `node` is alive.
-    pub fn knows_liveness_of(&self, node: NodeId) -> bool {
-        self.is_linked(node) || self.is_alive(node) || !self.live_directory_voters().is_empty()
-    }
-
-    /// With hubs, SWIM does not run, because it contacts random members.
-    pub(super) fn is_reachable(&self, node: NodeId) -> bool {
-        if self.members.has_hubs() { self.is_heard(node) } else { self.liveness.is_alive(node) }
-    }
-
-    /// Returns the smallest recent round-trip time to a peer, or to its region if the peer has not
-    /// been measured.
-    pub fn rtt(&self, node: NodeId) -> Option<Duration> {
-        let measured = self.peers.get(&node).and_then(|p| p.round_trips.min());
-        let region = self.members.get(node).map(|m| &m.region);
-        // Large clusters do not ping every peer, but peers in one region are about equally far.
-        measured.or_else(|| self.region_round_trips.get(region?)?.min())
-    }
-
-    /// Returns when a peer's last message arrived.
-    pub fn last_seen(&self, node: NodeId) -> Option<Duration> {
-        self.peers.get(&node).and_then(|p| p.last_seen)
+    /// Returns the Raft groups that have voters, in order.
+    pub fn groups(&self) -> impl Iterator<Item = GroupId> {
+        self.members.voters().keys().copied()
     }
 
     /// Returns the digests of the published view.

@@ -16,6 +16,7 @@ impl Replica {
             others.chain((position > 0).then_some((origin, position))).collect()
         };
         self.merged = without(&self.merged);
+        self.local_hash.take();
         self.durable = without(&self.durable);
         for (_, clock) in &mut self.unsaved {
             *clock = clock.iter().filter(|(other, _)| *other != origin).collect();

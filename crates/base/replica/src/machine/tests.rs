@@ -40,7 +40,7 @@ fn run_scenario(seed: u64, bug: Bug) -> World {
     world.wipe(wiped);
     world.run(SECOND / 2, 0.2);
     world.faults = false;
-    // States converge within two seconds. Failure detection needs another probe round or two.
+    // States converge within two seconds. Staleness bounds need another probe round or two.
     world.run(2 * SECOND, 0.0);
     world.check_states();
     world.run(3 * SECOND, 0.0);

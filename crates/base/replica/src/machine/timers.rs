@@ -1,33 +1,30 @@
-//! Periodic work: failure detection, digests, anti-entropy, pings, probes and pull timeouts.
+//! The schedule of digests and pull timeouts.
+//!
+//! A node probes the leader of each Raft group once per probe interval. In each *round*, it also
+//! compares state hashes with every hub. A round shares the tick and the message of a probe if it
+//! can, so an idle node wakes only to probe.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use rand::RngExt;
+use super::Replica;
+use crate::{Exchange, GroupId, NodeId, Probe, Records};
 
-use super::{Channel, IN_FLIGHT_MAX, Replica};
-use crate::{GroupId, Message, NodeId, Records, until_next_period};
-
-/// Peers that receive a digest per round. Larger clusters rotate through their peers.
-const DIGEST_PEERS: usize = 8;
-/// Peers pinged per round. Larger clusters rotate, and use the region's round-trip time for the
-/// rest.
-const PING_PEERS: usize = 64;
-/// Read replicas that a hub pings per round to measure their round-trip times. Their own pings show
-/// that they are alive.
-const PING_REPLICAS: usize = 4;
-/// A hub also pings the read replicas that have been silent this long. They may not know that it
-/// is a hub.
-const PING_AFTER_SILENCE: Duration = Duration::from_secs(1);
-const PING_INTERVAL: Duration = Duration::from_millis(500);
-/// How often timeouts are checked while a pull is active or a member is considered dead.
+/// How often timeouts are checked while a pull is active.
 const RETRY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Returns up to `count` nodes from `cursor` on, wrapping around, and advances the cursor.
-fn rotate(nodes: &[NodeId], cursor: &mut usize, count: usize) -> Vec<NodeId> {
-    let start = cursor.checked_rem(nodes.len()).unwrap_or(0);
-    *cursor = cursor.wrapping_add(count);
-    nodes.iter().cycle().skip(start).take(count.min(nodes.len())).copied().collect()
+/// The next deadline of each periodic task.
+#[derive(Debug, Default)]
+pub(super) struct Timers {
+    pub(super) probe: Duration,
+    /// The next request to the visited members, and to the hubs if none is heard.
+    pub(super) digest: Duration,
+    /// `None` if a round is due at once.
+    pub(super) round: Option<Duration>,
+    /// The hubs that the current round has not reached, because a probe to them is about to go out.
+    remaining: BTreeSet<NodeId>,
+    /// The voter that the current round asks for reports, and the version that this node has.
+    reporter: Option<(NodeId, u64)>,
 }
 
 impl Replica {
@@ -39,134 +36,115 @@ impl Replica {
     /// Returns the time at which [`tick`](Self::tick) next has work. It may be in the past, and any
     /// input may make it earlier.
     pub fn next_tick(&self) -> Duration {
-        let runs_swim = !self.members.has_hubs();
-        let is_retrying =
-            self.pulls.any_active() || (runs_swim && self.liveness.has_missing_members());
         let deadlines = [
-            Some(self.timers.ping),
-            Some(self.timers.probe),
-            // This timer stays overdue while there are no peers.
-            Some(self.timers.antientropy).filter(|due| *due > self.now),
+            Some(self.timers.round.map_or(Duration::ZERO, |due| due + self.round_slack())),
+            (!self.frequent_peers().is_empty()).then_some(self.timers.digest),
             self.confirmations.due_at(self.config.probe_interval),
-            if runs_swim { self.liveness.next_timer() } else { None },
-            is_retrying.then_some(self.now + RETRY_CHECK_INTERVAL),
+            self.visits.relay_deadline(),
+            self.pulls.any_active().then_some(self.now + RETRY_CHECK_INTERVAL),
         ];
-        deadlines.into_iter().flatten().fold(self.timers.digest, Duration::min)
+        deadlines.into_iter().flatten().fold(self.timers.probe, Duration::min)
     }
 
     /// Advances time and runs the periodic tasks that are due.
     pub fn tick(&mut self, now: Duration, _records: &dyn Records) {
         self.now = now;
-        let uptime = now.saturating_sub(*self.timers.start.get_or_insert(now));
-        let next = |interval| now + until_next_period(uptime, interval);
-        if !self.members.has_hubs() {
-            let packets = self.liveness.tick(now);
-            self.send_swim_packets(packets);
-        }
         self.retry_timed_out_pulls(now);
-        let due = [self.timers.digest, self.timers.antientropy, self.timers.ping];
-        let others = if due.iter().any(|due| now >= *due) { self.linked_ids() } else { Vec::new() };
-        if now >= self.timers.digest {
-            self.timers.digest = next(self.config.digest_interval);
-            self.send_digests(now);
-            self.propagation.prune(&others);
+        self.update_visits(now);
+        let is_probing = now >= self.timers.probe;
+        let mut probes = if is_probing { self.due_probes(now) } else { BTreeMap::new() };
+        if let Some(probe) = probes.remove(&self.config.me) {
+            self.handle_probe(now, self.config.me, probe);
         }
-        if now >= self.timers.antientropy && !others.is_empty() {
-            self.timers.antientropy = next(self.config.anti_entropy_interval);
-            if let Some(to) = others.get(self.rng.random_range(0..others.len())) {
-                if self.is_hub() {
-                    self.send_digest(*to, true);
-                } else {
-                    self.request_digest(*to, true);
-                }
-            }
+        let slack = self.round_slack();
+        let is_round_due = |due| now >= due + slack || (is_probing && now + slack >= due);
+        if self.timers.round.is_none_or(is_round_due) {
+            self.start_round(now);
         }
-        if now >= self.timers.ping {
-            self.timers.ping = next(PING_INTERVAL);
-            self.send_pings(now);
-        }
-        if now >= self.timers.probe {
-            self.probe(now);
-        }
+        self.send_requests(now, probes);
         self.confirm_if_due(now);
     }
 
-    fn send_digests(&mut self, now: Duration) {
-        if self.is_hub() {
-            for to in rotate(&self.hub_ids(), &mut self.digest_cursor, DIGEST_PEERS) {
-                self.send_digest(to, false);
-            }
-        }
-        self.request_digests(now);
+    /// Returns how far a round may move to coincide with a probe.
+    fn round_slack(&self) -> Duration {
+        (self.config.probe_interval / 2).min(self.config.anti_entropy_interval / 8)
     }
 
-    fn send_pings(&mut self, now: Duration) {
-        let mut targets = rotate(&self.hub_ids(), &mut self.ping_cursor, PING_PEERS);
-        if self.is_hub() {
-            let is_silent = |node: &NodeId| {
-                self.last_seen(*node).is_none_or(|at| now >= at + PING_AFTER_SILENCE)
+    /// Returns the peers that get a request in every digest interval.
+    fn frequent_peers(&self) -> BTreeSet<NodeId> {
+        let mut peers: BTreeSet<NodeId> = self.visits.nodes().collect();
+        if !self.hub_ids().any(|hub| self.is_heard(hub)) {
+            peers.extend(self.hub_ids());
+        }
+        peers
+    }
+
+    fn start_round(&mut self, now: Duration) {
+        let earliest = now.saturating_sub(self.round_slack());
+        let start = self.timers.round.unwrap_or(now).max(earliest);
+        self.timers.round = Some(start + self.config.anti_entropy_interval);
+        self.timers.remaining = self.hub_ids().collect();
+        self.timers.reporter = self.next_reporter();
+        self.propagation.prune(&self.linked_ids());
+        if !self.is_directory_voter() {
+            return;
+        }
+        self.expire_own_reports();
+        // A replica that has stopped asking may lack the entry that names the current voters.
+        for replica in self.replica_ids() {
+            let requested_at = self.peers.get(&replica).and_then(|peer| peer.requested_at);
+            if requested_at.is_none_or(|at| now >= at + self.silence_max()) {
+                self.request_digest(replica);
+            }
+        }
+    }
+
+    /// Sends one digest to each peer for which a probe, the round or the digest interval is due.
+    fn send_requests(&mut self, now: Duration, mut probes: BTreeMap<NodeId, Probe>) {
+        let mut asked: BTreeSet<NodeId> = probes.keys().copied().collect();
+        if now >= self.timers.digest {
+            let frequent = self.frequent_peers();
+            if !frequent.is_empty() {
+                self.timers.digest = now + self.config.digest_interval;
+            }
+            asked.extend(frequent);
+        }
+        let soon = now + 2 * self.round_slack();
+        let is_probed_soon = |hub: NodeId| self.staleness.due_at(hub).is_some_and(|at| at <= soon);
+        let unprobed = self.timers.remaining.iter().copied().filter(|hub| !is_probed_soon(*hub));
+        let recipients: BTreeSet<NodeId> = unprobed.chain(asked.iter().copied()).collect();
+        for to in recipients {
+            let has_hashes = self.timers.remaining.remove(&to);
+            let reporter = self.timers.reporter.take_if(|(voter, _)| *voter == to);
+            let exchange = Exchange {
+                // Every hub sends to the voters of the directory in its own rounds.
+                wants_reply: asked.contains(&to) || !self.is_directory_voter(),
+                probe: probes.remove(&to),
+                wants_reports_after: reporter.map(|(_, version)| version),
+                ..Exchange::default()
             };
-            let (silent, others): (Vec<_>, Vec<_>) =
-                self.replica_ids().into_iter().partition(is_silent);
-            let mut silent_cursor = self.ping_cursor;
-            targets.extend(rotate(&silent, &mut silent_cursor, PING_PEERS));
-            targets.extend(rotate(&others, &mut self.non_hub_ping_cursor, PING_REPLICAS));
-            for replica in self.replica_ids() {
-                if self.is_heard(replica) && self.awaits_request_from(replica) {
-                    self.send_digest(replica, false);
-                }
-            }
-        }
-        for to in targets {
-            self.ping(now, to);
+            self.send_exchange(to, has_hashes, exchange);
         }
     }
 
-    fn ping(&mut self, now: Duration, to: NodeId) {
-        let nonce = self.next_id();
-        self.pings.insert(nonce, (to, now));
-        while self.pings.len() > IN_FLIGHT_MAX {
-            self.pings.pop_first();
-        }
-        self.send(to, Channel::Urgent, Message::Ping { nonce });
-    }
-
-    pub(super) fn handle_pong(&mut self, now: Duration, from: NodeId, nonce: u64) {
-        if self.pings.get(&nonce).is_some_and(|(to, _)| *to == from)
-            && let Some((_, sent)) = self.pings.remove(&nonce)
-            && let Some(peer) = self.peers.get_mut(&from)
-        {
-            let rtt = now.saturating_sub(sent);
-            peer.round_trips.add(rtt);
-            // Only in strict mode, where peers may lie. Otherwise it would mask a broken failure
-            // detector.
-            if self.strict && !self.members.has_hubs() {
-                self.liveness.record_pong(now, from);
-            }
-            if let Some(member) = self.members.get(from) {
-                self.region_round_trips.entry(member.region.clone()).or_default().add(rtt);
-            }
-        }
-    }
-
-    /// Queries a voter of each group for its position. Local groups are queried through the driver.
-    fn probe(&mut self, now: Duration) {
-        let mut probes: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
+    /// Returns the probes to send now, by voter. This node is one of them if it leads a group.
+    fn due_probes(&mut self, now: Duration) -> BTreeMap<NodeId, Probe> {
+        let mut sources: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
+        let mut heard: Vec<NodeId> = self.hub_ids().filter(|hub| self.is_heard(*hub)).collect();
+        heard.push(self.config.me);
         for (group, voters) in self.members.voters() {
-            if let Some(to) = self.staleness.source(now, *group, voters) {
-                probes.entry(to).or_default().push(*group);
+            if let Some(to) = self.staleness.source(now, *group, voters, &heard) {
+                sources.entry(to).or_default().push(*group);
             }
         }
         let interval = self.config.probe_interval;
-        self.timers.probe = self.staleness.retain_due(now, interval, &mut probes);
-        for (to, groups) in probes {
+        self.timers.probe = self.staleness.retain_due(now, interval, &mut sources);
+        let mut probes = BTreeMap::new();
+        for (to, groups) in sources {
             let nonce = self.next_id();
             self.staleness.sent(now, nonce, to, groups.clone());
-            if to == self.config.me {
-                self.handle_probe(now, to, nonce, groups);
-            } else {
-                self.send(to, Channel::Urgent, Message::Probe { nonce, groups });
-            }
+            probes.insert(to, Probe { nonce, groups });
         }
+        probes
     }
 }

@@ -14,6 +14,18 @@ use crate::{
 
 /// How long a relaying node has to deliver what a writer or voter offers.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The limit on the time that a relay gets after failed takeovers.
+const RELAY_TIMEOUT_MAX: Duration = Duration::from_mins(10);
+
+/// The last takeover of an origin's pull.
+#[derive(Debug)]
+pub(super) struct Takeover {
+    /// The position of the origin at that time.
+    after: u64,
+    at: Duration,
+    /// The time until the next takeover at the same position.
+    backoff: Duration,
+}
 
 impl Replica {
     /// Enables strict mode: only the writer and directory voters may declare a node-local log
@@ -44,7 +56,8 @@ impl Replica {
 
     /// Pulls from an authoritative peer what it offered earlier and no other source has delivered.
     /// Each origin has only one pull, so a source that never finishes could otherwise block it
-    /// forever.
+    /// forever. If a takeover delivers nothing either, a relay gets twice as long before the next,
+    /// so that a slow one finishes.
     pub(super) fn take_over_stalled_pulls(
         &mut self,
         now: Duration,
@@ -67,17 +80,23 @@ impl Replica {
                 .pulls
                 .source(origin)
                 .is_some_and(|source| self.is_authoritative(source, origin));
+            let failed = self.takeovers.get(&origin).filter(|last| last.after == after);
+            let backoff =
+                failed.map_or(RELAY_TIMEOUT, |last| RELAY_TIMEOUT_MAX.min(2 * last.backoff));
             if after < sequence.min(offered.get(origin))
                 && !is_served
+                && failed.is_none_or(|last| now >= last.at + last.backoff)
                 && let Some(request) = self.pulls.take_over(now, origin, from, after)
             {
+                self.takeovers.insert(origin, Takeover { after, at: now, backoff });
                 self.counters.pulls_rerouted += 1;
                 self.send_pull_request(request);
             }
         }
     }
 
-    /// Returns true if an untrusted peer has something new and no trusted, live peer is ahead.
+    /// Returns true if an untrusted peer has something new and no trusted peer that is heard is
+    /// ahead.
     pub(super) fn should_pull_from_untrusted(
         &self,
         from: NodeId,
@@ -86,7 +105,7 @@ impl Replica {
     ) -> bool {
         let position = self.merged.get(origin);
         let is_better_source = |(node, peer): (&NodeId, &super::PeerState)| {
-            peer.merged(origin) > position && self.trusts(*node, origin) && self.is_reachable(*node)
+            peer.merged(origin) > position && self.trusts(*node, origin) && self.is_heard(*node)
         };
         self.relayed.get(&(origin, from)).is_none_or(|relayed| *relayed < sequence)
             && !self.peers.iter().any(is_better_source)

@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use super::wire;
 use crate::{
-    DecodeError, Dot, Exchange, Frame, GroupId, NodeId, Origin, PeerReport, Record, Stamp,
+    DecodeError, Dot, Echo, Exchange, Frame, GroupId, NodeId, Origin, PeerReport, Probe, Record,
+    Stamp,
     record::{KEY_BYTES_MAX, PROOF_BYTES_MAX, VALUE_BYTES_MAX},
 };
 
@@ -47,11 +48,24 @@ pub(super) fn frame(frame: &Frame) -> wire::Frame {
 pub(super) fn exchange(exchange: &Exchange) -> wire::Exchange {
     let report = |report: &PeerReport| wire::PeerReport {
         node: report.node.0,
-        silence_millis: u32::try_from(report.silence.as_millis()).unwrap_or(u32::MAX),
+        is_heard: report.is_heard,
         behind: positions(report.behind.iter().copied()),
         omits_local: report.omits_local,
     };
+    let probe = |probe: &Probe| wire::Probe {
+        nonce: probe.nonce,
+        groups: probe.groups.iter().map(|group| group.0).collect(),
+    };
+    let echo = |echo: &Echo| wire::Echo {
+        nonce: echo.nonce,
+        positions: positions(echo.positions.iter().copied()),
+        queued_micros: u64::try_from(echo.queued.as_micros()).unwrap_or(u64::MAX),
+    };
     wire::Exchange {
+        probe: exchange.probe.as_ref().map(probe),
+        echo: exchange.echo.as_ref().map(echo),
+        wants_reports_after: exchange.wants_reports_after,
+        reports_version: exchange.reports_version,
         wants_reply: exchange.wants_reply,
         local_hash: exchange.local_hash.map_or_default(|hash| hash.to_vec().into()),
         is_abbreviated: exchange.is_abbreviated,
@@ -63,12 +77,28 @@ pub(super) fn read_exchange(exchange: wire::Exchange) -> Result<Exchange, Decode
     let report = |report: wire::PeerReport| {
         Ok(PeerReport {
             node: NodeId(report.node),
-            silence: Duration::from_millis(report.silence_millis.into()),
+            is_heard: report.is_heard,
             behind: read_positions(&report.behind)?,
             omits_local: report.omits_local,
         })
     };
+    let probe = |probe: wire::Probe| Probe {
+        nonce: probe.nonce,
+        groups: probe.groups.into_iter().map(GroupId).collect(),
+    };
+    let echo = |echo: wire::Echo| {
+        let queued = Duration::from_micros(echo.queued_micros);
+        read_positions(&echo.positions).map(|positions| Echo {
+            nonce: echo.nonce,
+            positions,
+            queued,
+        })
+    };
     Ok(Exchange {
+        probe: exchange.probe.map(probe),
+        echo: exchange.echo.map(echo).transpose()?,
+        wants_reports_after: exchange.wants_reports_after,
+        reports_version: exchange.reports_version,
         wants_reply: exchange.wants_reply,
         local_hash: exchange.local_hash.as_ref().try_into().ok(),
         is_abbreviated: exchange.is_abbreviated,

@@ -1,9 +1,11 @@
 //! Tests of message encoding and decoding.
 
+use core::time::Duration;
+
 use proptest::prelude::*;
 
 use super::*;
-use crate::{Dot, Record, Stamp};
+use crate::{Dot, Echo, Probe, Record, Stamp};
 
 #[test]
 fn messages_round_trip() {
@@ -30,19 +32,27 @@ fn messages_round_trip() {
             merged: clock.clone(),
             published: clock.clone(),
             digests: digests.clone(),
-            exchange: Some(Box::new(Exchange {
+            exchange: Box::new(Exchange {
+                probe: Some(Probe { nonce: 4, groups: vec![GroupId(1), GroupId(0)] }),
+                echo: Some(Echo {
+                    nonce: 4,
+                    positions: vec![(origin, 3)],
+                    queued: Duration::from_millis(7),
+                }),
+                wants_reports_after: Some(0),
+                reports_version: Some(2),
                 wants_reply: true,
                 local_hash: Some([9; 16]),
                 is_abbreviated: true,
                 reports: vec![crate::PeerReport {
                     node: crate::NodeId(4),
-                    silence: Duration::from_millis(70),
+                    is_heard: true,
                     behind: vec![(origin, 0)],
                     omits_local: true,
                 }],
-            })),
+            }),
         },
-        Message::Pull { origin, after: 3, base: 5, nonce: 6 },
+        Message::Pull { origin, after: 3, base: 5, nonce: 6, page_bytes: 7 },
         Message::PullReply {
             nonce: 7,
             response_id: 8,
@@ -60,11 +70,6 @@ fn messages_round_trip() {
             replaces: false,
         },
         Message::Ack { published: clock, digests },
-        Message::Ping { nonce: 1 },
-        Message::Pong { nonce: 1 },
-        Message::Probe { nonce: 4, groups: vec![GroupId(1), GroupId(0)] },
-        Message::Echo { nonce: 4, positions: vec![(origin, 3)], queued: Duration::from_millis(7) },
-        Message::Swim("x".into()),
     ] {
         assert_eq!(Message::decode(message.encode()).unwrap(), message);
     }

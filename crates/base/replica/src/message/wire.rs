@@ -52,12 +52,30 @@ pub(crate) struct Frame {
 pub(crate) struct PeerReport {
     #[prost(uint64, tag = "1")]
     pub(crate) node: u64,
-    #[prost(uint32, tag = "2")]
-    pub(crate) silence_millis: u32,
     #[prost(message, repeated, tag = "3")]
     pub(crate) behind: Vec<Position>,
     #[prost(bool, tag = "4")]
     pub(crate) omits_local: bool,
+    #[prost(bool, tag = "5")]
+    pub(crate) is_heard: bool,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Probe {
+    #[prost(uint64, tag = "1")]
+    pub(crate) nonce: u64,
+    #[prost(uint32, repeated, tag = "2")]
+    pub(crate) groups: Vec<u32>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Echo {
+    #[prost(uint64, tag = "1")]
+    pub(crate) nonce: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) positions: Vec<Position>,
+    #[prost(uint64, tag = "3")]
+    pub(crate) queued_micros: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -70,6 +88,14 @@ pub(crate) struct Exchange {
     pub(crate) is_abbreviated: bool,
     #[prost(message, repeated, tag = "4")]
     pub(crate) reports: Vec<PeerReport>,
+    #[prost(uint64, optional, tag = "5")]
+    pub(crate) reports_version: Option<u64>,
+    #[prost(uint64, optional, tag = "6")]
+    pub(crate) wants_reports_after: Option<u64>,
+    #[prost(message, optional, tag = "7")]
+    pub(crate) probe: Option<Probe>,
+    #[prost(message, optional, tag = "8")]
+    pub(crate) echo: Option<Echo>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -92,16 +118,12 @@ pub(crate) struct Message {
     pub(crate) replaces: bool,
     #[prost(uint64, tag = "9")]
     pub(crate) nonce: u64,
-    #[prost(uint32, repeated, tag = "10")]
-    pub(crate) groups: Vec<u32>,
-    #[prost(bytes = "bytes", tag = "11")]
-    pub(crate) packet: Bytes,
     #[prost(uint64, tag = "12")]
     pub(crate) base: u64,
     #[prost(uint64, tag = "20")]
     pub(crate) response_id: u64,
-    #[prost(uint64, tag = "21")]
-    pub(crate) queued_micros: u64,
     #[prost(message, optional, tag = "22")]
     pub(crate) exchange: Option<Exchange>,
+    #[prost(uint32, tag = "23")]
+    pub(crate) page_bytes: u32,
 }

@@ -17,8 +17,9 @@ fn ack(
 ) -> Vec<(u64, Duration, Duration)> {
     let region = RegionName::new("eu").unwrap();
     let published = Clock::from_iter([(ORIGIN, upto)]);
-    let events = propagation.record_ack(at(now), NodeId(node), &region, Some(at(80)), &published);
-    events.into_iter().map(|e| (e.dot.sequence, e.upper, e.estimate)).collect()
+    let events = propagation.record_ack(at(now), NodeId(node), &region, &published);
+    let events = events.into_iter().map(|event| event.with_round_trip(at(80)));
+    events.map(|e| (e.dot.sequence, e.upper, e.estimate)).collect()
 }
 
 fn with_commits(sequences: impl IntoIterator<Item = u64>) -> Propagation {

@@ -72,24 +72,28 @@ fn ignores_position_from_other_generation() {
 fn rotates_until_leader_is_found() {
     let mut staleness = Staleness::default();
     for nonce in 1..=3 {
-        assert_eq!(staleness.source(at(0), GROUP, &VOTERS), Some(NodeId(1)));
+        assert_eq!(staleness.source(at(0), GROUP, &VOTERS, &VOTERS), Some(NodeId(1)));
         staleness.sent(at(0), nonce, NodeId(1), vec![GROUP]);
     }
     for nonce in 1..=3 {
         staleness.record_echo(NodeId(1), nonce, &[], &clock(0));
     }
     assert_eq!(
-        staleness.source(at(10), GROUP, &VOTERS),
+        staleness.source(at(10), GROUP, &VOTERS, &VOTERS),
         Some(NodeId(2)),
         "three rejections advance only once"
     );
     staleness.sent(at(10), 4, NodeId(2), vec![GROUP]);
     staleness.record_echo(NodeId(2), 4, &[(ORIGIN, 1)], &clock(1));
-    assert_eq!(staleness.source(at(5_000), GROUP, &VOTERS), Some(NodeId(2)));
+    assert_eq!(staleness.source(at(5_000), GROUP, &VOTERS, &VOTERS), Some(NodeId(2)));
     staleness.sent(at(5_000), 5, NodeId(2), vec![GROUP]);
-    assert_eq!(staleness.source(at(6_400), GROUP, &VOTERS), Some(NodeId(2)), "within the timeout");
-    assert_eq!(staleness.source(at(6_600), GROUP, &VOTERS), Some(NodeId(3)), "timed out");
-    assert_eq!(staleness.source(at(0), GroupId(2), &[]), None);
+    assert_eq!(
+        staleness.source(at(6_400), GROUP, &VOTERS, &VOTERS),
+        Some(NodeId(2)),
+        "within the timeout"
+    );
+    assert_eq!(staleness.source(at(6_600), GROUP, &VOTERS, &VOTERS), Some(NodeId(3)), "timed out");
+    assert_eq!(staleness.source(at(0), GroupId(2), &[], &[]), None);
 }
 
 #[test]
@@ -100,4 +104,16 @@ fn pending_echoes_are_bounded() {
         staleness.record_echo(NodeId(1), nonce, &[(ORIGIN, 10 + nonce)], &clock(0));
     }
     assert_eq!(staleness.waiting.len(), WAITING_MAX);
+}
+
+#[test]
+fn skips_silent_voters_and_retries_only_the_first_refusals_at_once() {
+    let mut staleness = Staleness::default();
+    let heard = [NodeId(2), NodeId(3)];
+    for nonce in 0..6 {
+        let voter = staleness.source(at(0), GROUP, &VOTERS, &heard).unwrap();
+        assert_eq!(voter, NodeId(2 + nonce % 2));
+        staleness.sent(at(0), nonce, voter, vec![GROUP]);
+        assert_eq!(staleness.record_echo(voter, nonce, &[], &clock(0)), nonce < 4);
+    }
 }

@@ -191,7 +191,10 @@ impl Machine {
                     region: region(*node),
                     voter_of: is_voter.then_some(GROUP).into_iter().collect(),
                 };
-                self.replica.set_members(members.iter().map(member));
+                // The model has no directory, whose voters would relay node-local records.
+                let hubs = members.iter().map(|(node, _)| NodeId(*node)).collect();
+                let members: tidegate_replica::Members = members.iter().map(member).collect();
+                self.replica.share_members(members.with_hubs(hubs).into());
             }
             Input::SetVoter(is_voter) => self.replica.set_own_groups(is_voter.then_some(GROUP)),
             Input::WriteAs(incarnation) => self.replica.set_incarnation(*incarnation),
@@ -395,7 +398,7 @@ impl Node {
     fn digest(&self) -> Message {
         let merged = self.observed.merged.iter().copied().collect();
         let published = self.observed.published.iter().copied().collect();
-        Message::Digest { merged, published, digests: Vec::new(), exchange: None }
+        Message::Digest { merged, published, digests: Vec::new(), exchange: Box::default() }
     }
 }
 

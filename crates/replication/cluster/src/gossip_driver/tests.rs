@@ -15,6 +15,7 @@ use tidegate_store::{Committer, Engine, MemoryEngine};
 
 use super::*;
 use crate::{
+    clock::ClusterClock,
     histories::GroupHistories,
     peers::{LocalNode, Peers, dial::Dialer},
 };
@@ -36,13 +37,7 @@ async fn driver() -> (GossipDriver, Gossip, Queues) {
     let views = Arc::new(Views::new(View::default(), Arc::clone(&platform)));
     let (gossip, queues) = Gossip::new();
     let region = RegionName::new("r").unwrap();
-    let me = LocalNode {
-        cluster: "c".to_owned(),
-        node: ME,
-        region: region.clone(),
-        views: Arc::clone(&views),
-        eviction_reported: Arc::default(),
-    };
+    let me = LocalNode { cluster: "c".to_owned(), node: ME, region: region.clone(), run: 1 };
     let dialer = Dialer {
         platform: Arc::clone(&platform),
         tls: None,
@@ -50,7 +45,8 @@ async fn driver() -> (GossipDriver, Gossip, Queues) {
         key_ids: Arc::new([0]),
         views: Arc::clone(&views),
     };
-    let peers = Arc::new(Peers::new(me, dialer, Arc::new(LinkModel::new(1))));
+    let clock = Arc::new(ClusterClock::new(Arc::clone(&platform), ME));
+    let peers = Arc::new(Peers::new(me, dialer, clock, Arc::new(LinkModel::new(1))));
     let mut replica = Replica::new(ReplicaConfig::new(ME, region), Clock::default(), 1);
     replica.set_members([member(HOME, vec![GroupId(1)]), member(ME, Vec::new())]);
     let local_log = LocalLog::open(
@@ -89,7 +85,6 @@ async fn driver() -> (GossipDriver, Gossip, Queues) {
         pull_responses: VecDeque::new(),
         last_maintenance: Duration::ZERO,
         last_self_check: Duration::ZERO,
-        last_export: Duration::ZERO,
         last_sweep: Duration::ZERO,
     };
     (driver, gossip, queues)
@@ -186,7 +181,7 @@ async fn set_own_groups_waits_for_last_merge() {
 
 #[test]
 fn only_node_local_messages_are_urgent() {
-    let pull = |origin| Message::Pull { origin, after: 0, base: 0, nonce: 1 };
+    let pull = |origin| Message::Pull { origin, after: 0, base: 0, nonce: 1, page_bytes: 0 };
     let node = Origin::Node { node: HOME, incarnation: 1 };
     let group = Origin::Group { group: GroupId(1), generation: 0 };
     assert!(pull(node).is_urgent() && !pull(group).is_urgent());
@@ -198,7 +193,7 @@ fn only_node_local_messages_are_urgent() {
     // A digest that overtook earlier pushes would trigger needless pulls.
     let (merged, published) = (Clock::default(), Clock::default());
     assert!(
-        !Message::Digest { merged, published, digests: Vec::new(), exchange: None }.is_urgent()
+        !Message::Digest { merged, published, digests: Vec::new(), exchange: Box::default() }.is_urgent()
     );
 }
 

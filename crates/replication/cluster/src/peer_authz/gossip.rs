@@ -1,4 +1,4 @@
-//! Size-limits and verifies gossip messages on the stream's task, before the driver gets them.
+//! Size-limits and verifies gossip messages on the link's task, before the driver gets them.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -8,10 +8,9 @@ use tidegate_model::{
     record::{ApplyVersion, Placement},
 };
 use tidegate_replica::{
-    Clock, Continuation, Dot, Frame, GroupId, Message, NodeId, Origin, PeerReport, Record,
+    Clock, Continuation, Dot, Exchange, Frame, GroupId, Message, NodeId, Origin, Probe, Record,
 };
 use tidegate_service::View;
-use tonic::{Status, metadata::MetadataValue};
 
 use super::{check_trusted, is_member};
 use crate::{
@@ -19,22 +18,11 @@ use crate::{
     forks,
     gossip::GossipInput,
     local_log::are_records_obsolete,
-    peers::EVICTED_HEADER,
     signing::RejectedFrame,
 };
 
 /// Maximum number of Raft groups or directory generations that a peer may be ahead by.
 pub(super) const MAX_UNKNOWN: usize = 64;
-
-/// Rejects gossip from an evicted or removed node, with metadata that notifies it.
-pub(super) fn check_not_evicted(view: &View, peer: NodeId) -> Result<(), Status> {
-    if view.directory.departed(peer.0).is_none() {
-        return Ok(());
-    }
-    let mut status = Status::permission_denied(format!("{peer} was evicted or removed"));
-    status.metadata_mut().insert(EVICTED_HEADER, MetadataValue::from_static("1"));
-    Err(status)
-}
 
 /// Returns true if the directory allows an origin to appear in clocks.
 pub fn is_known_origin(cluster: &Cluster, view: &View, origin: Origin) -> bool {
@@ -123,18 +111,15 @@ pub fn check_frame(cluster: &Cluster, view: &View, frame: &Frame) -> Result<(), 
     Ok(())
 }
 
-/// Keeps the reports that a voter of the directory has sent about members, and records when each
-/// member was last active.
-fn admit_reports(cluster: &Cluster, view: &View, from: NodeId, reports: &mut Vec<PeerReport>) {
-    if reports.is_empty() || !view.directory.is_trusted_voter(from.0, GroupId::DIRECTORY) {
-        return reports.clear();
-    }
-    reports.retain(|report| view.directory.node(report.node.0).is_some());
-    let now = cluster.platform.monotonic();
-    let mut last_reported = cluster.peer_authz.last_reported.lock();
-    for report in reports {
-        let last = last_reported.entry(report.node).or_default();
-        *last = now.saturating_sub(report.silence).max(*last);
+/// Keeps only the reports that a voter of the directory has sent about members.
+fn admit_reports(view: &View, from: NodeId, exchange: &mut Exchange) {
+    if exchange.reports_version.is_some()
+        && view.directory.is_trusted_voter(from.0, GroupId::DIRECTORY)
+    {
+        exchange.reports.retain(|report| view.directory.node(report.node.0).is_some());
+    } else {
+        exchange.reports_version = None;
+        exchange.reports.clear();
     }
 }
 
@@ -176,25 +161,18 @@ fn check(
         Message::Digest { merged, published, digests, exchange } => {
             bound(merged);
             bound_with_digests(published, digests);
-            if let Some(exchange) = exchange {
-                admit_reports(cluster, view, from, &mut exchange.reports);
+            admit_reports(view, from, exchange);
+            if let Some(Probe { groups, .. }) = &mut exchange.probe {
+                groups.sort_unstable();
+                groups.dedup();
+                groups.retain(is_known);
             }
         }
         Message::Ack { published, digests } => {
             bound_with_digests(published, digests);
         }
-        Message::Probe { groups, .. } => {
-            groups.sort_unstable();
-            groups.dedup();
-            groups.retain(is_known);
-        }
-        // These leave no state behind, except responses to this node's own requests and liveness
-        // updates about members.
-        Message::Pull { .. }
-        | Message::Ping { .. }
-        | Message::Pong { .. }
-        | Message::Echo { .. }
-        | Message::Swim(_) => {}
+        // A request leaves no state behind.
+        Message::Pull { .. } => {}
     }
     cluster.attestation.check(from, message)
 }
@@ -213,22 +191,16 @@ fn may_resync_from(cluster: &Cluster, from: NodeId, message: &Message) -> bool {
     resync.sources.contains(&from)
 }
 
-/// Converts a peer's message into a driver input, or returns `None` to drop it.
-///
-/// # Errors
-///
-/// Fails if the peer was evicted or revoked, which ends its stream.
-pub fn admit(cluster: &Cluster, from: NodeId, bytes: Bytes) -> Result<Option<GossipInput>, Status> {
+/// Converts a peer's message into a driver input, or returns `None` to drop it, as for any message
+/// from a node that is revoked, evicted or not a member yet.
+pub fn admit(cluster: &Cluster, from: NodeId, bytes: Bytes) -> Option<GossipInput> {
     let view = cluster.views.load();
-    check_trusted(&view, from)?;
-    check_not_evicted(&view, from)?;
-    if !is_member(cluster, &view, from) {
-        // The peer's registration may still be propagating, so keep its stream open.
-        return Ok(None);
+    check_trusted(&view, from).ok()?;
+    if view.directory.departed(from.0).is_some() || !is_member(cluster, &view, from) {
+        return None;
     }
-    cluster.peer_authz.last_seen.lock().insert(from, cluster.platform.monotonic());
     let Ok(mut message) = Message::decode(bytes.clone()) else {
-        return Ok(Some(GossipInput::Received { from, message: bytes }));
+        return Some(GossipInput::Received { from, message: bytes });
     };
     let has_only_roster = view.directory.cluster().is_none() && view.directory.has_signing_keys();
     let is_dropped = match &message {
@@ -238,14 +210,14 @@ pub fn admit(cluster: &Cluster, from: NodeId, bytes: Bytes) -> Result<Option<Gos
             forks::is_frozen(cluster, frame.origin) || !may_resync_from(cluster, from, &message)
         }
         Message::Digest { .. } | Message::Ack { .. } => !may_resync_from(cluster, from, &message),
-        _ => false,
+        Message::Pull { .. } => false,
     };
-    Ok((!is_dropped).then(|| match check(cluster, &view, from, &mut message) {
+    (!is_dropped).then(|| match check(cluster, &view, from, &mut message) {
         Ok(()) => GossipInput::Verified { from, message },
         Err(mut rejection) => {
             // A node that cannot interpret the directory has no basis for an accusation.
             rejection.reason.take_if(|_| view.is_unsupported(GroupId::DIRECTORY));
             GossipInput::Rejected { from, rejection }
         }
-    }))
+    })
 }

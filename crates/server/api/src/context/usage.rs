@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use tidegate_authn::Session;
-use tidegate_cluster::peer_authz::time_since_last_activity;
 use tidegate_model::AccountState;
 use tidegate_replica::NodeId;
 use tidegate_service::{
@@ -22,8 +21,10 @@ impl Context {
     pub fn coverage(&self, view: &View) -> Coverage {
         let (cluster, mut coverage) = (&self.api.cluster, Coverage::of(view, self.now().0));
         for node in view.directory.nodes().map(|node| NodeId(node.id)) {
-            let is_silent =
-                node != cluster.me && time_since_last_activity(cluster, node) > SILENCE_MAX;
+            // A revoked node has no row in the peer table.
+            let is_silent = node != cluster.me
+                && (view.directory.is_revoked(node.0)
+                    || cluster.peers().contact(node).silence > SILENCE_MAX);
             if is_silent && !coverage.missing_nodes.contains(&node) {
                 coverage.missing_nodes.push(node);
             }

@@ -142,15 +142,17 @@ pub(crate) async fn get_replication_status(
         clock.iter().filter_map(visible).collect()
     };
     let nodes = status.peers.iter().map(|peer| {
-        let published = if peer.node == cluster.me { &status.published } else { &peer.published };
+        let is_local = peer.node == cluster.me;
+        let contact = cluster.peers().contact(peer.node);
+        let published = if is_local { &status.published } else { &peer.published };
         pb::NodeStatus {
             node: peer.node.to_string(),
             region: region_of(&view, peer.node),
-            alive: peer.alive,
+            alive: is_local || contact.is_alive(),
             published: visible_positions(published),
-            indirect: peer.node != cluster.me && !cluster.peers().is_linked(peer.node),
-            unknown: peer.is_unknown,
-            round_trip: peer.rtt.map(wire::duration),
+            indirect: !is_local && !contact.is_linked,
+            unknown: !is_local && !contact.is_alive() && !contact.is_silent(),
+            round_trip: contact.round_trip.map(wire::duration),
         }
     });
     // This node has no link to an evicted one, but waits still count it.

@@ -12,7 +12,6 @@ use super::agent::ConsoleAgent;
 use tidegate_cluster::{
     Cluster,
     gossip::{GossipInput, GossipStatus, PeerStatus},
-    peer_authz::time_since_last_activity,
 };
 
 /// How long a page waits for the user's last write to become visible, and for the gossip status.
@@ -80,7 +79,7 @@ impl ConsoleAgent<'_> {
             node: peer.node.0,
             region: view.directory.node(peer.node.0)?.region.clone(),
             is_voter: view.directory.is_trusted_voter(peer.node.0, group),
-            unreachable_for: Some(time_since_last_activity(cluster, peer.node))
+            unreachable_for: Some(cluster.peers().contact(peer.node).silence)
                 .filter(|time| !is_local && *time >= PARTITIONED_AFTER),
             lag: behind,
             position,

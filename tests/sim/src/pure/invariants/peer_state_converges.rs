@@ -1,5 +1,4 @@
-//! After faults end, staleness bounds are small, live nodes are considered alive and leaders have
-//! all acknowledgments.
+//! After faults end, staleness bounds are small and leaders have all acknowledgments.
 
 use std::time::Duration;
 
@@ -20,12 +19,6 @@ impl Invariant for PeerStateConverges {
                 return Verdict::Violated(format!(
                     "{node} has a staleness bound of {:?}",
                     knowledge.bound
-                ));
-            }
-            if !knowledge.dead.is_empty() {
-                return Verdict::Violated(format!(
-                    "{node} considers live nodes {:?} dead",
-                    knowledge.dead
                 ));
             }
             if let Some((group, unacked)) = knowledge.unacked.first() {

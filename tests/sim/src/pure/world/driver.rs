@@ -259,10 +259,7 @@ impl PureWorld {
         let Some(value) = record.and_then(|r| r.value.clone()) else { return };
         if self.members_cache.0 != value {
             let members: Members = layout::decode(&value).into_iter().collect();
-            let voters = members.iter().filter(|m| !m.voter_of.is_empty()).map(|m| m.node);
-            // Half of the seeds run as a large cluster does, with the voters as its hubs.
-            let hubs = (self.options.seed % 2 == 1).then(|| voters.collect());
-            self.members_cache = (value.clone(), Arc::new(members.with_hubs(hubs)));
+            self.members_cache = (value.clone(), Arc::new(members));
         }
         let members = Arc::clone(&self.members_cache.1);
         node.voter_of = members.get(id).map_or_default(|m| m.voter_of.clone());

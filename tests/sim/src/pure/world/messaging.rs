@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidegate_replica::{Message, NodeId, Replica};
+use tidegate_replica::{Clock, Echo, Exchange, Message, NodeId, Replica};
 
 use super::{Packet, PureWorld, WorldEvent};
 use crate::pure::{
@@ -37,15 +37,18 @@ impl PureWorld {
             {
                 return;
             }
-            if let (Bug::StalenessFromReply, Message::Probe { nonce, .. }) = (bug, &message)
+            if let (Bug::StalenessFromReply, Message::Digest { exchange, .. }) = (bug, &message)
+                && let Some(probe) = &exchange.probe
                 && let Some(positions) = sender.echoes.get(&to)
             {
-                let echo = Message::Echo {
-                    nonce: *nonce,
-                    positions: positions.clone(),
-                    queued: Duration::ZERO,
-                };
-                let packet = Packet::Decoded(Box::new(echo));
+                let positions = positions.clone();
+                let echo = Echo { nonce: probe.nonce, positions, queued: Duration::ZERO };
+                let packet = Packet::Decoded(Box::new(Message::Digest {
+                    merged: Clock::default(),
+                    published: Clock::default(),
+                    digests: Vec::new(),
+                    exchange: Box::new(Exchange { echo: Some(echo), ..Exchange::default() }),
+                }));
                 self.schedule(Duration::ZERO, WorldEvent::Deliver { link: (to, from), packet });
             }
         }
@@ -112,8 +115,8 @@ impl PureWorld {
             (Bug::NoPullRetry, Message::PullReply { frame, .. }) => {
                 node.pulls_in_flight.remove(&frame.origin);
             }
-            (Bug::StalenessFromReply, Message::Echo { positions, .. }) => {
-                node.echoes.insert(from, positions.clone());
+            (Bug::StalenessFromReply, Message::Digest { exchange, .. }) => {
+                node.echoes.extend(exchange.echo.iter().map(|echo| (from, echo.positions.clone())));
             }
             _ => {}
         }

@@ -11,7 +11,12 @@ fn compromised(incarnation: u32) -> Origin {
 
 fn ahead(origin: Origin) -> Message {
     let clock = Clock::from_iter([(origin, 9)]);
-    Message::Digest { merged: clock.clone(), published: clock, digests: vec![], exchange: None }
+    Message::Digest {
+        merged: clock.clone(),
+        published: clock,
+        digests: vec![],
+        exchange: Box::default(),
+    }
 }
 
 fn page(nonce: u64, frame: Frame, next: Continuation) -> Message {

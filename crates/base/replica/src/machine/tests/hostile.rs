@@ -7,8 +7,8 @@ use proptest::prelude::*;
 
 use super::memory::MemoryStore;
 use crate::{
-    Clock, Continuation, Dot, Frame, GroupId, Member, Message, NodeId, Origin, Output, Record,
-    RegionName, Replica, ReplicaConfig, Stamp,
+    Clock, Continuation, Dot, Echo, Exchange, Frame, GroupId, Member, Message, NodeId, Origin,
+    Output, PeerReport, Probe, Record, RegionName, Replica, ReplicaConfig, Stamp,
 };
 
 /// Uses few origins and small numbers so that messages interact, plus huge numbers to test
@@ -57,19 +57,57 @@ fn digests() -> impl Strategy<Value = Vec<(GroupId, [u8; 32])>> {
     prop::collection::vec((0..3u32, 0..2u8).prop_map(|(g, d)| (GroupId(g), [d; 32])), 0..3)
 }
 
-fn message() -> impl Strategy<Value = Message> {
+fn exchange() -> impl Strategy<Value = Exchange> {
     let groups = prop::collection::vec((0..4u32).prop_map(GroupId), 0..3);
-    let positions = prop::collection::vec((origin(), sequence()), 0..3);
+    let positions = || prop::collection::vec((origin(), sequence()), 0..3);
+    let probe = (sequence(), groups).prop_map(|(nonce, groups)| Probe { nonce, groups });
+    let echo = (sequence(), positions(), any::<u64>().prop_map(Duration::from_micros))
+        .prop_map(|(nonce, positions, queued)| Echo { nonce, positions, queued });
+    let report = (0..5u64, any::<[bool; 2]>(), positions()).prop_map(
+        |(node, [is_heard, omits_local], behind)| PeerReport {
+            node: NodeId(node),
+            is_heard,
+            behind,
+            omits_local,
+        },
+    );
+    let version = || prop::option::of(sequence());
+    let requests = (any::<bool>(), prop::option::of(probe), version());
+    let responses = (prop::option::of(echo), version(), prop::collection::vec(report, 0..3));
+    (requests, responses, any::<Option<[u8; 16]>>(), any::<bool>()).prop_map(
+        |(requests, responses, local_hash, is_abbreviated)| Exchange {
+            wants_reply: requests.0,
+            probe: requests.1,
+            wants_reports_after: requests.2,
+            echo: responses.0,
+            reports_version: responses.1,
+            reports: responses.2,
+            local_hash,
+            is_abbreviated,
+        },
+    )
+}
+
+fn message() -> impl Strategy<Value = Message> {
     prop_oneof![
         (frame(), 0..3u32).prop_map(|(frame, hops)| Message::Push { frame, hops }),
-        (clock(), clock(), digests()).prop_map(|(merged, published, digests)| Message::Digest {
-            merged,
-            published,
-            digests,
-            exchange: None,
-        }),
-        (origin(), sequence(), sequence(), sequence())
-            .prop_map(|(origin, after, base, nonce)| Message::Pull { origin, after, base, nonce }),
+        (clock(), clock(), digests(), exchange()).prop_map(
+            |(merged, published, digests, exchange)| Message::Digest {
+                merged,
+                published,
+                digests,
+                exchange: Box::new(exchange),
+            }
+        ),
+        (origin(), sequence(), sequence(), sequence(), any::<u32>()).prop_map(
+            |(origin, after, base, nonce, page_bytes)| Message::Pull {
+                origin,
+                after,
+                base,
+                nonce,
+                page_bytes
+            }
+        ),
         (frame(), sequence(), continuation(), any::<bool>()).prop_map(
             |(frame, cut, next, replaces)| Message::PullReply {
                 nonce: 0,
@@ -81,12 +119,6 @@ fn message() -> impl Strategy<Value = Message> {
             }
         ),
         (clock(), digests()).prop_map(|(published, digests)| Message::Ack { published, digests }),
-        sequence().prop_map(|nonce| Message::Ping { nonce }),
-        sequence().prop_map(|nonce| Message::Pong { nonce }),
-        (sequence(), groups).prop_map(|(nonce, groups)| Message::Probe { nonce, groups }),
-        (sequence(), positions, any::<u64>().prop_map(Duration::from_micros))
-            .prop_map(|(nonce, positions, queued)| Message::Echo { nonce, positions, queued }),
-        prop::collection::vec(any::<u8>(), 0..60).prop_map(|bytes| Message::Swim(bytes.into())),
     ]
 }
 
@@ -97,7 +129,7 @@ fn machine() -> Replica {
     replica.set_members((1..=3).map(|n| Member {
         node: NodeId(n),
         region: region.clone(),
-        voter_of: if n == 1 { vec![GroupId(1)] } else { vec![GroupId(2)] },
+        voter_of: if n == 1 { vec![GroupId(1)] } else { vec![GroupId::DIRECTORY, GroupId(2)] },
     }));
     replica.set_own_groups([GroupId(1)]);
     replica

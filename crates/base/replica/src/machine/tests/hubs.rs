@@ -1,4 +1,4 @@
-//! Clusters with hubs, in strict mode, on a network without delays.
+//! Hubs and read replicas, in strict mode, on a network without delays.
 
 use core::time::Duration;
 use std::{
@@ -13,7 +13,9 @@ use crate::{
 };
 
 const VOTERS: u64 = 3;
-const STEP: Duration = Duration::from_millis(50);
+const STEP: Duration = Duration::from_millis(10);
+const PROBE_INTERVAL: Duration = Duration::from_millis(200);
+const DIRECTORY: Origin = Origin::Group { group: GroupId::DIRECTORY, generation: 0 };
 
 fn log_of(node: u64) -> Origin {
     Origin::Node { node: NodeId(node), incarnation: 1 }
@@ -27,6 +29,9 @@ struct Network {
     is_connected: fn(u64, u64) -> bool,
     /// The sender, the receiver and the size of each message.
     sent: Vec<(u64, u64, usize)>,
+    leader: u64,
+    /// The node of each tick.
+    ticks: Vec<u64>,
 }
 
 impl Network {
@@ -38,9 +43,10 @@ impl Network {
             voter_of: if node <= VOTERS { vec![GroupId::DIRECTORY] } else { Vec::new() },
         };
         let members: Members = (1..=count).map(member).collect();
-        let members = Arc::new(members.with_hubs(Some((1..=VOTERS).map(NodeId).collect())));
+        let members = Arc::new(members);
         let start = |node| {
-            let config = ReplicaConfig::new(NodeId(node), region.clone());
+            let defaults = ReplicaConfig::new(NodeId(node), region.clone());
+            let config = ReplicaConfig { probe_interval: PROBE_INTERVAL, ..defaults };
             let mut replica = Replica::new(config, Clock::default(), node);
             replica.share_members(Arc::clone(&members));
             replica.set_incarnation(1);
@@ -48,7 +54,14 @@ impl Network {
             (node, (replica, MemoryStore::default()))
         };
         let nodes = (1..=count).map(start).collect();
-        let mut network = Self { nodes, now: SECOND, is_connected: |_, _| true, sent: Vec::new() };
+        let mut network = Self {
+            nodes,
+            now: SECOND,
+            is_connected: |_, _| true,
+            sent: Vec::new(),
+            leader: 2,
+            ticks: Vec::new(),
+        };
         network.run(SECOND);
         network
     }
@@ -100,6 +113,10 @@ impl Network {
                             pending.push(to);
                         }
                     }
+                    Output::Confirm { id, .. } => {
+                        let led = if node == self.leader { vec![(DIRECTORY, 0)] } else { vec![] };
+                        replica.confirmed(self.now, id, led);
+                    }
                     _ => {}
                 }
             }
@@ -110,8 +127,11 @@ impl Network {
         let end = self.now + time;
         while self.now < end {
             self.now += STEP;
-            for (replica, store) in self.nodes.values_mut() {
-                replica.tick(self.now, store);
+            for (node, (replica, store)) in &mut self.nodes {
+                if self.now >= replica.next_tick() {
+                    replica.tick(self.now, store);
+                    self.ticks.push(*node);
+                }
             }
             self.deliver();
         }
@@ -150,7 +170,46 @@ fn idle_cost(count: u64) -> (usize, usize, usize) {
 fn an_idle_replica_has_the_same_peers_and_messages_in_a_large_cluster() {
     let (small, large) = (idle_cost(6), idle_cost(35));
     assert_eq!((small.0, large.0), (3, 3));
-    assert!(large.1 <= small.1 && large.2 < 2 * small.2, "{small:?} {large:?}");
+    assert!(large.1 <= small.1 && large.2 <= small.2 + 100, "{small:?} {large:?}");
+}
+
+#[test]
+fn an_idle_replica_wakes_only_to_probe() {
+    let mut network = Network::new(5);
+    network.run(5 * SECOND);
+    network.sent.clear();
+    network.ticks.clear();
+    network.run(10 * SECOND);
+    let count = |link| network.sent.iter().filter(|(from, to, _)| (*from, *to) == link).count();
+    assert_eq!([1, 2, 3, 4].map(|to| count((5, to))), [10, 50, 10, 0]);
+    assert_eq!([1, 2, 3, 4].map(|from| count((from, 5))), [10, 50, 10, 0]);
+    assert_eq!(network.ticks.iter().filter(|node| **node == 5).count(), 50);
+}
+
+#[test]
+fn the_staleness_bound_stays_low_when_the_leader_changes() {
+    let mut network = Network::new(5);
+    network.run(5 * SECOND);
+    for (leader, intervals) in [(2, 1), (1, 2), (3, 2), (3, 1)] {
+        network.leader = leader;
+        for _ in 0..200 {
+            network.run(STEP);
+            let now = network.now;
+            let bound = network.replica(5).staleness(now, &[GroupId::DIRECTORY]).unwrap();
+            assert!(bound <= intervals * PROBE_INTERVAL + 5 * STEP, "{bound:?} with n{leader}");
+        }
+    }
+}
+
+#[test]
+fn a_record_reaches_the_other_replica_soon_after_the_voters_are_lost() {
+    for (outage, delay) in [(Duration::ZERO, SECOND / 2), (SECOND, STEP), (9 * SECOND, STEP)] {
+        let mut network = Network::new(5);
+        network.is_connected = |low, _| low > VOTERS;
+        network.run(outage);
+        let position = network.append(5);
+        assert_eq!(network.wait(5, &position, delay), [1, 2, 3], "after {outage:?}");
+    }
 }
 
 #[test]
@@ -181,7 +240,7 @@ fn a_record_crosses_a_partition_over_a_link_between_two_replicas() {
     network.append(5);
     network.run(30 * SECOND);
     assert_eq!(network.holders(5).len(), 6);
-    // As without hubs, n5 does not offer a record that it has only from another read replica.
+    // n5 does not offer a record that it has only from another read replica.
     assert_eq!(network.holders(2), [2, 3, 4, 5, 6]);
 }
 
@@ -191,7 +250,6 @@ fn a_wait_at_a_replica_names_exactly_the_missing_members() {
     network.is_connected = |_, high| high != 10;
     let position = network.append(5);
     assert_eq!(network.wait(6, &position, 5 * SECOND), [10]);
-    assert!(!network.replica(6).is_alive(NodeId(10)) && network.replica(6).is_alive(NodeId(9)));
     network.is_connected = |_, _| true;
     assert_eq!(network.wait(6, &position, SECOND), [0; 0]);
 }
@@ -201,8 +259,12 @@ fn only_a_voter_of_the_directory_can_report_on_others() {
     let mut network = Network::new(6);
     let published = Clock::from_iter([(log_of(5), 1)]);
     let report =
-        PeerReport { node: NodeId(5), silence: STEP, behind: Vec::new(), omits_local: false };
-    let exchange = Some(Box::new(Exchange { reports: vec![report], ..Exchange::default() }));
+        PeerReport { node: NodeId(5), is_heard: true, behind: Vec::new(), omits_local: false };
+    let exchange = Box::new(Exchange {
+        reports: vec![report],
+        reports_version: Some(1),
+        ..Exchange::default()
+    });
     let (merged, digests) = (Clock::default(), Vec::new());
     let digest = Message::Digest { merged, published: published.clone(), digests, exchange };
     let (replica, store) = network.nodes.get_mut(&6).unwrap();

@@ -1,13 +1,15 @@
 //! Unit tests of the state machine's rules.
 
+mod exchanges;
 mod local_log;
 
 use core::time::Duration;
 
 use super::memory::MemoryStore;
 use crate::{
-    Alarm, Channel, Clock, Continuation, Dot, Frame, GroupId, Member, MergeBatch, Message, NodeId,
-    Origin, Output, RangePage, Record, Records, RegionName, Replica, ReplicaConfig, Stamp,
+    Alarm, Channel, Clock, Continuation, Dot, Echo, Exchange, Frame, GroupId, Member, MergeBatch,
+    Message, NodeId, Origin, Output, Probe, RangePage, Record, Records, RegionName, Replica,
+    ReplicaConfig, Stamp,
 };
 
 /// A group that this node follows by gossip.
@@ -47,6 +49,18 @@ pub(super) fn frame(origin: Origin, after: u64, upto: u64) -> Frame {
 
 pub(super) fn push(origin: Origin, after: u64, upto: u64) -> Message {
     Message::Push { frame: frame(origin, after, upto), hops: 1 }
+}
+
+/// Returns a digest that probes the group in which this node votes.
+pub(super) fn probe(nonce: u64) -> Message {
+    let probe = Some(Probe { nonce, groups: vec![GroupId(2)] });
+    let exchange = Box::new(Exchange { wants_reply: true, probe, ..Exchange::default() });
+    Message::Digest {
+        merged: Clock::default(),
+        published: Clock::default(),
+        digests: vec![],
+        exchange,
+    }
 }
 
 /// Returns the nonce of the only pull in `outputs`.
@@ -145,7 +159,7 @@ fn ignores_gossip_for_own_group() {
         merged: ahead.clone(),
         published: ahead,
         digests: vec![],
-        exchange: None,
+        exchange: Box::default(),
     };
     assert_eq!(fixture.receive(HOME, digest), [], "no pull is started");
     assert_eq!(fixture.replica.merged_clock().get(OWN), 0);
@@ -154,7 +168,7 @@ fn ignores_gossip_for_own_group() {
 #[test]
 fn drops_messages_from_non_members() {
     let mut fixture = Fixture::new();
-    assert_eq!(fixture.receive(NON_MEMBER, Message::Ping { nonce: 1 }), []);
+    assert_eq!(fixture.receive(NON_MEMBER, probe(1)), []);
     assert_eq!(fixture.receive(NON_MEMBER, push(FOREIGN, 0, 1)), []);
     assert_eq!(fixture.replica.counters().from_non_members, 2);
     fixture.replica.set_members([]);
@@ -170,7 +184,7 @@ fn gap_triggers_pull_and_buffers_later_frames() {
     let mut fixture = Fixture::new();
     let outputs = fixture.receive(HOME, push(FOREIGN, 2, 3));
     let nonce = nonce(&outputs);
-    let pull = Message::Pull { origin: FOREIGN, after: 0, base: 0, nonce };
+    let pull = Message::Pull { origin: FOREIGN, after: 0, base: 0, nonce, page_bytes: 256 << 10 };
     assert_eq!(outputs, [Output::Send { to: HOME, channel: Channel::Urgent, message: pull }]);
     assert_eq!(fixture.receive(NEIGHBOR, push(FOREIGN, 3, 4)), [], "one pull per origin");
     let outputs = fixture.receive(HOME, reply(nonce, 0, 2));
@@ -187,7 +201,7 @@ fn switches_source_after_timeout() {
         merged: ahead.clone(),
         published: ahead,
         digests: vec![],
-        exchange: None,
+        exchange: Box::default(),
     };
     assert_eq!(sent(&fixture.receive(NEIGHBOR, digest)), [], "the first pull is still in progress");
     fixture.tick(Duration::from_millis(900));
@@ -210,7 +224,12 @@ fn prefers_recently_seen_source() {
     fixture.replica.set_members(nodes);
     let digest_at = |upto| {
         let ahead = Clock::from_iter([(FOREIGN, upto)]);
-        Message::Digest { merged: ahead.clone(), published: ahead, digests: vec![], exchange: None }
+        Message::Digest {
+            merged: ahead.clone(),
+            published: ahead,
+            digests: vec![],
+            exchange: Box::default(),
+        }
     };
     for node in 4..=10 {
         let _pulled = fixture.receive(NodeId(node), digest_at(3));
@@ -230,17 +249,10 @@ fn prefers_recently_seen_source() {
 }
 
 #[test]
-fn relays_only_first_hop_pushes() {
+fn does_not_relay_a_groups_frames() {
     let mut fixture = Fixture::new();
-    let from_home = Message::Push { frame: frame(FOREIGN, 0, 1), hops: 0 };
-    let relayed = Message::Push { frame: frame(FOREIGN, 0, 1), hops: 1 };
-    assert_eq!(sent(&fixture.receive(HOME, from_home.clone())), [(NEIGHBOR, &relayed)]);
-    assert_eq!(sent(&fixture.receive(HOME, push(FOREIGN, 1, 2))), []);
-    assert_eq!(
-        sent(&fixture.receive(HOME, from_home)),
-        [(NEIGHBOR, &relayed)],
-        "a duplicate is still relayed"
-    );
+    let push = Message::Push { frame: frame(FOREIGN, 0, 1), hops: 0 };
+    assert_eq!(sent(&fixture.receive(HOME, push)), []);
 }
 
 #[test]
@@ -393,7 +405,7 @@ fn unreadable_store_sends_no_page() {
     fixture.replica.committed(NOW, frame(OWN, 0, 3), false);
     fixture.replica.published(&Clock::from_iter([(OWN, 3)]), &[]);
     fixture.outputs();
-    let pull = Message::Pull { origin: OWN, after: 0, base: 0, nonce: 1 };
+    let pull = Message::Pull { origin: OWN, after: 0, base: 0, nonce: 1, page_bytes: 256 << 10 };
     fixture.replica.receive(NOW, HOME, pull.clone(), &Broken);
     assert_eq!(fixture.outputs(), []);
     (1..=3).for_each(|s| fixture.store.write(&record(OWN, s)));
@@ -422,23 +434,11 @@ fn unreadable_store_sends_no_page_to_peer_ahead() {
     fixture.replica.published(&Clock::from_iter([(OWN, 3)]), &[]);
     fixture.outputs();
     for after in [3, 5] {
-        let pull = Message::Pull { origin: OWN, after, base: after, nonce: 1 };
+        let pull =
+            Message::Pull { origin: OWN, after, base: after, nonce: 1, page_bytes: 256 << 10 };
         fixture.replica.receive(NOW, HOME, pull, &Unreadable);
         assert_eq!(fixture.outputs(), [], "after {after}");
     }
-}
-
-#[test]
-fn echoes_confirmed_probe() {
-    let mut fixture = Fixture::new();
-    let outputs = fixture.receive(HOME, Message::Probe { nonce: 5, groups: vec![GroupId(2)] });
-    let Some(Output::Confirm { id, groups }) = outputs.first() else { panic!("{outputs:?}") };
-    assert_eq!(groups, &[GroupId(2)]);
-    fixture.replica.confirmed(NOW, *id, vec![(OWN, 8)]);
-    let echo = Message::Echo { nonce: 5, positions: vec![(OWN, 8)], queued: Duration::ZERO };
-    assert_eq!(sent(&fixture.outputs()), [(HOME, &echo)]);
-    fixture.replica.confirmed(NOW, *id, vec![(OWN, 9)]);
-    assert_eq!(fixture.outputs(), [], "once");
 }
 
 #[test]
@@ -446,7 +446,8 @@ fn does_not_serve_records_ahead_of_clock() {
     let mut fixture = Fixture::new();
     (1..=2).for_each(|s| fixture.store.write(&record(FOREIGN, s)));
     fixture.store.clock.advance(FOREIGN, 1);
-    let pull = Message::Pull { origin: FOREIGN, after: 0, base: 0, nonce: 1 };
+    let pull =
+        Message::Pull { origin: FOREIGN, after: 0, base: 0, nonce: 1, page_bytes: 256 << 10 };
     fixture.replica =
         Replica::new(ReplicaConfig::new(NodeId(2), region("b")), fixture.store.clock.clone(), 8);
     let outputs = fixture.receive(HOME, pull);
@@ -466,7 +467,8 @@ fn cut_includes_records_that_are_not_durable() {
         fixture.store.write(&record(FOREIGN, upto));
     }
     fixture.store.clock.advance(FOREIGN, 8);
-    let pull = Message::Pull { origin: FOREIGN, after: 0, base: 0, nonce: 1 };
+    let pull =
+        Message::Pull { origin: FOREIGN, after: 0, base: 0, nonce: 1, page_bytes: 256 << 10 };
     let outputs = fixture.receive(HOME, pull);
     let cuts = sent(&outputs).into_iter().filter_map(|(_, message)| match message {
         Message::PullReply { frame, cut, .. } => Some((frame.upto, *cut)),
@@ -483,7 +485,8 @@ fn response_stops_if_needed_tombstone_was_collected() {
     fixture.store.clock.advance(FOREIGN, 5);
     fixture.replica =
         Replica::new(ReplicaConfig::new(NodeId(2), region("b")), fixture.store.clock.clone(), 8);
-    let pull = Message::Pull { origin: FOREIGN, after: 0, base: 2, nonce: 1 };
+    let pull =
+        Message::Pull { origin: FOREIGN, after: 0, base: 2, nonce: 1, page_bytes: 256 << 10 };
     fixture.replica.receive(NOW, HOME, pull, &fixture.store);
     let outputs: Vec<_> = core::iter::from_fn(|| fixture.replica.poll()).collect();
     let [first, Output::ContinueResponse(rest)] = outputs.as_slice() else { panic!("{outputs:?}") };
@@ -530,7 +533,7 @@ fn enforces_generation_boundaries() {
         merged: ahead,
         published: Clock::default(),
         digests: vec![],
-        exchange: None,
+        exchange: Box::default(),
     };
     let outputs = fixture.receive(HOME, digest.clone());
     let nonce = nonce(&outputs);

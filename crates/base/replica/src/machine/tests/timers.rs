@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-use super::rules::{Fixture, HOME};
-use crate::{GroupId, Message, Output};
+use super::rules::{Fixture, HOME, probe};
+use crate::Output;
 
 #[test]
 fn no_work_is_due_before_the_next_tick() {
@@ -13,7 +13,7 @@ fn no_work_is_due_before_the_next_tick() {
     let (mut ticks, mut rounds) = (0, 0);
     for nonce in 0..10_000 {
         if nonce % 70 == 33 {
-            fixture.receive(HOME, Message::Probe { nonce, groups: vec![GroupId(2)] });
+            fixture.receive(HOME, probe(nonce));
         }
         let due = fixture.replica.next_tick();
         // The step does not divide the intervals, so the timers drift apart.

@@ -28,7 +28,12 @@ impl Records for Source {
 
 fn ahead(upto: u64) -> Message {
     let merged = Clock::from_iter([(FOREIGN, upto)]);
-    Message::Digest { merged, published: Clock::default(), digests: vec![], exchange: None }
+    Message::Digest {
+        merged,
+        published: Clock::default(),
+        digests: vec![],
+        exchange: Box::default(),
+    }
 }
 
 /// Builds a pull reply with a proof.
@@ -151,7 +156,8 @@ fn does_not_serve_without_proof() {
         (1..=2).for_each(|s| store.write(&record(FOREIGN, s)));
         store.clock.advance(FOREIGN, 2);
         let source = Source(store, proof.clone());
-        let pull = Message::Pull { origin: FOREIGN, after: 0, base: 0, nonce: 1 };
+        let pull =
+            Message::Pull { origin: FOREIGN, after: 0, base: 0, nonce: 1, page_bytes: 256 << 10 };
         fixture.replica.receive(fixture.now, NEIGHBOR, pull, &source);
         let outputs = fixture.outputs();
         let replies = sent(&outputs);

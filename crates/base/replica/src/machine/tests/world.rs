@@ -158,7 +158,8 @@ fn members() -> Vec<Member> {
     let member = |(node, region, group): (u64, &str, Option<u32>)| Member {
         node: NodeId(node),
         region: RegionName::new(region).unwrap(),
-        voter_of: group.map(GroupId).into_iter().collect(),
+        // The directory has no writes here, but its voters relay and report.
+        voter_of: group.map_or_default(|group| vec![GroupId::DIRECTORY, GroupId(group)]),
     };
     LAYOUT.map(member).to_vec()
 }
@@ -388,7 +389,9 @@ impl World {
                 self.record_violation(format_args!("{home} reported {event:?}; {truth}"));
             }
         }
-        self.propagation_events.push(event);
+        let is_cross_region = self.nodes[&home].region != self.nodes[&event.node].region;
+        let round_trip = Duration::from_millis(if is_cross_region { 80 } else { 2 });
+        self.propagation_events.push(event.with_round_trip(round_trip));
     }
 
     /// Checks that the staleness bound is at least the age of the oldest unpublished commit.
@@ -536,8 +539,7 @@ impl World {
         self.violations.extend(problems);
     }
 
-    /// Checks that views are fresh, all nodes are considered alive, and leaders know of full
-    /// propagation.
+    /// Checks that views are fresh, and that leaders know of full propagation.
     pub(super) fn check_peer_state(&mut self) {
         let mut problems = Vec::new();
         for (id, node) in &self.nodes {
@@ -546,8 +548,6 @@ impl World {
             if bound.is_none_or(|b| b > Duration::from_millis(300)) {
                 problems.push(format!("{id} is {bound:?} stale on a healthy network"));
             }
-            let dead = self.nodes.keys().filter(|other| !node.replica.is_alive(**other));
-            problems.extend(dead.map(|other| format!("{id} considers {other} dead")));
         }
         for (group, leader) in LEADERS {
             let end = Clock::from_iter([(origin(group), self.logs[&group].end())]);

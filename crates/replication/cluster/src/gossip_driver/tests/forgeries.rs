@@ -86,7 +86,7 @@ fn send_catch_up(
         merged,
         published: Clock::default(),
         digests: Vec::new(),
-        exchange: None,
+        exchange: Box::default(),
     };
     driver.handle_message(now, from, ahead);
     let mut pulls = None;
@@ -184,7 +184,7 @@ async fn relayed_records_merge_without_advancing_clock() {
         merged,
         published: Clock::default(),
         digests: Vec::new(),
-        exchange: None,
+        exchange: Box::default(),
     };
     driver.handle_message(now, COMPROMISED, ahead.clone());
     let mut pulls = Vec::new();

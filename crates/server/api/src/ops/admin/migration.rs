@@ -24,11 +24,9 @@ use crate::{
 const QUORUM_TIMEOUT: Timeout = Timeout::from_secs(3);
 /// A Raft group that this node has not heard from for this long is described as having no quorum.
 const QUORUM_SILENCE: Duration = Duration::from_secs(5);
-/// How long a description waits for the list of unreachable nodes.
-const GOSSIP_TIMEOUT: Timeout = Timeout::from_secs(1);
 
 /// Returns the migrations that the caller may see. Only operators see those of other accounts.
-pub(super) async fn describe(
+pub(super) fn describe(
     cx: &ClusterContext,
     view: &ReadView,
 ) -> Result<Vec<pb::AccountMigration>, ApiError> {
@@ -38,12 +36,10 @@ pub(super) async fn describe(
     };
     let placements: Vec<_> = view.directory.migrations().filter(is_visible).collect();
     let mut unreachable = Vec::new();
-    if placements.iter().any(|placement| placement.moved)
-        && let Ok(Some(status)) =
-            tokio::time::timeout(GOSSIP_TIMEOUT.get(), cluster.gossip().status()).await
-    {
-        let others = status.peers.iter().filter(|peer| peer.node != cluster.me);
-        unreachable.extend(others.filter(|p| !p.alive && !p.is_unknown).map(|peer| peer.node.0));
+    if placements.iter().any(|placement| placement.moved) {
+        let peers = cluster.peers();
+        let silent = peers.known().into_iter().filter(|node| peers.contact(*node).is_silent());
+        unreachable.extend(silent.map(|node| node.0));
     }
     let lacks_quorum = |group: &u32| {
         view.staleness(cluster, &[GroupId(*group)]).is_none_or(|age| age > QUORUM_SILENCE)

@@ -23,7 +23,8 @@ fn serves_local_writes_only_when_durable() {
     fixture.replica.set_incarnation(5);
     fixture.store.write(&record(LOCAL_LOG, 1));
     fixture.store.clock.advance(LOCAL_LOG, 1);
-    let pull = Message::Pull { origin: LOCAL_LOG, after: 0, base: 0, nonce: 1 };
+    let pull =
+        Message::Pull { origin: LOCAL_LOG, after: 0, base: 0, nonce: 1, page_bytes: 256 << 10 };
     fixture.replica.receive(NOW, HOME, pull.clone(), &fixture.store);
     assert_eq!(fixture.outputs(), []);
     fixture.replica.appended(NOW, &frame(LOCAL_LOG, 0, 1));
@@ -49,8 +50,12 @@ fn node_local_pulls_have_separate_limit() {
     let groups = (10..60).map(|g| (Origin::Group { group: GroupId(g), generation: 0 }, 9));
     let theirs = Origin::Node { node: HOME, incarnation: 1 };
     let merged: Clock = groups.chain([(theirs, 3)]).collect();
-    let digest =
-        Message::Digest { merged, published: Clock::default(), digests: vec![], exchange: None };
+    let digest = Message::Digest {
+        merged,
+        published: Clock::default(),
+        digests: vec![],
+        exchange: Box::default(),
+    };
     fixture.replica.receive(NOW, HOME, digest, &fixture.store);
     let outputs = fixture.outputs();
     let is_pulled = sent(&outputs)
@@ -64,8 +69,12 @@ fn lost_local_writes_raise_alarm_and_are_pulled() {
     let mut fixture = Fixture::new();
     fixture.replica.set_incarnation(5);
     let merged = Clock::from_iter([(LOCAL_LOG, 3)]);
-    let digest =
-        Message::Digest { merged, published: Clock::default(), digests: vec![], exchange: None };
+    let digest = Message::Digest {
+        merged,
+        published: Clock::default(),
+        digests: vec![],
+        exchange: Box::default(),
+    };
     fixture.replica.receive(NOW, HOME, digest.clone(), &fixture.store);
     let outputs = fixture.outputs();
     let dot = Dot { origin: LOCAL_LOG, sequence: 3 };
