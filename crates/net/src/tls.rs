@@ -291,14 +291,21 @@ impl NodeTls {
     pub async fn dial_peer(&self, io: BoxedIo, node: NodeId) -> io::Result<BoxedIo> {
         let name =
             ServerName::try_from(node_name(&self.cluster, node)).map_err(io::Error::other)?;
-        trust::connect(&self.identity, name, io).await.inspect_err(|error| {
+        let connected = trust::connect(&self.identity, name, io).await;
+        let (io, chain) = connected.inspect_err(|error| {
             // Without this, nodes that reject each other look like a network partition.
             if let Some(rustls::Error::InvalidCertificate(reason)) = cause(error)
                 && self.rejection_log.is_due()
             {
                 tracing::warn!("rejected the certificate of node {node}: {reason}");
             }
-        })
+        })?;
+        // The server can send requests too, so its certificate must pass the test of a client's.
+        if node_in_certificate(&chain, &self.cluster) != Some(node) {
+            let message = format!("the certificate does not identify {node} alone");
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, message));
+        }
+        Ok(io)
     }
 }
 

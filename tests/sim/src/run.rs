@@ -105,9 +105,13 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
         Some(Script::Restart) => return Ok(restart::run(&mut sim, &mut cluster)),
         Some(Script::Suspend) => return Ok(suspend::run(&mut sim, &mut cluster, seed)),
         Some(Script::SlowLink) => return Ok(peers::run(&mut sim, &mut cluster, links::slow_link)),
-        Some(Script::BrokenLink) => return Ok(peers::run(&mut sim, &mut cluster, leaders::broken_link)),
+        Some(Script::BrokenLink) => {
+            return Ok(peers::run(&mut sim, &mut cluster, leaders::broken_link));
+        }
         Some(Script::Nat) => return Ok(peers::run(&mut sim, &mut cluster, links::nat)),
-        Some(Script::HungDisk) => return Ok(peers::run(&mut sim, &mut cluster, serving::hung_disk)),
+        Some(Script::HungDisk) => {
+            return Ok(peers::run(&mut sim, &mut cluster, serving::hung_disk));
+        }
         Some(Script::Restart) => return Ok(peers::run(&mut sim, &mut cluster, serving::restart)),
         Some(Script::Balance) => return Ok(peers::run(&mut sim, &mut cluster, leaders::balance)),
         Some(Script::Membership) | None => {}

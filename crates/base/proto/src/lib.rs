@@ -91,3 +91,23 @@ impl core::fmt::Debug for gateway::v1::SignedString {
         f.debug_struct("SignedString").finish_non_exhaustive()
     }
 }
+
+// A link carries forwarded requests and derived signing keys as bytes.
+
+impl core::fmt::Debug for peer::v1::Fragment {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Fragment").field("lane", &self.lane()).finish_non_exhaustive()
+    }
+}
+
+impl core::fmt::Debug for peer::v1::MethodCall {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("MethodCall").field("path", &self.path).finish_non_exhaustive()
+    }
+}
+
+impl core::fmt::Debug for peer::v1::Answer {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Answer").field("refusal", &self.refusal).finish_non_exhaustive()
+    }
+}

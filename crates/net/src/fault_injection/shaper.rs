@@ -194,7 +194,9 @@ mod tests {
         model.set(ends().from, ends().to, Link { frozen: true, ..Link::default() }).unwrap();
         let (input, rx) = mpsc::channel(8);
         let (tx, mut output) = mpsc::unbounded_channel();
-        tokio::spawn(shape(Arc::clone(&model), ends(), rx, move |message| tx.send(message).unwrap()));
+        tokio::spawn(shape(Arc::clone(&model), ends(), rx, move |message| {
+            tx.send(message).unwrap()
+        }));
         input.send(Bytes::from_static(b"held")).await.unwrap();
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert!(output.try_recv().is_err());

@@ -57,7 +57,7 @@ impl GrpcConnector {
         let addresses = platform.resolve(host, url.port_u16().unwrap_or(443)).await?;
         tidegate_dial::race(addresses, |address| async move {
             let io = platform.connect(&address.to_string()).await?;
-            trust::connect(&self.0, name.clone(), io).await
+            trust::connect(&self.0, name.clone(), io).await.map(|(io, _)| io)
         })
         .await
     }

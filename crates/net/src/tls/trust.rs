@@ -95,17 +95,19 @@ impl Trust {
     }
 }
 
-/// Performs a client handshake. The stream fails once the server's CA is no longer trusted.
+/// Performs a client handshake, and returns the stream and the server's certificates. The stream
+/// fails once the server's CA is no longer trusted.
 pub(super) async fn connect<T: AsRef<Trust> + Send + Sync + 'static>(
     source: &Reloadable<T>,
     name: ServerName<'static>,
     io: BoxedIo,
-) -> io::Result<BoxedIo> {
+) -> io::Result<(BoxedIo, Vec<CertificateDer<'static>>)> {
     let current = source.get();
     let connector = TlsConnector::from(Arc::clone(&(*current).as_ref().config));
     let stream = connector.connect(name.clone(), io).await?;
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
-    Ok(guard(Box::new(stream), source, (*current).as_ref(), chain, Role::Server(name)))
+    let role = Role::Server(name);
+    Ok((guard(Box::new(stream), source, (*current).as_ref(), chain.clone(), role), chain))
 }
 
 /// Returns a stream that fails once `source` no longer trusts `chain`, which `verified_by` accepted

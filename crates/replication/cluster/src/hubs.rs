@@ -18,8 +18,9 @@ pub fn select(cluster: &Cluster, view: &View) -> BTreeSet<NodeId> {
     let groups = directory.placements().map(|placement| GroupId(placement.group));
     hubs.extend(groups.filter_map(|group| cluster.recoveries.seed(view, group)));
     let configured = cluster.config.peers.iter().map(|peer| NodeId(peer.node));
-    let is_source =
-        |peer: &NodeId| directory.cluster().is_none() || cluster.attestation.is_bootstrap_peer(*peer);
+    let is_source = |peer: &NodeId| {
+        directory.cluster().is_none() || cluster.attestation.is_bootstrap_peer(*peer)
+    };
     hubs.extend(configured.filter(is_source));
     if !hubs.contains(&cluster.me) && has_current_log(cluster, view) {
         hubs.insert(cluster.me);

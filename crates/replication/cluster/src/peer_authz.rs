@@ -17,9 +17,10 @@ use tidegate_consensus::RaftMessage;
 use tidegate_proto::membership::v1::RecoveryPlan;
 use tidegate_proto::peer::v1::{
     AccountDigestsRequest, Endpoint, ExchangeRostersRequest, ForwardCallRequest, ForwardRequest,
-    ForwardedCall, GrantRequest, IntroduceRequest, LinkRequest, PullAuditLogRequest, RaftRequest,
-    ReadFollowersRequest, ReadIndexRequest, ReadVoterStatusRequest, RecoverGroup,
-    RecoverRequest, RejoinRequest, ReportStoreCounterRequest, TransferLeaderRequest,
+    ForwardedCall, GrantRequest, IntroduceRequest, LinkRequest, ProveRunRequest,
+    PullAuditLogRequest, RaftRequest, ReadFollowersRequest, ReadIndexRequest,
+    ReadStoreCounterRequest, ReadVoterStatusRequest, RecoverGroup, RecoverRequest, RejoinRequest,
+    TransferLeaderRequest,
 };
 use tidegate_replica::{GroupId, NodeId, Origin, RaftId};
 use tidegate_service::{TOKEN_POSITIONS_MAX, View};
@@ -146,7 +147,11 @@ pub async fn deliver_raft(
 
 impl PeerRule for ForwardRequest {
     fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
-        commands::check_forwarded_command(cluster, peer, GroupId(self.group), &self.envelope)
+        let group = GroupId(self.group);
+        if self.origin != 0 {
+            commands::check_origin(cluster, peer, NodeId(self.origin), group, &self.envelope)?;
+        }
+        commands::check_forwarded_command(cluster, peer, group, &self.envelope)
     }
 }
 
@@ -236,9 +241,17 @@ impl PeerRule for ExchangeRostersRequest {
     }
 }
 
-impl PeerRule for ReportStoreCounterRequest {
-    fn check(&self, _: &Cluster, peer: NodeId) -> Result<(), Status> {
-        check_is_self(peer, self.node)
+/// The response is about the caller itself.
+impl PeerRule for ReadStoreCounterRequest {
+    fn check(&self, _: &Cluster, _: NodeId) -> Result<(), Status> {
+        Ok(())
+    }
+}
+
+/// A request is passed on only to the caller's own ID.
+impl PeerRule for ProveRunRequest {
+    fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
+        if self.node == cluster.me.0 { Ok(()) } else { check_is_self(peer, self.node) }
     }
 }
 

@@ -121,7 +121,11 @@ impl Peers {
     }
 
     /// Replaces the known peers, and opens links to those that this node is linked to.
-    pub fn set(self: &Arc<Self>, addresses: &BTreeMap<NodeId, PeerAddress>, hubs: &BTreeSet<NodeId>) {
+    pub fn set(
+        self: &Arc<Self>,
+        addresses: &BTreeMap<NodeId, PeerAddress>,
+        hubs: &BTreeSet<NodeId>,
+    ) {
         let is_hub = hubs.contains(&self.me.node);
         let mut table = self.table.lock();
         table.set(addresses, |node| is_hub || hubs.contains(&node), self.now());
@@ -137,6 +141,7 @@ impl Peers {
     pub fn serve(&self, inbox: &Arc<dyn Inbox>) {
         *self.inbox.write() = Some(Arc::downgrade(inbox));
         self.clock.start_measuring();
+        self.table.lock().start_asking(self.now());
         self.send_heartbeats();
     }
 
@@ -286,6 +291,16 @@ impl Peers {
         drop(table);
         for (node, link, answers) in links {
             self.send_heartbeat(node, &link, Bytes::new(), !answers);
+        }
+    }
+
+    /// Sends a heartbeat that asks for one in return, if there is a link.
+    fn greet(&self, to: NodeId) {
+        let table = self.table.lock();
+        let link = table.rows.get(&to).and_then(|peer| Some(Arc::clone(&peer.current()?.link)));
+        drop(table);
+        if let Some(link) = link {
+            self.send_heartbeat(to, &link, Bytes::new(), true);
         }
     }
 

@@ -140,7 +140,11 @@ fn claims_ahead(
 }
 
 /// Returns [`Observation::signed`] for each Raft group that has one.
-fn signed_positions(cluster: &Cluster, view: &View, reached: &Clock) -> BTreeMap<GroupId, Position> {
+fn signed_positions(
+    cluster: &Cluster,
+    view: &View,
+    reached: &Clock,
+) -> BTreeMap<GroupId, Position> {
     let voters: BTreeSet<u64> = view.directory.placements().flat_map(Placement::members).collect();
     let mut lowest = BTreeMap::new();
     for voter in voters {

@@ -171,7 +171,13 @@ pub fn has_leader(cluster: &Cluster, group: GroupId) -> bool {
 
 /// Returns the version of the latest roster that this node can send.
 fn latest(cluster: &Cluster) -> DirectoryVersion {
-    cluster.views.load().directory.signed_rosters().next_back().map_or_default(SignedRoster::version)
+    cluster
+        .views
+        .load()
+        .directory
+        .signed_rosters()
+        .next_back()
+        .map_or_default(SignedRoster::version)
 }
 
 /// Announces the latest roster that this node can send.

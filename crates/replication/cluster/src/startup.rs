@@ -291,7 +291,6 @@ async fn driver(
         pull_responses: VecDeque::new(),
         last_maintenance: Duration::ZERO,
         last_self_check: Duration::ZERO,
-        last_export: Duration::ZERO,
         last_sweep: cluster.platform.monotonic(),
     }
 }

@@ -3,7 +3,9 @@
 use tidegate_base::{text::escape, units};
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, Spare};
 
-use super::{Findings, Level, Sample, Unreachable, duration, replication::STALENESS_WARN, serving_voters};
+use super::{
+    Findings, Level, Sample, Unreachable, duration, replication::STALENESS_WARN, serving_voters,
+};
 
 const CHECK: &str = "spare";
 

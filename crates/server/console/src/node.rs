@@ -13,8 +13,8 @@ use tidegate_model::{
 use tidegate_policy::{Explanation, Principal, catalog::ServiceDefinitions};
 use tidegate_policy_analysis::snapshot::Account;
 use tidegate_service::{
-    AuthorizationRequest, AuthorizationResponse, Caller, NotServing, ServiceError, View, check_permissions,
-    display_resource_policy,
+    AuthorizationRequest, AuthorizationResponse, Caller, NotServing, ServiceError, View,
+    check_permissions, display_resource_policy,
     inactivity::{AccountActivity, Coverage, LastUse},
 };
 

@@ -29,7 +29,8 @@ impl Controller for Restart {
                 sleep(POLL_INTERVAL).await;
             }
         };
-        if cluster.serving().has(NotServing::Starting) && timeout(WAIT_MAX, caught_up).await.is_err()
+        if cluster.serving().has(NotServing::Starting)
+            && timeout(WAIT_MAX, caught_up).await.is_err()
         {
             tracing::info!("could not catch up with the peers in time; serving the stored state");
         }
@@ -87,9 +88,8 @@ mod tests {
 
     #[test]
     fn waits_for_the_leaders_or_for_every_peer() {
-        let at = |index| {
-            Clock::from_iter([(Origin::Group { group: GroupId(1), generation: 0 }, index)])
-        };
+        let at =
+            |index| Clock::from_iter([(Origin::Group { group: GroupId(1), generation: 0 }, index)]);
         let (own, later, unknown) = (at(5), at(6), Clock::default());
         let up = |published| Peer { is_down: false, published };
         let down = || Peer { is_down: true, published: &unknown };

@@ -3,12 +3,11 @@
 mod forwarded;
 mod inbox;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use futures::{future::BoxFuture, stream::BoxStream};
 use tidegate_api::Api;
 use tidegate_audit_log::pull;
-use tidegate_base::Timeout;
 use tidegate_cluster::{
     Cluster, health, peer_authz,
     peers::{
@@ -20,11 +19,12 @@ use tidegate_cluster::{
         rpc::LinkedPeer,
     },
     rosters,
-    router::ProposeFailure,
+    router::remote,
 };
 use tidegate_controllers::{
     consistency_check,
-    membership::{decommission, rejoin, startup_checks},
+    leaders::operator,
+    membership::{rejoin, startup_checks},
     recovery, rollback_detection,
 };
 use tidegate_net::{
@@ -32,29 +32,23 @@ use tidegate_net::{
     log_throttle::LogThrottle,
 };
 use tidegate_proto::peer::v1::{
-    AccountDigestsRequest, AccountDigestsResponse, Applied, ExchangeRostersRequest,
-    ExchangeRostersResponse, ForwardCallRequest, ForwardCallResponse, ForwardRequest,
-    ForwardResponse, GrantRequest, GrantResponse, GroupPosition,
-    IntroduceRequest, IntroduceResponse, LinkRequest, LinkResponse, PullAuditLogRequest, PullAuditLogResponse,
-    ReadFollowersRequest, ReadFollowersResponse,
-    ReadIndexRequest, ReadIndexResponse, ReadVoterStatusRequest, ReadVoterStatusResponse,
-    RecoverRequest, RecoverResponse, RejoinRequest, RejoinResponse, ReportStoreCounterRequest,
-    ReportStoreCounterResponse, TransferLeaderRequest, TransferLeaderResponse,
-    forward_response::Result as Forwarded,
+    AccountDigestsRequest, AccountDigestsResponse, ExchangeRostersRequest, ExchangeRostersResponse,
+    ForwardCallRequest, ForwardCallResponse, ForwardRequest, ForwardResponse, GrantRequest,
+    GrantResponse, IntroduceRequest, IntroduceResponse, LinkRequest, LinkResponse, ProveRunRequest,
+    ProveRunResponse, PullAuditLogRequest, PullAuditLogResponse, ReadFollowersRequest,
+    ReadFollowersResponse, ReadIndexRequest, ReadIndexResponse, ReadStoreCounterRequest,
+    ReadStoreCounterResponse, ReadVoterStatusRequest, ReadVoterStatusResponse, RecoverRequest,
+    RecoverResponse, RejoinRequest, RejoinResponse, TransferLeaderRequest, TransferLeaderResponse,
     peer_service_server::{PeerService, PeerServiceServer},
 };
-use tidegate_replica::{GroupId, NodeId, Origin};
-use tidegate_service::Reason;
+use tidegate_replica::{GroupId, NodeId};
 use tokio::sync::watch;
 use tonic::{
-    Request, Response, Status, Streaming,
-    service::interceptor::InterceptedService, transport::Server,
+    Request, Response, Status, Streaming, service::interceptor::InterceptedService,
+    transport::Server,
 };
 
 use self::{forwarded::ForwardedRequests, inbox::LinkInbox};
-
-/// How long a forwarded command may wait here.
-const PROPOSAL_TIMEOUT_MAX: Timeout = Timeout::from_secs(30);
 
 type Reply<T> = Result<T, Status>;
 type Responses<T> = BoxStream<'static, Result<T, Status>>;
@@ -197,7 +191,8 @@ guarded! {
     grant(GrantRequest) -> GrantResponse;
     exchange_rosters(ExchangeRostersRequest) -> ExchangeRostersResponse;
     introduce(IntroduceRequest) -> IntroduceResponse;
-    report_store_counter(ReportStoreCounterRequest) -> ReportStoreCounterResponse;
+    read_store_counter(ReadStoreCounterRequest) -> ReadStoreCounterResponse;
+    prove_run(ProveRunRequest) -> ProveRunResponse;
     pull_audit_log(PullAuditLogRequest) -> PullAuditLogResponse;
 }
 
@@ -211,33 +206,11 @@ impl PeerHandler {
     }
 
     async fn forward(&self, call: Call<ForwardRequest>) -> Reply<ForwardResponse> {
-        let ForwardRequest { group, generation, envelope, timeout_ms, .. } = call.message;
-        let timeout = Duration::from_millis(timeout_ms).min(PROPOSAL_TIMEOUT_MAX.get());
-        let proposal =
-            self.cluster.propose_in_generation(GroupId(group), generation, envelope, timeout);
-        let result = match proposal.await {
-            Ok((index, outcome)) => Forwarded::Applied(Applied { index, outcome }),
-            Err(ProposeFailure::NotLeader(leader)) => Forwarded::Leader(leader.map_or(0, |l| l.0)),
-            Err(ProposeFailure::Leaderless) => Forwarded::Reason(Reason::NoQuorum as i32),
-            Err(ProposeFailure::Unknown) => Forwarded::Reason(Reason::UnknownOutcome as i32),
-            Err(ProposeFailure::Rejected(error)) => Forwarded::Reason(error.reason as i32),
-        };
-        Ok(ForwardResponse { result: Some(result) })
+        Ok(remote::handle_forward(&self.cluster, call.peer, call.message).await)
     }
 
     async fn read_index(&self, call: Call<ReadIndexRequest>) -> Reply<ReadIndexResponse> {
-        let groups = call.message.groups.into_iter().map(GroupId).collect();
-        let positions = self.cluster.local_read_index(groups).await;
-        let positions = positions
-            .into_iter()
-            .filter_map(|(origin, index)| match origin {
-                Origin::Group { group, generation } => {
-                    Some(GroupPosition { group: group.0, index, generation })
-                }
-                Origin::Node { .. } => None,
-            })
-            .collect();
-        Ok(ReadIndexResponse { positions })
+        Ok(remote::handle_read_index(&self.cluster, call.message).await)
     }
 
     async fn read_voter_status(
@@ -261,7 +234,7 @@ impl PeerHandler {
     ) -> Reply<TransferLeaderResponse> {
         let TransferLeaderRequest { group, to } = call.message;
         let result =
-            decommission::transfer_leader_here(&self.cluster, GroupId(group), NodeId(to)).await;
+            operator::transfer_leader_here(&self.cluster, GroupId(group), NodeId(to)).await;
         Ok(match result {
             Ok(leader) => {
                 TransferLeaderResponse { leader: leader.map_or(0, |l| l.0), error: String::new() }
@@ -298,12 +271,18 @@ impl PeerHandler {
         Ok(rosters::handle(&self.cluster, call.peer, &call.message))
     }
 
-    async fn report_store_counter(
+    async fn read_store_counter(
         &self,
-        call: Call<ReportStoreCounterRequest>,
-    ) -> Reply<ReportStoreCounterResponse> {
+        call: Call<ReadStoreCounterRequest>,
+    ) -> Reply<ReadStoreCounterResponse> {
         let counters = &self.api.controllers.store_counters;
-        Ok(rollback_detection::handle(&self.cluster, counters, call.message))
+        Ok(rollback_detection::handle(&self.cluster, counters, call.peer, call.message))
+    }
+
+    async fn prove_run(&self, call: Call<ProveRunRequest>) -> Reply<ProveRunResponse> {
+        let counters = &self.api.controllers.store_counters;
+        let proof = rollback_detection::prove_run(&self.cluster, counters, call.message).await;
+        proof.ok_or_else(|| Status::unavailable("no process with that ID has signed the challenge"))
     }
 
     async fn pull_audit_log(&self, call: Call<PullAuditLogRequest>) -> Reply<PullAuditLogResponse> {

@@ -14,9 +14,7 @@ use tidegate_cluster::{
     propagation_delay::PropagationDelay,
     trust::{Cause, Untrusted},
 };
-use tidegate_controllers::{
-    StatusLog, leaders, runner,
-};
+use tidegate_controllers::{StatusLog, leaders, runner};
 use tidegate_model::Command;
 use tidegate_net::fault_injection::LinkModel;
 use tidegate_replica::{Clock, GroupId, NodeId};

@@ -134,7 +134,7 @@ impl Node {
             supervisor.spawn("audit_pull", TaskKind::Service, pull::run(Arc::clone(&audit_log)));
             supervisor.spawn("audit_sinks", TaskKind::Service, sinks::run(Arc::clone(&audit_log)));
         }
-        Ok(Self { cluster, controllers, audit_log, audit_writer, api, listeners, supervisor })
+        Ok(Self { cluster, audit_log, audit_writer, api, listeners, supervisor })
     }
 }
 

@@ -116,7 +116,10 @@ async fn a_certificate_alone_is_not_enough() {
 
     // n5 is a member but not a voter.
     let mut replica = as_node(&cluster, 5, 1).await;
-    replica.read_index(ReadIndexRequest { groups: vec![1], unreachable: Vec::new() }).await.unwrap();
+    replica
+        .read_index(ReadIndexRequest { groups: vec![1], unreachable: Vec::new() })
+        .await
+        .unwrap();
     let error = replica.forward(forged()).await.unwrap_err();
     assert_eq!(error.code(), Code::PermissionDenied, "{error}");
     // A replica may relay readmissions, which are validated as commands.

@@ -11,7 +11,11 @@ use tidegate_doctor::{Finding, Level, Sample, diagnose, explain_outage};
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, Group};
 
 use super::executor::Executor;
-use crate::{BoxError, data_loss::{classify, sample}, operator::GROUPS};
+use crate::{
+    BoxError,
+    data_loss::{classify, sample},
+    operator::GROUPS,
+};
 
 /// The most findings, and the most logged errors, in a report.
 const LINES_MAX: usize = 12;

@@ -11,8 +11,8 @@ use std::{
 };
 
 use tidegate_replica::{
-    BatchScheduler, Channel, Clock, Dot, Frame, GroupId, Member, Members, MergeBatch, Message, NodeId,
-    Origin, Output, Record, Replica, ReplicaConfig, SchedulerStep, Stamp, Weight,
+    BatchScheduler, Channel, Clock, Dot, Frame, GroupId, Member, Members, MergeBatch, Message,
+    NodeId, Origin, Output, Record, Replica, ReplicaConfig, SchedulerStep, Stamp, Weight,
 };
 
 use super::{

@@ -193,7 +193,8 @@ fn only_node_local_messages_are_urgent() {
     // A digest that overtook earlier pushes would trigger needless pulls.
     let (merged, published) = (Clock::default(), Clock::default());
     assert!(
-        !Message::Digest { merged, published, digests: Vec::new(), exchange: Box::default() }.is_urgent()
+        !Message::Digest { merged, published, digests: Vec::new(), exchange: Box::default() }
+            .is_urgent()
     );
 }
 

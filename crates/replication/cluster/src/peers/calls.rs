@@ -134,13 +134,12 @@ impl Peers {
         let mut deadline = Instant::now() + timeout;
         let region = self.address(to).ok_or(PeerCallError::Unknown(to))?.region;
         let ends = self.ends(&region);
-        let route = async {
-            self.inject_faults(limit, &ends).await;
-            self.link_to(to).await
-        };
-        let link = timeout_at(deadline, route).await.map_err(|_| PeerCallError::Timeout)??;
-        let is_full = || PeerCallError::Connect(to, Status::unavailable("the link has no room"));
-        let mut call = link.call(request).ok_or_else(is_full)?;
+        let departure = timeout_at(deadline, self.inject_faults(limit, &ends)).await;
+        departure.map_err(|_| PeerCallError::Timeout)?;
+        let unsent = |reason| PeerCallError::Connect(to, Status::unavailable(reason));
+        let link = timeout_at(deadline, self.link_to(to)).await;
+        let link = link.map_err(|_| unsent("timed out"))??;
+        let mut call = link.call(request).ok_or_else(|| unsent("the link has no room"))?;
         let mut progress = call.progress();
         let answer = loop {
             if let Ok(answer) = timeout_at(deadline, call.answer()).await {
@@ -160,7 +159,9 @@ impl Peers {
     /// Waits for the injected delay of one message, or forever if it is lost.
     async fn inject_faults(&self, limit: Limit, ends: &LinkEnds) {
         let is_exempt = matches!(limit, Limit::TotalWithoutFaults(_));
-        if !is_exempt && self.faults.faults(ends).is_some() && !delay_unary(&self.faults, ends).await
+        if !is_exempt
+            && self.faults.faults(ends).is_some()
+            && !delay_unary(&self.faults, ends).await
         {
             core::future::pending::<()>().await;
         }

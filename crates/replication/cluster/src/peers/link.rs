@@ -82,7 +82,10 @@ impl Link {
     }
 
     /// Returns the packets to send, starting with `hello`.
-    pub(super) fn packets(self: &Arc<Self>, hello: Hello) -> impl Stream<Item = Packet> + Send + use<> {
+    pub(super) fn packets(
+        self: &Arc<Self>,
+        hello: Hello,
+    ) -> impl Stream<Item = Packet> + Send + use<> {
         let first = Packet { hello: Some(hello), ..Packet::default() };
         let rest = stream::unfold(Arc::clone(self), |link| async move {
             let packet = core::future::poll_fn(|cx| link.outbox.lock().poll_packet(cx)).await?;

@@ -124,9 +124,8 @@ impl Session {
             silent_ticks: 0,
             idle_ticks: 0,
         };
-        if session.role() == Role::Current {
-            peers.send_heartbeat(node, &session.link, Bytes::new(), true);
-        }
+        // If this is not the current link, the heartbeat shows whether that one still works.
+        peers.greet(node);
         for (lane, message) in queued {
             peers.send_in(node, lane, message);
         }
@@ -220,7 +219,8 @@ impl Session {
                 Lane::Large => self.link.record_large(fragment.data.len()),
                 Lane::Urgent | Lane::Bulk if fragment.is_partial && !fragment.data.is_empty() => {
                     let now = self.peers.now();
-                    self.peers.table.lock().row(self.node, now).transferred_at = Some(now.monotonic);
+                    self.peers.table.lock().row(self.node, now).transferred_at =
+                        Some(now.monotonic);
                 }
                 _ => {}
             }
@@ -349,12 +349,16 @@ enum Role {
 impl Drop for Session {
     fn drop(&mut self) {
         let (peers, now) = (&self.peers, self.peers.now());
+        let was_current = self.role() == Role::Current;
         {
             let mut table = peers.table.lock();
             table.row(self.node, now).remove_link(self.id, now);
             table.remove_unused();
         }
         self.link.close();
+        if was_current {
+            peers.greet(self.node);
+        }
         peers.table_changed();
     }
 }

@@ -254,6 +254,13 @@ impl Table {
         self.remove_unused();
     }
 
+    /// Starts all silences anew. No peer could answer before this node sent heartbeats.
+    pub(super) fn start_asking(&mut self, now: Now) {
+        for peer in self.rows.values_mut() {
+            peer.alive_at = now.monotonic;
+        }
+    }
+
     pub(super) fn remove_unused(&mut self) {
         self.rows
             .retain(|_, peer| peer.address.is_some() || peer.is_dialing || !peer.links.is_empty());

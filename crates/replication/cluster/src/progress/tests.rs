@@ -90,7 +90,8 @@ fn only_a_trusted_voter_of_the_group_counts() {
         ("revoked voter", 2, (0, 0, 6), false),
         ("read replica", 4, (0, 0, 6), false),
     ] {
-        let claims = claims_ahead(&view, node, &[GroupPosition { group, generation, index }], &reached);
+        let claims =
+            claims_ahead(&view, node, &[GroupPosition { group, generation, index }], &reached);
         assert_eq!(!claims.is_empty(), expected, "{case}");
     }
 }

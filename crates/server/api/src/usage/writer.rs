@@ -3,11 +3,7 @@
 //! The inactivity control relies on checkpoints, so one is written only if no earlier use can be
 //! missing or misdated. A use that cannot be written stays in the buffer.
 
-use std::{
-    collections::BTreeMap,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -108,8 +104,8 @@ impl Writer {
 
     fn can_write(&self) -> bool {
         // A leaving node must still report the uses that it served.
-        let is_leaving = self.cluster.status() == NodeStatus::Leaving
-            && !self.cluster.is_store_incomplete();
+        let is_leaving =
+            self.cluster.status() == NodeStatus::Leaving && !self.cluster.is_store_incomplete();
         is_leaving || self.cluster.check_serving().is_ok()
     }
 

@@ -83,7 +83,8 @@ fn group_state(cluster: &Cluster, view: &View, contacts: &Contacts, group: &Grou
             node,
             writes,
             role,
-            is_caught_up: health.is_some_and(|health| health.available.binary_search(&id.0).is_ok()),
+            is_caught_up: health
+                .is_some_and(|health| health.available.binary_search(&id.0).is_ok()),
             is_clock_confirmed: cluster.clock().agreement(node, &nodes).is_confirmed(),
             is_home: record.zip(placement).is_some_and(|(node, group)| node.region == group.region),
             reaches: nodes.iter().copied().filter(reaches).collect(),

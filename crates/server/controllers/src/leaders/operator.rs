@@ -94,8 +94,9 @@ async fn ask(
     timeout: Duration,
 ) -> Result<Option<NodeId>, String> {
     let request = TransferLeaderRequest { group: group.0, to: to.0 };
-    let response =
-        cluster.peers().call(node, timeout, |mut c| async move { c.transfer_leader(request).await });
+    let response = cluster
+        .peers()
+        .call(node, timeout, |mut c| async move { c.transfer_leader(request).await });
     match response.await {
         Ok(response) if !response.error.is_empty() => Err(response.error),
         Ok(response) => Ok((response.leader != 0).then_some(NodeId(response.leader))),

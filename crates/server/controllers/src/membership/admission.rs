@@ -95,7 +95,8 @@ impl Controller for Admission {
 
 fn has_stopped_group(cluster: &Cluster) -> bool {
     cluster.views.load().directory.placements().any(|placement| {
-        placement.log_of(cluster.me.0).is_some() && cluster.group(GroupId(placement.group)).is_none()
+        placement.log_of(cluster.me.0).is_some()
+            && cluster.group(GroupId(placement.group)).is_none()
     })
 }
 

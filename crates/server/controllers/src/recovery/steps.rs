@@ -1,9 +1,6 @@
 //! The recovery steps that each node runs at the coordinator's request.
 
-use std::{
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use tidegate_base::Timeout;

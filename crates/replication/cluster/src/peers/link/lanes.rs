@@ -38,7 +38,8 @@ impl Queue {
     fn take(&mut self, lane: Lane, bytes_max: usize) -> Option<Fragment> {
         let first = self.messages.front_mut()?;
         let is_partial = first.len() > bytes_max;
-        let data = if is_partial { first.split_to(bytes_max) } else { self.messages.pop_front()? };
+        let data =
+            if is_partial { first.split_to(bytes_max) } else { self.messages.pop_front()? };
         self.taken += data.len() as u64;
         Some(Fragment { lane: lane.into(), data, is_partial })
     }

@@ -149,7 +149,8 @@ mod tests {
     fn fills_a_path_without_a_long_queue() {
         for (megabits, rtt_ms) in [(1, 20), (10, 1), (10, 150), (40, 300), (100, 80)] {
             let rtt = Duration::from_millis(rtt_ms);
-            let (used, queue) = run(&mut Window::default(), Instant::now(), megabits * 125_000, rtt);
+            let (used, queue) =
+                run(&mut Window::default(), Instant::now(), megabits * 125_000, rtt);
             assert!(used >= 70, "{megabits} Mbit/s, {rtt:?}: {used}%");
             assert!(queue <= Duration::from_millis(500), "{megabits} Mbit/s, {rtt:?}: {queue:?}");
         }
@@ -162,7 +163,10 @@ mod tests {
             run(&mut window, start, 12_500_000, STEP);
             let later = start + Duration::from_secs(10);
             let (used, queue) = run(&mut window, later, rate, Duration::from_millis(rtt_ms));
-            assert!(used >= 70 && queue <= Duration::from_millis(500), "{rate}: {used}%, {queue:?}");
+            assert!(
+                used >= 70 && queue <= Duration::from_millis(500),
+                "{rate}: {used}%, {queue:?}"
+            );
         }
     }
 

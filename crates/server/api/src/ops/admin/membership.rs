@@ -38,7 +38,7 @@ pub(crate) async fn describe(
     let view = ReadView::current(cx.cluster()?);
     Ok(pb::DescribeMembershipResponse {
         nodes: view.directory.nodes().map(|node| to_member(&view, node)).collect(),
-        migrations: migration::describe(cx, &view).await?,
+        migrations: migration::describe(cx, &view)?,
         consistency_metadata: wire::read_metadata_for(cx, &view, &[GroupId::DIRECTORY])?,
     })
 }
