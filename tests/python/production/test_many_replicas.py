@@ -23,16 +23,25 @@ def at(cluster, node: int, *args, code: int | None = 0):
     return cluster.tidegate("--at", f"n{node}", *args, code=code)
 
 
-def contacted(cluster, node: int) -> set[int]:
-    """Returns the nodes to whose peer ports `node` has a connection."""
+def contacted(cluster, node: int) -> list[int]:
+    """Returns the other node of each of `node`'s peer connections, whichever side opened it."""
     sockets = subprocess.run(["ss", "-tnpH"], capture_output=True, text=True, check=True).stdout
-    own = [line for line in sockets.splitlines() if f"pid={cluster.processes[node].pid}," in line]
-    remote = {line.split()[4] for line in own}
-    return {other for other in cluster.nodes if cluster.address(other, "peer") in remote}
+    owners = {
+        tuple(line.split()[3:5]): owner
+        for line in sockets.splitlines()
+        for owner, process in cluster.processes.items()
+        if f"pid={process.pid}," in line
+    }
+    listeners = {cluster.address(other, "peer") for other in cluster.nodes}
+    return sorted(
+        owner
+        for (local, remote), owner in owners.items()
+        if owners.get((remote, local)) == node and listeners & {local, remote}
+    )
 
 
-def test_a_replica_contacts_only_voters_and_standbys(cluster):
-    wait_until(lambda: contacted(cluster, 10) == {*VOTERS, STANDBY}, "idle connections to close")
+def test_an_idle_replica_has_one_connection_to_each_voter_and_standby(cluster):
+    wait_until(lambda: contacted(cluster, 10) == [*VOTERS, STANDBY], "idle connections to close")
     status = json.loads(at(cluster, 10, "status", "-o", "json").stdout)
     assert all(node["alive"] for node in status["nodes"])
 
