@@ -47,8 +47,8 @@ pub enum Script {
     Spares,
     /// Each machine is suspended in turn, which stops its monotonic clock.
     Suspend,
-    /// Each node in turn is down during a deletion, and then restarts.
-    Restart,
+    /// Each node in turn loses power during a deletion, and then restarts.
+    MissedDeletion,
     /// A read replica and a voter catch up over a slow link.
     SlowLink,
     /// The link between two of three regions is cut.

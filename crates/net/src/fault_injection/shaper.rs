@@ -195,7 +195,7 @@ mod tests {
         let (input, rx) = mpsc::channel(8);
         let (tx, mut output) = mpsc::unbounded_channel();
         tokio::spawn(shape(Arc::clone(&model), ends(), rx, move |message| {
-            tx.send(message).unwrap()
+            tx.send(message).unwrap();
         }));
         input.send(Bytes::from_static(b"held")).await.unwrap();
         tokio::time::sleep(Duration::from_secs(5)).await;

@@ -29,14 +29,28 @@ fn golden_rows_and_proofs_round_trip() {
     assert_eq!(check(&dir.join("testdata/golden/cluster.txt"), &forms), [""; 0]);
 }
 
-#[test]
-fn golden_peer_messages_round_trip() {
-    let forms = [
+fn link_messages() -> Vec<Format> {
+    vec![
         Format::message::<peer::Hello>(),
-        Format::message::<peer::GossipRequest>(),
-        Format::message::<peer::GossipResponse>(),
+        Format::message::<peer::LinkRequest>(),
+        Format::message::<peer::LinkResponse>(),
+        Format::message::<peer::Packet>(),
+        Format::message::<peer::Fragment>(),
+        Format::message::<peer::LinkMessage>(),
+        Format::message::<peer::Heartbeat>(),
+        Format::message::<peer::Announcement>(),
+        Format::message::<peer::Reach>(),
+        Format::message::<peer::VoterHealth>(),
+        Format::message::<peer::Histories>(),
+        Format::message::<peer::Call>(),
+        Format::message::<peer::MethodCall>(),
+        Format::message::<peer::Answer>(),
         Format::message::<peer::RaftRequest>(),
-        Format::message::<peer::RaftResponse>(),
+    ]
+}
+
+fn method_messages() -> Vec<Format> {
+    vec![
         Format::message::<peer::ForwardRequest>(),
         Format::message::<peer::Header>(),
         Format::message::<peer::ForwardedCall>(),
@@ -81,15 +95,19 @@ fn golden_peer_messages_round_trip() {
         Format::message::<peer::PullAuditLogResponse>(),
         Format::message::<peer::AuditAllowance>(),
         Format::message::<peer::AuditHead>(),
-        Format::message::<peer::ReadClockRequest>(),
-        Format::message::<peer::ReadClockResponse>(),
         Format::message::<peer::ReadVoterStatusRequest>(),
         Format::message::<peer::ReadVoterStatusResponse>(),
         Format::message::<peer::Silence>(),
         Format::message::<peer::ReadFollowersRequest>(),
         Format::message::<peer::ReadFollowersResponse>(),
         Format::message::<peer::FollowerStream>(),
-    ];
+    ]
+}
+
+#[test]
+fn golden_peer_messages_round_trip() {
+    let mut forms = link_messages();
+    forms.extend(method_messages());
     let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     let protocol = dir.join("../../../proto/tidegate/peer/v1/peer.proto");
     let protocol = std::fs::read_to_string(protocol).unwrap();

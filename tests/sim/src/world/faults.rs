@@ -141,16 +141,7 @@ impl SimCluster {
                 leaving.filter(|n| !self.is_sole_voter(*n)).into_iter().collect()
             }
             Fault::Migrate if self.can_lose_disk() => self.members_by_region(true),
-            Fault::MigrateRegion(index) if self.can_lose_disk() => {
-                if let Some(voter) = self.roster.lock().sole_remote_voter {
-                    return vec![voter];
-                }
-                let mut remote = self.members_by_region(false);
-                // A node that is offline for a long time would keep the account fenced for just as
-                // long.
-                remote.retain(|n| !self.fault_targets.values().any(|targets| targets.contains(n)));
-                remote.get(index % remote.len().max(1)).copied().into_iter().collect()
-            }
+            Fault::MigrateRegion(index) if self.can_lose_disk() => self.migration_target(*index),
             Fault::BitRot(..)
             | Fault::Wipe(_)
             | Fault::ReplaceVoter(_)
@@ -165,6 +156,17 @@ impl SimCluster {
             | Fault::CloneCluster
             | Fault::Join(_) => Vec::new(),
         }
+    }
+
+    /// Returns the node outside the home region that an account migrates to, if there is one.
+    fn migration_target(&self, index: usize) -> Vec<u64> {
+        if let Some(voter) = self.roster.lock().sole_remote_voter {
+            return vec![voter];
+        }
+        let mut remote = self.members_by_region(false);
+        // A node that is offline for a long time would keep the account fenced for just as long.
+        remote.retain(|n| !self.fault_targets.values().any(|targets| targets.contains(n)));
+        remote.get(index % remote.len().max(1)).copied().into_iter().collect()
     }
 
     /// Returns `true` if the node is the only voter of a Raft group, so that losing its disk would

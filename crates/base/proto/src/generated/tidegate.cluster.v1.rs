@@ -320,6 +320,9 @@ pub struct Link {
     /// Drop all messages until the link is reconfigured.
     #[prost(bool, tag = "10")]
     pub partitioned: bool,
+    /// Bandwidth from each node to each other one. Zero means unlimited.
+    #[prost(uint64, tag = "11")]
+    pub bits_per_second: u64,
 }
 /// Request message for `SetLink`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -464,7 +467,7 @@ pub struct DescribeNodeResponse {
     /// True if the fields that are only for operators are empty because the caller is not one.
     #[prost(bool, tag = "321")]
     pub redacted: bool,
-    /// Raft groups in which the directory's voters advance and this node does not.
+    /// Raft groups whose voters advance while this node does not. It refuses their requests.
     #[prost(uint32, repeated, tag = "420")]
     pub stuck: ::prost::alloc::vec::Vec<u32>,
     /// Raft groups whose recovery has begun on this node and is not finished.
@@ -474,6 +477,13 @@ pub struct DescribeNodeResponse {
     /// and the directory have a quorum.
     #[prost(uint32, repeated, tag = "422")]
     pub lost_logs: ::prost::alloc::vec::Vec<u32>,
+    /// Why the node fails its readiness check. Empty if it is ready.
+    #[prost(
+        enumeration = "super::super::common::v1::NotServingCause",
+        repeated,
+        tag = "423"
+    )]
+    pub not_ready: ::prost::alloc::vec::Vec<i32>,
     /// Why the configured `peers` would not do if the node lost its disk. Empty if they would.
     #[prost(string, tag = "440")]
     pub stale_peers: ::prost::alloc::string::String,

@@ -123,7 +123,8 @@ pub enum ErrorReason {
     UnmodifiableEntity = 26,
     /// The message is too large.
     TooLarge = 27,
-    /// The cluster has not been bootstrapped yet.
+    /// The node cannot serve the request now. Try another node. Metadata: `node` and `cause`, if the
+    /// node's own state is the reason.
     NotReady = 28,
     /// The caller or the target is quarantined. Metadata: `quarantine` (its ID) and `until`.
     Quarantined = 29,
@@ -140,8 +141,8 @@ pub enum ErrorReason {
     /// The token refers to a write that was lost when its Raft group was recovered. Read again without
     /// it. Metadata: `group`, `position`, and `base` (the last position of the old generation).
     PositionDropped = 90,
-    /// This node does not serve the account because its state differs from the voters'. Try another
-    /// node.
+    /// This node does not serve the account because its state differs from the voters', or is too old.
+    /// Try another node. Metadata: possibly `group` and `cause`.
     AccountFenced = 91,
 }
 impl ErrorReason {
@@ -244,6 +245,136 @@ impl ErrorReason {
             "ERROR_REASON_UNSUPPORTED_POLICY" => Some(Self::UnsupportedPolicy),
             "ERROR_REASON_POSITION_DROPPED" => Some(Self::PositionDropped),
             "ERROR_REASON_ACCOUNT_FENCED" => Some(Self::AccountFenced),
+            _ => None,
+        }
+    }
+}
+/// Why a node refuses a request or fails its readiness check. An error has it in the metadata key
+/// `cause`, without the prefix, as in `DISK_STALLED`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum NotServingCause {
+    /// Never sent.
+    Unspecified = 0,
+    /// The node runs without its store, which is damaged or outdated.
+    UntrustedStore = 1,
+    /// The node has rejected its store, and is about to restart.
+    ReplacingStore = 2,
+    /// The node was permanently removed.
+    Removed = 3,
+    /// The node's store is an old copy.
+    RolledBack = 4,
+    /// Another node runs with the same ID.
+    DuplicateNode = 5,
+    /// The node's peers reject its cluster key.
+    WrongClusterKey = 6,
+    /// The node is in the last step of its decommissioning.
+    Leaving = 7,
+    /// The node has no directory yet.
+    NotJoined = 8,
+    /// The node's store is new or restored, and still incomplete.
+    CatchingUp = 9,
+    /// The node has changes that a recovery discarded.
+    DiscardedEntries = 10,
+    /// The quarantines and session revocations of a replaced store are not in effect yet.
+    RestoringDenials = 11,
+    /// The node has restarted, and asks its peers for changes for at most two seconds.
+    Starting = 12,
+    /// The data is newer than the node's build.
+    UnsupportedVersion = 13,
+    /// The node's store is incomplete, and does not advance.
+    StuckCatchingUp = 14,
+    /// A Raft group's voters advance, and the node does not.
+    Stuck = 15,
+    /// The node may have lost state in a power failure, and waits for a leader.
+    LogReplay = 16,
+    /// A write to the node's disk does not return.
+    DiskStalled = 17,
+    /// The node's free disk space is below its reserve.
+    DiskFull = 18,
+    /// The node is shutting down.
+    Stopping = 19,
+    /// The node is being decommissioned.
+    Decommissioning = 20,
+    /// The node is drained.
+    Drained = 21,
+    /// The directory does not list the node.
+    NotListed = 22,
+    /// The node has not received the operator's account yet.
+    NoOperatorAccount = 23,
+    /// No leader has ever confirmed the node's state.
+    NeverSynced = 24,
+    /// The node's view is older than `limits.staleness_hard_ms`.
+    TooStale = 25,
+    /// A majority of the voters disagree with the node's clock.
+    WrongClock = 26,
+}
+impl NotServingCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "NOT_SERVING_CAUSE_UNSPECIFIED",
+            Self::UntrustedStore => "NOT_SERVING_CAUSE_UNTRUSTED_STORE",
+            Self::ReplacingStore => "NOT_SERVING_CAUSE_REPLACING_STORE",
+            Self::Removed => "NOT_SERVING_CAUSE_REMOVED",
+            Self::RolledBack => "NOT_SERVING_CAUSE_ROLLED_BACK",
+            Self::DuplicateNode => "NOT_SERVING_CAUSE_DUPLICATE_NODE",
+            Self::WrongClusterKey => "NOT_SERVING_CAUSE_WRONG_CLUSTER_KEY",
+            Self::Leaving => "NOT_SERVING_CAUSE_LEAVING",
+            Self::NotJoined => "NOT_SERVING_CAUSE_NOT_JOINED",
+            Self::CatchingUp => "NOT_SERVING_CAUSE_CATCHING_UP",
+            Self::DiscardedEntries => "NOT_SERVING_CAUSE_DISCARDED_ENTRIES",
+            Self::RestoringDenials => "NOT_SERVING_CAUSE_RESTORING_DENIALS",
+            Self::Starting => "NOT_SERVING_CAUSE_STARTING",
+            Self::UnsupportedVersion => "NOT_SERVING_CAUSE_UNSUPPORTED_VERSION",
+            Self::StuckCatchingUp => "NOT_SERVING_CAUSE_STUCK_CATCHING_UP",
+            Self::Stuck => "NOT_SERVING_CAUSE_STUCK",
+            Self::LogReplay => "NOT_SERVING_CAUSE_LOG_REPLAY",
+            Self::DiskStalled => "NOT_SERVING_CAUSE_DISK_STALLED",
+            Self::DiskFull => "NOT_SERVING_CAUSE_DISK_FULL",
+            Self::Stopping => "NOT_SERVING_CAUSE_STOPPING",
+            Self::Decommissioning => "NOT_SERVING_CAUSE_DECOMMISSIONING",
+            Self::Drained => "NOT_SERVING_CAUSE_DRAINED",
+            Self::NotListed => "NOT_SERVING_CAUSE_NOT_LISTED",
+            Self::NoOperatorAccount => "NOT_SERVING_CAUSE_NO_OPERATOR_ACCOUNT",
+            Self::NeverSynced => "NOT_SERVING_CAUSE_NEVER_SYNCED",
+            Self::TooStale => "NOT_SERVING_CAUSE_TOO_STALE",
+            Self::WrongClock => "NOT_SERVING_CAUSE_WRONG_CLOCK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "NOT_SERVING_CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "NOT_SERVING_CAUSE_UNTRUSTED_STORE" => Some(Self::UntrustedStore),
+            "NOT_SERVING_CAUSE_REPLACING_STORE" => Some(Self::ReplacingStore),
+            "NOT_SERVING_CAUSE_REMOVED" => Some(Self::Removed),
+            "NOT_SERVING_CAUSE_ROLLED_BACK" => Some(Self::RolledBack),
+            "NOT_SERVING_CAUSE_DUPLICATE_NODE" => Some(Self::DuplicateNode),
+            "NOT_SERVING_CAUSE_WRONG_CLUSTER_KEY" => Some(Self::WrongClusterKey),
+            "NOT_SERVING_CAUSE_LEAVING" => Some(Self::Leaving),
+            "NOT_SERVING_CAUSE_NOT_JOINED" => Some(Self::NotJoined),
+            "NOT_SERVING_CAUSE_CATCHING_UP" => Some(Self::CatchingUp),
+            "NOT_SERVING_CAUSE_DISCARDED_ENTRIES" => Some(Self::DiscardedEntries),
+            "NOT_SERVING_CAUSE_RESTORING_DENIALS" => Some(Self::RestoringDenials),
+            "NOT_SERVING_CAUSE_STARTING" => Some(Self::Starting),
+            "NOT_SERVING_CAUSE_UNSUPPORTED_VERSION" => Some(Self::UnsupportedVersion),
+            "NOT_SERVING_CAUSE_STUCK_CATCHING_UP" => Some(Self::StuckCatchingUp),
+            "NOT_SERVING_CAUSE_STUCK" => Some(Self::Stuck),
+            "NOT_SERVING_CAUSE_LOG_REPLAY" => Some(Self::LogReplay),
+            "NOT_SERVING_CAUSE_DISK_STALLED" => Some(Self::DiskStalled),
+            "NOT_SERVING_CAUSE_DISK_FULL" => Some(Self::DiskFull),
+            "NOT_SERVING_CAUSE_STOPPING" => Some(Self::Stopping),
+            "NOT_SERVING_CAUSE_DECOMMISSIONING" => Some(Self::Decommissioning),
+            "NOT_SERVING_CAUSE_DRAINED" => Some(Self::Drained),
+            "NOT_SERVING_CAUSE_NOT_LISTED" => Some(Self::NotListed),
+            "NOT_SERVING_CAUSE_NO_OPERATOR_ACCOUNT" => Some(Self::NoOperatorAccount),
+            "NOT_SERVING_CAUSE_NEVER_SYNCED" => Some(Self::NeverSynced),
+            "NOT_SERVING_CAUSE_TOO_STALE" => Some(Self::TooStale),
+            "NOT_SERVING_CAUSE_WRONG_CLOCK" => Some(Self::WrongClock),
             _ => None,
         }
     }

@@ -250,7 +250,7 @@ fn wrong_clocks_do_not_poison_raft_groups() {
 #[test]
 #[ignore = "integration tier"]
 fn a_restarted_node_asks_its_peers_first() {
-    let scenario = "scenarios/restart.toml";
+    let scenario = "scenarios/missed-deletion.toml";
     let [output] = run_parallel([&["--shrink", "0", "--scenario", scenario, "--seed", "0"]]);
     assert!(output.status.success(), "{}", stdout_text(&output));
 }

@@ -1,4 +1,4 @@
-//! Scenario: each node in turn is down during a deletion, and then restarts.
+//! Scenario: each node in turn loses power during a deletion, and then restarts.
 //!
 //! Its first response must reflect the deletion. If it restarts without reaching any peer, it must
 //! decide from its stored state after a short wait.
