@@ -7,7 +7,8 @@
 //! restarts the pull, because the new source may not have the omitted writes.
 //!
 //! A pull times out only if its source stops sending. A page may wait behind other messages, so
-//! their arrival counts as progress too.
+//! their arrival counts as progress too. The progress that is reported has limits, because a node
+//! keeps serving a group for as long as its pull advances.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +31,9 @@ pub(crate) const RETRIES: u32 = 2;
 /// The retry count doubles with each restart up to this limit, so that a slow link eventually
 /// succeeds.
 const RETRIES_MAX: u32 = 16;
+/// How many pulls from one source and position are reported as progress. More are needed only if
+/// they keep ending without a result, for example because they fail verification.
+const ATTEMPTS_MAX: u32 = 3;
 /// Maximum out-of-order pages per pull: twice the pages of one response.
 const EARLY_MAX: usize = 2 * PAGES_PER_RESPONSE;
 /// Maximum concurrent pulls of groups, so that repair does not starve new changes. Node-local logs
@@ -99,6 +103,8 @@ pub(crate) struct Staged {
 #[derive(Debug)]
 struct Pull {
     from: NodeId,
+    /// The position at which the pull started.
+    after: u64,
     /// Identifies the latest request. Pages for earlier ones come from an older state.
     nonce: u64,
     /// The response whose pages are accepted. A duplicated request gets two responses, from
@@ -106,6 +112,8 @@ struct Pull {
     response_id: Option<u64>,
     /// When the last request was sent, or the last page arrived.
     last_activity: Duration,
+    /// When the pull started, or last staged a page. A retry does not change it.
+    staged_at: Duration,
     /// When a page, or something that the next one may wait behind, last arrived.
     advanced_at: Option<Duration>,
     /// The maximum number of consecutive retries.
@@ -184,6 +192,8 @@ impl Pull {
 #[derive(Debug)]
 pub(crate) struct Pulls {
     active: BTreeMap<Origin, Pull>,
+    /// The number of pulls that advanced and have ended, by origin, source and start position.
+    attempts: BTreeMap<(Origin, NodeId, u64), u32>,
     nonce: u64,
     /// The page size, which the pulls from one source divide among them.
     page_bytes: usize,
@@ -192,7 +202,7 @@ pub(crate) struct Pulls {
 impl Pulls {
     /// Nonces start at `nonce`, which must be far from any that an earlier run of this node used.
     pub(crate) fn new(nonce: u64) -> Self {
-        Self { active: BTreeMap::new(), nonce, page_bytes: PAGE_BYTES }
+        Self { active: BTreeMap::new(), attempts: BTreeMap::new(), nonce, page_bytes: PAGE_BYTES }
     }
 
     /// Starts pulling the writes of `origin` after `after`, unless it is already being pulled or
@@ -234,11 +244,14 @@ impl Pulls {
         after: u64,
         retries: u32,
     ) -> PullRequest {
+        self.end(origin);
         let mut pull = Pull {
             from,
+            after,
             nonce: 0,
             response_id: None,
             last_activity: now,
+            staged_at: now,
             advanced_at: None,
             retries,
             retried: 0,
@@ -298,15 +311,18 @@ impl Pulls {
         }
         let mut step = PullStep::Wait;
         while let Some(page) = pull.early.remove(&pull.next) {
+            if page.frame.upto > pull.next {
+                pull.staged_at = now;
+            }
             match pull.stage(page) {
                 // The source has lost its store since its first page.
                 Continuation::Done if pull.next < pull.cut => {
-                    self.active.remove(&origin);
+                    self.end(origin);
                     return PullStep::Wait;
                 }
                 Continuation::Done => {
                     let (staged, upto) = (pull.finish(), pull.next);
-                    self.active.remove(&origin);
+                    self.end(origin);
                     return PullStep::Done(staged, upto);
                 }
                 Continuation::OnRequest => {
@@ -340,10 +356,18 @@ impl Pulls {
     }
 
     /// Returns the origin and the source of each pull that has advanced, and when it last did.
+    /// Other traffic counts for at most [`GROUP_WAIT_MAX`] after the pull's own last page.
     pub(crate) fn advancing(&self) -> impl Iterator<Item = (Origin, NodeId, Duration)> {
-        self.active
-            .iter()
-            .filter_map(|(origin, pull)| Some((*origin, pull.from, pull.advanced_at?)))
+        self.active.iter().filter_map(|(origin, pull)| {
+            let at = pull.advanced_at?.min(pull.staged_at + GROUP_WAIT_MAX);
+            let attempts = self.attempts.get(&(*origin, pull.from, pull.after));
+            attempts.is_none_or(|count| *count < ATTEMPTS_MAX).then_some((*origin, pull.from, at))
+        })
+    }
+
+    /// Forgets the ended pulls for whose origin and start position `keep` returns false.
+    pub(crate) fn retain_attempts(&mut self, keep: impl Fn(Origin, u64) -> bool) {
+        self.attempts.retain(|(origin, _, after), _| keep(*origin, *after));
     }
 
     /// Returns the page size to request from `source`. Many pulls together then ask for little
@@ -399,9 +423,14 @@ impl Pulls {
         self.active.get(&origin).map(|pull| pull.from)
     }
 
-    /// Abandons a pull and discards its staged records.
-    pub(crate) fn abandon(&mut self, origin: Origin) {
-        self.active.remove(&origin);
+    /// Ends a pull and discards any records that are still staged.
+    pub(crate) fn end(&mut self, origin: Origin) {
+        if let Some(pull) = self.active.remove(&origin)
+            && pull.advanced_at.is_some()
+        {
+            let count = self.attempts.entry((origin, pull.from, pull.after)).or_default();
+            *count = count.saturating_add(1);
+        }
     }
 }
 

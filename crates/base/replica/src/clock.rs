@@ -1,6 +1,6 @@
 //! Version vectors, which track how much of each origin's writes a node has received.
 
-use core::cmp::{Ordering, Reverse};
+use core::cmp::Reverse;
 
 use crate::{Dot, GroupId, Origin, lattice::Lattice};
 
@@ -58,7 +58,7 @@ impl Clock {
     /// Advances to the least upper bound of both clocks.
     pub fn join(&mut self, other: &Self) {
         if other.0.iter().any(|(origin, _)| self.search(*origin).is_err()) {
-            self.0 = merge_sorted(&self.0, &other.0);
+            *self = self.iter().chain(other.iter()).collect();
             return;
         }
         for (origin, sequence) in &other.0 {
@@ -122,28 +122,6 @@ impl Clock {
         let newest = self.0.get(end.checked_sub(1)?).copied();
         newest.filter(|(origin, _)| origin.group() == Some(group))
     }
-}
-
-/// Merges two sorted lists, keeping the higher position of each origin.
-fn merge_sorted(a: &[(Origin, u64)], b: &[(Origin, u64)]) -> Vec<(Origin, u64)> {
-    let (mut a, mut b) = (a.iter().copied().peekable(), b.iter().copied().peekable());
-    let mut all = Vec::new();
-    while let (Some((left, _)), Some((right, _))) = (a.peek(), b.peek()) {
-        match left.cmp(right) {
-            Ordering::Less => all.extend(a.next()),
-            Ordering::Greater => all.extend(b.next()),
-            Ordering::Equal => all.extend(
-                a.next()
-                    .into_iter()
-                    .zip(b.next())
-                    .map(|((origin, left), (_, right))| (origin, left.max(right))),
-            ),
-        }
-    }
-    all.extend(a);
-    all.extend(b);
-    all.shrink_to_fit();
-    all
 }
 
 impl Lattice for Clock {

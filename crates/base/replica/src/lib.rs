@@ -65,7 +65,7 @@
 //! peer.receive(now, NodeId(1), message, &Empty);
 //! let Some(Output::Merge(batch)) = peer.poll() else { panic!() };
 //! assert_eq!(batch.writes.len(), 1);
-//! peer.persisted(now, batch.id);
+//! peer.persisted(batch.id);
 //! peer.published(&batch.clock, &[]);
 //!
 //! // The acknowledgment lets the voter measure the propagation time.

@@ -375,9 +375,8 @@ impl Replica {
         }
         match message {
             Message::Push { frame, hops } => self.handle_push(now, from, frame, hops, records),
-            Message::Digest { merged, published, digests: hashes, exchange } => {
-                let digest = digests::Digest { merged, published, hashes, exchange: *exchange };
-                self.handle_digest(now, from, digest);
+            Message::Digest { merged, published, digests, exchange } => {
+                self.handle_digest(now, from, merged, published, &digests, *exchange);
             }
             Message::Pull { origin, after, base, nonce, page_bytes } => {
                 let request = PullRequest { to: self.config.me, origin, after, base, nonce };
@@ -426,7 +425,7 @@ impl Replica {
     }
 
     fn peer_ids(&self) -> Vec<NodeId> {
-        self.members.nodes().iter().copied().filter(|n| *n != self.config.me).collect()
+        self.members.nodes().filter(|n| *n != self.config.me).collect()
     }
 
     /// Returns the members that this node keeps in contact with.

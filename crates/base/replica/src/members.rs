@@ -19,7 +19,6 @@ pub struct Member {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
     by_node: BTreeMap<NodeId, Member>,
-    nodes: Vec<NodeId>,
     voters: BTreeMap<GroupId, Vec<NodeId>>,
     hubs: BTreeSet<NodeId>,
 }
@@ -34,7 +33,7 @@ impl FromIterator<Member> for Members {
             }
         }
         let hubs = voters.values().flatten().copied().collect();
-        Self { nodes: by_node.keys().copied().collect(), by_node, voters, hubs }
+        Self { by_node, voters, hubs }
     }
 }
 
@@ -63,7 +62,7 @@ impl Members {
 
     /// Returns true if no members are known yet.
     pub fn is_empty(&self) -> bool {
-        self.nodes.is_empty()
+        self.by_node.is_empty()
     }
 
     /// Looks up a member by ID.
@@ -82,8 +81,8 @@ impl Members {
     }
 
     /// Returns the IDs of all members, in order.
-    pub fn nodes(&self) -> &[NodeId] {
-        &self.nodes
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.by_node.keys().copied()
     }
 
     /// Returns the voters of each group, in order.
@@ -105,7 +104,7 @@ mod tests {
             voter_of: voter_of.iter().map(|g| GroupId(*g)).collect(),
         };
         let members = Members::from_iter([member(3, &[1]), member(1, &[0, 1]), member(2, &[])]);
-        assert_eq!(members.nodes(), [1, 2, 3].map(NodeId));
+        assert!(members.nodes().eq([1, 2, 3].map(NodeId)));
         assert_eq!(members.voters()[&GroupId(1)], [NodeId(1), NodeId(3)]);
         assert!(members.contains(NodeId(2)) && members.get(NodeId(4)).is_none());
     }

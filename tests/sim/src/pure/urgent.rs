@@ -190,7 +190,7 @@ impl World {
                 Some(Event::Tick(id)) => {
                     let now = self.now;
                     if let Some(node) = self.nodes.get_mut(&id) {
-                        node.replica.tick(now, &node.store);
+                        node.replica.tick(now);
                     }
                     self.wake(id);
                     self.schedule(now + TICK, Event::Tick(id));
@@ -308,7 +308,7 @@ impl World {
         for MergeBatch { id: batch, writes, clock, replaced, .. } in merges {
             let rows = WriteBatch { records: writes, clock, replaced, ..WriteBatch::default() };
             node.store.apply(&rows);
-            node.replica.persisted(now, batch);
+            node.replica.persisted(batch);
             node.replica.published(&rows.clock, &[]);
         }
         self.schedule(now, Event::Ready(id));

@@ -236,3 +236,29 @@ fn abandons_pull_if_source_loses_store() {
     assert_eq!(end, PullStep::Wait, "the staged records are incomplete before 9");
     assert!(pulls.begin(START, ORIGIN, SOURCE, 0, RETRIES).is_some(), "the pull can restart");
 }
+
+#[test]
+fn other_traffic_is_progress_only_for_a_while_after_a_page() {
+    let mut pulls = started(0);
+    let later = START + 2 * GROUP_WAIT_MAX;
+    pulls.retry(START + GROUP_WAIT_MAX, ORIGIN).unwrap();
+    let request = pulls.retry(later, ORIGIN).unwrap();
+    let now = later + PULL_TIMEOUT;
+    pulls.record_transfers(|_| Some(now));
+    pulls.receive_page(now, SOURCE, page(request.nonce + 1, 0, 1, Continuation::Follows));
+    assert!(pulls.advancing().eq([(ORIGIN, SOURCE, START + GROUP_WAIT_MAX)]));
+
+    pulls.receive_page(now, SOURCE, page(request.nonce, 0, 1, Continuation::Follows));
+    assert!(pulls.advancing().eq([(ORIGIN, SOURCE, now)]), "a page of its own counts");
+}
+
+#[test]
+fn pulls_from_a_silent_source_use_up_no_attempts() {
+    let mut pulls = Pulls::new(0);
+    for _ in 0..=ATTEMPTS_MAX {
+        pulls.end(ORIGIN);
+        pulls.begin(START, ORIGIN, SOURCE, 0, RETRIES).unwrap();
+    }
+    pulls.record_transfers(|_| Some(START + PULL_TIMEOUT));
+    assert_eq!(pulls.advancing().count(), 1);
+}

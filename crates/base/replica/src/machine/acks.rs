@@ -8,7 +8,7 @@ use crate::{Clock, Dot, GroupId, Message, NodeId, Origin};
 
 impl Replica {
     /// Reports that a batch and all earlier ones are durable.
-    pub fn persisted(&mut self, _now: Duration, batch: MergeId) {
+    pub fn persisted(&mut self, batch: MergeId) {
         while self.unsaved.front().is_some_and(|(id, _)| *id <= batch) {
             if let Some((_, clock)) = self.unsaved.pop_front() {
                 self.durable.join(&clock);
@@ -126,7 +126,6 @@ impl Replica {
         if self.digests.get(&group).is_none_or(|ours| ours == digest) {
             peer.last_mismatch.remove(&group);
         } else if peer.last_mismatch.insert(group, position) != Some(position) {
-            self.counters.mismatches += 1;
             self.alarm(Alarm::DigestMismatch { peer: peer_id, group });
         }
     }

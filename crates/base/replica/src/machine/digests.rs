@@ -23,14 +23,6 @@ pub(super) struct PendingReply {
     wants_reports_after: Option<u64>,
 }
 
-/// The fields of a received digest.
-pub(super) struct Digest {
-    pub(super) merged: Clock,
-    pub(super) published: Clock,
-    pub(super) hashes: Vec<(GroupId, [u8; 32])>,
-    pub(super) exchange: Exchange,
-}
-
 impl Replica {
     /// Completes a confirmation with the `ReadIndex` position of each group that this node leads.
     #[expect(clippy::needless_pass_by_value, reason = "inputs are passed by value")]
@@ -82,10 +74,17 @@ impl Replica {
     }
 
     /// Handles a peer's clocks, its responses and its requests.
-    pub(super) fn handle_digest(&mut self, now: Duration, from: NodeId, mut digest: Digest) {
-        let is_complete = self.expand(from, &mut digest);
-        let Digest { merged, published, hashes, exchange } = digest;
-        self.handle_ack(now, from, &published, &hashes);
+    pub(super) fn handle_digest(
+        &mut self,
+        now: Duration,
+        from: NodeId,
+        mut merged: Clock,
+        mut published: Clock,
+        hashes: &[(GroupId, [u8; 32])],
+        exchange: Exchange,
+    ) {
+        let is_complete = self.expand(from, &exchange, [&mut merged, &mut published]);
+        self.handle_ack(now, from, &published, hashes);
         self.handle_peer_clock(now, from, &merged);
         if let Some(echo) = &exchange.echo {
             self.handle_echo(now, from, echo);
@@ -104,8 +103,7 @@ impl Replica {
     /// Restores the positions that an abbreviated digest omits, unless an earlier one had the same.
     /// Returns false if this node no longer has them. The digest then states less than the peer
     /// has, and the next one is complete.
-    fn expand(&mut self, from: NodeId, digest: &mut Digest) -> bool {
-        let exchange = &digest.exchange;
+    fn expand(&mut self, from: NodeId, exchange: &Exchange, clocks: [&mut Clock; 2]) -> bool {
         let is_same = exchange.is_abbreviated
             && exchange.local_hash.is_some()
             && exchange.local_hash == self.local_hash();
@@ -117,8 +115,9 @@ impl Replica {
         if peer.expanded_hash != exchange.local_hash || exchange.reports_version.is_some() {
             peer.expanded_hash = exchange.local_hash;
             let local: Clock = local_positions(&self.published).collect();
-            digest.merged.join(&local);
-            digest.published.join(&local);
+            for clock in clocks {
+                clock.join(&local);
+            }
         }
         true
     }

@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::{Alarm, Channel, IN_FLIGHT_MAX, MergeBatch, Output, Replacement, Replica};
-use crate::{Clock, Dot, Frame, GroupId, Message, NodeId, Origin, Record, Records};
+use crate::{
+    Clock, Dot, Frame, GroupId, Message, NodeId, Origin, Record, Records, catch_up::RETRIES,
+};
 
 /// A voter relays node-local frames of up to this size. Read replicas pull larger ones.
 const RELAY_BYTES_MAX: usize = 16 << 10;
@@ -29,8 +31,16 @@ pub(super) struct Incoming {
 impl Incoming {
     /// Creates a partial batch that does not advance the clock.
     pub(super) fn new(from: NodeId, origin: Origin, records: Vec<Record>) -> Self {
-        let (upto, replaces, trace, proof) = (None, None, None, None);
-        Self { from, origin, upto, records, replaces, trace, proof, is_relayed: false }
+        Self {
+            from,
+            origin,
+            upto: None,
+            records,
+            replaces: None,
+            trace: None,
+            proof: None,
+            is_relayed: false,
+        }
     }
 }
 
@@ -63,7 +73,7 @@ impl Replica {
             self.merge_buffered(origin, records);
         } else {
             self.counters.reorder_dropped += u64::from(!self.reorder_buffer.insert(from, frame));
-            self.pull(now, origin, from);
+            self.pull(now, origin, from, RETRIES);
         }
     }
 

@@ -209,7 +209,7 @@ pub enum Output {
     Alarm(Alarm),
 }
 
-/// Event counts since startup, for metrics. Everything that is dropped is counted here.
+/// Event counts since startup, which tests and the simulator read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaCounters {
     /// Records that the validator rejected.
@@ -228,6 +228,4 @@ pub struct ReplicaCounters {
     pub pulls_rerouted: u64,
     /// Full state transfers, needed because tombstones had been collected.
     pub full_states: u64,
-    /// Digest mismatches at equal positions.
-    pub mismatches: u64,
 }

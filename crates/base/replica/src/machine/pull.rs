@@ -32,11 +32,7 @@ impl Replica {
     }
 
     /// Starts pulling `origin`, unless a pull is in progress.
-    pub(super) fn pull(&mut self, now: Duration, origin: Origin, from: NodeId) {
-        self.begin_pull(now, origin, from, RETRIES);
-    }
-
-    pub(super) fn begin_pull(&mut self, now: Duration, origin: Origin, from: NodeId, retries: u32) {
+    pub(super) fn pull(&mut self, now: Duration, origin: Origin, from: NodeId, retries: u32) {
         let after = self.merged.get(origin);
         if let Some(request) = self.pulls.begin(now, origin, from, after, retries) {
             self.counters.pulls += 1;
@@ -68,7 +64,7 @@ impl Replica {
         for (origin, sequence) in ahead {
             if self.trusts(from, origin) || self.should_pull_from_untrusted(from, origin, sequence)
             {
-                self.pull(now, origin, from);
+                self.pull(now, origin, from, RETRIES);
             }
         }
     }
@@ -87,10 +83,10 @@ impl Replica {
                 }
                 continue;
             }
-            self.pulls.abandon(origin);
+            self.pulls.end(origin);
             if let Some(to) = self.another_source(now, origin, source) {
                 self.counters.pulls_rerouted += 1;
-                self.begin_pull(now, origin, to, retries);
+                self.pull(now, origin, to, retries);
             }
         }
     }
@@ -239,7 +235,7 @@ impl Replica {
             PullStep::Request(request) => self.send_pull_request(request),
             // These pages are not verified yet, and a later frame would publish them.
             PullStep::Spill(..) if !self.is_authoritative(from, origin) => {
-                self.pulls.abandon(origin);
+                self.pulls.end(origin);
             }
             PullStep::Spill(staged, request) => {
                 self.spilled.extend(origin.group().map(|_| origin));
@@ -311,7 +307,7 @@ impl Replica {
             // A source that made no progress does not have the rest either.
             let next = if advanced { Some(from) } else { self.another_source(now, origin, from) };
             if let Some(to) = next.filter(|to| advanced || *to != from) {
-                self.pull(now, origin, to);
+                self.pull(now, origin, to, RETRIES);
             }
         }
     }

@@ -3,9 +3,7 @@
 use core::time::Duration;
 
 use super::{Member, Replica, ReplicaCounters};
-use crate::{
-    Clock, Coverage, CoverageScope, GroupId, NodeId, Origin, RegionName, coverage::coverage,
-};
+use crate::{Clock, Coverage, CoverageScope, GroupId, NodeId, RegionName, coverage::coverage};
 
 impl Replica {
     /// Returns the positions merged on this node, durable or not.
@@ -72,8 +70,8 @@ impl Replica {
     /// Empty until every member has reported its positions.
     pub fn stable_clock(&self) -> Clock {
         let min_position = |origin| {
-            let members = self.members.nodes().iter();
-            members.map(|node| self.published_position(*node, origin)).min().unwrap_or(0)
+            let members = self.members.nodes();
+            members.map(|node| self.published_position(node, origin)).min().unwrap_or(0)
         };
         let origins = self.published.iter();
         origins.map(|(origin, _)| (origin, min_position(origin))).filter(|(_, n)| *n > 0).collect()
@@ -97,12 +95,5 @@ impl Replica {
             positions.iter().all(|(origin, at)| self.published_position(node, origin) >= at)
         };
         coverage(&regions, has_reached, scope)
-    }
-
-    fn published_position(&self, node: NodeId, origin: Origin) -> u64 {
-        if node == self.config.me {
-            return self.published.get(origin);
-        }
-        self.peer_position(node, origin)
     }
 }

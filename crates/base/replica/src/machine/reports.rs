@@ -116,7 +116,10 @@ impl Replica {
     }
 
     /// Returns the highest position of `origin` that `node` is known to have published.
-    pub(super) fn peer_position(&self, node: NodeId, origin: Origin) -> u64 {
+    pub(super) fn published_position(&self, node: NodeId, origin: Origin) -> u64 {
+        if node == self.config.me {
+            return self.published.get(origin);
+        }
         let direct = self.peers.get(&node).map_or(0, |peer| peer.published.get(origin));
         let reported = self.reports.received.values().filter_map(|reports| {
             Some(reports.by_node.get(&node)?.position(origin, &reports.base))

@@ -21,7 +21,7 @@ impl Replica {
         for (_, clock) in &mut self.unsaved {
             *clock = clock.iter().filter(|(other, _)| *other != origin).collect();
         }
-        self.pulls.abandon(origin);
+        self.pulls.end(origin);
         self.reorder_buffer.retain(|other| *other != origin);
     }
 }

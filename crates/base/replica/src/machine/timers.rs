@@ -8,7 +8,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Replica;
-use crate::{Exchange, GroupId, NodeId, Probe, Records};
+use crate::{Exchange, GroupId, NodeId, Probe};
 
 /// How often timeouts are checked while a pull is active.
 const RETRY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -47,7 +47,7 @@ impl Replica {
     }
 
     /// Advances time and runs the periodic tasks that are due.
-    pub fn tick(&mut self, now: Duration, _records: &dyn Records) {
+    pub fn tick(&mut self, now: Duration) {
         self.now = now;
         self.retry_timed_out_pulls(now);
         self.update_visits(now);
@@ -86,6 +86,10 @@ impl Replica {
         self.timers.remaining = self.hub_ids().collect();
         self.timers.reporter = self.next_reporter();
         self.propagation.prune(&self.linked_ids());
+        self.pulls.retain_attempts(|origin, after| {
+            let is_known = origin.group().is_some_and(|g| self.members.voters().contains_key(&g));
+            is_known && after == self.merged.get(origin)
+        });
         if !self.is_directory_voter() {
             return;
         }

@@ -122,7 +122,7 @@ impl Replica {
             None => self.counters.unverified += 1,
         }
         if self.pulls.source(dot.origin) == Some(from) {
-            self.pulls.abandon(dot.origin);
+            self.pulls.end(dot.origin);
             self.pull_elsewhere(now, dot.origin, from);
         }
     }
@@ -141,7 +141,7 @@ impl Replica {
         self.failed_sources.insert((origin, failed_source), now);
         if let Some(to) = self.another_source(now, origin, failed_source) {
             self.counters.pulls_rerouted += 1;
-            self.begin_pull(now, origin, to, RETRIES);
+            self.pull(now, origin, to, RETRIES);
         }
     }
 

@@ -203,7 +203,7 @@ impl Machine {
             }
             Input::Timeout => {
                 self.now += Duration::from_secs(2);
-                self.replica.tick(self.now, &self.store);
+                self.replica.tick(self.now);
             }
             Input::Lead(entry) | Input::Follow(entry, true) => {
                 let frame = entry.frame();
@@ -265,7 +265,7 @@ impl Machine {
                         .merge(&merge.writes, &merge.clock, merge.replaced.as_ref())
                         .unwrap();
                     self.store.engine().apply(&batch).unwrap();
-                    self.replica.persisted(self.now, merge.id);
+                    self.replica.persisted(merge.id);
                     if merge.publish && core::mem::take(&mut self.view_ahead_of_store) {
                         self.rebuild_view();
                     } else if merge.publish || self.publishes_all {
@@ -290,7 +290,7 @@ impl Machine {
         let mut hasher = DefaultHasher::new();
         let debug = format!("{:?}", self.replica);
         let (from, to) =
-            (debug.find(", own_groups: ").unwrap(), debug.find(", liveness: ").unwrap());
+            (debug.find(", own_groups: ").unwrap(), debug.find(", propagation: ").unwrap());
         assert!(
             [", merged: ", ", peers: ", ", pulls: ", ", reorder_buffer: "]
                 .iter()

@@ -82,7 +82,7 @@ impl PureWorld {
             // Retry writes that were blocked by a full disk.
             self.sync(id);
             if let Some(node) = self.nodes.get_mut(&id) {
-                node.with_replica(now, Replica::tick);
+                node.with_replica(now, |replica, local, _| replica.tick(local));
             }
             self.drain(id);
             if self.options.checks {
@@ -174,7 +174,7 @@ impl PureWorld {
             let Some(node) = self.nodes.get_mut(&id) else { return };
             match on_durable {
                 OnDurable::Merged { id: merge, publish } => {
-                    node.with_replica(now, |replica, local, _| replica.persisted(local, merge));
+                    node.with_replica(now, |replica, _, _| replica.persisted(merge));
                     if publish {
                         changed.join(&rows.clock);
                     }

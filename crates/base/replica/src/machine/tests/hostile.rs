@@ -155,7 +155,7 @@ proptest! {
             let message = with_matching_nonce(&nonces, message);
             let before = (replica.merged_clock().clone(), replica.published_clock().clone());
             replica.receive(now, NodeId(from), message, &store);
-            replica.tick(now, &store);
+            replica.tick(now);
             while let Some(output) = replica.poll() {
                 if let Output::Send { message: Message::Pull { origin, nonce, .. }, .. } = &output {
                     nonces.insert(*origin, *nonce);
@@ -163,7 +163,7 @@ proptest! {
                 if let Output::Merge(batch) = output {
                     prop_assert!(batch.clock.iter().all(|(o, _)| o.group() != Some(GroupId(1))));
                     store.merge(&batch);
-                    replica.persisted(now, batch.id);
+                    replica.persisted(batch.id);
                     if batch.publish {
                         replica.published(&store.clock.clone(), &[]);
                     }

@@ -100,7 +100,7 @@ impl Network {
                 match output {
                     Output::Merge(batch) => {
                         store.merge(&batch);
-                        replica.persisted(self.now, batch.id);
+                        replica.persisted(batch.id);
                         replica.published(&batch.clock, &[]);
                     }
                     Output::Send { to: NodeId(to), message, .. } => {
@@ -127,9 +127,9 @@ impl Network {
         let end = self.now + time;
         while self.now < end {
             self.now += STEP;
-            for (node, (replica, store)) in &mut self.nodes {
+            for (node, (replica, _)) in &mut self.nodes {
                 if self.now >= replica.next_tick() {
-                    replica.tick(self.now, store);
+                    replica.tick(self.now);
                     self.ticks.push(*node);
                 }
             }

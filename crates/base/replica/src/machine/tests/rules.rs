@@ -129,7 +129,7 @@ impl Fixture {
 
     pub(super) fn tick(&mut self, after: Duration) -> Vec<Output> {
         self.now += after;
-        self.replica.tick(self.now, &self.store);
+        self.replica.tick(self.now);
         self.outputs()
     }
 }
@@ -313,7 +313,7 @@ fn acknowledges_only_durable_positions() {
     let dot = Dot { origin: FOREIGN, sequence: 1 };
     assert_eq!(fixture.outputs(), [Output::Alarm(Alarm::NotDurable { dot })]);
     assert!(fixture.replica.published_clock().is_empty());
-    fixture.replica.persisted(NOW, id);
+    fixture.replica.persisted(id);
     fixture.replica.published(&clock, &[(GroupId(1), [4; 32])]);
     let message = Message::Ack { published: clock.clone(), digests: vec![(GroupId(1), [4; 32])] };
     assert_eq!(fixture.outputs(), [Output::Send { to: HOME, channel: Channel::Urgent, message }]);
@@ -327,7 +327,7 @@ fn acknowledges_to_all_if_voters_are_unknown() {
     let unknown = Origin::Group { group: GroupId(9), generation: 0 };
     let outputs = fixture.receive(HOME, push(unknown, 0, 1));
     let batch = merges(&outputs)[0].clone();
-    fixture.replica.persisted(NOW, batch.id);
+    fixture.replica.persisted(batch.id);
     fixture.replica.published(&batch.clock, &[]);
     let recipients: Vec<NodeId> = sent(&fixture.outputs()).into_iter().map(|(to, _)| to).collect();
     assert_eq!(recipients, [HOME, NEIGHBOR]);
@@ -369,7 +369,6 @@ fn reports_mismatch_once_per_position() {
     assert_eq!(alarms(&fixture.receive(HOME, ack(1, 9))), [&alarm]);
     assert_eq!(alarms(&fixture.receive(HOME, ack(1, 9))), [] as [&Alarm; 0]);
     assert_eq!(alarms(&fixture.receive(NEIGHBOR, ack(1, 1))), [] as [&Alarm; 0]);
-    assert_eq!(fixture.replica.counters().mismatches, 1);
 }
 
 #[test]

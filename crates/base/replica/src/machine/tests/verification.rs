@@ -1,5 +1,7 @@
 //! Tests of catch-up verification and of which peers are trusted.
 
+use core::time::Duration;
+
 use super::{
     memory::MemoryStore,
     rules::{FOREIGN, Fixture, HOME, NEIGHBOR, alarms, frame, merges, nonce, record, reply, sent},
@@ -94,6 +96,31 @@ fn tries_each_failing_source_once() {
     assert_eq!(sent(&pull), [], "both have just failed");
     let again = fixture.receive(NEIGHBOR, ahead(3));
     assert!(matches!(sent(&again)[..], [(NEIGHBOR, Message::Pull { .. })]), "{again:?}");
+}
+
+#[test]
+fn catch_up_that_keeps_failing_is_no_progress() {
+    let mut fixture = Fixture::strict();
+    let mut attempt = |upto, is_genuine| {
+        fixture.tick(Duration::from_secs(2));
+        let nonce = nonce(&fixture.receive(HOME, ahead(upto)));
+        let at = fixture.now + Duration::from_millis(1);
+        fixture.replica.transferred(|_| Some(at));
+        let is_advancing = fixture.replica.advancing_groups().count() == 1;
+        let state = check(&fixture.receive(HOME, reply_with_proof(nonce, upto)));
+        fixture.replica.checked(fixture.now, state, is_genuine, &fixture.store);
+        fixture.outputs();
+        is_advancing
+    };
+    // The source's position moves on in the meantime.
+    let reported = [1, 2, 3, 4, 5].map(|upto| attempt(upto, false));
+    assert_eq!(reported, [true, true, true, false, false]);
+    assert!(!attempt(6, true));
+
+    fixture.receive(HOME, ahead(7));
+    let at = fixture.now + Duration::from_millis(1);
+    fixture.replica.transferred(|_| Some(at));
+    assert_eq!(fixture.replica.advancing_groups().count(), 1, "a success resets the count");
 }
 
 #[test]

@@ -339,10 +339,9 @@ impl World {
         if self.nodes[&node].run_id != run_id {
             return;
         }
-        let now = self.local_time(node);
         let n = self.node(node);
         n.store.merge(&batch);
-        n.replica.persisted(now, batch.id);
+        n.replica.persisted(batch.id);
         if batch.publish {
             self.publish(node);
         }
@@ -480,8 +479,7 @@ impl World {
             }
             for node in LAYOUT.map(|(n, ..)| NodeId(n)) {
                 let now = self.local_time(node);
-                let Node { replica, store, .. } = self.node(node);
-                replica.tick(now, store);
+                self.node(node).replica.tick(now);
                 self.drain(node);
                 self.check_staleness(node);
             }
