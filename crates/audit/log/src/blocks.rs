@@ -7,7 +7,6 @@ use tidegate_audit::{
     Attribute, Block, BlockContents, BlockKind, DecodedBlock, Event, Filter, UnsealedEvents,
     alarms::{Alarm, DORMANT, NEW_NETWORK, Rule, network},
 };
-use tidegate_cluster::Cluster;
 
 use crate::{
     log::AuditLog,
@@ -34,7 +33,7 @@ pub(crate) fn metadata_block(
     contents: BlockContents,
 ) -> DecodedBlock {
     let mut block = block_header(log, kind, 0).with_contents(contents);
-    block.sign(&log.key, &Cluster::cluster_id(&log.cluster.views.load()));
+    block.sign(&log.key, log.cluster.views.load().cluster_id());
     block
 }
 
@@ -111,9 +110,9 @@ pub(crate) fn write(
     let mut sequence = log.sequence.lock();
     let next = *sequence + events.count();
     let mut blocks = block_header(log, kind, *sequence).seal_events(events);
-    let id = Cluster::cluster_id(&log.cluster.views.load());
+    let view = log.cluster.views.load();
     for block in &mut blocks {
-        block.sign(&log.key, &id);
+        block.sign(&log.key, view.cluster_id());
     }
     log.store_blocks(&blocks, &[sequence_fact(next, false)])?;
     if log.folder.is_some() {

@@ -37,7 +37,7 @@ use crate::{
     peers::Peers,
     propagation_delay::PropagationDelay,
     recovery::Recoveries,
-    serving::{NodeStatus, ServingState, StopReason},
+    serving::{NodeStatus, ServingState},
     signing::Attestation,
     state_machine::{MachineContext, StateHashes},
     trust::{Trust, Untrusted, run_blocking},
@@ -112,6 +112,7 @@ impl Deref for Cluster {
 }
 
 /// Health information about the local node.
+#[derive(Debug)]
 pub struct LocalHealth {
     /// Monotonic time at which the node started.
     pub started: Duration,
@@ -123,12 +124,6 @@ pub struct LocalHealth {
     pub is_stopping: AtomicBool,
     /// The Raft groups that continue without this node while its disk has stalled.
     pub yielded: YieldedGroups,
-}
-
-impl core::fmt::Debug for LocalHealth {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("OwnHealth").field("started", &self.started).finish_non_exhaustive()
-    }
 }
 
 impl core::fmt::Debug for ClusterHandle {
@@ -144,11 +139,6 @@ impl core::fmt::Debug for Cluster {
 }
 
 impl Cluster {
-    /// Returns the longest time that any request may wait.
-    pub fn wait_max(&self) -> Duration {
-        self.config.wait_max()
-    }
-
     /// Rejects requests while this node is not ready to serve them.
     pub fn check_ready(&self) -> Result<(), ServiceError> {
         self.refusal_cause().map_or(Ok(()), |cause| Err(self.refusal(cause)))
@@ -221,7 +211,7 @@ impl Cluster {
 
     /// Stops serving, durably marks the store as untrusted, and requires a restart.
     pub async fn reject_store(&self, untrusted: Untrusted) {
-        self.set_status(NodeStatus::Excluded(StopReason::Untrusted));
+        self.set_status(NodeStatus::Excluded(NotServing::ReplacingStore));
         tracing::error!("this node no longer trusts its store: {}", untrusted.detail);
         // Evidence against a store in memory says nothing about the one on the disk.
         if self.untrusted().is_none() {
@@ -232,7 +222,7 @@ impl Cluster {
                 tracing::error!(%error, "failed to mark the store as untrusted");
             }
         }
-        self.set_status(NodeStatus::RestartRequired(StopReason::Untrusted));
+        self.set_status(NodeStatus::RestartRequired(NotServing::ReplacingStore));
     }
 
     /// Records whether the store has entries that a recovery discarded. While it has, the node
@@ -244,11 +234,6 @@ impl Cluster {
     /// Returns true until a new or outdated store has caught up.
     pub fn is_store_incomplete(&self) -> bool {
         self.serving.has(NotServing::CatchingUp)
-    }
-
-    /// Waits until the status is [`NodeStatus::RestartRequired`].
-    pub async fn restart_required(&self) {
-        self.serving.restart_required().await;
     }
 
     /// Returns true until a replacement store has confirmed the directory's generation.
@@ -383,11 +368,6 @@ impl Cluster {
         view.directory.cluster().is_some_and(|c| c.development)
     }
 
-    /// Returns the cluster's id, which is empty before bootstrap.
-    pub fn cluster_id(view: &View) -> String {
-        view.cluster_id().to_owned()
-    }
-
     /// Encodes `positions` as a consistency token.
     pub fn token(&self, view: &View, positions: Clock) -> Result<String, ServiceError> {
         // All decisions on one view share a token, so it is cached.
@@ -396,7 +376,7 @@ impl Cluster {
         {
             return Ok(token.clone());
         }
-        let token = Token { cluster: Self::cluster_id(view), positions: positions.clone() }
+        let token = Token { cluster: view.cluster_id().to_owned(), positions: positions.clone() }
             .encode(&self.cluster_key)?;
         self.last_token.store(Arc::new(Some((positions, token.clone()))));
         Ok(token)

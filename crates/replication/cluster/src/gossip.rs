@@ -13,7 +13,6 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use bytes::Bytes;
 use parking_lot::Mutex;
 use tidegate_replica::{
     BatchScheduler, Clock, Coverage, CoverageScope, Dot, Frame, GroupId, Members, Message, NodeId,
@@ -36,13 +35,6 @@ const EVENTS_MAX: usize = 16_384;
 /// An event or query for the gossip driver.
 #[derive(Debug)]
 pub enum GossipInput {
-    /// An encoded message from a peer.
-    Received {
-        /// The sender.
-        from: NodeId,
-        /// The encoded message.
-        message: Bytes,
-    },
     /// A decoded and verified message from a peer.
     Verified {
         /// The sender.
@@ -121,22 +113,13 @@ impl GossipInput {
     }
 }
 
-/// The replication status of one peer.
-#[derive(Clone, Debug)]
-pub struct PeerStatus {
-    /// The peer's id.
-    pub node: NodeId,
-    /// The positions that it last reported as published.
-    pub published: Clock,
-}
-
 /// The replication status of this node and its peers.
 #[derive(Clone, Debug)]
 pub struct GossipStatus {
     /// The positions that this node has published.
     pub published: Clock,
-    /// The status of each member.
-    pub peers: Vec<PeerStatus>,
+    /// The positions that each member last reported as published.
+    pub peers: BTreeMap<NodeId, Clock>,
 }
 
 /// Handle to the gossip driver.

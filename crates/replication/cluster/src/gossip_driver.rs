@@ -37,13 +37,13 @@ use tokio::sync::oneshot;
 pub(crate) use self::tombstone_gc::TombstoneGc;
 use crate::{
     freshness::max_staleness,
-    gossip::{Gossip, GossipInput, GossipStatus, PeerStatus, Queues},
+    gossip::{Gossip, GossipInput, GossipStatus, Queues},
     histories::Forks,
     local_log::LocalLog,
     peers::Peers,
     propagation_delay::PropagationDelay,
     replay, resync,
-    signing::{Attestation, AttestedStore, RejectedFrame},
+    signing::{Attestation, RejectedFrame},
     state_machine::StateHashes,
     views::Views,
 };
@@ -185,9 +185,8 @@ impl GossipDriver {
             _ = ticks.tick() => {
                 self.recover_dropped_commits();
                 let now = self.platform.monotonic();
-                let records = AttestedStore { store: &self.store, attestation: &self.attestation };
                 self.replica.transferred(|node| self.peers.transferred_at(node));
-                self.replica.tick(now, &records);
+                self.replica.tick(now);
                 self.publish_due(now);
                 if let Err(error) = self.collect_tombstones(now) {
                     tracing::warn!(%error, "failed to collect tombstones");
@@ -262,13 +261,6 @@ impl GossipDriver {
     fn handle_input(&mut self, input: GossipInput) {
         let now = self.platform.monotonic();
         match input {
-            GossipInput::Received { from, message } => match Message::decode(message) {
-                Ok(message) => self.handle_message(now, from, message),
-                Err(error) => {
-                    tracing::warn!(%from, %error, "dropped malformed gossip message");
-                    self.metrics.alarms.inc();
-                }
-            },
             GossipInput::Verified { from, message } => self.handle_message(now, from, message),
             GossipInput::Rejected { from, rejection: RejectedFrame { dot, reason } } => {
                 self.replica.rejected(now, from, dot, reason);
@@ -328,10 +320,7 @@ impl GossipDriver {
     }
 
     fn status(&self) -> GossipStatus {
-        let peer = |m: &Member| PeerStatus {
-            node: m.node,
-            published: self.replica.peer_clock(m.node).unwrap_or_default(),
-        };
+        let peer = |m: &Member| (m.node, self.replica.peer_clock(m.node).unwrap_or_default());
         GossipStatus {
             published: self.replica.published_clock().clone(),
             peers: self.replica.members().map(peer).collect(),

@@ -67,6 +67,6 @@ mod staleness;
 mod startup;
 
 pub use cluster::{Cluster, ClusterHandle, LocalHealth, YieldedGroups};
-pub use serving::{NodeStatus, ServingState, StopReason};
+pub use serving::{NodeStatus, ServingState};
 pub use startup::GossipTask;
 pub use storage::{OpenError, Storage, read_keys};

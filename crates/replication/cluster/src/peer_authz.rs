@@ -317,9 +317,9 @@ pub fn accepts_audit_block(view: &View, from: NodeId, block: &Block) -> bool {
     // Delivery records name the keys that auditors trust.
     let may_write = block.kind() != BlockKind::Delivery
         || directory.is_trusted_voter(block.node, GroupId::DIRECTORY);
-    let cluster = Cluster::cluster_id(view);
+    let cluster = view.cluster_id();
     let mut keys = directory.signing_keys_of(block.node);
     may_write
         && !directory.is_revoked(block.node)
-        && (block.node == from.0 || keys.any(|key| block.is_signed_by(&key.public, &cluster)))
+        && (block.node == from.0 || keys.any(|key| block.is_signed_by(&key.public, cluster)))
 }

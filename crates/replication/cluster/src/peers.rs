@@ -66,12 +66,12 @@ pub trait Inbox: core::fmt::Debug + Send + Sync {
 
 /// This node's identity, as presented to its peers.
 #[derive(Clone, Debug)]
-pub(crate) struct LocalNode {
-    pub(crate) cluster: String,
-    pub(crate) node: NodeId,
-    pub(crate) region: RegionName,
+struct LocalNode {
+    cluster: String,
+    node: NodeId,
+    region: RegionName,
     /// A random ID of this run of the process.
-    pub(crate) run: u64,
+    run: u64,
 }
 
 /// The links to all peers, and the peer table.
@@ -97,16 +97,21 @@ pub struct Peers {
 
 impl Peers {
     pub(crate) fn new(
-        me: LocalNode,
+        cluster: &str,
+        node: NodeId,
+        region: &RegionName,
         dialer: Dialer,
-        clock: Arc<ClusterClock>,
-        faults: Arc<LinkModel>,
+        clock: &Arc<ClusterClock>,
+        faults: &Arc<LinkModel>,
     ) -> Self {
+        let mut run = [0; 8];
+        dialer.platform.entropy(&mut run);
+        let run = u64::from_le_bytes(run);
         Self {
-            me,
+            me: LocalNode { cluster: cluster.to_owned(), node, region: region.clone(), run },
             dialer,
-            clock,
-            faults,
+            clock: Arc::clone(clock),
+            faults: Arc::clone(faults),
             table: Mutex::default(),
             own: Mutex::default(),
             inbox: RwLock::default(),
@@ -145,7 +150,7 @@ impl Peers {
         self.send_heartbeats();
     }
 
-    /// Closes all links for good.
+    /// Permanently closes all links.
     pub(crate) fn close(&self) {
         self.is_closed.send_replace(true);
         self.table.lock().set(&BTreeMap::new(), |_| false, self.now());

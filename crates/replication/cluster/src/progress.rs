@@ -14,7 +14,7 @@ use tidegate_proto::peer::v1::{GroupPosition, SignedProgress};
 use tidegate_replica::{Clock, GroupId, NodeId, Origin};
 use tidegate_service::{NotServing, View};
 
-use crate::{cluster::Cluster, rosters::has_leader};
+use crate::{cluster::Cluster, peers::Contact, rosters::has_leader};
 
 /// How long a node may make no progress toward a signed position.
 const STUCK_AFTER: Duration = Duration::from_secs(10);
@@ -28,8 +28,11 @@ type Position = (Origin, u64);
 #[derive(Clone, Copy, Debug, Default)]
 struct Observation {
     reached: Option<Position>,
-    /// The lowest position beyond `reached` that an answering voter of the group has signed.
+    /// The lowest position beyond `reached` that a voter of the group has signed. A voter's last
+    /// announcement counts until that voter is silent, so that a brief outage resets nothing.
     signed: Option<Position>,
+    /// True if none of the voters that are ahead answers now. This node may be cut off.
+    is_interrupted: bool,
     /// When a leader last confirmed that this node was current. That refutes any earlier claim.
     confirmed_at: Option<Duration>,
     /// When a part of a transfer last arrived.
@@ -58,7 +61,7 @@ impl Lag {
         // Data that cannot be stored is no progress.
         let received_at = if seen.has_disk_fault { None } else { seen.received_at };
         let since = since.max(seen.confirmed_at.max(received_at).unwrap_or_default());
-        let is_stuck = now >= since + STUCK_AFTER;
+        let is_stuck = !seen.is_interrupted && now >= since + STUCK_AFTER;
         Some(Self { since, reached: seen.reached, target: seen.signed?, is_stuck })
     }
 
@@ -88,7 +91,7 @@ impl Lags {
         let mut reached = cluster.propagation_delay.last_queued_positions();
         let view = cluster.views.load();
         reached.join(&view.positions);
-        let signed = signed_positions(cluster, &view, &reached);
+        let (signed, answering) = signed_positions(cluster, &view, &reached);
         let groups: BTreeSet<GroupId> = signed.keys().chain(self.0.keys()).copied().collect();
         let has_disk_fault = !groups.is_empty() && disk_fault(cluster).is_some();
         let (freshness, now) = (cluster.gossip.freshness.load(), cluster.platform.monotonic());
@@ -98,6 +101,7 @@ impl Lags {
             let seen = Observation {
                 reached: reached.latest_of_group(group),
                 signed: signed.get(&group).copied(),
+                is_interrupted: !answering.contains(&group),
                 confirmed_at: freshness.get(&group).copied(),
                 received_at: cluster.gossip.advanced_at(group).max(appended_at),
                 has_disk_fault,
@@ -139,14 +143,21 @@ fn claims_ahead(
     positions.iter().filter_map(claim).collect()
 }
 
-/// Returns [`Observation::signed`] for each Raft group that has one.
+/// Returns true if a voter answers, or has failed to do so too briefly to be silent. Without a link
+/// that this node keeps open, it might never become silent.
+fn is_in_contact(voter: &Contact) -> bool {
+    voter.is_answering || (voter.is_linked && !voter.is_silent())
+}
+
+/// Returns [`Observation::signed`] for each Raft group that has one, and the groups in which an
+/// answering voter is ahead.
 fn signed_positions(
     cluster: &Cluster,
     view: &View,
     reached: &Clock,
-) -> BTreeMap<GroupId, Position> {
+) -> (BTreeMap<GroupId, Position>, BTreeSet<GroupId>) {
     let voters: BTreeSet<u64> = view.directory.placements().flat_map(Placement::members).collect();
-    let mut lowest = BTreeMap::new();
+    let (mut lowest, mut answering) = (BTreeMap::new(), BTreeSet::new());
     for voter in voters {
         let contact = cluster.peers.contact(NodeId(voter));
         let Some(SignedProgress { positions, key, signature }) = &contact.announcement.progress
@@ -158,23 +169,24 @@ fn signed_positions(
             let bytes = signed_bytes(positions);
             cluster.attestation.verify_bytes(voter, key, PROGRESS_PURPOSE, &bytes, signature)
         };
-        if contact.is_answering && !claims.is_empty() && is_signed() {
+        if is_in_contact(&contact) && !claims.is_empty() && is_signed() {
+            if contact.is_answering {
+                answering.extend(claims.keys().copied());
+            }
             for (group, position) in claims {
                 let known = lowest.entry(group).or_insert(position);
                 *known = position.min(*known);
             }
         }
     }
-    lowest
+    (lowest, answering)
 }
 
 /// Announces this node's positions in the Raft groups in which it votes, if they have changed.
 ///
 /// A group without a leader is left out, because even a healthy voter cannot catch up in it.
-/// Returns false in that case: a leader's confirmation is no event, so the caller must try again.
-pub fn announce(cluster: &Cluster) -> bool {
+pub fn announce(cluster: &Cluster) {
     let view = cluster.views.load();
-    let mut is_complete = true;
     let mut positions = Vec::new();
     for placement in view.directory.placements() {
         let group = GroupId(placement.group);
@@ -185,8 +197,6 @@ pub fn announce(cluster: &Cluster) -> bool {
         if index > 0 && has_leader(cluster, group) {
             let generation = placement.generation();
             positions.push(GroupPosition { group: group.0, generation, index });
-        } else {
-            is_complete = false;
         }
     }
     let own = cluster.peers.announcement();
@@ -197,7 +207,6 @@ pub fn announce(cluster: &Cluster) -> bool {
             signed.map_or_default(|(key, signature)| SignedProgress { positions, key, signature });
         cluster.peers.announce(|own| own.progress = Some(progress));
     }
-    is_complete
 }
 
 #[cfg(test)]

@@ -71,7 +71,7 @@ pub struct RecoveryRecord {
 }
 
 /// The recovery records of all Raft groups on this node.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Recoveries {
     rows: RwLock<BTreeMap<GroupId, RecoveryRecord>>,
 }

@@ -17,7 +17,11 @@ use tidegate_proto::{
 use tidegate_replica::{GroupId, NodeId, RegionName};
 use tidegate_service::View;
 
-use crate::{cluster::Cluster, peers::PeerAddress, views::DirectoryVersion};
+use crate::{
+    cluster::Cluster,
+    peers::{PeerAddress, PeerClient},
+    views::DirectoryVersion,
+};
 
 /// The most rosters in one message.
 pub(crate) const ROSTERS_MAX: usize = 32;
@@ -214,19 +218,24 @@ pub fn handle(
     }
 }
 
+/// Sends rosters to a peer, together with the version that this node knows.
+async fn send(
+    cluster: &Cluster,
+    peer: NodeId,
+    rosters: Vec<Bytes>,
+) -> Option<ExchangeRostersResponse> {
+    let request = ExchangeRostersRequest { known: known(cluster), rosters };
+    let call = |mut client: PeerClient| async move { client.exchange_rosters(request).await };
+    cluster.peers.call(peer, RESPONSE_TIMEOUT.get(), call).await.ok()
+}
+
 /// Fetches the rosters that this node lacks from a peer, and sends those that the peer lacks.
 pub async fn exchange(cluster: &Cluster, peer: NodeId) {
-    let send = |rosters| {
-        let request = ExchangeRostersRequest { known: known(cluster), rosters };
-        cluster.peers.call(peer, RESPONSE_TIMEOUT.get(), |mut c| async move {
-            c.exchange_rosters(request).await
-        })
-    };
-    let Ok(response) = send(Vec::new()).await else { return };
+    let Some(response) = send(cluster, peer, Vec::new()).await else { return };
     accept(cluster, peer, &response.rosters);
     let missing = rosters_after(cluster, response.known);
     if !missing.is_empty() {
-        let _retried_by_next_exchange = send(missing).await;
+        let _retried_by_next_exchange = send(cluster, peer, missing).await;
     }
 }
 
@@ -234,11 +243,8 @@ pub async fn exchange(cluster: &Cluster, peer: NodeId) {
 /// not list this node.
 pub async fn is_peer_ahead(cluster: &Cluster, peer: NodeId) -> bool {
     let version = |known: Option<GroupPosition>| known.map(|at| (at.generation, at.index));
-    let request = ExchangeRostersRequest { known: known(cluster), ..Default::default() };
-    let call = cluster.peers.call(peer, RESPONSE_TIMEOUT.get(), |mut c| async move {
-        c.exchange_rosters(request).await
-    });
-    call.await.is_ok_and(|response| version(response.known) > version(known(cluster)))
+    let response = send(cluster, peer, Vec::new()).await;
+    response.is_some_and(|response| version(response.known) > version(known(cluster)))
 }
 
 /// Sends rosters to an evicted node. If a recovery evicted a majority of the old voters, they would

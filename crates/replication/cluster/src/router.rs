@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidegate_base::AccountId;
-use tidegate_consensus::{Group, ProposeError, ReadError};
+use tidegate_consensus::{Group, ProposeError};
 use tidegate_model::{
     Command, Envelope, Outcome,
     command::{VersionedReply, caller_kind},
@@ -152,14 +152,7 @@ impl Cluster {
 
     /// Waits briefly, and at most `timeout`, for `account` to leave the group `from`.
     pub async fn wait_for_migration(&self, account: AccountId, from: GroupId, timeout: Duration) {
-        let mut changes = self.views.changes();
-        let migrated = async {
-            while self.views.load().group_of(account) == Ok(from) {
-                if changes.changed().await.is_err() {
-                    return;
-                }
-            }
-        };
+        let migrated = self.views.wait_until(|view| view.group_of(account) != Ok(from));
         let _timed_out = tokio::time::timeout(timeout.min(MIGRATION_RETRY), migrated).await;
     }
 
@@ -193,16 +186,9 @@ impl Cluster {
         precheck::check_claim(self, &handle, &decoded).map_err(ProposeFailure::Rejected)?;
         precheck::check(self, &decoded).map_err(ProposeFailure::Rejected)?;
         let resets_time = matches!(decoded.command, Some(Command::ResetTime(c)) if c.moves_time);
-        let propose = async {
-            if resets_time {
-                Box::pin(handle.propose_time_reset(envelope, timeout)).await
-            } else {
-                handle.propose(envelope, timeout).await
-            }
-        };
         let proposed = tokio::select! {
             biased;
-            proposed = propose => proposed,
+            proposed = handle.propose_entry(envelope, resets_time, timeout) => proposed,
             () = self.wait_until_yielded(Some(group)) => Err(ProposeError::Unknown),
         };
         let reject = |reason, message: String| {
@@ -247,15 +233,9 @@ impl Cluster {
             groups.contains(&g.id()) && self.can_lead(g) && forks::check(self, g.id()).is_ok()
         });
         let reads = handles.iter().map(|handle| async move {
-            match handle.read_index().await {
-                Ok(index) => {
-                    let (group, generation) = (handle.id(), handle.identity().generation);
-                    Some((Origin::Group { group, generation }, index))
-                }
-                Err(ReadError::NotLeader { .. } | ReadError::NoQuorum | ReadError::Stopped(_)) => {
-                    None
-                }
-            }
+            let index = handle.read_index().await.ok()?;
+            let (group, generation) = (handle.id(), handle.identity().generation);
+            Some((Origin::Group { group, generation }, index))
         });
         futures::future::join_all(reads).await.into_iter().flatten().collect()
     }

@@ -23,24 +23,9 @@ pub enum NodeStatus {
     /// Being decommissioned; accepts no more requests.
     Leaving,
     /// Serves no more requests in this run.
-    Excluded(StopReason),
+    Excluded(NotServing),
     /// Serves no more requests, and must restart now.
-    RestartRequired(StopReason),
-}
-
-/// The reason why a node has stopped serving requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StopReason {
-    /// It does not trust its store. See [`crate::trust`].
-    Untrusted,
-    /// It was permanently removed.
-    Removed,
-    /// Its store is an old copy.
-    RolledBack,
-    /// Another node runs with the same ID.
-    DuplicateNode,
-    /// Its peers reject its cluster key.
-    WrongClusterKey,
+    RestartRequired(NotServing),
 }
 
 impl NodeStatus {
@@ -48,13 +33,7 @@ impl NodeStatus {
         match self {
             Self::Serving => None,
             Self::Leaving => Some(NotServing::Leaving),
-            Self::Excluded(reason) | Self::RestartRequired(reason) => Some(match reason {
-                StopReason::Untrusted => NotServing::ReplacingStore,
-                StopReason::Removed => NotServing::Removed,
-                StopReason::RolledBack => NotServing::RolledBack,
-                StopReason::DuplicateNode => NotServing::DuplicateNode,
-                StopReason::WrongClusterKey => NotServing::WrongClusterKey,
-            }),
+            Self::Excluded(cause) | Self::RestartRequired(cause) => Some(cause),
         }
     }
 }
@@ -140,7 +119,8 @@ impl ServingState {
         });
     }
 
-    pub(crate) async fn restart_required(&self) {
+    /// Waits until the status is [`NodeStatus::RestartRequired`].
+    pub async fn restart_required(&self) {
         let is_required = |status: &NodeStatus| matches!(status, NodeStatus::RestartRequired(_));
         // The sender is a field of `self`, so waiting cannot fail.
         let _ = self.status.subscribe().wait_for(is_required).await;
@@ -186,8 +166,8 @@ mod tests {
         state.set(NotServing::Starting, false);
         assert_eq!(state.first(), None);
 
-        state.set_status(NodeStatus::Excluded(StopReason::Untrusted));
-        state.set_status(NodeStatus::RestartRequired(StopReason::Untrusted));
+        state.set_status(NodeStatus::Excluded(NotServing::ReplacingStore));
+        state.set_status(NodeStatus::RestartRequired(NotServing::ReplacingStore));
         state.set_status(NodeStatus::Serving);
         assert_eq!(state.first(), Some(NotServing::ReplacingStore));
     }

@@ -13,7 +13,7 @@ mod verify;
 use core::time::Duration;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, OnceLock},
+    sync::Arc,
 };
 
 use bytes::Bytes;
@@ -92,20 +92,8 @@ pub struct Attestation {
     unknown_signer: Mutex<Option<(Duration, bool)>>,
     /// The oldest suspect frame of each sender and Raft group.
     suspects: Mutex<BTreeMap<(NodeId, GroupId), SuspectFrame>>,
-    /// Set once during startup.
-    context: OnceLock<AttestationContext>,
-}
-
-/// State other than the directory that signing and verification depend on.
-#[derive(Debug)]
-pub(crate) struct AttestationContext {
     /// Identifies the seeds of Raft groups that are in recovery.
-    pub recoveries: Arc<Recoveries>,
-}
-
-/// Returns the cluster ID, to which every signature is bound.
-fn cluster_id(view: &View) -> Vec<u8> {
-    view.cluster_id().into()
+    recoveries: Arc<Recoveries>,
 }
 
 impl Attestation {
@@ -115,6 +103,7 @@ impl Attestation {
         views: Arc<Views>,
         platform: Arc<dyn Platform>,
         freshness: Arc<Freshness>,
+        recoveries: Arc<Recoveries>,
     ) -> Self {
         Self {
             me,
@@ -127,7 +116,7 @@ impl Attestation {
             bootstrap_peers: Mutex::default(),
             unknown_signer: Mutex::default(),
             suspects: Mutex::default(),
-            context: OnceLock::new(),
+            recoveries,
         }
     }
 
@@ -138,8 +127,7 @@ impl Attestation {
 
     /// Waits until the directory lists this node's signing key.
     pub async fn wait_until_registered(&self) {
-        let mut changes = self.views.changes();
-        while !self.is_registered(&self.views.load()) && changes.changed().await.is_ok() {}
+        self.views.wait_until(|view| self.is_registered(view)).await;
     }
 
     /// Trusts these peers to send the directory until it is fresh.
@@ -183,28 +171,18 @@ impl Attestation {
         }
     }
 
-    /// Sets the context. Later calls have no effect.
-    pub(crate) fn set_context(&self, context: AttestationContext) {
-        let _was_unset = self.context.set(context).is_ok();
-    }
-
     /// Returns true if `node` is a current or outgoing voter of the group, or the seed of its
     /// recovery.
     fn may_sign(&self, view: &View, group: GroupId, node: u64) -> bool {
-        let votes = view.directory.is_trusted_voter(node, group);
-        let is_seed = || {
-            let context = self.context.get()?;
-            Some(context.recoveries.seed(view, group)? == NodeId(node))
-        };
-        votes || is_seed().unwrap_or_default()
+        view.directory.is_trusted_voter(node, group)
+            || self.recoveries.seed(view, group) == Some(NodeId(node))
     }
 
     /// Returns true for a revoked voter while a recovery has halted its group. Nodes stopped
     /// accepting its data at different positions, and only its signature can bring them to a common
     /// base.
     fn may_sign_during_recovery(&self, view: &View, group: GroupId, node: u64) -> bool {
-        let row =
-            self.context.get().and_then(|context| context.recoveries.in_progress(view, group));
+        let row = self.recoveries.in_progress(view, group);
         row.is_some_and(|row| row.phase < phase::CLOSED) && is_revoked_voter(view, group, node)
     }
 
@@ -212,7 +190,7 @@ impl Attestation {
     #[cfg(test)]
     pub(crate) fn unregistered(views: Arc<Views>, platform: Arc<dyn Platform>) -> Self {
         let key = Arc::new(NodeKey::from_seed(&[7; 32]).expect("valid seed"));
-        Self::new(NodeId(1), key, views, platform, Arc::default())
+        Self::new(NodeId(1), key, views, platform, Arc::default(), Arc::default())
     }
 
     /// Returns true if the directory lists this node's key, so that its signatures can be verified.
@@ -268,7 +246,7 @@ impl Attestation {
 
     fn batch_proof(&self, view: &View, leaves: &[Hash]) -> BatchProof {
         let root = merkle::root(leaves);
-        let signature = self.key.sign(BATCH_PURPOSE, &[&cluster_id(view), &root]);
+        let signature = self.key.sign(BATCH_PURPOSE, &[view.cluster_id().as_bytes(), &root]);
         BatchProof {
             node: self.me.0,
             key: key_id(&self.key.public()),
@@ -361,7 +339,7 @@ impl Attestation {
         let leaf = |r: &Record| record_leaf(r, r.value.as_deref().unwrap_or_default());
         let leaves: Vec<Hash> = records.iter().map(leaf).collect();
         let signature =
-            self.key.sign(RECORD_PURPOSE, &[&cluster_id(&view), &merkle::root(&leaves)]);
+            self.key.sign(RECORD_PURPOSE, &[view.cluster_id().as_bytes(), &merkle::root(&leaves)]);
         for (n, record) in records.iter_mut().enumerate() {
             let Some(payload) = &record.value else { continue };
             let proof = RecordProof {

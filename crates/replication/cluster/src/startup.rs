@@ -15,7 +15,7 @@ use tidegate_net::{
     telemetry::metrics::Metrics,
     tls::NodeTls,
 };
-use tidegate_replica::{Clock, GroupId, NodeId, RegionName, Replica, ReplicaConfig};
+use tidegate_replica::{Clock, GroupId, NodeId, Replica, ReplicaConfig};
 use tidegate_service::NotServing;
 use tidegate_store::{NodeStore, StoreError};
 use tokio::sync::Notify;
@@ -29,12 +29,12 @@ use crate::{
     histories::Forks,
     local_log::LocalLog,
     peer_activity::{PeerAuthz, ResyncState},
-    peers::{LocalNode, Peers, dial::Dialer},
+    peers::{Peers, dial::Dialer},
     propagation_delay::PropagationDelay,
     recovery::Recoveries,
     replay,
-    serving::{NodeStatus, ServingState, StopReason},
-    signing::{self, Attestation, AttestationContext},
+    serving::{NodeStatus, ServingState},
+    signing::{self, Attestation},
     storage::{OpenError, Storage},
     trust::{self, Trust},
     views::Views,
@@ -62,7 +62,7 @@ impl Cluster {
         let views = Arc::new(Views::new(view, Arc::clone(&platform)));
         crate::rosters::stored::restore(&store, &views, config.resync)?;
         let dialer = new_dialer(&config, &platform, tls.clone(), &views, &cluster_key);
-        let peers = Arc::new(new_peers(&config, &region, dialer, &clock, &link));
+        let peers = Arc::new(Peers::new(&config.cluster, me, &region, dialer, &clock, &link));
         let (gossip, queues) = Gossip::new();
         let local_log = LocalLog::open(
             me,
@@ -79,9 +79,9 @@ impl Cluster {
         let local_log = Arc::new(local_log);
         let node_key = Arc::new(signing::signing_key(&store, platform.as_ref()).await?);
         let cluster_key = cluster_key.with_issuer(config.node, Arc::clone(&node_key));
-        let attestation = new_attestation(&config, is_new, node_key, &views, &platform, &gossip);
+        let attestation =
+            new_attestation(&config, is_new, node_key, &views, &platform, &gossip, &recoveries);
         local_log.set_signer(Arc::clone(&attestation));
-        attestation.set_context(AttestationContext { recoveries: Arc::clone(&recoveries) });
         let cluster = Self {
             health: new_health(platform.monotonic(), tls),
             handle: ClusterHandle { config, me, region, platform, views, metrics },
@@ -131,7 +131,7 @@ fn new_serving_state(
     serving.set(NotServing::RestoringDenials, trust::has_salvaged_records(store)?);
     if trust.untrusted().is_some() {
         serving.set(NotServing::UntrustedStore, true);
-        serving.set_status(NodeStatus::Excluded(StopReason::Untrusted));
+        serving.set_status(NodeStatus::Excluded(NotServing::ReplacingStore));
     } else {
         serving.set(NotServing::Starting, !is_new);
     }
@@ -166,22 +166,6 @@ fn new_dialer(
     }
 }
 
-fn new_peers(
-    config: &NodeConfig,
-    region: &RegionName,
-    dialer: Dialer,
-    clock: &Arc<ClusterClock>,
-    link: &Arc<LinkModel>,
-) -> Peers {
-    let identity = LocalNode {
-        cluster: config.cluster.clone(),
-        node: NodeId(config.node),
-        region: region.clone(),
-        run: new_seed(dialer.platform.as_ref()),
-    };
-    Peers::new(identity, dialer, Arc::clone(clock), Arc::clone(link))
-}
-
 fn new_attestation(
     config: &NodeConfig,
     is_new: bool,
@@ -189,6 +173,7 @@ fn new_attestation(
     views: &Arc<Views>,
     platform: &Arc<dyn Platform>,
     gossip: &Gossip,
+    recoveries: &Arc<Recoveries>,
 ) -> Arc<Attestation> {
     let attestation = Attestation::new(
         NodeId(config.node),
@@ -196,6 +181,7 @@ fn new_attestation(
         Arc::clone(views),
         Arc::clone(platform),
         Arc::clone(&gossip.freshness),
+        Arc::clone(recoveries),
     );
     if config.resync {
         tracing::warn!("trusting the configured peers to send the directory");
@@ -209,18 +195,13 @@ fn new_attestation(
 }
 
 /// The gossip driver of a [`Cluster`], not yet started.
+#[derive(Debug)]
 pub struct GossipTask {
     queues: Queues,
     /// The positions in the store when it was opened.
     positions: Clock,
     pending: PendingMerges,
     seed: u64,
-}
-
-impl core::fmt::Debug for GossipTask {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("GossipTask").finish_non_exhaustive()
-    }
 }
 
 impl GossipTask {

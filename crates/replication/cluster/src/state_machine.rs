@@ -122,14 +122,7 @@ pub struct GroupMachine {
     origin: Origin,
     /// The ended generations and their last positions.
     past: Vec<(Origin, u64)>,
-    apply_version_max: u32,
-    store: NodeStore,
-    views: Arc<Views>,
-    digests: Arc<StateHashes>,
-    gossip: Gossip,
-    metrics: Arc<Metrics>,
-    platform: Arc<dyn Platform>,
-    attestation: Arc<Attestation>,
+    context: MachineContext,
     inner: Mutex<Inner>,
     announcements: Mutex<CommitAnnouncements>,
     /// See [`StateMachine::initial_position`].
@@ -196,20 +189,10 @@ impl GroupMachine {
     /// gossip delivered then stays in the store and the view until the leader's snapshot replaces
     /// it.
     pub fn open(group: GroupId, applied: u64, context: MachineContext) -> io::Result<Self> {
-        let MachineContext {
-            store,
-            views,
-            digests,
-            gossip,
-            metrics,
-            platform,
-            attestation,
-            ended,
-            apply_version_max,
-        } = context;
-        let (past, origin) = generations(group, &ended);
+        let MachineContext { store, views, digests, platform, attestation, .. } = &context;
+        let (past, origin) = generations(group, &context.ended);
         let view = views.load();
-        let position = stored_position(&store, group, applied, &past, origin)?;
+        let position = stored_position(store, group, applied, &past, origin)?;
         // During a resync, the view is ahead of the store.
         let initial_position =
             view.positions.get(origin).max(store.position(origin).map_err(io_error)?);
@@ -219,29 +202,15 @@ impl GroupMachine {
             let state = view.groups.get(&group.0).cloned();
             state.map_or_else(|| AnyGroupState::new(group), AnyGroupState::Accounts)
         };
-        local_rows::load(&store, group, &mut state, platform.has_threads())?;
+        local_rows::load(store, group, &mut state, platform.has_threads())?;
         let inner = Mutex::new(Inner { state, step: None, collected: Clock::default() });
         attestation.clear_state_hashes(group);
         if applied == position {
             let current = digests.current([group]).into_iter();
             attestation.record_state_hashes(group, current.map(|(_, digest)| (applied, digest)));
         }
-        Ok(Self {
-            group,
-            origin,
-            past,
-            apply_version_max,
-            store,
-            views,
-            digests,
-            gossip,
-            metrics,
-            platform,
-            attestation,
-            inner,
-            announcements: Mutex::default(),
-            initial_position,
-        })
+        let announcements = Mutex::default();
+        Ok(Self { group, origin, past, context, inner, announcements, initial_position })
     }
 
     /// Adds the deletion of collectable tombstones to a write batch.
@@ -251,12 +220,13 @@ impl GroupMachine {
         records: &[Record],
         batch: &mut Batch,
     ) -> io::Result<()> {
-        let collectable = self.gossip.collectable.load();
+        let collectable = self.context.gossip.collectable.load();
         for origin in self.past.iter().map(|(origin, _)| *origin).chain([self.origin]) {
             let upto = collectable.get(origin);
             if upto > inner.collected.get(origin) {
                 let written = records.iter().map(|r| r.key.clone()).collect();
-                let found = self.store.collect(origin, upto, COLLECT_BATCH_SIZE, &written, batch);
+                let found =
+                    self.context.store.collect(origin, upto, COLLECT_BATCH_SIZE, &written, batch);
                 if found.map_err(io_error)? < COLLECT_BATCH_SIZE {
                     inner.collected.advance(origin, upto);
                 }
@@ -276,8 +246,8 @@ impl GroupMachine {
                 records.extend(applied.records);
             }
         }
-        let merged = self.store.merge(&records, &Clock::default(), None);
-        Ok(self.digests.hash_after(self.group, &merged.map_err(io_error)?.1))
+        let merged = self.context.store.merge(&records, &Clock::default(), None);
+        Ok(self.context.digests.hash_after(self.group, &merged.map_err(io_error)?.1))
     }
 
     /// Applies one command in the current generation, preserving fields of overwritten records that
@@ -290,7 +260,7 @@ impl GroupMachine {
         written: &mut StepWrites,
     ) -> io::Result<tidegate_model::ApplyOutput> {
         let version = state.version();
-        if version > self.apply_version_max {
+        if version > self.context.apply_version_max {
             // The result could differ from that of the other voters.
             let message = format!(
                 "{} uses apply version {version}, which this node does not support",
@@ -302,9 +272,10 @@ impl GroupMachine {
         for record in &mut applied.records {
             record.dot.origin = self.origin;
             if let Some(new) = record.value.take() {
+                let store = &self.context.store;
                 let old = match written.get(&record.key) {
                     Some(old) => old.clone(),
-                    None => self.store.record(&record.key).map_err(io_error)?.and_then(|r| r.value),
+                    None => store.record(&record.key).map_err(io_error)?.and_then(|r| r.value),
                 };
                 record.value = Some(match old {
                     Some(old) => preserve_unknown_fields(&record.key, &old, new),
@@ -326,7 +297,7 @@ impl StateMachine for GroupMachine {
     fn apply(&self, entries: &[CommittedEntry]) -> io::Result<ApplyResult> {
         // Only used to measure propagation. Another voter may have applied the entry as soon as it
         // was announced.
-        let now = self.platform.monotonic();
+        let now = self.context.platform.monotonic();
         let announced_at = entries
             .first()
             .and_then(|e| self.announcements.lock().first_announcement(e.position.index));
@@ -355,20 +326,21 @@ impl StateMachine for GroupMachine {
         }
         let frames = frames.frames;
         let clock: Clock = entries.last().map(|e| (origin, e.position.index)).into_iter().collect();
-        let (mut batch, changes) = self.store.merge(&records, &clock, None).map_err(io_error)?;
-        let states = self.digests.apply_step(self.group, &frames, &changes);
-        self.attestation.record_state_hashes(self.group, states);
+        let (mut batch, changes) =
+            self.context.store.merge(&records, &clock, None).map_err(io_error)?;
+        let states = self.context.digests.apply_step(self.group, &frames, &changes);
+        self.context.attestation.record_state_hashes(self.group, states);
         self.collect_tombstones(&mut inner, &records, &mut batch)?;
-        local_rows::write(&self.store, self.group, local, &mut batch)?;
-        events.write(&mut batch, self.platform.real_wall().0);
-        self.metrics.committed_records.inc_by(records.len() as u64);
-        inner.step =
-            Some(AppliedStep { frames, digest: self.digests.current([self.group]), started_at });
+        local_rows::write(&self.context.store, self.group, local, &mut batch)?;
+        events.write(&mut batch, self.context.platform.real_wall().0);
+        self.context.metrics.committed_records.inc_by(records.len() as u64);
+        let digest = self.context.digests.current([self.group]);
+        inner.step = Some(AppliedStep { frames, digest, started_at });
         Ok(ApplyResult { responses, batch })
     }
 
     fn before_commit_broadcast(&self, index: u64) {
-        self.announcements.lock().record(index, self.platform.monotonic());
+        self.announcements.lock().record(index, self.context.platform.monotonic());
     }
 
     fn on_persisted(&self, at: EntryPosition, is_leader: bool) {
@@ -377,7 +349,7 @@ impl StateMachine for GroupMachine {
             (inner.state.for_view(), inner.step.take())
         };
         assert!(at.index >= self.initial_position, "{}: the view went back", self.group);
-        self.views.publish(|view| {
+        self.context.views.publish(|view| {
             match state {
                 AnyGroupState::Directory(state) => view.directory = state,
                 AnyGroupState::Accounts(state) => drop(view.groups.insert(self.group.0, state)),
@@ -385,7 +357,7 @@ impl StateMachine for GroupMachine {
             view.positions.join(&self.positions(at.index));
         });
         let index = i64::try_from(at.index).unwrap_or(i64::MAX);
-        self.metrics.applied.get_or_create(&GroupLabel { group: self.group.0 }).set(index);
+        self.context.metrics.applied.get_or_create(&GroupLabel { group: self.group.0 }).set(index);
         let AppliedStep { mut frames, digest, started_at } = step.unwrap_or_else(|| {
             // A snapshot was installed, which includes all generations.
             let full_frame = |(origin, upto)| Frame {
@@ -398,16 +370,16 @@ impl StateMachine for GroupMachine {
             };
             AppliedStep {
                 frames: self.positions(at.index).iter().map(full_frame).collect(),
-                digest: self.digests.current([self.group]),
-                started_at: self.platform.monotonic(),
+                digest: self.context.digests.current([self.group]),
+                started_at: self.context.platform.monotonic(),
             }
         });
-        self.digests.publish(&self.positions(at.index), &digest);
+        self.context.digests.publish(&self.positions(at.index), &digest);
         if is_leader {
-            self.attestation.sign_frames(self.group, &mut frames);
+            self.context.attestation.sign_frames(self.group, &mut frames);
         }
         let input = GossipInput::Committed { frames, started_at, push: is_leader, digest };
-        if !self.gossip.try_send_committed(input) {
+        if !self.context.gossip.try_send_committed(input) {
             tracing::debug!(
                 group = %self.group,
                 "gossip queue is full; peers will pull the commit"
@@ -420,12 +392,12 @@ impl StateMachine for GroupMachine {
     }
 
     fn may_send_snapshot(&self) -> bool {
-        self.attestation.may_supply(&self.views.load(), self.group)
+        self.context.attestation.may_supply(&self.context.views.load(), self.group)
     }
 
     fn freeze(&self) -> io::Result<Arc<dyn FrozenState>> {
         let origins = self.past.iter().map(|(origin, _)| *origin).chain([self.origin]);
-        let page = |origin| Ok((origin, self.store.page(origin, 0, usize::MAX)?.records));
+        let page = |origin| Ok((origin, self.context.store.page(origin, 0, usize::MAX)?.records));
         let records = origins.map(page).collect::<Result<_, StoreError>>().map_err(io_error)?;
         let local = self.inner.lock().state.local_rows();
         Ok(Arc::new(GroupSnapshot { origin: self.origin, records, local }))
@@ -444,22 +416,23 @@ impl StateMachine for GroupMachine {
         if !records.iter().all(|record| positions.covers(record.dot)) {
             return Err(io::Error::other("the snapshot has a record from outside its log"));
         }
-        let mut batch = self.store.replace(&records, &positions).map_err(io_error)?;
-        self.digests.reset(self.group);
+        let mut batch = self.context.store.replace(&records, &positions).map_err(io_error)?;
+        self.context.digests.reset(self.group);
         for record in &records {
-            self.digests.add(record);
+            self.context.digests.add(record);
         }
         resync::set_partial(&mut batch, self.group, false);
         resync::finish(&mut batch, self.group);
         if self.group == GroupId::DIRECTORY {
-            self.store.delete_retained(&mut batch).map_err(io_error)?;
+            self.context.store.delete_retained(&mut batch).map_err(io_error)?;
         }
-        let states =
-            self.digests.current([self.group]).into_iter().map(|(_, digest)| (index, digest));
-        self.attestation.clear_state_hashes(self.group);
-        self.attestation.record_state_hashes(self.group, states);
+        let current = self.context.digests.current([self.group]);
+        let states = current.into_iter().map(|(_, digest)| (index, digest));
+        self.context.attestation.clear_state_hashes(self.group);
+        self.context.attestation.record_state_hashes(self.group, states);
         // A restart must not bring back idempotency records that the other voters have evicted.
-        local_rows::replace(&self.store, self.group, local, &mut batch).map_err(io_error)?;
+        local_rows::replace(&self.context.store, self.group, local, &mut batch)
+            .map_err(io_error)?;
         self.inner.lock().state = state;
         Ok(batch)
     }

@@ -113,20 +113,21 @@ impl Views {
         self.version.subscribe()
     }
 
+    /// Waits until the published view satisfies `condition`, and returns that view.
+    pub async fn wait_until(&self, condition: impl Fn(&View) -> bool) -> Arc<View> {
+        let mut changes = self.changes();
+        loop {
+            if let Some(view) = Some(self.load()).filter(|view| condition(view)) {
+                return view;
+            }
+            // The sender is a field of `self`, so waiting cannot fail.
+            let _ = changes.changed().await;
+        }
+    }
+
     /// Waits until the published view covers `positions`. Returns `None` on timeout.
     pub async fn wait_for(&self, positions: &Clock, timeout: Duration) -> Option<Arc<View>> {
-        let mut changes = self.changes();
-        let wait = async {
-            loop {
-                let view = self.load();
-                if view.positions.covers_clock(positions) {
-                    return Some(view);
-                }
-                if changes.changed().await.is_err() {
-                    return None;
-                }
-            }
-        };
-        tokio::time::timeout(timeout, wait).await.ok().flatten()
+        let covered = self.wait_until(|view| view.positions.covers_clock(positions));
+        tokio::time::timeout(timeout, covered).await.ok()
     }
 }

@@ -78,7 +78,7 @@ impl Transport for LocalTransport {
         Box::pin(async move {
             let group =
                 target.ok_or_else(|| TransportError::Unreachable("not started".to_owned()))?;
-            group.handle(message).await.map_err(TransportError::Rejected)
+            group.handle(message).await.map_err(TransportError::Unreachable)
         })
     }
 }

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use crate::{
     row,
-    stored::{io_error, known_groups, last_log_id, log_end, read_applied},
+    stored::{known_groups, last_log_id, log_end, read_applied},
     wire::LogIdProto,
 };
 
@@ -32,9 +32,7 @@ fn always_syncs(group: GroupId) -> bool {
 }
 
 fn read_checkpoint(group: GroupId, store: &NodeStore) -> io::Result<u64> {
-    let key = NodeStore::group_key(group, CHECKPOINT_KEY);
-    let row = store.engine().get(Tree::Meta, &key).map_err(io_error)?;
-    Ok(row.map(|row| row::decode::<LogIdProto>(&row)).transpose()?.map_or(0, |id| id.index))
+    Ok(row::read::<LogIdProto>(store, group, CHECKPOINT_KEY)?.map_or(0, |id| id.index))
 }
 
 /// Returns the Raft groups whose stored state may be older than what this node has published, each
@@ -111,16 +109,16 @@ impl Durability {
     pub(crate) async fn wait_until_publishable(&self, index: u64) -> io::Result<()> {
         let committer = self.store.committer();
         if index <= self.indexes.lock().sync_through {
-            return committer.sync().await.map_err(io_error);
+            return committer.sync().await.map_err(io::Error::other);
         }
         // The other voters can commit an entry before it is durable here.
         let mut flushed = self.flushed.subscribe();
         tokio::select! {
             biased;
             result = flushed.wait_for(|flushed| *flushed >= index) => {
-                result.map(drop).map_err(io_error)
+                result.map(drop).map_err(io::Error::other)
             }
-            error = committer.failed() => Err(io_error(error)),
+            error = committer.failed() => Err(io::Error::other(error)),
         }
     }
 
@@ -137,7 +135,7 @@ impl Durability {
         let mut batch = Batch::default();
         let row = row::encode(&LogIdProto { index, ..LogIdProto::default() });
         batch.put(Tree::Meta, NodeStore::group_key(self.group, CHECKPOINT_KEY), row);
-        self.store.engine().apply(&batch).map_err(io_error)?;
+        self.store.engine().apply(&batch).map_err(io::Error::other)?;
         indexes.checkpoint = index;
         Ok(())
     }

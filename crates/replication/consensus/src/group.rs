@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use openraft::{
     Config, Instant as _, Raft, RaftState, ReadPolicy, ServerState, SnapshotPolicy,
     async_runtime::WatchReceiver,
-    errors::{ClientWriteError, Fatal, ForwardReason, LinearizableReadError, RaftError},
+    errors::{ClientWriteError, Fatal, ForwardReason, RaftError},
     type_config::alias::InstantOf,
 };
 use tidegate_replica::{GroupId, NodeId, RaftId};
@@ -138,22 +138,10 @@ impl From<RaftError<Types, ClientWriteError<Types>>> for ProposeError {
     }
 }
 
-/// A failed linearizable read.
+/// A failed linearizable read, snapshot or transfer of leadership.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ReadError {
-    /// This node is not the leader.
-    #[error("this node is not the leader of the Raft group")]
-    NotLeader {
-        /// The last known leader.
-        leader: Option<NodeId>,
-    },
-    /// A quorum did not respond.
-    #[error("the Raft group has no reachable quorum")]
-    NoQuorum,
-    /// The Raft group has stopped.
-    #[error("the Raft group has stopped: {0}")]
-    Stopped(String),
-}
+#[error("{0}")]
+pub struct ReadError(pub String);
 
 /// The status of a Raft group on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -373,17 +361,9 @@ impl Group {
         self.propose_entry(payload, false, deadline).await
     }
 
-    /// Like [`Group::propose`], but the entry's timestamp becomes the Raft group's time even if
-    /// earlier entries have later ones.
-    pub async fn propose_time_reset(
-        &self,
-        payload: Bytes,
-        deadline: Duration,
-    ) -> Result<Proposed, ProposeError> {
-        self.propose_entry(payload, true, deadline).await
-    }
-
-    fn propose_entry(
+    /// Like [`Group::propose`]. If `resets_time` is true, the entry's timestamp becomes the Raft
+    /// group's time even if earlier entries have later ones.
+    pub fn propose_entry(
         &self,
         payload: Bytes,
         resets_time: bool,
@@ -422,21 +402,14 @@ impl Group {
             self.0.ticks.postpone();
         }
         // The entries were truncated or purged just now, and the caller retries.
-        self.0.log.position(&self.0.history, index).ok_or(ReadError::NoQuorum)
+        let position = self.0.log.position(&self.0.history, index);
+        position.ok_or_else(|| ReadError("the confirmed entry is not in the log".to_owned()))
     }
 
     fn read_log_id(&self) -> BoxFuture<'_, Result<LogId, ReadError>> {
         Box::pin(async move {
-            match self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
-                Ok(linearizer) => Ok(*linearizer.read_log_id().log_id()),
-                Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
-                    Err(ReadError::NotLeader { leader: to.leader_id.map(node_of) })
-                }
-                Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
-                    Err(ReadError::NoQuorum)
-                }
-                Err(e) => Err(ReadError::Stopped(e.to_string())),
-            }
+            let linearizer = self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
+            Ok(*linearizer.map_err(|e| ReadError(e.to_string()))?.read_log_id().log_id())
         })
     }
 
@@ -449,7 +422,7 @@ impl Group {
     pub fn snapshot(&self) -> BoxFuture<'_, Result<GroupSnapshot, ReadError>> {
         Box::pin(async move {
             let snapshot = self.0.raft.get_snapshot().await;
-            let snapshot = snapshot.map_err(|e| ReadError::Stopped(e.to_string()))?;
+            let snapshot = snapshot.map_err(|e| ReadError(e.to_string()))?;
             Ok(snapshot.map_or_else(GroupSnapshot::default, |snapshot| GroupSnapshot {
                 index: snapshot.snapshot.history.index,
                 time: snapshot.snapshot.time(),
@@ -540,16 +513,12 @@ impl Group {
     pub fn transfer_leader(&self, to: NodeId) -> BoxFuture<'_, Result<(), ReadError>> {
         Box::pin(async move {
             if !self.is_leading() {
-                return Err(ReadError::NotLeader { leader: self.leader() });
+                return Err(ReadError("this node is not the leader of the Raft group".to_owned()));
             }
             let voters = self.members().voters.into_iter().flatten();
-            let to = voters.filter(|id| id.node() == to).max().ok_or(ReadError::NoQuorum)?;
-            self.0
-                .raft
-                .trigger()
-                .transfer_leader(to.0)
-                .await
-                .map_err(|e| ReadError::Stopped(e.to_string()))
+            let to = voters.filter(|id| id.node() == to).max();
+            let to = to.ok_or_else(|| ReadError("the successor is not a voter".to_owned()))?;
+            self.0.raft.trigger().transfer_leader(to.0).await.map_err(|e| ReadError(e.to_string()))
         })
     }
 

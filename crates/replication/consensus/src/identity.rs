@@ -11,7 +11,7 @@ use tidegate_store::{Batch, NodeStore, Tree};
 use crate::{
     durability::CHECKPOINT_KEY,
     row,
-    stored::{delete_rows, io_error, read_applied},
+    stored::{delete_rows, read_applied},
     types::{LeaderId, LogId, Membership, StoredMembership},
     wire::{self, AppliedProto, VoteProto},
 };
@@ -53,13 +53,12 @@ impl LogIdentity {
 
     /// Returns the identity of a Raft group's log, or `None` if this node has no such log.
     pub fn read(group: GroupId, store: &NodeStore) -> io::Result<Option<Self>> {
-        let found = store.engine().get(Tree::Meta, &NodeStore::group_key(group, IDENTITY_KEY));
-        found.map_err(io_error)?.map(|found| row::decode(&found)).transpose()
+        row::read(store, group, IDENTITY_KEY)
     }
 
     /// Returns the identities of all logs in the store.
     pub fn read_all(store: &NodeStore) -> io::Result<BTreeMap<GroupId, Self>> {
-        let rows = store.group_rows(IDENTITY_KEY).map_err(io_error)?;
+        let rows = store.group_rows(IDENTITY_KEY).map_err(io::Error::other)?;
         rows.into_iter().map(|(group, found)| Ok((group, row::decode(&found)?))).collect()
     }
 
@@ -72,7 +71,7 @@ impl LogIdentity {
 /// Returns true if the log has never stored a vote, and therefore has no entries either.
 pub fn is_log_blank(group: GroupId, store: &NodeStore) -> io::Result<bool> {
     let vote = store.engine().get(Tree::Meta, &NodeStore::group_key(group, b"vote"));
-    Ok(vote.map_err(io_error)?.is_none())
+    Ok(vote.map_err(io::Error::other)?.is_none())
 }
 
 /// Durably starts the log of a new generation, and discards any earlier one. Each of `voters` must
@@ -105,7 +104,7 @@ pub async fn initialize_log(
     batch.put(Tree::Meta, key(b"committed"), row::encode(&wire::log_id(&base_id)));
     batch.put(Tree::Meta, key(b"applied"), row::encode(&applied));
     batch.delete(Tree::Meta, key(CHECKPOINT_KEY));
-    store.committer().commit(&batch).await.map_err(io_error)
+    store.committer().commit(&batch).await.map_err(io::Error::other)
 }
 
 /// Durably deletes a log with its identity and the group's local rows. If this is interrupted, an
@@ -118,11 +117,11 @@ pub async fn delete_log(group: GroupId, store: &NodeStore) -> io::Result<()> {
     for name in [&b"purged"[..], b"committed", b"applied", CHECKPOINT_KEY] {
         batch.delete(Tree::Meta, key(name));
     }
-    store.committer().commit(&batch).await.map_err(io_error)?;
+    store.committer().commit(&batch).await.map_err(io::Error::other)?;
     delete_rows(group, store, Tree::Log).await?;
     delete_rows(group, store, Tree::Local).await?;
     let mut batch = Batch::default();
     batch.delete(Tree::Meta, key(b"vote"));
     batch.delete(Tree::Meta, key(IDENTITY_KEY));
-    store.committer().commit(&batch).await.map_err(io_error)
+    store.committer().commit(&batch).await.map_err(io::Error::other)
 }

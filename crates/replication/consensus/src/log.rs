@@ -12,7 +12,6 @@ use openraft::{
     storage::{IOFlushed, RaftLogStorage},
 };
 use parking_lot::Mutex;
-use prost::Message;
 use tidegate_replica::GroupId;
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
@@ -20,7 +19,7 @@ use crate::{
     durability::Durability,
     history::SharedHistory,
     row,
-    stored::{io_error, last_log_id, read_entry},
+    stored::{last_log_id, read_entry},
     tail::{self, TailCache},
     types::{Entry, LogId, Types, Vote, position_count},
     wire::{self, LogIdProto, VoteProto},
@@ -69,11 +68,6 @@ impl GroupLog {
         NodeStore::group_key(self.group, &index.to_be_bytes())
     }
 
-    fn meta<M: Message + Default>(&self, name: &str) -> io::Result<Option<M>> {
-        let row = self.store.engine().get(Tree::Meta, &self.meta_key(name)).map_err(io_error)?;
-        row.map(|row| row::decode(&row)).transpose()
-    }
-
     fn read(&self, from: u64, to: u64, bytes: usize) -> io::Result<Vec<Entry>> {
         if let Some(entries) = self.tail.lock().range(from, to, bytes) {
             return Ok(entries);
@@ -86,7 +80,7 @@ impl GroupLog {
             Bound::Excluded(&to),
             limit,
         );
-        let entries = rows.map_err(io_error)?.into_iter().map(|(_, row)| read_entry(&row));
+        let entries = rows.map_err(io::Error::other)?.into_iter().map(|(_, row)| read_entry(&row));
         Ok(tail::take_within_bytes(entries.collect::<io::Result<Vec<_>>>()?.into_iter(), bytes))
     }
 
@@ -98,14 +92,14 @@ impl GroupLog {
             Bound::Included(&to),
             usize::MAX,
         );
-        for (key, _) in rows.map_err(io_error)? {
+        for (key, _) in rows.map_err(io::Error::other)? {
             batch.delete(Tree::Log, key);
         }
         Ok(())
     }
 
     fn apply(&self, batch: &Batch) -> io::Result<()> {
-        self.store.engine().apply(batch).map_err(io_error)
+        self.store.engine().apply(batch).map_err(io::Error::other)
     }
 }
 
@@ -141,8 +135,8 @@ impl RaftLogReader<Types> for GroupLog {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        let vote: Option<VoteProto> = self.meta("vote")?;
-        vote.map(|v| wire::read_vote(Some(v)).map_err(io_error)).transpose()
+        let vote: Option<VoteProto> = row::read(&self.store, self.group, b"vote")?;
+        vote.map(|v| wire::read_vote(Some(v)).map_err(io::Error::other)).transpose()
     }
 }
 
@@ -150,7 +144,7 @@ impl RaftLogStorage<Types> for GroupLog {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
-        let purged: Option<LogIdProto> = self.meta("purged")?;
+        let purged: Option<LogIdProto> = row::read(&self.store, self.group, b"purged")?;
         let purged = purged.map(wire::read_log_id);
         let last = last_log_id(self.group, &self.store)?.or(purged);
         Ok(LogState { last_purged_log_id: purged, last_log_id: last })
@@ -165,7 +159,7 @@ impl RaftLogStorage<Types> for GroupLog {
         assert!(stored <= Some(*vote), "{}: the vote went from {stored:?} to {vote}", self.group);
         let mut batch = Batch::default();
         batch.put(Tree::Meta, self.meta_key("vote"), row::encode(&wire::vote(vote)));
-        self.store.committer().commit(&batch).await.map_err(io_error)
+        self.store.committer().commit(&batch).await.map_err(io::Error::other)
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
@@ -180,7 +174,7 @@ impl RaftLogStorage<Types> for GroupLog {
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        let committed: Option<LogIdProto> = self.meta("committed")?;
+        let committed: Option<LogIdProto> = row::read(&self.store, self.group, b"committed")?;
         Ok(committed.map(wire::read_log_id))
     }
 
@@ -215,7 +209,7 @@ impl RaftLogStorage<Types> for GroupLog {
             if let (Ok(()), Some((_, last))) = (&result, range) {
                 durability.on_flush(last);
             }
-            callback.io_completed(result.map_err(io_error));
+            callback.io_completed(result.map_err(io::Error::other));
         };
         self.store.committer().sync_then(on_synced).await;
         Ok(())
@@ -226,7 +220,7 @@ impl RaftLogStorage<Types> for GroupLog {
         let mut batch = Batch::default();
         self.remove(from, u64::MAX, &mut batch)?;
         self.tail.lock().truncate(from);
-        self.store.committer().commit(&batch).await.map_err(io_error)
+        self.store.committer().commit(&batch).await.map_err(io::Error::other)
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
@@ -236,8 +230,9 @@ impl RaftLogStorage<Types> for GroupLog {
         let (start, end) = (self.log_key(0), self.log_key(log_id.index));
         let engine = self.store.engine();
         let first = engine.scan(Tree::Log, Bound::Included(&start), Bound::Included(&end), 1);
-        let first = first.map_err(io_error)?.pop().and_then(|(key, _)| key.last_chunk().copied());
-        match (first, engine.get(Tree::Log, &end).map_err(io_error)?) {
+        let first =
+            first.map_err(io::Error::other)?.pop().and_then(|(key, _)| key.last_chunk().copied());
+        match (first, engine.get(Tree::Log, &end).map_err(io::Error::other)?) {
             (Some(first), Some(_)) => {
                 for index in u64::from_be_bytes(first)..=log_id.index {
                     batch.delete(Tree::Log, self.log_key(index));

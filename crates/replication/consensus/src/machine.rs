@@ -16,7 +16,7 @@ use crate::{
     durability::Durability,
     history::{History, SharedHistory},
     row,
-    stored::{io_error, read_applied},
+    stored::read_applied,
     types::{
         Entry, GroupSnapshot, LogId, Proposed, Reply, SnapshotMeta, StoredMembership, Types,
         position_count, size,
@@ -37,8 +37,8 @@ pub struct EntryPosition {
     pub index: u64,
     /// The term in which the entry was proposed.
     pub term: u64,
-    /// Milliseconds since the Unix epoch. Decreases along the log only at an entry from
-    /// [`Group::propose_time_reset`](crate::Group::propose_time_reset).
+    /// Milliseconds since the Unix epoch. Decreases along the log only at an entry that
+    /// [resets the time](crate::Group::propose_entry).
     pub time: u64,
 }
 
@@ -182,7 +182,8 @@ impl StateMachineDriver {
         running: Option<Running>,
     ) -> io::Result<Self> {
         let AppliedProto { last, membership, time, history } = read_applied(group, &store)?;
-        let membership = wire::read_stored_membership(membership.as_ref()).map_err(io_error)?;
+        let membership =
+            wire::read_stored_membership(membership.as_ref()).map_err(io::Error::other)?;
         let last = last.map(wire::read_log_id);
         let mut history = history.unwrap_or_default();
         // A recovered Raft group starts with an empty history.
@@ -249,10 +250,10 @@ impl StateMachineDriver {
         let ApplyResult { responses, mut batch } = self.machine.apply(&commands)?;
         self.write_position(&mut batch);
         let committer = self.store.committer();
-        committer.commit_lazily(&batch).map_err(io_error)?;
+        committer.commit_lazily(&batch).map_err(io::Error::other)?;
         match &self.running {
             Some(running) => running.durability.wait_until_publishable(self.log_index()).await?,
-            None => committer.sync().await.map_err(io_error)?,
+            None => committer.sync().await.map_err(io::Error::other)?,
         }
         let last = self.position();
         self.machine.on_persisted(last, self.running.as_ref().is_none_or(|r| r.raft.is_leader()));
@@ -334,7 +335,7 @@ impl RaftStateMachine<Types> for StateMachineDriver {
         self.time = snapshot.time;
         *self.history.lock() = History { index, ..snapshot.history };
         self.write_position(&mut batch);
-        self.store.committer().commit(&batch).await.map_err(io_error)?;
+        self.store.committer().commit(&batch).await.map_err(io::Error::other)?;
         self.machine.on_persisted(self.position(), false);
         Ok(())
     }
@@ -344,7 +345,7 @@ impl RaftStateMachine<Types> for StateMachineDriver {
         if self.last.is_none() || self.running.as_ref().is_some_and(|r| !r.raft.has_started()) {
             return Ok(None);
         }
-        self.store.committer().sync().await.map_err(io_error)?;
+        self.store.committer().sync().await.map_err(io::Error::other)?;
         Ok(Some(self.snapshot(SnapshotSource::Local(self.machine.freeze()?))))
     }
 }
@@ -362,7 +363,7 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> Result<GroupSnapshot, io::Error> {
-        self.store.committer().sync().await.map_err(io_error)?;
+        self.store.committer().sync().await.map_err(io::Error::other)?;
         Ok(self.snapshot.clone())
     }
 }

@@ -40,15 +40,12 @@ use crate::{
 /// An error from a request to a peer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransportError {
-    /// The peer is unreachable.
+    /// The peer is unreachable, or has rejected the request.
     #[error("peer is unreachable: {0}")]
     Unreachable(String),
     /// The request timed out.
     #[error("request to peer timed out")]
     Timeout,
-    /// The peer rejected the request.
-    #[error("peer rejected the request: {0}")]
-    Rejected(String),
 }
 
 /// Delivers Raft messages between voters.
@@ -91,6 +88,7 @@ pub(crate) struct Progress {
 pub(crate) type SharedProgress = Arc<Mutex<BTreeMap<RaftId, Progress>>>;
 
 /// Creates connections for one Raft group.
+#[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) group: GroupId,
     pub(crate) transport: Arc<dyn Transport>,
@@ -112,47 +110,29 @@ impl RaftNetworkFactory<Types> for Network {
 
     async fn new_client(&mut self, target: u64, _node: &openraft::EmptyNode) -> Connection {
         Connection {
-            progress: Arc::clone(&self.progress),
-            generation: self.generation,
-            group: self.group,
+            network: self.clone(),
             target: RaftId(target),
-            transport: Arc::clone(&self.transport),
-            machine: Arc::clone(&self.machine),
-            announced_commit: Arc::clone(&self.announced_commit),
-            history: Arc::clone(&self.history),
-            log: self.log.clone(),
             accepted: None,
             append_bytes: PART_BYTES,
-            append_timeout: self.append_timeout,
         }
     }
 }
 
 /// A connection to one voter.
 pub(crate) struct Connection {
-    group: GroupId,
-    generation: u32,
+    network: Network,
     target: RaftId,
-    transport: Arc<dyn Transport>,
-    machine: Arc<dyn StateMachine>,
-    announced_commit: Arc<AtomicU64>,
-    history: SharedHistory,
-    log: GroupLog,
     /// The latest epoch that the voter accepted. Reset on failure.
     accepted: Option<Epoch>,
     /// The size limit of the next append. It has at least one entry regardless.
     append_bytes: usize,
-    append_timeout: Duration,
-    progress: SharedProgress,
 }
 
 impl From<TransportError> for RPCError<Types> {
     fn from(error: TransportError) -> Self {
         match error {
             // openraft backs off from unreachable nodes and retries other failures immediately.
-            TransportError::Unreachable(_) | TransportError::Rejected(_) => {
-                Self::Unreachable(Unreachable::new(&error))
-            }
+            TransportError::Unreachable(_) => Self::Unreachable(Unreachable::new(&error)),
             TransportError::Timeout => Self::Network(NetworkError::new(&error)),
         }
     }
@@ -173,13 +153,13 @@ impl Connection {
     ) -> Result<Bytes, TransportError> {
         let body = body.encode_to_vec().into();
         let message = RaftMessage {
-            group: self.group,
+            group: self.network.group,
             recipient: self.target,
-            generation: self.generation,
+            generation: self.network.generation,
             kind,
             body,
         };
-        self.transport.call(self.target.node(), message, timeout).await
+        self.network.transport.call(self.target.node(), message, timeout).await
     }
 
     async fn rpc<R: Message + Default>(
@@ -199,7 +179,7 @@ impl Connection {
         bytes: usize,
     ) -> Result<AppendReplyProto, RPCError<Types>> {
         let started = Instant::now();
-        let response = self.call(wire::APPEND, body, self.append_timeout).await;
+        let response = self.call(wire::APPEND, body, self.network.append_timeout).await;
         self.append_bytes = match &response {
             Ok(_) => next_append_bytes(self.append_bytes, bytes, Some(started.elapsed())),
             Err(TransportError::Timeout) => next_append_bytes(self.append_bytes, bytes, None),
@@ -216,7 +196,7 @@ impl Connection {
         let mut attempts = 1;
         loop {
             // An error from the state machine itself would stop Raft. This one makes it back off.
-            if !self.machine.may_send_snapshot() {
+            if !self.network.machine.may_send_snapshot() {
                 return Err(TransportError::Unreachable("the state is withheld".to_owned()).into());
             }
             match self.rpc::<VoteReplyProto>(wire::SNAPSHOT, part, timeout).await {
@@ -246,7 +226,7 @@ impl Connection {
             vote: Some(wire::vote(&rpc.vote)),
             last: rpc.last_log_id.as_ref().map(wire::log_id),
             transfer: rpc.leadership_transfer_from.as_ref().map(wire::vote),
-            history: Some(self.history.lock().clone()),
+            history: Some(self.network.history.lock().clone()),
         };
         let reply: VoteReplyProto = self.rpc(kind, &body, timeout).await?;
         let vote = wire::read_vote(reply.vote)?;
@@ -263,19 +243,20 @@ impl RaftNetworkV2<Types> for Connection {
         _option: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
         if let Some(committed) = rpc.leader_commit.as_ref().map(|id| id.index)
-            && self.announced_commit.fetch_max(committed, Ordering::AcqRel) < committed
-            && let Some(position) = self.log.position(&self.history, committed)
+            && self.network.announced_commit.fetch_max(committed, Ordering::AcqRel) < committed
+            && let Some(position) = self.network.log.position(&self.network.history, committed)
         {
-            self.machine.before_commit_broadcast(position);
+            self.network.machine.before_commit_broadcast(position);
         }
         let sent_at = Instant::now();
         let (applied, epoch, history) = {
-            let history = self.history.lock();
+            let history = self.network.history.lock();
             let epoch = history.epochs.last().copied();
             let is_needed = self.accepted.take() != epoch;
             (history.log_index(), epoch, is_needed.then(|| history.clone()))
         };
-        let acked = self.progress.lock().get(&self.target).and_then(|progress| progress.acked);
+        let acked =
+            self.network.progress.lock().get(&self.target).and_then(|progress| progress.acked);
         let acked = acked.filter(|(vote, _)| *vote == rpc.vote).map(|(_, index)| index);
         // openraft sends the rest once this prefix is acknowledged.
         let entries = take_within_bytes(rpc.entries.into_iter(), self.append_bytes);
@@ -294,7 +275,7 @@ impl RaftNetworkV2<Types> for Connection {
             0 => {
                 let last_id = entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
                 let last = last_id.map(|id| id.index);
-                let mut all = self.progress.lock();
+                let mut all = self.network.progress.lock();
                 let progress = all.entry(self.target).or_default();
                 progress.acked = last.max(acked).map(|index| (rpc.vote, index));
                 if last >= Some(applied) {

@@ -4,14 +4,25 @@ use std::io;
 
 use bytes::Bytes;
 use prost::Message;
-use tidegate_store::decode_row;
+use tidegate_replica::GroupId;
 pub(crate) use tidegate_store::encode_row as encode;
+use tidegate_store::{NodeStore, Tree, decode_row};
 
 /// Decodes a row. Returns an `InvalidData` error if it is corrupt.
 pub(crate) fn decode<M: Message + Default>(row: &Bytes) -> io::Result<M> {
     decode_row(row).map_err(|reason| {
         io::Error::new(io::ErrorKind::InvalidData, format!("corrupt Raft log row: {reason}"))
     })
+}
+
+/// Reads and decodes a row of a Raft group's metadata.
+pub(crate) fn read<M: Message + Default>(
+    store: &NodeStore,
+    group: GroupId,
+    name: &[u8],
+) -> io::Result<Option<M>> {
+    let row = store.engine().get(Tree::Meta, &NodeStore::group_key(group, name));
+    row.map_err(io::Error::other)?.map(|row| decode(&row)).transpose()
 }
 
 #[cfg(test)]

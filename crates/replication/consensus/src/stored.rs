@@ -17,14 +17,8 @@ use crate::{
 /// Rows deleted per batch.
 const DELETE_BATCH_ROWS: usize = 4_096;
 
-pub(crate) fn io_error(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
-    io::Error::other(error)
-}
-
 pub(crate) fn read_applied(group: GroupId, store: &NodeStore) -> io::Result<AppliedProto> {
-    let key = NodeStore::group_key(group, b"applied");
-    let row = store.engine().get(Tree::Meta, &key).map_err(io_error)?;
-    Ok(row.map(|row| row::decode(&row)).transpose()?.unwrap_or_default())
+    Ok(row::read(store, group, b"applied")?.unwrap_or_default())
 }
 
 /// Returns the last position that this node applied, or 0 if it was never a voter in the group.
@@ -58,13 +52,13 @@ impl History {
 }
 
 pub(crate) fn read_entry(row: &Bytes) -> io::Result<Entry> {
-    wire::read_entry(row::decode::<EntryProto>(row)?).map_err(io_error)
+    wire::read_entry(row::decode::<EntryProto>(row)?).map_err(io::Error::other)
 }
 
 /// Returns the ID of the last entry in the log.
 pub(crate) fn last_log_id(group: GroupId, store: &NodeStore) -> io::Result<Option<LogId>> {
     let last = store.engine().last(Tree::Log, &NodeStore::group_key(group, &[]));
-    last.map_err(io_error)?.map(|(_, row)| Ok(read_entry(&row)?.log_id)).transpose()
+    last.map_err(io::Error::other)?.map(|(_, row)| Ok(read_entry(&row)?.log_id)).transpose()
 }
 
 /// Returns the log entries after log index `after`, in order.
@@ -77,7 +71,7 @@ pub(crate) fn entries_after(
     let (from, to) = (key(after), key(u64::MAX));
     let rows =
         store.engine().scan(Tree::Log, Bound::Excluded(&from), Bound::Included(&to), usize::MAX);
-    rows.map_err(io_error)?.iter().map(|(_, row)| read_entry(row)).collect()
+    rows.map_err(io::Error::other)?.iter().map(|(_, row)| read_entry(row)).collect()
 }
 
 /// The end of a Raft group's log on this node.
@@ -113,7 +107,7 @@ pub fn log_end(group: GroupId, store: &NodeStore) -> io::Result<LogEnd> {
 /// Returns the Raft groups of which the store has any metadata.
 pub(crate) fn known_groups(store: &NodeStore) -> io::Result<BTreeSet<GroupId>> {
     let (from, to) = (Bound::Unbounded, Bound::Unbounded);
-    let rows = store.engine().scan(Tree::Meta, from, to, usize::MAX).map_err(io_error)?;
+    let rows = store.engine().scan(Tree::Meta, from, to, usize::MAX).map_err(io::Error::other)?;
     let number = |key: &[u8]| key.first_chunk().map(|group| GroupId(u32::from_be_bytes(*group)));
     Ok(rows.iter().filter_map(|(key, _)| number(key)).collect())
 }
@@ -124,7 +118,8 @@ pub(crate) async fn delete_rows(group: GroupId, store: &NodeStore, tree: Tree) -
         (NodeStore::group_key(group, &[]), NodeStore::group_key(GroupId(group.0 + 1), &[]));
     let (from, to) = (Bound::Included(&*first), Bound::Excluded(&*end));
     loop {
-        let rows = store.engine().scan(tree, from, to, DELETE_BATCH_ROWS).map_err(io_error)?;
+        let rows =
+            store.engine().scan(tree, from, to, DELETE_BATCH_ROWS).map_err(io::Error::other)?;
         if rows.is_empty() {
             return Ok(());
         }
@@ -132,6 +127,6 @@ pub(crate) async fn delete_rows(group: GroupId, store: &NodeStore, tree: Tree) -
         for (key, _) in rows {
             batch.delete(tree, key);
         }
-        store.committer().commit(&batch).await.map_err(io_error)?;
+        store.committer().commit(&batch).await.map_err(io::Error::other)?;
     }
 }

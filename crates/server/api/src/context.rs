@@ -160,7 +160,7 @@ impl Context {
     /// Returns the time left for an expensive operation, including its wait in the queue. Unlike
     /// [`Self::remaining`], it can exceed the node's limit on waiting.
     pub(crate) fn remaining_for_work(&self) -> Duration {
-        let wait_max = self.api.cluster.wait_max();
+        let wait_max = self.api.cluster.config.wait_max();
         let timeout = self.head.timeout.unwrap_or(DEFAULT_WORK_TIMEOUT.get());
         let deadline = self.deadline.saturating_add(timeout.saturating_sub(wait_max));
         deadline.saturating_sub(self.monotonic())

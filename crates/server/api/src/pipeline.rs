@@ -99,7 +99,7 @@ pub async fn run<C: Codec>(
     mut payload: Payload,
     codec: C,
 ) -> Response<C::Output> {
-    let wait_max = api.cluster.wait_max();
+    let wait_max = api.cluster.config.wait_max();
     let timeout = head.timeout.map_or(wait_max, |timeout| timeout.min(wait_max));
     let time_left = head.source.forwarded.as_ref().and_then(|forwarded| forwarded.timeout);
     let timeout = time_left.map_or(timeout, |time_left| time_left.min(timeout));

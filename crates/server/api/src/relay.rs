@@ -56,7 +56,8 @@ async fn verify(api: &Api, parts: &Parts, source: &Source) -> Result<RelayHeader
     let signed = signed_request(&header, parts)?;
     let operation = Operation::unsupported(Service::Tidegate, None);
     let head = RequestHead::new(Protocol::Grpc, operation, signed, source.clone());
-    let (gateway, _) = verify_signature(api, &head, &Bytes::new(), cluster.wait_max()).await?;
+    let (gateway, _) =
+        verify_signature(api, &head, &Bytes::new(), cluster.config.wait_max()).await?;
     if !is_operator(&cluster.views.load(), &gateway) {
         let message = format!("{ACTION} is restricted to the operator account");
         return Err(ServiceError::new(Reason::AccessDenied, message).into());

@@ -9,7 +9,7 @@ use tidegate_api::{
 };
 use tidegate_base::{AccountId, Timeout};
 use tidegate_cluster::{Cluster, attestation::wait_until_registered};
-use tidegate_controllers::bootstrap::system_envelope;
+use tidegate_controllers::proposal::system_envelope;
 use tidegate_model::{
     AccountState, Command, EntityKind,
     command::{ChangeRegistration, RegistrationChange},
@@ -147,7 +147,7 @@ pub(crate) async fn service_session(
     name: &str,
     policy: &str,
 ) -> Result<ServiceSession, ServiceError> {
-    wait_until_registered(cluster, cluster.wait_max()).await;
+    wait_until_registered(cluster, cluster.config.wait_max()).await;
     require_development_mode(cluster)?;
     service_session::issue(cluster, root, name, policy, EXPIRES)
 }

@@ -92,7 +92,7 @@ impl Node {
     /// Waits until the node must be shut down and started again, for example to resync after an
     /// eviction.
     pub async fn restart_required(&self) {
-        self.cluster.restart_required().await;
+        self.cluster.serving().restart_required().await;
     }
 
     /// Logs each change of a peer's reachability, a leader or a quorum. Never returns. Commands

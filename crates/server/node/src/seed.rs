@@ -4,7 +4,7 @@ use futures::future::try_join_all;
 use tidegate_authn::{hash_password, normalize_password};
 use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
-use tidegate_controllers::{bootstrap::system_envelope, upgrade};
+use tidegate_controllers::{proposal::system_envelope, upgrade};
 use tidegate_model::{
     Command, Envelope,
     command::{
@@ -83,7 +83,7 @@ pub(crate) async fn propose(
         let mut batch = system_envelope(account, batch);
         // The idempotency key makes retries within the proposal safe.
         batch.request_id = format!("seed-{}", hex::encode(random_id(cluster.platform.as_ref())));
-        (index, _) = cluster.propose(group, &batch, cluster.wait_max()).await?;
+        (index, _) = cluster.propose(group, &batch, cluster.config.wait_max()).await?;
     }
     Ok(Clock::from_iter([(cluster.origin(group), index)]))
 }

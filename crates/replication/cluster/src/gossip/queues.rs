@@ -49,7 +49,6 @@ impl GossipInput {
         let mut weight = Weight::default();
         match self {
             Self::Verified { message, .. } => weight += message.weight(),
-            Self::Received { message, .. } => weight.bytes += message.len(),
             Self::Appended { frame, .. } | Self::Transferred(frame) => weight += frame.weight(),
             Self::Committed { frames, .. } => {
                 frames.iter().map(Frame::weight).for_each(|frame| weight += frame);

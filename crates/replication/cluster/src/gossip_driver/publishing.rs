@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use tidegate_replica::Origin;
 use tidegate_store::StoreError;
 
-use super::{FULL_DISK_RETRY_INTERVAL, GossipDriver, PendingMerges, local_records};
+use super::{FULL_DISK_RETRY_INTERVAL, GossipDriver, local_records};
 use crate::{propagation_delay::ViewUpdate, resync};
 use tidegate_net::telemetry::metrics::GroupLabel;
 
@@ -22,23 +22,14 @@ impl GossipDriver {
             }
             Err(error) => return Err(error),
         }
-        let spilled = core::mem::take(&mut self.pending.spilled);
-        let incomplete = core::mem::take(&mut self.pending.incomplete);
-        let ownership_waiters = core::mem::take(&mut self.pending.ownership_waiters);
-        let needs_resync = core::mem::take(&mut self.pending.needs_resync);
-        let empty = PendingMerges {
-            spilled,
-            incomplete,
-            needs_resync,
-            interrupted: core::mem::take(&mut self.pending.interrupted),
-            ownership_waiters,
-            ..PendingMerges::default()
-        };
-        let PendingMerges { merges, records, positions, replaced_groups, .. } =
-            core::mem::replace(&mut self.pending, empty);
+        self.pending.retry_at = Duration::ZERO;
+        let merges = core::mem::take(&mut self.pending.merges);
+        let records = core::mem::take(&mut self.pending.records);
+        let positions = core::mem::take(&mut self.pending.positions);
+        let replaced_groups = core::mem::take(&mut self.pending.replaced_groups);
         let now = self.platform.monotonic();
         for id in merges {
-            self.replica.persisted(now, id);
+            self.replica.persisted(id);
         }
         let digests = self.digests.current(positions.iter().filter_map(|(o, _)| o.group()));
         self.propagation_delay

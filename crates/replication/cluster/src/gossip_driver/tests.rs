@@ -17,7 +17,7 @@ use super::*;
 use crate::{
     clock::ClusterClock,
     histories::GroupHistories,
-    peers::{LocalNode, Peers, dial::Dialer},
+    peers::{Peers, dial::Dialer},
 };
 use tidegate_net::{fault_injection::LinkModel, platform::TokioPlatform};
 
@@ -37,7 +37,6 @@ async fn driver() -> (GossipDriver, Gossip, Queues) {
     let views = Arc::new(Views::new(View::default(), Arc::clone(&platform)));
     let (gossip, queues) = Gossip::new();
     let region = RegionName::new("r").unwrap();
-    let me = LocalNode { cluster: "c".to_owned(), node: ME, region: region.clone(), run: 1 };
     let dialer = Dialer {
         platform: Arc::clone(&platform),
         tls: None,
@@ -46,7 +45,8 @@ async fn driver() -> (GossipDriver, Gossip, Queues) {
         views: Arc::clone(&views),
     };
     let clock = Arc::new(ClusterClock::new(Arc::clone(&platform), ME));
-    let peers = Arc::new(Peers::new(me, dialer, clock, Arc::new(LinkModel::new(1))));
+    let peers =
+        Arc::new(Peers::new("c", ME, &region, dialer, &clock, &Arc::new(LinkModel::new(1))));
     let mut replica = Replica::new(ReplicaConfig::new(ME, region), Clock::default(), 1);
     replica.set_members([member(HOME, vec![GroupId(1)]), member(ME, Vec::new())]);
     let local_log = LocalLog::open(

@@ -199,9 +199,11 @@ pub fn admit(cluster: &Cluster, from: NodeId, bytes: Bytes) -> Option<GossipInpu
     if view.directory.departed(from.0).is_some() || !is_member(cluster, &view, from) {
         return None;
     }
-    let Ok(mut message) = Message::decode(bytes.clone()) else {
-        return Some(GossipInput::Received { from, message: bytes });
-    };
+    let decoded = Message::decode(bytes).inspect_err(|error| {
+        tracing::warn!(%from, %error, "dropped malformed gossip message");
+        cluster.metrics.alarms.inc();
+    });
+    let mut message = decoded.ok()?;
     let has_only_roster = view.directory.cluster().is_none() && view.directory.has_signing_keys();
     let is_dropped = match &message {
         // It cannot be verified yet, and rejecting it would restart the pull of the directory.

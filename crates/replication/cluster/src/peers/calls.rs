@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use tidegate_consensus::RaftMessage;
+use tidegate_consensus::{RaftMessage, TransportError};
 use tidegate_net::fault_injection::shaper::{LinkEnds, delay_unary};
 use tidegate_proto::peer::v1::{
     Answer, ForwardCallRequest, ForwardCallResponse, RaftRequest, call::Request,
@@ -30,9 +30,6 @@ pub enum PeerCallError {
     /// The peer responded with a gRPC error.
     #[error("peer returned an error")]
     Status(#[source] Status),
-    /// The peer rejected a Raft message.
-    #[error("peer rejected the request: {0}")]
-    Rejected(String),
     /// The link closed before the response arrived.
     #[error("connection lost")]
     ConnectionLost,
@@ -88,7 +85,7 @@ impl Peers {
         to: NodeId,
         timeout: Duration,
         message: RaftMessage,
-    ) -> Result<Bytes, PeerCallError> {
+    ) -> Result<Bytes, TransportError> {
         let request = Request::Raft(RaftRequest {
             group: message.group.0,
             generation: message.generation,
@@ -96,8 +93,12 @@ impl Peers {
             kind: message.kind,
             body: message.body,
         });
-        let answer = self.request(to, Limit::Stalled(timeout), request).await?;
-        answer.refusal.map_or(Ok(answer.body), |reason| Err(PeerCallError::Rejected(reason)))
+        match self.request(to, Limit::Stalled(timeout), request).await {
+            Ok(Answer { refusal: Some(reason), .. }) => Err(TransportError::Unreachable(reason)),
+            Ok(answer) => Ok(answer.body),
+            Err(PeerCallError::Timeout) => Err(TransportError::Timeout),
+            Err(error) => Err(TransportError::Unreachable(error.to_string())),
+        }
     }
 
     /// Forwards a request, bypassing fault injection, so that the console can heal a partition that

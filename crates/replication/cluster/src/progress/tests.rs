@@ -3,6 +3,7 @@
 use tidegate_model::record::{Roster, SigningKey};
 
 use super::*;
+use crate::peers::Liveness;
 
 const GROUP: GroupId = GroupId::DIRECTORY;
 
@@ -35,8 +36,41 @@ fn is_stuck_after_ten_seconds_without_progress() {
     assert_eq!(transitions(|second| seen(5, 6 + second)), [10], "the voters keep advancing");
     assert!(transitions(|_| seen(5, 5)).is_empty(), "idle");
     assert!(transitions(|second| seen(second / 9, 100)).is_empty(), "slow");
-    let is_answering = |second| u64::from(second % 9 != 0);
-    assert!(transitions(|second| seen(5, 5 + is_answering(second))).is_empty(), "interrupted");
+    let is_heard = |second| u64::from(second % 9 != 0);
+    assert!(transitions(|second| seen(5, 5 + is_heard(second))).is_empty(), "silent at times");
+}
+
+#[test]
+fn a_brief_outage_resets_nothing() {
+    let observe = |second| Observation { is_interrupted: second % 4 == 3, ..seen(5, 6) };
+    assert_eq!(transitions(observe), [10]);
+}
+
+#[test]
+fn becomes_stuck_only_while_a_voter_answers() {
+    let with_outage = |signed_later| {
+        transitions(|second| match second {
+            0..9 => seen(5, 6),
+            9..12 => Observation { is_interrupted: true, ..seen(5, 6) },
+            _ => seen(5, signed_later),
+        })
+    };
+    assert_eq!(with_outage(6), [12], "the link returns");
+    assert!(with_outage(0).is_empty(), "the voters become silent");
+}
+
+#[test]
+fn a_voter_counts_until_it_is_silent() {
+    for (case, liveness, is_linked, is_answering, expected) in [
+        ("answers", Liveness::Alive, true, true, true),
+        ("its link has just dropped", Liveness::Unknown, true, false, true),
+        ("silent", Liveness::Silent, true, false, false),
+        ("never asked", Liveness::Unknown, false, false, false),
+        ("only reported", Liveness::Alive, false, false, false),
+    ] {
+        let voter = Contact { liveness, is_linked, is_answering, ..Contact::default() };
+        assert_eq!(is_in_contact(&voter), expected, "{case}");
+    }
 }
 
 #[test]

@@ -50,12 +50,9 @@ pub(super) async fn propose(
         Err(PeerCallError::Status(status)) if status.code() == Code::PermissionDenied => {
             Err(ProposeFailure::NotLeader(None))
         }
-        Err(
-            PeerCallError::Timeout
-            | PeerCallError::Status(_)
-            | PeerCallError::Rejected(_)
-            | PeerCallError::ConnectionLost,
-        ) => Err(ProposeFailure::Unknown),
+        Err(PeerCallError::Timeout | PeerCallError::Status(_) | PeerCallError::ConnectionLost) => {
+            Err(ProposeFailure::Unknown)
+        }
     }
 }
 

@@ -51,9 +51,7 @@ fn read_state_proof(
 impl Attestation {
     /// Returns true if this node takes part in an unfinished recovery of the group.
     pub(crate) fn is_recovering(&self, view: &View, group: GroupId) -> bool {
-        self.context
-            .get()
-            .is_some_and(|context| context.recoveries.in_progress(view, group).is_some())
+        self.recoveries.in_progress(view, group).is_some()
     }
 
     /// Returns true if this node may send its state of the group to a peer. A fenced copy may be

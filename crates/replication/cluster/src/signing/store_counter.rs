@@ -7,7 +7,7 @@ use tidegate_proto::peer::v1::{
 };
 use tidegate_replica::GroupId;
 
-use super::{Attestation, cluster_id, key_id, proof::KEY_ID_BYTES};
+use super::{Attestation, key_id, proof::KEY_ID_BYTES};
 
 /// The domain separation label for store counters.
 const COUNTER_PURPOSE: &str = "tidegate store v1";
@@ -42,7 +42,7 @@ impl Attestation {
         let view = self.views.load();
         let signature = self
             .is_registered(&view)
-            .then(|| self.key.sign(purpose, &[&cluster_id(&view), bytes]))?;
+            .then(|| self.key.sign(purpose, &[view.cluster_id().as_bytes(), bytes]))?;
         Some((key_id(&self.key.public()), Bytes::copy_from_slice(&signature)))
     }
 
@@ -58,7 +58,12 @@ impl Attestation {
         let mut keys = view.directory.signing_keys_of(node);
         let key = keys.find(|key| id.len() == KEY_ID_BYTES && key.public.starts_with(id));
         key.is_some_and(|key| {
-            verify_signature(&key.public, purpose, &[&cluster_id(&view), bytes], signature)
+            verify_signature(
+                &key.public,
+                purpose,
+                &[view.cluster_id().as_bytes(), bytes],
+                signature,
+            )
         })
     }
 

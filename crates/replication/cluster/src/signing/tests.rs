@@ -68,7 +68,14 @@ pub(crate) fn attestation_with(
 ) -> Attestation {
     let fresh = BTreeMap::from([(GroupId::DIRECTORY, platform.monotonic())]);
     let freshness = Arc::new(Freshness::from_pointee(fresh));
-    Attestation::new(me, key(me.0), Arc::clone(views), Arc::clone(platform), freshness)
+    Attestation::new(
+        me,
+        key(me.0),
+        Arc::clone(views),
+        Arc::clone(platform),
+        freshness,
+        Arc::default(),
+    )
 }
 
 /// Creates the `Attestation` of node `me`, with signing keys registered for `known`.

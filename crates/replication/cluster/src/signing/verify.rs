@@ -14,7 +14,7 @@ use tidegate_replica::{Continuation, Dot, Frame, GroupId, Message, NodeId, Origi
 use tidegate_service::View;
 
 use super::{
-    Attestation, BatchProof, cluster_id,
+    Attestation, BatchProof,
     proof::{
         self, BATCH_PURPOSE, RECORD_PURPOSE, frame_leaf, merkle_root, record_leaf, records_hash,
     },
@@ -323,16 +323,11 @@ impl Attestation {
         if view.directory.cluster().is_none() {
             return Err(None);
         }
-        let cluster_bytes = cluster_id(view);
-        let cache_key = merkle::leaf([
-            purpose.as_bytes(),
-            &cluster_bytes,
-            &signing_key.public,
-            root,
-            signature,
-        ]);
+        let cluster_bytes = view.cluster_id().as_bytes();
+        let cache_key =
+            merkle::leaf([purpose.as_bytes(), cluster_bytes, &signing_key.public, root, signature]);
         let verify =
-            || verify_signature(&signing_key.public, purpose, &[&cluster_bytes, root], signature);
+            || verify_signature(&signing_key.public, purpose, &[cluster_bytes, root], signature);
         if !self.verified.is_valid(&cache_key, verify) {
             return forged(format!("invalid signature from n{node}"));
         }

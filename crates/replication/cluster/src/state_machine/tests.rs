@@ -89,7 +89,7 @@ impl Fixture {
     }
 
     fn digest(&self) -> [u8; 32] {
-        self.machine.digests.current([GROUP])[0].1
+        self.machine.context.digests.current([GROUP])[0].1
     }
 
     fn users(&self) -> Vec<String> {

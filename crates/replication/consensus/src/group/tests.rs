@@ -135,7 +135,10 @@ impl Transport for LocalTransport {
             };
             link.carry(to, message.body.len(), deadline).await?;
             let response = tokio::time::timeout(deadline, group.handle(message));
-            response.await.map_err(|_| TransportError::Timeout)?.map_err(TransportError::Rejected)
+            response
+                .await
+                .map_err(|_| TransportError::Timeout)?
+                .map_err(TransportError::Unreachable)
         })
     }
 }
@@ -314,7 +317,8 @@ async fn writes_survive_the_leader_and_a_lagging_node_gets_a_snapshot() {
         assert_eq!(seen, expected, "{node}");
     }
     let other = VOTERS.into_iter().find(|n| *n != leader).unwrap();
-    assert!(matches!(cluster.group(other).read_index().await, Err(ReadError::NotLeader { .. })));
+    let ReadError(reason) = cluster.group(other).read_index().await.unwrap_err();
+    assert!(reason.contains("forward"), "{reason}");
     let large = Bytes::from(vec![0; ENTRY_MAX + 1]);
     let rejected = cluster.group(leader).propose(large, Duration::from_secs(1)).await;
     assert_eq!(rejected, Err(ProposeError::TooLarge(ENTRY_MAX + 1)));
@@ -379,7 +383,7 @@ async fn entry_times_never_go_back_and_are_the_same_at_every_node() {
 
     // Only a reset moves the time back, and it does so on every node.
     let leader = cluster.group(cluster.leader());
-    leader.propose_time_reset("reset".into(), Duration::from_secs(1)).await.unwrap();
+    leader.propose_entry("reset".into(), true, Duration::from_secs(1)).await.unwrap();
     let last = cluster.propose("after the reset").await;
     for node in VOTERS {
         let rows = cluster.rows(node, last.index).await;
@@ -428,8 +432,8 @@ async fn transfers_leadership() {
     cluster.propose("one").await;
     let old = cluster.leader();
     let new = VOTERS.into_iter().find(|n| *n != old).unwrap();
-    let rejected = cluster.group(new).transfer_leader(old).await;
-    assert!(matches!(rejected, Err(ReadError::NotLeader { .. })), "{rejected:?}");
+    let ReadError(reason) = cluster.group(new).transfer_leader(old).await.unwrap_err();
+    assert!(reason.contains("not the leader"), "{reason}");
     cluster.group(old).transfer_leader(new).await.unwrap();
     for _ in 0..100 {
         if cluster.group(new).is_leading() {

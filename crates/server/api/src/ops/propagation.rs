@@ -141,13 +141,13 @@ pub(crate) async fn get_replication_status(
         };
         clock.iter().filter_map(visible).collect()
     };
-    let nodes = status.peers.iter().map(|peer| {
-        let is_local = peer.node == cluster.me;
-        let contact = cluster.peers().contact(peer.node);
-        let published = if is_local { &status.published } else { &peer.published };
+    let nodes = status.peers.iter().map(|(&node, reported)| {
+        let is_local = node == cluster.me;
+        let contact = cluster.peers().contact(node);
+        let published = if is_local { &status.published } else { reported };
         pb::NodeStatus {
-            node: peer.node.to_string(),
-            region: region_of(&view, peer.node),
+            node: node.to_string(),
+            region: region_of(&view, node),
             alive: is_local || contact.is_alive(),
             published: visible_positions(published),
             indirect: !is_local && !contact.is_linked,

@@ -32,7 +32,7 @@ impl StreamedCall<'_> {
     /// impossible because it has no signature for a voter to verify.
     pub(crate) async fn run(self, api: &Arc<Api>) -> Result<Option<Bytes>, ApiError> {
         let Self { head, handler, mut caller, payload, tokens, timeout } = self;
-        let (wait_max, started) = (api.cluster.wait_max(), api.cluster.platform.monotonic());
+        let (wait_max, started) = (api.cluster.config.wait_max(), api.cluster.platform.monotonic());
         let timeout = timeout.map_or(wait_max, |timeout| timeout.min(wait_max));
         let measurement = Measurement::new(&api.cluster, &head, started);
         // A wait ends before the call is canceled, so that it can report its own reason.

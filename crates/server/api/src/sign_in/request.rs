@@ -287,7 +287,7 @@ impl<'a> Request<'a> {
     /// way, so a timeout is not an error.
     pub(super) async fn wait_for(&self, token: &str) {
         if let Ok(positions) = parse_tokens(self.cluster, [token]) {
-            let timeout = self.cluster.wait_max();
+            let timeout = self.cluster.config.wait_max();
             let _timed_out = wait_for_positions(self.cluster, &positions, timeout).await;
         }
     }

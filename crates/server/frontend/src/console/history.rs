@@ -60,9 +60,9 @@ impl History {
             if self.record(cluster)
                 && let Some(status) = gossip_status(cluster).await
             {
-                let peers = status.peers.iter().filter(|peer| peer.node != cluster.me);
+                let peers = status.peers.iter().filter(|(node, _)| **node != cluster.me);
                 for (origin, states) in &mut *self.0.lock() {
-                    prune(states, peers.clone().map(|peer| peer.published.get(*origin)));
+                    prune(states, peers.clone().map(|(_, published)| published.get(*origin)));
                 }
             }
             tokio::time::sleep(cluster.platform.until_next(POLL_INTERVAL)).await;

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use tidegate_base::Timeout;
 use tidegate_console::node::{Member, PermissionHint, ReplicationState};
-use tidegate_replica::Clock;
+use tidegate_replica::{Clock, NodeId};
 use tidegate_service::{Token, View};
 use tokio::sync::oneshot;
 
 use super::agent::ConsoleAgent;
 use tidegate_cluster::{
     Cluster,
-    gossip::{GossipInput, GossipStatus, PeerStatus},
+    gossip::{GossipInput, GossipStatus},
 };
 
 /// How long a page waits for the user's last write to become visible, and for the gossip status.
@@ -56,18 +56,18 @@ impl ConsoleAgent<'_> {
             summary.token =
                 cluster.token(&view, view.positions_of(&[caller.group])).unwrap_or_default();
             let saved = saved.unwrap_or_default();
-            summary.members =
-                status.peers.iter().filter_map(|peer| self.member(&view, peer, &saved)).collect();
+            let member = |(node, reported)| self.member(&view, node, &reported, &saved);
+            summary.members = status.peers.into_iter().filter_map(member).collect();
             summary.sort();
         }
         summary.peers_unknown = is_authorized && summary.members.is_empty();
         summary
     }
 
-    fn member(&self, view: &View, peer: &PeerStatus, saved: &Clock) -> Option<Member> {
+    fn member(&self, view: &View, node: NodeId, reported: &Clock, saved: &Clock) -> Option<Member> {
         let (cluster, group) = (self.cluster, self.user.caller.group);
-        let (origin, is_local) = (view.origin(group), peer.node == cluster.me);
-        let published = if is_local { &view.positions } else { &peer.published };
+        let (origin, is_local) = (view.origin(group), node == cluster.me);
+        let published = if is_local { &view.positions } else { reported };
         let position = published.get(origin);
         let behind = (position < view.positions.get(origin)).then(|| {
             let since =
@@ -76,10 +76,10 @@ impl ConsoleAgent<'_> {
         });
         let missing = view.positions.iter().filter(|(origin, at)| published.get(*origin) < *at);
         Some(Member {
-            node: peer.node.0,
-            region: view.directory.node(peer.node.0)?.region.clone(),
-            is_voter: view.directory.is_trusted_voter(peer.node.0, group),
-            unreachable_for: Some(cluster.peers().contact(peer.node).silence)
+            node: node.0,
+            region: view.directory.node(node.0)?.region.clone(),
+            is_voter: view.directory.is_trusted_voter(node.0, group),
+            unreachable_for: Some(cluster.peers().contact(node).silence)
                 .filter(|time| !is_local && *time >= PARTITIONED_AFTER),
             lag: behind,
             position,

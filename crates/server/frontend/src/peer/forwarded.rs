@@ -102,7 +102,8 @@ impl ForwardedRequests {
             }
         };
         let (api, head) = (&self.api, RequestHead::new(protocol, operation, parts, source));
-        let verified = Box::pin(verify_signature(api, &head, &body, api.cluster.wait_max())).await;
+        let verified =
+            Box::pin(verify_signature(api, &head, &body, api.cluster.config.wait_max())).await;
         let (_, signature) = verified.map_err(|error| match error.service().reason {
             // This node cannot verify the signature now, but another may.
             Reason::NotReady | Reason::AccountFenced => {

@@ -99,7 +99,7 @@ impl StreamState {
         let AuthorizeStreamRequest { correlation_id, request, consistency, in_order } = received;
         let message = StreamMessage { correlation_id, in_order, requests: to_requests(request) };
         let has_token = message.requests.iter().any(AuthorizationRequest::has_web_identity);
-        let timeout = self.api.cluster.wait_max();
+        let timeout = self.api.cluster.config.wait_max();
         let consistency = wire::consistency(&self.api.cluster, consistency.as_ref());
         let view = match consistency.map(|mode| mode.covering(&self.token_positions)) {
             Ok(consistency @ (Consistency::Eventual | Consistency::Bounded(_))) if !has_token => {

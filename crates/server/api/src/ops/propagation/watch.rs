@@ -51,10 +51,10 @@ impl Reported {
         me: NodeId,
         status: &gossip::GossipStatus,
     ) -> Vec<(NodeId, GroupId, u64)> {
-        let peers = status.peers.iter().filter(|peer| peer.node != me);
-        let nodes = peers.map(|peer| (peer.node, &peer.published)).chain([(me, &status.published)]);
+        let peers = status.peers.iter().filter(|(node, _)| **node != me);
+        let nodes = peers.chain([(&me, &status.published)]);
         let mut new = Vec::new();
-        for (node, published) in nodes {
+        for (&node, published) in nodes {
             let at_node = |(group, position)| (node, group, position);
             new.extend(self.advance_node(node, published).into_iter().map(at_node));
         }
