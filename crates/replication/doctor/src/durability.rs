@@ -3,7 +3,11 @@
 use tidegate_base::units;
 use tidegate_proto::cluster::v1::DescribeClusterResponse;
 
-use super::{Findings, Level, Sample, level, serve::is_single_machine, serving_voters};
+use super::{
+    Findings, Level, Sample, level,
+    serve::is_single_machine,
+    voters::{group_names, serving_voters, voter_ids},
+};
 
 /// Warn when an audit log has reached this percentage of its limit. A window stays below it.
 const AUDIT_LOG_WARN_PERCENT: u64 = 85;
@@ -14,11 +18,10 @@ pub(super) fn check(
     findings: &mut Findings,
 ) {
     let single = cluster.groups.iter().filter(|group| serving_voters(group).len() == 1);
-    let single: Vec<String> = single.map(|group| format!("g{}", group.id)).collect();
+    let single = group_names(single.map(|group| group.id));
     if !single.is_empty() && !cluster.development && !is_single_machine(cluster, samples) {
         let message = format!(
-            "a single voter in {}: losing it stops all writes, and can lose acknowledged ones",
-            single.join(", ")
+            "a single voter in {single}: losing it stops all writes, and can lose acknowledged ones"
         );
         let advice = "run three nodes, then `tidegate cluster change-voters`";
         findings.add(Level::Warn, "voters", "cluster", message, advice);
@@ -59,8 +62,8 @@ fn check_audit_log(cluster: &DescribeClusterResponse, sample: &Sample, findings:
              audit.bytes_max and send the node SIGHUP";
         findings.add(Level::Warn, "audit log", &sample.name, message, advice);
     }
-    let mut voters = cluster.groups.iter().flat_map(|g| g.voters.iter().chain(&g.leaving));
-    if usage.window && voters.any(|voter| format!("n{voter}") == sample.info.node.node) {
+    if usage.window && voter_ids(cluster).any(|voter| format!("n{voter}") == sample.info.node.node)
+    {
         let message = "this voter keeps only a window of the audit log".to_owned();
         let advice = "set audit.keep = \"full\" and restart the node; it then fetches the rest";
         findings.add(Level::Warn, "audit log", &sample.name, message, advice);

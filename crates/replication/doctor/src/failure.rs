@@ -25,6 +25,11 @@ impl Failure {
         }
     }
 
+    /// Returns true if the node refuses requests because it does not advance.
+    pub(crate) fn is_stuck(self) -> bool {
+        matches!(self, Self::Refused(NotServing::Stuck | NotServing::StuckCatchingUp))
+    }
+
     /// Returns true if the node runs without the store that it had.
     pub(crate) fn has_lost_store(self) -> bool {
         use NotServing::{CatchingUp, StuckCatchingUp, UntrustedStore};

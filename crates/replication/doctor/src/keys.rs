@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_proto::cluster::v1::DescribeClusterResponse;
 
-use super::{Findings, Level, Sample, level};
+use super::{Findings, Level, Sample, level, voters::voter_ids};
 
 /// Checks that all nodes have the same recovery key. A single node with no key, or a different one,
 /// defeats the protection.
@@ -36,11 +36,6 @@ pub(super) fn check_recovery_keys(samples: &[Sample], development: bool, finding
 
 fn names(nodes: impl IntoIterator<Item = u64>) -> BTreeSet<String> {
     nodes.into_iter().map(|n| format!("n{n}")).collect()
-}
-
-/// Returns the IDs of the target and outgoing voters.
-fn voter_ids(cluster: &DescribeClusterResponse) -> impl Iterator<Item = u64> {
-    cluster.groups.iter().flat_map(|g| g.voters.iter().chain(&g.leaving)).copied()
 }
 
 /// Reports ordinary read replicas that can decrypt secrets. An attacker who compromises one can

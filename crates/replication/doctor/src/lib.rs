@@ -381,7 +381,7 @@ pub fn diagnose(
         replication::check_connectivity(sample, &mut findings);
         check_node(sample, development, now_ms, &mut findings);
     }
-    links::check(samples, &mut findings);
+    links::check(cluster, samples, unreachable, &mut findings);
     check_redaction(samples, &mut findings);
     check_versions(samples, &mut findings);
     authorities::check_authorities(samples, &mut findings);

@@ -7,7 +7,7 @@ use tidegate_service::NotServing;
 
 use super::{
     Failure, Finding, Findings, Level, Sample, Unreachable, level,
-    voters::{Responses, STALLED, STUCK, VoterState, check_change, names},
+    voters::{Responses, STALLED, STUCK, VoterState, check_change, names, voter_ids},
 };
 
 const RESTART: &str = "check whether the process is running, read its log, and restart it; \
@@ -100,8 +100,7 @@ fn check_quorum(group: &Group, responses: &Responses<'_>, findings: &mut Finding
 /// a trusted node.
 pub fn check_profile(cluster: &DescribeClusterResponse, sample: &Sample) -> Option<Finding> {
     let node = cluster.nodes.iter().find(|node| format!("n{}", node.id) == sample.name)?;
-    let is_voter =
-        cluster.groups.iter().any(|g| g.voters.contains(&node.id) || g.leaving.contains(&node.id));
+    let is_voter = voter_ids(cluster).any(|id| id == node.id);
     // A node that is about to become a voter already has the sealing key.
     let has_secrets = is_voter
         || cluster.development
@@ -156,7 +155,7 @@ pub(super) fn check_reachability(
         let fallback = if is_member(name) { RESTART } else { NOT_A_MEMBER };
         let advice = advise(*failure, samples.is_empty()).unwrap_or(fallback);
         findings.add(Level::Fail, "reachable", name, format!("not responding: {message}"), advice);
-        if matches!(failure, Failure::Refused(NotServing::Stuck | NotServing::StuckCatchingUp)) {
+        if failure.is_stuck() {
             let message = "does not advance, although the voters do".to_owned();
             findings.add(Level::Fail, "stuck", name, message, STUCK);
         }

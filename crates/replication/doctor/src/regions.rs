@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tidegate_base::text::escape;
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, Group};
 
-use super::{Findings, Unreachable, level, serving_voters};
+use super::{Findings, Unreachable, level, serving_voters, voters::group_names};
 
 /// The name of the check. Reports show its findings even if they pass.
 pub const REGION_LOSS: &str = "region loss";
@@ -40,22 +40,20 @@ pub(super) fn check(
     for region in &regions {
         let stopped: Vec<&Group> = groups().filter(|g| !survives(cluster, g, region)).collect();
         let stops_directory = stopped.iter().any(|group| group.id == 0);
-        let names: Vec<String> = stopped.iter().map(|group| format!("g{}", group.id)).collect();
+        let names = group_names(stopped.iter().map(|group| group.id));
         let message = if stopped.is_empty() {
             "nothing would stop".to_owned()
         } else if stopped.len() == cluster.groups.len() {
             "all writes and all strong and bounded reads would stop until a recovery".to_owned()
         } else if stops_directory {
             format!(
-                "{} would stop until a recovery, and with the directory, the strong and bounded \
-                 reads of every account",
-                names.join(", ")
+                "{names} would stop until a recovery, and with the directory, the strong and \
+                 bounded reads of every account"
             )
         } else {
             format!(
-                "writes and strong and bounded reads would stop for the accounts in {}, until a \
-                 recovery",
-                names.join(", ")
+                "writes and strong and bounded reads would stop for the accounts in {names}, \
+                 until a recovery"
             )
         };
         // Voters in one region are a choice. Voters elsewhere that do not help are a mistake.

@@ -142,7 +142,7 @@ pub(super) fn check_connectivity(sample: &Sample, findings: &mut Findings) {
         "check that it can reach the home region and that the Raft groups there have leaders",
     );
     let linked = sample.status.nodes.iter().filter(|n| n.node != sample.status.node && !n.indirect);
-    for other in linked {
+    for other in linked.filter(|other| !other.unknown) {
         let subject = format!("{name} to {}", other.node);
         let level = if other.alive { Level::Ok } else { Level::Fail };
         let message = match duration(other.round_trip.as_ref()) {

@@ -1,6 +1,11 @@
 //! Determines which voters a Raft group depends on, and reports unfinished membership changes.
 
-use tidegate_proto::{cluster::v1::Group, common::v1::NotServingCause};
+use std::time::Duration;
+
+use tidegate_proto::{
+    cluster::v1::{DescribeClusterResponse, Group},
+    common::v1::NotServingCause,
+};
 use tidegate_service::NotServing;
 
 use super::{Failure, Findings, Level, Sample, Unreachable, duration, replication::STALENESS_WARN};
@@ -19,6 +24,11 @@ pub(super) const STALLED: &str = "check the node's disk, and do not stop the oth
 /// Returns the voters that serve a Raft group until its pending change, if any, is complete.
 pub fn serving_voters(group: &Group) -> &[u64] {
     if group.settled_voters.is_empty() { &group.voters } else { &group.settled_voters }
+}
+
+/// Returns the IDs of the target and outgoing voters of all Raft groups.
+pub(super) fn voter_ids(cluster: &DescribeClusterResponse) -> impl Iterator<Item = u64> {
+    cluster.groups.iter().flat_map(|g| g.voters.iter().chain(&g.leaving)).copied()
 }
 
 /// Describes a Raft group's pending change and what it is waiting for.
@@ -45,6 +55,10 @@ pub fn describe_pending_change(group: &Group) -> Option<String> {
 
 pub(super) fn names(nodes: &[u64]) -> String {
     nodes.iter().map(|id| format!("n{id}")).collect::<Vec<_>>().join(", ")
+}
+
+pub(super) fn group_names(groups: impl IntoIterator<Item = u32>) -> String {
+    groups.into_iter().map(|id| format!("g{id}")).collect::<Vec<_>>().join(", ")
 }
 
 /// A node's ability to vote in one Raft group.
@@ -77,10 +91,14 @@ impl Responses<'_> {
 
     /// Returns whether the voters have had a quorum, and every node reports that this was long ago.
     pub(super) fn has_lost_contact(&self, group: &Group) -> bool {
+        self.least_staleness(group).is_some_and(|bound| bound > STALENESS_WARN)
+    }
+
+    /// Returns the lowest staleness bound that any node reports for a Raft group.
+    fn least_staleness(&self, group: &Group) -> Option<Duration> {
         let statuses = self.samples.iter().flat_map(|sample| &sample.status.groups);
         let statuses = statuses.filter(|status| status.group == group.id);
-        let bounds = statuses.filter_map(|status| duration(status.staleness_bound.as_ref()));
-        bounds.min().is_some_and(|bound| bound > STALENESS_WARN)
+        statuses.filter_map(|status| duration(status.staleness_bound.as_ref())).min()
     }
 
     pub(super) fn state(&self, group: &Group, id: u64) -> VoterState {
@@ -136,10 +154,7 @@ pub(super) fn check_change(group: &Group, responses: &Responses<'_>, findings: &
     let Some(message) = describe_pending_change(group) else { return };
     let subject = format!("g{}", group.id);
     // Only the logs know which step a change has reached, and so which nodes it depends on.
-    let statuses = responses.samples.iter().flat_map(|sample| &sample.status.groups);
-    let bounds = statuses.filter(|status| status.group == group.id);
-    let mut bounds = bounds.filter_map(|status| duration(status.staleness_bound.as_ref()));
-    if bounds.any(|bound| bound <= STALENESS_WARN) {
+    if responses.least_staleness(group).is_some_and(|bound| bound <= STALENESS_WARN) {
         let advice = "the change continues once those nodes are running; to cancel it, run \
                       `tidegate cluster change-voters` with the old voters";
         findings.add(Level::Warn, "voters", &subject, message, advice);
@@ -189,9 +204,8 @@ pub(super) fn check_participation(sample: &Sample, findings: &mut Findings) {
             "unless it is still running, run `tidegate cluster recover` again to resume it",
         ),
     ] {
-        let groups: Vec<String> = groups.iter().map(|group| format!("g{group}")).collect();
         if !groups.is_empty() {
-            let message = format!("{problem} {}", groups.join(", "));
+            let message = format!("{problem} {}", group_names(groups.iter().copied()));
             findings.add(Level::Fail, check, &sample.name, message, advice);
         }
     }

@@ -23,7 +23,7 @@ pub(super) fn check(
     let voters: Vec<String> = voters.map(|id| format!("n{id}")).collect();
     let mut is_heard: BTreeMap<&str, bool> = BTreeMap::new();
     for sample in samples.iter().filter(|sample| voters.contains(&sample.info.node.node)) {
-        for peer in sample.status.nodes.iter().filter(|peer| !voters.contains(&peer.node)) {
+        for peer in sample.status.nodes.iter().filter(|p| !p.unknown && !voters.contains(&p.node)) {
             *is_heard.entry(&peer.node).or_default() |= peer.alive;
         }
     }
@@ -67,5 +67,17 @@ mod tests {
         check(&cluster, &samples, &[Unreachable::down("n5")], &mut findings);
         let subjects: Vec<&str> = findings.0.iter().map(|f| f.subject.as_str()).collect();
         assert_eq!(subjects, ["n3"]);
+    }
+
+    #[test]
+    fn a_node_that_has_had_no_time_to_answer_is_not_silent() {
+        let cluster = DescribeClusterResponse {
+            groups: vec![Group { voters: vec![1], ..Group::default() }],
+            ..DescribeClusterResponse::default()
+        };
+        let mut voter = sample("n1", &[("n2", false)]);
+        voter.status.nodes[0].unknown = true;
+        let findings = crate::diagnose(Some(&cluster), &[voter], &[], &[], 0);
+        assert!(findings.iter().all(|f| !["waits", "peer"].contains(&f.check)), "{findings:?}");
     }
 }

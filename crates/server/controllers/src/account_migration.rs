@@ -23,8 +23,8 @@ use tidegate_service::{Reason, ServiceError, View};
 use tidegate_store::{NodeStore, StoreError};
 
 use crate::{
-    bootstrap::system_envelope,
     error::ControllerError,
+    proposal::{confirmed_view, system_envelope, wait_for_view},
     runner::{Controller, RECHECK_INTERVAL, Requeue},
 };
 
@@ -274,7 +274,7 @@ impl Migrator<'_> {
     ) -> Result<(), ServiceError> {
         let (old, new) = (GroupId(placement.group), GroupId(placement.requested_group));
         let positions = self.cluster.read_indexes(&[old, new], QUORUM_TIMEOUT.get()).await?;
-        self.wait_for_view(&positions).await?;
+        wait_for_view(self.cluster, &positions, STEP_TIMEOUT.get()).await?;
         let view = self.cluster.views.load();
         check_can_copy(&view, old, new)?;
         let source = view.groups.get(&old.0);
@@ -328,14 +328,8 @@ impl Migrator<'_> {
     ) -> Result<(), ServiceError> {
         let envelope = system_envelope(account.as_u64(), command);
         let (index, _) = self.cluster.propose(group, &envelope, STEP_TIMEOUT.get()).await?;
-        self.wait_for_view(&Clock::from_iter([(self.cluster.origin(group), index)])).await
-    }
-
-    async fn wait_for_view(&self, positions: &Clock) -> Result<(), ServiceError> {
-        let view = self.cluster.views.wait_for(positions, STEP_TIMEOUT.get()).await;
-        view.map(drop).ok_or_else(|| {
-            ServiceError::new(Reason::NotReady, "timed out waiting for the local view to catch up")
-        })
+        let position = Clock::from_iter([(self.cluster.origin(group), index)]);
+        wait_for_view(self.cluster, &position, STEP_TIMEOUT.get()).await.map(drop)
     }
 
     /// Fences the account in the source group, and transfers it part by part.
@@ -343,7 +337,7 @@ impl Migrator<'_> {
         let Migration { account, old, new, placement } = migration;
         // A recovered source can lack the fence of chunks that the destination has.
         if self.cluster.generation(&self.cluster.views.load(), *old) > 0 {
-            self.wait_for_view(&self.cluster.read_index(*new, STEP_TIMEOUT.get()).await?).await?;
+            confirmed_view(self.cluster, *new, STEP_TIMEOUT.get()).await?;
         }
         let mut arrived = migration.arrived(&self.cluster.views.load());
         // Catch up with the log first: gossip does not replicate idempotency records.
@@ -351,7 +345,7 @@ impl Migrator<'_> {
         if positions.is_empty() {
             return Ok(());
         }
-        self.wait_for_view(&positions.into_iter().collect()).await?;
+        wait_for_view(self.cluster, &positions.into_iter().collect(), STEP_TIMEOUT.get()).await?;
         let (epoch, missing) = (placement.epoch, || account_not_found(*account));
         let report = loop {
             let view = self.cluster.views.load();
@@ -404,8 +398,8 @@ impl Migrator<'_> {
         let completed_at = self.completed_at.entry(key).or_insert_with(now).clone();
         let Some(status) = self.cluster.gossip().status().await else { return Ok(()) };
         // This node's own view already covered these positions when they were recorded.
-        let mut others = status.peers.iter().filter(|peer| peer.node != self.cluster.me);
-        if !others.all(|peer| peer.published.covers_clock(&completed_at)) {
+        let mut others = status.peers.iter().filter(|(node, _)| **node != self.cluster.me);
+        if !others.all(|(_, published)| published.covers_clock(&completed_at)) {
             return Ok(());
         }
         loop {

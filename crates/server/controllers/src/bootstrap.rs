@@ -5,22 +5,23 @@ mod closing;
 use std::{collections::BTreeSet, fs, time::Duration};
 
 use futures::{StreamExt, stream::FuturesUnordered};
-use tidegate_base::{AccountId, Timeout, UnixMillis, text::trim_credential};
+use tidegate_base::{AccountId, UnixMillis, text::trim_credential};
 use tidegate_cluster::{
     Cluster,
     config::{BootstrapConfig, NodeConfig},
 };
 use tidegate_model::{
-    CallerRef, Command, Envelope,
-    command::{ActivateAccount, CreateCluster, InitAccount, RaiseVersion, caller_kind},
+    Command, Envelope,
+    command::{ActivateAccount, CreateCluster, InitAccount, RaiseVersion},
     record::{AccessKey, AccountPlacement, Cluster as ClusterRecord, Node, Placement},
     version::APPLY_VERSION,
 };
-use tidegate_replica::{Clock, GroupId};
+use tidegate_replica::GroupId;
 use tidegate_service::View;
 
 use crate::{
     error::ControllerError,
+    proposal::{propose, system_envelope},
     runner::{Controller, RECHECK_INTERVAL, Requeue, delay_until},
     upgrade,
 };
@@ -29,23 +30,9 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often to look for new work while a proposal is in flight.
 const RESCAN_INTERVAL: Duration = Duration::from_millis(200);
-/// The timeout of one proposal.
-const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
-
-/// Wraps a command that the cluster issues itself. `account` is 0 if it concerns no account.
-pub fn system_envelope(account: u64, command: impl Into<Command>) -> Envelope {
-    let caller = Some(CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() });
-    Envelope { account, caller, command: Some(command.into()), ..Envelope::default() }
-}
 
 /// Creates the cluster, and completes the creation and closure of accounts.
-#[derive(Default)]
-pub(crate) struct Bootstrap {
-    /// The directory's position at the last scan. Most views leave it unchanged.
-    scanned: Option<Clock>,
-    /// The [`next_work`] at that position.
-    due: Option<UnixMillis>,
-}
+pub(crate) struct Bootstrap;
 
 impl Controller for Bootstrap {
     const NAME: &'static str = "bootstrap";
@@ -53,25 +40,14 @@ impl Controller for Bootstrap {
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         if !cluster.leads(GroupId::DIRECTORY) {
-            self.scanned = None;
             return Ok(Requeue::on_view(Some(RECHECK_INTERVAL)));
         }
-        self.scan(&cluster.views.load());
-        if self.due.is_some_and(|due| due <= cluster.platform.wall()) {
+        let due = next_work(&cluster.views.load());
+        if due.is_some_and(|due| due <= cluster.platform.wall()) {
             step(cluster).await;
             return Ok(Requeue::on_view(Some(POLL_INTERVAL)));
         }
-        Ok(Requeue::on_view(Some(delay_until(cluster, self.due))))
-    }
-}
-
-impl Bootstrap {
-    fn scan(&mut self, view: &View) {
-        let position = Some(view.positions_of(&[GroupId::DIRECTORY]));
-        if self.scanned != position {
-            self.scanned = position;
-            self.due = next_work(view);
-        }
+        Ok(Requeue::on_view(Some(delay_until(cluster, due))))
     }
 }
 
@@ -96,7 +72,7 @@ async fn step(cluster: &Cluster) {
             match create_cluster(cluster, bootstrap) {
                 Ok(envelope) => log_failure(
                     "failed to bootstrap the cluster",
-                    cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT.get()).await,
+                    propose(cluster, GroupId::DIRECTORY, &envelope).await,
                 ),
                 Err(reason) => tracing::error!(reason, "failed to bootstrap the cluster"),
             }
@@ -111,7 +87,7 @@ async fn step(cluster: &Cluster) {
         && is_alone(cluster)
     {
         let raise = system_envelope(0, Command::RaiseVersion(RaiseVersion { version }));
-        let raised = cluster.propose(GroupId::DIRECTORY, &raise, STEP_TIMEOUT.get()).await;
+        let raised = propose(cluster, GroupId::DIRECTORY, &raise).await;
         return log_failure("failed to raise the apply version", raised);
     }
     // Nothing is acknowledged to a client while only the first voter has the directory. The
@@ -197,8 +173,7 @@ async fn complete_account(cluster: &Cluster, account: &AccountPlacement) {
         request_id: format!("init-{:012}-{}", account.account, account.created),
         ..system_envelope(account.account, Command::InitAccount(init))
     };
-    if let Err(error) = cluster.propose(GroupId(account.group), &envelope, STEP_TIMEOUT.get()).await
-    {
+    if let Err(error) = propose(cluster, GroupId(account.group), &envelope).await {
         tracing::debug!(
             %error,
             account = account.account,
@@ -213,7 +188,7 @@ async fn complete_account(cluster: &Cluster, account: &AccountPlacement) {
     };
     log_failure(
         "failed to activate account",
-        cluster.propose(GroupId::DIRECTORY, &activate, STEP_TIMEOUT.get()).await,
+        propose(cluster, GroupId::DIRECTORY, &activate).await,
     );
 }
 

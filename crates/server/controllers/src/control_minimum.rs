@@ -2,22 +2,19 @@
 
 use std::time::Duration;
 
-use tidegate_base::Timeout;
 use tidegate_cluster::Cluster;
 use tidegate_model::{Envelope, compliance::ControlOperation};
 use tidegate_replica::GroupId;
 
 use crate::{
-    bootstrap::system_envelope,
     error::ControllerError,
+    proposal::{STEP_TIMEOUT, system_envelope},
     runner::{Controller, RECHECK_INTERVAL, Requeue},
 };
 
 /// The shortest delay between scans while the minimum is unchanged. They find the accounts that
 /// were being created or migrated, and those of Raft groups that this node has begun to lead.
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
-/// The timeout of one copy.
-const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// Maximum number of concurrent copies.
 const BATCH_SIZE: usize = 64;
 

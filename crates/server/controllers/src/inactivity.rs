@@ -12,7 +12,7 @@ use std::{
 use prost::Message as _;
 use tidegate_audit::{Event, OutboxEvent, alarms::Rule};
 use tidegate_audit_log::AuditLog;
-use tidegate_base::{AccountId, Timeout, UnixMillis};
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_cluster::Cluster;
 use tidegate_consensus::ENTRY_MAX;
 use tidegate_model::{
@@ -26,8 +26,9 @@ use tidegate_service::{
 };
 
 use crate::{
-    bootstrap::system_envelope,
     error::ControllerError,
+    proposal::{STEP_TIMEOUT, system_envelope},
+    quarantine_alarms::summarize,
     runner::{Controller, Requeue},
 };
 
@@ -42,8 +43,6 @@ const PASS_ENTITIES_MAX: usize = 5_000;
 const PASS_COMMANDS_MAX: usize = 128;
 /// A pass proposes no further command after this time, because its view is getting old.
 const PASS_DURATION_MAX: Duration = Duration::from_secs(10);
-/// The timeout of one command.
-const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// Maximum number of names in an alarm.
 const ALARM_NAMES_MAX: usize = 5;
 
@@ -171,7 +170,7 @@ impl Inactivity {
             let subjects = applied.iter().filter(|command| command.step() == step);
             let names: Vec<_> = subjects.map(|command| describe(account, command)).collect();
             if !names.is_empty() {
-                let message = format!("{outcome}: {}", summarize(names));
+                let message = format!("{outcome}: {}", summarize(names, ALARM_NAMES_MAX));
                 self.audit_log.report(rule, account.id().as_u64(), message);
             }
         }
@@ -246,11 +245,4 @@ fn describe(account: &AccountState, command: &ExpireIdentity) -> String {
         "" => format!("user {name}"),
         key => format!("key {key} of {name}"),
     }
-}
-
-fn summarize(mut names: Vec<String>) -> String {
-    let more = names.len().saturating_sub(ALARM_NAMES_MAX);
-    names.truncate(ALARM_NAMES_MAX);
-    names.extend((more > 0).then(|| format!("and {more} more")));
-    names.join(", ")
 }

@@ -3,21 +3,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tidegate_base::Timeout;
 use tidegate_cluster::Cluster;
 use tidegate_model::{Command, membership::AddSigningKey};
-use tidegate_replica::GroupId;
 
 use crate::{
-    bootstrap::system_envelope,
     error::ControllerError,
+    proposal::{propose_and_wait, system_envelope},
     runner::{Controller, Requeue},
 };
 
 /// The delay between two proposals.
 const PROPOSE_INTERVAL: Duration = Duration::from_millis(500);
-/// The timeout of one proposal.
-const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 
 /// Proposes this node's key until the directory lists it.
 pub(crate) struct KeyRegistration;
@@ -39,22 +35,18 @@ impl Controller for KeyRegistration {
         tokio::select! {
             biased;
             () = cluster.attestation().wait_until_registered() => {}
-            () = propose_and_wait(cluster) => {}
+            () = register(cluster) => {}
         }
         Ok(Requeue::NOW)
     }
 }
 
-async fn propose_and_wait(cluster: &Cluster) {
+async fn register(cluster: &Cluster) {
     let public = Bytes::copy_from_slice(&cluster.attestation().key().public());
     let envelope =
         system_envelope(0, Command::AddSigningKey(AddSigningKey { node: cluster.me.0, public }));
-    match cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT.get()).await {
-        // Otherwise a node that lags would repeat it, and every entry goes to every node.
-        Ok((index, _)) => {
-            cluster.wait_for_entry(GroupId::DIRECTORY, index, STEP_TIMEOUT.get()).await;
-        }
-        Err(error) => tracing::debug!(%error, "failed to register signing key; will retry"),
+    if let Err(error) = propose_and_wait(cluster, &envelope).await {
+        tracing::debug!(%error, "failed to register signing key; will retry");
     }
     tokio::time::sleep(PROPOSE_INTERVAL).await;
 }

@@ -21,8 +21,8 @@ use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError, View};
 
 use crate::{
-    bootstrap::system_envelope,
     error::ControllerError,
+    proposal::{propose, system_envelope},
     runner::{Controller, RECHECK_INTERVAL, Requeue},
 };
 
@@ -33,8 +33,6 @@ const RESCAN_DELAY: (Duration, Duration) = (Duration::from_secs(600), Duration::
 /// How long scans stay frequent after the key changes. A secret that was sealed before the change
 /// may be committed only after a scan has found nothing.
 const SETTLING_PERIOD: Timeout = Timeout::from_secs(60);
-/// The timeout of one proposal.
-const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// Accounts scanned per pass.
 const ACCOUNTS_PER_PASS: usize = 10_000;
 /// Secrets re-encrypted per proposal, and per pass.
@@ -84,7 +82,6 @@ pub(crate) struct KeyRotation {
 impl Controller for KeyRotation {
     const NAME: &'static str = "key_rotation";
     const DEBOUNCE: Duration = POLL_INTERVAL;
-    const INITIAL_DELAY: Duration = POLL_INTERVAL;
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let view = cluster.views.load();
@@ -213,7 +210,7 @@ async fn reseal(
         }
         let count = u64::try_from(secrets.len()).unwrap_or(u64::MAX);
         let envelope = system_envelope(account.id().as_u64(), Command::Reseal(Reseal { secrets }));
-        match cluster.propose(group, &envelope, STEP_TIMEOUT.get()).await {
+        match propose(cluster, group, &envelope).await {
             Ok(_) => progress.resealed += count,
             // The whole group is unavailable.
             Err(e) if matches!(e.reason, Reason::NoQuorum | Reason::UnknownOutcome) => {

@@ -95,8 +95,9 @@ fn announce(cluster: &Cluster) -> VoterHealth {
 async fn run_pass(cluster: &Cluster, planner: &mut Planner) -> bool {
     let seen = observe(cluster);
     let mut plan = planner.plan(&seen);
-    if !seen.is_stalled {
-        cluster.health().yielded.clear();
+    if !seen.is_stalled && cluster.health().yielded.clear() {
+        // This node leads again wherever its transfer has failed, which Raft does not report.
+        cluster.note_group_change();
     }
     plan.yielded.retain(|group| cluster.health().yielded.insert(*group));
     if !plan.yielded.is_empty() {
@@ -127,7 +128,8 @@ pub(crate) async fn hand_over(
     let seen = observe(cluster);
     let state = seen.groups.iter().find(|state| state.id == group.id());
     let successor = state.and_then(|state| state.best_of(candidates, &seen.loads));
-    group.transfer_leader(successor.ok_or(ReadError::NoQuorum)?).await
+    let successor = successor.ok_or_else(|| ReadError("no voter can take over".to_owned()))?;
+    group.transfer_leader(successor).await
 }
 
 /// Transfers all groups that this node leads, once it has begun to stop.

@@ -30,6 +30,7 @@ mod leader_loss;
 pub mod leaders;
 pub mod membership;
 mod progress;
+pub mod proposal;
 mod quarantine_alarms;
 mod quarantine_import;
 pub mod recovery;
@@ -48,7 +49,7 @@ pub mod upgrade;
 
 pub use clock_monitor::AlarmSink;
 pub use error::ControllerError;
-pub use registry::{ControllerTask, Controllers};
+pub use registry::Controllers;
 pub use runner::{Controller, Requeue};
 pub use status_log::StatusLog;
 pub use status_metrics::metrics_encoder;

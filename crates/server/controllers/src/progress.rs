@@ -10,18 +10,16 @@ use tidegate_cluster::{
 
 use crate::{
     error::ControllerError,
-    leader_loss::LeaderLoss,
     runner::{Controller, Requeue},
 };
 
 /// The shortest delay between passes, and so between signatures.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs [`tidegate_cluster::progress`]. It has no timer while the cluster is idle and healthy.
+/// Runs [`tidegate_cluster::progress`]. A read replica has no timer unless it is behind.
 #[derive(Default)]
 pub(crate) struct Progress {
     lags: Lags,
-    leader_loss: LeaderLoss,
 }
 
 impl Controller for Progress {
@@ -29,8 +27,7 @@ impl Controller for Progress {
     const DEBOUNCE: Duration = INTERVAL;
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
-        let may_lose_leader = !cluster.is_read_replica() && self.leader_loss.is_possible(cluster);
-        let has_leaders = progress::announce(cluster);
+        progress::announce(cluster);
         if self.lags.update(cluster) {
             let (me, stuck) = (cluster.me, cluster.serving().stuck_groups());
             if stuck.is_empty() {
@@ -40,7 +37,8 @@ impl Controller for Progress {
                 tracing::error!(%groups, "{me} is stuck; run `tidegate doctor`");
             }
         }
-        let needs_timer = may_lose_leader || !has_leaders || !self.lags.is_empty();
+        // A leader's confirmation arrives and expires without an event.
+        let needs_timer = !cluster.is_read_replica() || !self.lags.is_empty();
         Ok(Requeue::On { view: true, peers: true, within: needs_timer.then_some(INTERVAL) })
     }
 }

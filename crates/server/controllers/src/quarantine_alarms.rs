@@ -44,12 +44,17 @@ pub(crate) fn report<'a>(
         }
     }
     for (account, found) in by_account {
-        let mut names: Vec<_> = found.iter().copied().take(ALARM_NAMES_MAX).map(describe).collect();
-        if found.len() > ALARM_NAMES_MAX {
-            names.push(format!("and {} more", found.len() - ALARM_NAMES_MAX));
-        }
-        audit_log.report(rule, account, format!("quarantine {outcome}: {}", names.join(", ")));
+        let names = summarize(found.into_iter().map(describe).collect(), ALARM_NAMES_MAX);
+        audit_log.report(rule, account, format!("quarantine {outcome}: {names}"));
     }
+}
+
+/// Lists the first `max` names for an alarm, and counts the others.
+pub(crate) fn summarize(mut names: Vec<String>, max: usize) -> String {
+    let more = names.len().saturating_sub(max);
+    names.truncate(max);
+    names.extend((more > 0).then(|| format!("and {more} more")));
+    names.join(", ")
 }
 
 fn describe(quarantine: &Quarantine) -> String {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tidegate_audit::alarms::Rule;
 use tidegate_audit_log::AuditLog;
-use tidegate_base::{AccountId, Timeout};
+use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
 use tidegate_model::{
     AccountState, Command, Envelope,
@@ -17,8 +17,8 @@ use tidegate_replica::GroupId;
 use tidegate_service::claim_validator;
 
 use crate::{
-    bootstrap::system_envelope,
     error::ControllerError,
+    proposal::{STEP_TIMEOUT, system_envelope},
     quarantine_alarms::report,
     runner::{Controller, RECHECK_INTERVAL, Requeue},
 };
@@ -27,8 +27,6 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a leader scans the accounts that only have imported quarantines.
 const FULL_SCAN_INTERVAL: Duration = Duration::from_secs(2);
-/// The timeout of one import.
-const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// Quarantines per import, far below the entry size limit.
 const BATCH_SIZE: usize = 50;
 

@@ -52,24 +52,12 @@ pub struct Controllers {
     pub recovery_lock: Arc<RecoveryLock>,
 }
 
-/// A controller that is ready to be spawned.
-pub struct ControllerTask {
-    /// The controller's name.
-    pub name: &'static str,
-    /// Resolves only if the controller returns [`crate::Requeue::Done`].
-    pub future: BoxFuture<()>,
-}
+/// A controller's name, and the future that runs it until it returns [`crate::Requeue::Done`].
+type Task = (&'static str, BoxFuture<()>);
 
-impl core::fmt::Debug for ControllerTask {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("ControllerTask").field("name", &self.name).finish_non_exhaustive()
-    }
-}
-
-fn task<T: Controller + 'static>(cluster: &Arc<Cluster>, controller: T) -> ControllerTask {
+fn task<T: Controller + 'static>(cluster: &Arc<Cluster>, controller: T) -> Task {
     let cluster = Arc::clone(cluster);
-    let future = Box::pin(async move { runner::run(controller, &*cluster).await });
-    ControllerTask { name: T::NAME, future }
+    (T::NAME, Box::pin(async move { runner::run(controller, &*cluster).await }))
 }
 
 impl Controllers {
@@ -92,7 +80,7 @@ impl Controllers {
         topology: TopologyController,
         clock_alarms: AlarmSink,
         audit_log: &Arc<AuditLog>,
-    ) -> Vec<ControllerTask> {
+    ) -> Vec<Task> {
         if cluster.untrusted().is_some() {
             // The node only reads the directory. It registers, claims and announces nothing.
             return vec![
@@ -113,7 +101,7 @@ impl Controllers {
             task(cluster, PeerCounters(counters())),
             task(cluster, RollbackDetection::new(counters())),
             task(cluster, Certificates::default()),
-            task(cluster, Bootstrap::default()),
+            task(cluster, Bootstrap),
             task(cluster, Voters),
             task(cluster, RosterExchange::default()),
             task(cluster, Progress::default()),

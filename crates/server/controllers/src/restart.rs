@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tidegate_cluster::Cluster;
-use tidegate_replica::{Clock, GroupId};
-use tidegate_service::NotServing;
+use tidegate_replica::{Clock, GroupId, NodeId};
+use tidegate_service::{NotServing, View};
 use tokio::time::{sleep, timeout};
 
 use crate::{
@@ -43,65 +43,103 @@ impl Controller for Restart {
 struct Peer<'a> {
     /// True if the attempt to open the link has failed.
     is_down: bool,
+    is_directory_voter: bool,
     /// The positions in its digests, which are empty until the first one arrives.
     published: &'a Clock,
+}
+
+/// Who has confirmed the state of the Raft groups since the start.
+#[derive(Clone, Copy)]
+enum Confirmation {
+    /// At least one group is unconfirmed.
+    Incomplete,
+    /// This node leads a group, so the confirmations may have involved no peer.
+    AsLeader,
+    /// Other nodes lead all groups.
+    AsFollower,
 }
 
 async fn is_caught_up(cluster: &Cluster) -> bool {
     let Some(status) = cluster.gossip().status().await else { return false };
     let unknown = Clock::default();
-    let describe = |node| {
+    let view = cluster.views.load();
+    let describe = |node: NodeId| {
         let contact = cluster.peers().contact(node);
-        let reported = status.peers.iter().find(|peer| peer.node == node);
         Peer {
             is_down: contact.link.is_none() && contact.failing_for.is_some(),
-            published: reported.map_or(&unknown, |peer| &peer.published),
+            is_directory_voter: view.directory.is_trusted_voter(node.0, GroupId::DIRECTORY),
+            published: status.peers.get(&node).unwrap_or(&unknown),
         }
     };
     let peers: Vec<Peer<'_>> = cluster.peers().linked().into_iter().map(describe).collect();
-    let (freshness, view) = (cluster.gossip().freshness.load(), cluster.views.load());
-    let is_confirmed = view.directory.placements().all(|placement| {
-        freshness.get(&GroupId(placement.group)).is_some_and(|at| *at >= cluster.health().started)
-    });
-    has_missed_nothing(&view.positions, &peers, is_confirmed)
+    has_missed_nothing(&view.positions, &peers, confirmation(cluster, &view))
+}
+
+fn confirmation(cluster: &Cluster, view: &View) -> Confirmation {
+    let freshness = cluster.gossip().freshness.load();
+    let groups = || view.directory.placements().map(|placement| GroupId(placement.group));
+    if !groups().all(|id| freshness.get(&id).is_some_and(|at| *at >= cluster.health().started)) {
+        Confirmation::Incomplete
+    } else if groups().any(|id| cluster.leads(id)) {
+        Confirmation::AsLeader
+    } else {
+        Confirmation::AsFollower
+    }
 }
 
 /// Returns true if no peer can have a change from before the start that this node lacks.
-/// `is_confirmed` is true if the leader of every Raft group has confirmed its state since then.
-fn has_missed_nothing(own: &Clock, peers: &[Peer<'_>], is_confirmed: bool) -> bool {
-    peers.iter().all(|peer| {
-        if is_confirmed {
-            // A confirmation does not cover quarantines and session revocations.
-            let mut local = peer.published.iter().filter(|(origin, _)| origin.group().is_none());
-            local.all(|(origin, position)| own.get(origin) >= position)
-        } else {
-            peer.is_down || (!peer.published.is_empty() && own.covers_clock(peer.published))
+fn has_missed_nothing(own: &Clock, peers: &[Peer<'_>], confirmation: Confirmation) -> bool {
+    let is_heard = |peer: &Peer<'_>| !peer.published.is_empty();
+    // A confirmation does not cover quarantines and session revocations.
+    let mut published = peers.iter().flat_map(|peer| peer.published.iter());
+    let has_local_logs =
+        published.all(|(origin, position)| origin.group().is_some() || own.get(origin) >= position);
+    match confirmation {
+        Confirmation::Incomplete => peers
+            .iter()
+            .all(|peer| peer.is_down || (is_heard(peer) && own.covers_clock(peer.published))),
+        Confirmation::AsLeader => {
+            has_local_logs && peers.iter().all(|peer| peer.is_down || is_heard(peer))
         }
-    })
+        Confirmation::AsFollower => {
+            has_local_logs && peers.iter().any(|peer| peer.is_directory_voter && is_heard(peer))
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use tidegate_replica::Origin;
 
-    use super::*;
+    use super::{
+        Confirmation::{AsFollower, AsLeader, Incomplete},
+        *,
+    };
 
     #[test]
     fn waits_for_the_leaders_or_for_every_peer() {
         let at =
             |index| Clock::from_iter([(Origin::Group { group: GroupId(1), generation: 0 }, index)]);
         let (own, later, unknown) = (at(5), at(6), Clock::default());
-        let up = |published| Peer { is_down: false, published };
-        let down = || Peer { is_down: true, published: &unknown };
-        for (case, peers, is_confirmed, expected) in [
-            ("alone", vec![], false, true),
-            ("all refuse", vec![down(), down()], false, true),
-            ("nothing new", vec![up(&own), down()], false, true),
-            ("one has not answered", vec![up(&own), up(&unknown)], false, false),
-            ("one is ahead", vec![up(&own), up(&later)], false, false),
-            ("confirmed", vec![up(&later), up(&unknown)], true, true),
+        let quarantine = Clock::from_iter([(Origin::Node { node: NodeId(4), incarnation: 1 }, 1)]);
+        let voter = |published| Peer { is_down: false, is_directory_voter: true, published };
+        let replica = |published| Peer { is_directory_voter: false, ..voter(published) };
+        let down = || Peer { is_down: true, ..voter(&unknown) };
+        for (case, peers, confirmation, expected) in [
+            ("alone", vec![], Incomplete, true),
+            ("all refuse", vec![down(), down()], Incomplete, true),
+            ("nothing new", vec![voter(&own), down()], Incomplete, true),
+            ("one has not answered", vec![voter(&own), voter(&unknown)], Incomplete, false),
+            ("one is ahead", vec![voter(&own), voter(&later)], Incomplete, false),
+            ("a voter has answered", vec![voter(&later), voter(&unknown)], AsFollower, true),
+            ("no voter has answered", vec![replica(&own), voter(&unknown)], AsFollower, false),
+            ("a follower lacks a record", vec![voter(&quarantine)], AsFollower, false),
+            ("the only node", vec![], AsLeader, true),
+            ("all have answered or refuse", vec![replica(&later), down()], AsLeader, true),
+            ("a replica has not answered", vec![voter(&own), replica(&unknown)], AsLeader, false),
+            ("a leader lacks a record", vec![replica(&quarantine)], AsLeader, false),
         ] {
-            assert_eq!(has_missed_nothing(&own, &peers, is_confirmed), expected, "{case}");
+            assert_eq!(has_missed_nothing(&own, &peers, confirmation), expected, "{case}");
         }
     }
 }

@@ -9,8 +9,8 @@ use tidegate_model::{Outcome, compliance::reviews::ReviewChange};
 use tidegate_replica::GroupId;
 
 use crate::{
-    bootstrap::system_envelope,
     error::ControllerError,
+    proposal::system_envelope,
     runner::{Controller, Requeue, delay_until},
 };
 

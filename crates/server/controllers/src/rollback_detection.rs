@@ -22,13 +22,14 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use prost::Message;
 use tidegate_base::Timeout;
-use tidegate_cluster::{Cluster, NodeStatus, StopReason, forks};
+use tidegate_cluster::{Cluster, NodeStatus, forks};
 use tidegate_consensus::Group;
 use tidegate_proto::peer::v1::{
     Announcement, Histories, ProveRunRequest, ProveRunResponse, ReadStoreCounterRequest,
     ReadStoreCounterResponse, SignedStoreCounter,
 };
 use tidegate_replica::{GroupId, NodeId};
+use tidegate_service::NotServing;
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 use tokio::sync::watch;
 
@@ -416,7 +417,8 @@ impl OwnCounter {
 
 impl Controller for OwnCounter {
     const NAME: &'static str = "own_counter";
-    const INITIAL_DELAY: Duration = PASS_INTERVAL;
+    // The disk is full or has failed, and both are reported elsewhere.
+    const IS_QUIET: bool = true;
     const RETRY_DELAY: Duration = PASS_INTERVAL;
 
     async fn triggered(&mut self, cluster: &Cluster) {
@@ -447,11 +449,6 @@ impl Controller for OwnCounter {
         forks::probe_leaders(cluster).await;
         let interval = if has_changed || is_announced { INCREMENT_INTERVAL } else { PASS_INTERVAL };
         Ok(Requeue::After((started + interval).saturating_sub(cluster.platform.monotonic())))
-    }
-
-    fn log_error(&self, error: &ControllerError) {
-        // The disk is full or has failed, and both are reported elsewhere.
-        tracing::debug!(%error, "failed to persist the store counter");
     }
 }
 
@@ -496,7 +493,7 @@ impl RollbackDetection {
             // Two nodes have run with this ID concurrently. The one that the peers do not know
             // restarts, and fails to start if the other is still running.
             if !responses.is_connected(counters.run) {
-                cluster.set_status(NodeStatus::RestartRequired(StopReason::DuplicateNode));
+                cluster.set_status(NodeStatus::RestartRequired(NotServing::DuplicateNode));
             }
             return Ok(());
         }
@@ -511,7 +508,7 @@ impl RollbackDetection {
             "this node's store was restored from an old copy, which no peer could report at startup"
         );
         counters.status.mark_rolled_back().await?;
-        cluster.set_status(NodeStatus::RestartRequired(StopReason::RolledBack));
+        cluster.set_status(NodeStatus::RestartRequired(NotServing::RolledBack));
         Ok(())
     }
 }

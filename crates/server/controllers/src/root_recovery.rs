@@ -26,7 +26,10 @@ use tidegate_replica::GroupId;
 use tidegate_service::ServiceError;
 
 pub use self::request::{InvalidRequest, Request, file_name};
-use crate::{bootstrap::system_envelope, upgrade};
+use crate::{
+    proposal::{confirmed_view, system_envelope},
+    upgrade,
+};
 
 /// The timeout of an election, or of a proposal.
 const STEP_TIMEOUT: Timeout = Timeout::from_secs(30);
@@ -87,13 +90,6 @@ fn delete(directory: &Path, file: &Path) -> io::Result<()> {
     fs::File::open(directory)?.sync_all()
 }
 
-/// Waits until the view has the whole log of a Raft group. After a crash, the store can lag.
-async fn catch_up(cluster: &Cluster, group: GroupId) -> Result<(), ServiceError> {
-    let position = cluster.read_index(group, STEP_TIMEOUT.get()).await?;
-    let view = cluster.views.wait_for(&position, STEP_TIMEOUT.get()).await;
-    view.map(drop).ok_or_else(|| ServiceError::internal("timed out while applying the Raft log"))
-}
-
 async fn apply(cluster: &Cluster, audit_log: &AuditLog, contents: &[u8]) -> Result<(), Failure> {
     let key = cluster.recovery_key().ok_or(InvalidRequest::WrongKey)?;
     let request = Request::verify(contents, &key)?;
@@ -101,12 +97,12 @@ async fn apply(cluster: &Cluster, audit_log: &AuditLog, contents: &[u8]) -> Resu
     let check = || request.check(&cluster.views.load().directory, cluster.me, now);
     // One voter of several would wait in vain for a quorum, so this is also checked first.
     check()?;
-    catch_up(cluster, GroupId::DIRECTORY).await?;
+    // After a crash, the store can lag behind the log.
+    confirmed_view(cluster, GroupId::DIRECTORY, STEP_TIMEOUT.get()).await?;
     let id = check()?;
     let group = cluster.views.load().group_of(id)?;
-    catch_up(cluster, group).await?;
 
-    let view = cluster.views.load();
+    let view = confirmed_view(cluster, group, STEP_TIMEOUT.get()).await?;
     let account = view.account(id)?;
     let latest = account.sign_in_state("").map_or(0, |root| root.recovery.requested_at);
     if request.step.requested_at <= latest {

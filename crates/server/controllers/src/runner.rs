@@ -62,8 +62,8 @@ pub trait Controller<C = Cluster>: Send {
     const VOTERS_ONLY: bool = false;
     /// The delay between an event of [`Requeue::On`] and the pass, which limits the rate of passes.
     const DEBOUNCE: Duration = Duration::ZERO;
-    /// The delay before the first pass.
-    const INITIAL_DELAY: Duration = Duration::ZERO;
+    /// True if a failed pass is logged at debug level instead of as a warning.
+    const IS_QUIET: bool = false;
     /// The delay after a failed pass. It grows with consecutive failures.
     const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -80,11 +80,6 @@ pub trait Controller<C = Cluster>: Send {
         &mut self,
         cluster: &C,
     ) -> impl Future<Output = Result<Requeue, ControllerError>> + Send;
-
-    /// Logs a failed pass.
-    fn log_error(&self, error: &ControllerError) {
-        tracing::warn!(controller = Self::NAME, %error, "reconcile failed");
-    }
 }
 
 /// The subscriptions behind [`Requeue::On`].
@@ -155,7 +150,6 @@ pub async fn run<E: Environment, T: Controller<E>>(mut controller: T, environmen
     let mut events = environment.events();
     let mut doublings = 0;
     let mut is_parked = T::VOTERS_ONLY;
-    sleep_unless_zero(T::INITIAL_DELAY).await;
     loop {
         if is_parked {
             // The timestamp would make the controller look stuck.
@@ -178,7 +172,11 @@ pub async fn run<E: Environment, T: Controller<E>>(mut controller: T, environmen
             }
             Err(error) => {
                 errors.inc();
-                controller.log_error(&error);
+                if T::IS_QUIET {
+                    tracing::debug!(controller = T::NAME, %error, "reconcile failed");
+                } else {
+                    tracing::warn!(controller = T::NAME, %error, "reconcile failed");
+                }
                 let delay = T::RETRY_DELAY.saturating_mul(1 << doublings);
                 doublings = BACKOFF_DOUBLINGS_MAX.min(doublings + 1);
                 Requeue::After(delay)

@@ -15,7 +15,7 @@ use tidegate_cluster::{
     forks::Forks,
     gossip::GossipInput,
     hubs,
-    peers::{PeerAddress, PeerCallError, Peers},
+    peers::{PeerAddress, Peers},
     recovery::phase,
     state_machine::GroupMachine,
 };
@@ -66,22 +66,14 @@ impl Transport for PeerTransport {
             return Box::pin(core::future::ready(Err(error)));
         }
         let peers = Arc::clone(&self.peers);
-        Box::pin(async move {
-            match peers.raft(to, timeout, message).await {
-                Ok(body) => Ok(body),
-                Err(PeerCallError::Timeout) => Err(TransportError::Timeout),
-                Err(PeerCallError::Rejected(reason)) => Err(TransportError::Rejected(reason)),
-                Err(e) => Err(TransportError::Unreachable(e.to_string())),
-            }
-        })
+        Box::pin(async move { peers.raft(to, timeout, message).await })
     }
 }
 
 /// The inputs of a pass. The next pass is skipped if they are unchanged, unless it was requested.
-#[derive(Debug, PartialEq)]
+#[derive(Debug)]
 struct AppliedTopology {
-    placements: Vec<Placement>,
-    addresses: BTreeMap<NodeId, PeerAddress>,
+    directory: DirectoryState,
     hubs: BTreeSet<NodeId>,
 }
 
@@ -94,11 +86,14 @@ pub struct TopologyController {
     changes: watch::Receiver<u64>,
     /// True if the last pass failed, so that the retry does not wait for a trigger.
     is_retrying: bool,
+    /// True if the last pass began while the node was learning the directory. That ends without an
+    /// event, possibly during the pass.
+    was_learning: bool,
     last_applied: Option<AppliedTopology>,
-    /// The directory at the last pass, unless the node was still learning it.
-    last_directory: Option<DirectoryState>,
     /// The ends of each group's past generations, as last reported to the gossip driver.
     ended: BTreeMap<GroupId, Vec<u64>>,
+    /// The members, as last reported to the gossip driver. Each report makes it query the voters.
+    last_members: Members,
     /// The configured fault injection rules that are not applied yet.
     links: Vec<(RegionName, RegionName, Link)>,
 }
@@ -146,8 +141,7 @@ impl Controller for TopologyController {
             biased;
             () = cluster.reconcile_requested() => self.last_applied = None,
             Ok(()) = self.changes.changed() => {}
-            () = tokio::time::sleep(POLL_INTERVAL),
-                if cluster.attestation().is_learning_directory() => {}
+            () = tokio::time::sleep(POLL_INTERVAL), if self.was_learning => {}
         }
     }
 
@@ -158,10 +152,6 @@ impl Controller for TopologyController {
             cluster.store().committer().fail(&error);
         }
         result.map(|()| Requeue::NOW)
-    }
-
-    fn log_error(&self, error: &ControllerError) {
-        tracing::error!(%error, "failed to apply the directory's topology");
     }
 }
 
@@ -178,10 +168,11 @@ impl TopologyController {
             cluster,
             recovery_lock,
             ended: BTreeMap::new(),
+            last_members: Members::default(),
             changes,
             is_retrying: false,
+            was_learning: false,
             last_applied: None,
-            last_directory: None,
             links,
         };
         controller.apply().await?;
@@ -189,16 +180,20 @@ impl TopologyController {
     }
 
     /// Returns the members and the Raft groups in which each votes. `own` are those of this node.
-    fn members(&self, topology: &AppliedTopology, own: Vec<GroupId>) -> Members {
+    fn members(
+        &self,
+        view: &View,
+        addresses: &BTreeMap<NodeId, PeerAddress>,
+        own: Vec<GroupId>,
+    ) -> Members {
         let me =
             Member { node: self.cluster.me, region: self.cluster.region.clone(), voter_of: own };
-        let peers = topology.addresses.iter().map(|(node, address)| {
-            let groups = topology.placements.iter().filter(|p| p.members().any(|n| n == node.0));
+        let peers = addresses.iter().map(|(node, address)| {
+            let groups = view.directory.placements().filter(|p| p.members().any(|n| n == node.0));
             let voter_of = groups.map(|placement| GroupId(placement.group)).collect();
             Member { node: *node, region: address.region.clone(), voter_of }
         });
-        let members: Members = [me].into_iter().chain(peers).collect();
-        members.with_hubs(topology.hubs.clone())
+        [me].into_iter().chain(peers).collect()
     }
 
     /// Deletes this node's log of a group if its ID is retired, and creates one for a granted
@@ -262,37 +257,26 @@ impl TopologyController {
         }
     }
 
-    /// Returns true if the peers and placements are certainly those of the last pass. That is so
-    /// for most views, which then cause no work for each member.
-    fn has_same_members(&mut self, directory: &DirectoryState) -> bool {
-        let last = self.last_directory.take();
-        if directory.cluster().is_none() || self.cluster.attestation().is_learning_directory() {
-            return false;
-        }
-        self.last_directory = Some(directory.clone());
-        last.is_some_and(|last| last.shares_members_with(directory))
-    }
-
     /// Runs one pass.
     async fn apply(&mut self) -> Result<(), ControllerError> {
         let view = self.cluster.views.load();
         self.cluster.clock().follow(view.directory.cluster());
         self.set_links(&view);
-        let has_same_members = self.has_same_members(&view.directory);
+        self.was_learning = self.cluster.attestation().is_learning_directory();
         let hubs = hubs::select(&self.cluster, &view);
-        if has_same_members && self.last_applied.as_ref().is_some_and(|last| last.hubs == hubs) {
+        // Until the directory is known, the peers also depend on the configuration.
+        let is_known = !self.was_learning && view.directory.cluster().is_some();
+        let applied = is_known
+            .then(|| AppliedTopology { directory: view.directory.clone(), hubs: hubs.clone() });
+        if let Some(last) = self.last_applied.take()
+            && is_known
+            && last.hubs == hubs
+            && last.directory.shares_members_with(&view.directory)
+        {
+            self.last_applied = applied;
             return Ok(());
         }
         let addresses = peer_addresses(&self.cluster, &view);
-        let is_unchanged = |last: &AppliedTopology| {
-            last.addresses == addresses
-                && last.hubs == hubs
-                && last.placements.iter().eq(view.directory.placements())
-        };
-        if self.last_applied.as_ref().is_some_and(is_unchanged) {
-            return Ok(());
-        }
-        self.last_applied = None;
         let cluster = &*self.cluster;
         cluster.peers().set(&addresses, &hubs);
         // A recovery step stops groups and rewrites their logs too.
@@ -327,15 +311,17 @@ impl TopologyController {
             cluster.set_has_discarded_entries(true);
             cluster.peers().report_eviction();
         }
-        let placements = view.directory.placements().cloned().collect();
-        let topology = AppliedTopology { placements, addresses, hubs };
-        cluster.gossip().send(GossipInput::Members(self.members(&topology, own))).await;
+        let members = self.members(&view, &addresses, own).with_hubs(hubs);
+        if self.last_members != members {
+            self.last_members.clone_from(&members);
+            cluster.gossip().send(GossipInput::Members(members)).await;
+        }
         for (group, log) in runnable {
             let handle = self.start_group(&view, group, log).await?;
             self.supervise(&handle);
             cluster.add_group(handle);
         }
-        self.last_applied = Some(topology);
+        self.last_applied = applied;
         Ok(())
     }
 

@@ -6,11 +6,10 @@
 
 use std::time::Duration;
 
-use tidegate_base::Timeout;
 use tidegate_cluster::{Cluster, sealing};
 use tidegate_model::{
-    CallerRef, Command, DirectoryState, Envelope,
-    command::{AnnounceNode, RaiseVersion, caller_kind},
+    Command, DirectoryState,
+    command::{AnnounceNode, RaiseVersion},
     record::{Node, Placement},
     version::APPLY_VERSION,
 };
@@ -19,13 +18,12 @@ use tidegate_service::{ServiceError, View};
 
 use crate::{
     error::ControllerError,
+    proposal::{node_envelope, propose, propose_and_wait, system_envelope},
     runner::{Controller, RECHECK_INTERVAL, Requeue},
 };
 
 /// The shortest delay between two announcements.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
-/// The timeout of one proposal.
-const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 
 /// Returns a group whose apply version is above `max`, if any.
 pub fn find_unsupported_group(view: &View, max: u32) -> Option<(GroupId, u32)> {
@@ -56,6 +54,7 @@ pub(crate) struct Upgrade;
 impl Controller for Upgrade {
     const NAME: &'static str = "upgrade";
     const DEBOUNCE: Duration = Duration::from_millis(20);
+    const IS_QUIET: bool = true;
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let view = cluster.views.load();
@@ -70,24 +69,6 @@ impl Controller for Upgrade {
         }
         Ok(Requeue::on_view(Some(RECHECK_INTERVAL)))
     }
-
-    fn log_error(&self, error: &ControllerError) {
-        tracing::debug!(%error, "failed to update apply versions; will retry");
-    }
-}
-
-async fn propose(
-    cluster: &Cluster,
-    group: GroupId,
-    kind: u32,
-    command: Command,
-) -> Result<u64, ServiceError> {
-    let envelope = Envelope {
-        caller: Some(CallerRef { kind, ..CallerRef::default() }),
-        command: Some(command),
-        ..Envelope::default()
-    };
-    cluster.propose(group, &envelope, STEP_TIMEOUT.get()).await.map(|(index, _)| index)
 }
 
 /// Updates this node's entry in the directory. Returns false if that was not necessary.
@@ -114,9 +95,7 @@ async fn announce_if_outdated(cluster: &Cluster, view: &View) -> Result<bool, Se
         standby_proof: standby_proof.unwrap_or_default(),
         aws_port,
     });
-    let index = propose(cluster, GroupId::DIRECTORY, caller_kind::NODE, announce).await?;
-    // Otherwise a node that lags would repeat it, and every entry goes to every node.
-    cluster.wait_for_entry(GroupId::DIRECTORY, index, STEP_TIMEOUT.get()).await;
+    propose_and_wait(cluster, &node_envelope(announce)).await?;
     Ok(true)
 }
 
@@ -141,7 +120,7 @@ pub async fn raise_if_due(
             break;
         }
         let raise = Command::RaiseVersion(RaiseVersion { version: next });
-        propose(cluster, group, caller_kind::SYSTEM, raise).await?;
+        propose(cluster, group, &system_envelope(0, raise)).await?;
         tracing::info!(%group, version = next, "raised apply version");
     }
     Ok(())

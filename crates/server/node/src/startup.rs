@@ -121,8 +121,8 @@ impl Node {
 
         let log = Arc::clone(&audit_log);
         let clock_alarms = Box::new(move |message| log.report_wrong_clock(message));
-        for task in controllers.tasks(&cluster, topology, clock_alarms, &audit_log) {
-            supervisor.spawn(task.name, TaskKind::Controller, task.future);
+        for (name, task) in controllers.tasks(&cluster, topology, clock_alarms, &audit_log) {
+            supervisor.spawn(name, TaskKind::Controller, task);
         }
         let audit_writer = writer::Writer::default();
         if cluster.untrusted().is_none() {

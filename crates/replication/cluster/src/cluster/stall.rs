@@ -26,9 +26,9 @@ impl YieldedGroups {
         self.0.send_if_modified(|groups| groups.insert(group))
     }
 
-    /// Records the end of a stall.
-    pub fn clear(&self) {
-        self.0.send_if_modified(|groups| !core::mem::take(groups).is_empty());
+    /// Records the end of a stall. Returns true if any group was yielded.
+    pub fn clear(&self) -> bool {
+        self.0.send_if_modified(|groups| !core::mem::take(groups).is_empty())
     }
 }
 

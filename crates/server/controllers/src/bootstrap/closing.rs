@@ -9,7 +9,8 @@ use tidegate_model::{
 use tidegate_replica::GroupId;
 use tidegate_service::Reason;
 
-use super::{STEP_TIMEOUT, log_failure, system_envelope};
+use super::log_failure;
+use crate::proposal::{STEP_TIMEOUT, propose, system_envelope};
 
 /// Records erased per log entry. They are gossiped together and must fit in a peer message.
 const RECORDS_MAX: u32 = 1_000;
@@ -20,7 +21,7 @@ pub(super) async fn expire(cluster: &Cluster, account: &AccountPlacement) {
     let expire = system_envelope(account.account, expire);
     log_failure(
         "failed to start deleting a closed account",
-        cluster.propose(GroupId::DIRECTORY, &expire, STEP_TIMEOUT.get()).await,
+        propose(cluster, GroupId::DIRECTORY, &expire).await,
     );
 }
 
@@ -45,8 +46,6 @@ pub(super) async fn erase(cluster: &Cluster, account: &AccountPlacement) {
     let forget = Command::ForgetAccount(ForgetAccount { account: number });
     log_failure(
         "failed to remove account from the directory",
-        cluster
-            .propose(GroupId::DIRECTORY, &system_envelope(number, forget), STEP_TIMEOUT.get())
-            .await,
+        propose(cluster, GroupId::DIRECTORY, &system_envelope(number, forget)).await,
     );
 }

@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use tidegate_base::Timeout;
-use tidegate_cluster::{Cluster, NodeStatus, StopReason, gossip::max_staleness};
+use tidegate_cluster::{Cluster, NodeStatus, gossip::max_staleness};
 use tidegate_consensus::LogIdentity;
 use tidegate_model::{
     Command,
@@ -20,8 +20,8 @@ use tidegate_store::{Batch, Tree};
 
 use super::{bootstrap_permit, rejoin::has_discarded_entries, startup_checks::check_key};
 use crate::{
-    bootstrap::system_envelope,
     error::ControllerError,
+    proposal::{confirmed_view, propose_and_wait, system_envelope},
     rollback_detection::{self, StoreCheck, StoreCounters},
     runner::{Controller, Requeue},
     store_status::{StatusRow, claim_key, read_claim},
@@ -31,7 +31,7 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The delay between passes while the node is waiting for something.
 const WAIT_INTERVAL: Duration = Duration::from_millis(100);
-/// The timeout of a read or a proposal.
+/// The timeout of a read or a peer request.
 const RESPONSE_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// A view at most this stale counts as caught up.
 const MAX_STALENESS: Duration = Duration::from_secs(5);
@@ -82,7 +82,7 @@ impl Controller for Admission {
             // The peers may have been down or slow during the check at startup.
             if !has_cluster && check_key(cluster, RESPONSE_TIMEOUT.get()).await.is_err() {
                 // The next start fails with the reason.
-                cluster.set_status(NodeStatus::RestartRequired(StopReason::WrongClusterKey));
+                cluster.set_status(NodeStatus::RestartRequired(NotServing::WrongClusterKey));
             }
         }
         if waiting.is_some() {
@@ -128,14 +128,6 @@ pub fn lost_logs(cluster: &Cluster) -> Result<Vec<u32>, ControllerError> {
     Ok(claims.filter(|claim| claim.expected.claim != 0).map(|claim| claim.group).collect())
 }
 
-/// Returns a view of the directory that is no older than this call.
-pub(crate) async fn confirm_directory(cluster: &Cluster) -> Result<Arc<View>, &'static str> {
-    let confirmed = cluster.read_index(GroupId::DIRECTORY, RESPONSE_TIMEOUT.get()).await;
-    let confirmed = confirmed.map_err(|_| "this node cannot reach a leader of the directory")?;
-    let view = cluster.views.wait_for(&confirmed, RESPONSE_TIMEOUT.get()).await;
-    view.ok_or("this node has not received the current directory yet")
-}
-
 async fn admit(cluster: &Cluster, counters: &StoreCounters) -> Result<Waiting, ControllerError> {
     let (status, view) = (counters.status.get(), cluster.views.load());
     let is_behind = status.is_behind && (status.is_new || !is_caught_up(cluster, &view));
@@ -145,9 +137,9 @@ async fn admit(cluster: &Cluster, counters: &StoreCounters) -> Result<Waiting, C
     if !status.is_new && needed_claims(cluster, &view)?.is_empty() {
         return Ok(is_behind.then(|| "this node's store has not caught up yet".to_owned()));
     }
-    let view = match confirm_directory(cluster).await {
+    let view = match confirmed_view(cluster, GroupId::DIRECTORY, RESPONSE_TIMEOUT.get()).await {
         Ok(view) => view,
-        Err(reason) => return Ok(Some(reason.to_owned())),
+        Err(error) => return Ok(Some(format!("cannot read the directory: {}", error.message))),
     };
     if has_discarded_entries(cluster, cluster.store())? {
         return Ok(Some("this node has changes that a recovery discarded".to_owned()));
@@ -196,7 +188,7 @@ async fn take_over_node_id(
     let check = rollback_detection::check_store(cluster, counters).await;
     if check == StoreCheck::DuplicateNode {
         // The next start knows the directory, and fails with the reason.
-        cluster.set_status(NodeStatus::RestartRequired(StopReason::DuplicateNode));
+        cluster.set_status(NodeStatus::RestartRequired(NotServing::DuplicateNode));
         return Ok(());
     }
     rollback_detection::skip_ahead(cluster, counters).await?;
@@ -219,9 +211,7 @@ async fn propose(cluster: &Cluster, mut claims: Vec<LogClaim>) -> Result<(), Con
     }
     cluster.store().committer().commit(&batch).await?;
     let envelope = system_envelope(0, Command::ClaimLogs(ClaimLogs { node: cluster.me.0, claims }));
-    let (index, _) = cluster.propose(GroupId::DIRECTORY, &envelope, RESPONSE_TIMEOUT.get()).await?;
-    cluster.wait_for_entry(GroupId::DIRECTORY, index, RESPONSE_TIMEOUT.get()).await;
-    Ok(())
+    Ok(propose_and_wait(cluster, &envelope).await?)
 }
 
 /// Returns true once every group has been fresh here. A group with its own voters only blocks its

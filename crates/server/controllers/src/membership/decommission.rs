@@ -8,7 +8,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tidegate_base::Timeout;
 use tidegate_cluster::{Cluster, NodeStatus, gossip::GossipStatus};
 use tidegate_model::{
     Command,
@@ -17,19 +16,17 @@ use tidegate_model::{
     record::node_state,
     version::RETIREMENT_VERSION,
 };
-use tidegate_replica::{Clock, GroupId, Origin};
+use tidegate_replica::{Clock, GroupId, NodeId, Origin};
 use tidegate_service::View;
 
 use crate::{
-    bootstrap::system_envelope,
     error::ControllerError,
+    proposal::{propose, system_envelope},
     runner::{Controller, Requeue},
 };
 
 /// The delay between passes while a node is leaving.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The timeout of one proposal.
-const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// How long a node without votes has to hand over its log before it is evicted.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -53,7 +50,6 @@ pub(crate) struct Decommission {
 
 impl Controller for Decommission {
     const NAME: &'static str = "decommission";
-    const INITIAL_DELAY: Duration = POLL_INTERVAL;
     const DEBOUNCE: Duration = Duration::from_millis(250);
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
@@ -107,7 +103,7 @@ async fn remove_departed(
             continue;
         };
         let envelope = system_envelope(0, command);
-        match cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT.get()).await {
+        match propose(cluster, GroupId::DIRECTORY, &envelope).await {
             Ok(_) => tracing::info!(node, "node left the cluster"),
             Err(error) => tracing::info!(node, %error, "failed to remove leaving node; will retry"),
         }
@@ -122,11 +118,11 @@ fn is_handed_over(
     node: u64,
     handover: &mut Handover,
 ) -> bool {
-    let Some(peer) = status.peers.iter().find(|peer| peer.node.0 == node) else { return false };
+    let Some(published) = status.peers.get(&NodeId(node)) else { return false };
     let is_own_origin =
         |(o, _): &(Origin, u64)| matches!(o, Origin::Node { node: n, .. } if n.0 == node);
-    let written: Clock = peer.published.iter().filter(is_own_origin).collect();
-    let has_seen = peer.published.get(cluster.origin(GroupId::DIRECTORY)) >= handover.position;
+    let written: Clock = published.iter().filter(is_own_origin).collect();
+    let has_seen = published.get(cluster.origin(GroupId::DIRECTORY)) >= handover.position;
     // Writes that were in flight when it learned this have finished by the next pass.
     let is_log_idle = core::mem::replace(&mut handover.written, written.clone()) == written;
     has_seen && is_log_idle && view.positions.covers_clock(&written)

@@ -14,7 +14,7 @@ use tidegate_audit::alarms::Rule;
 use tidegate_audit_log::AuditLog;
 use tidegate_base::Timeout;
 use tidegate_cluster::{
-    Cluster, NodeStatus, StopReason, health,
+    Cluster, NodeStatus, health,
     trust::{self, run_blocking, stale_peers, voters_file::KnownVoters},
 };
 use tidegate_model::record::Placement;
@@ -22,9 +22,9 @@ use tidegate_proto::peer::v1::ReadVoterStatusRequest;
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::NotServing;
 
-use super::admission::confirm_directory;
 use crate::{
     error::ControllerError,
+    proposal::{STEP_TIMEOUT, confirmed_view},
     runner::{Controller, Requeue},
 };
 
@@ -87,7 +87,7 @@ impl Controller for Heal {
             cluster.trust().set_obstacle("it failed to set its files aside; read its log");
             return Err(error.into());
         }
-        cluster.set_status(NodeStatus::RestartRequired(StopReason::Untrusted));
+        cluster.set_status(NodeStatus::RestartRequired(NotServing::ReplacingStore));
         Ok(Requeue::Done)
     }
 }
@@ -159,7 +159,8 @@ async fn confirm_quorums(cluster: &Cluster) -> Result<BTreeSet<NodeId>, String> 
              recover or restore the cluster; {GUIDE}"
         )
     };
-    let view = confirm_directory(cluster).await.map_err(|_| no_quorum("the directory"))?;
+    let view = confirmed_view(cluster, GroupId::DIRECTORY, STEP_TIMEOUT.get()).await;
+    let view = view.map_err(|_| no_quorum("the directory"))?;
     let is_own = |placement: &&Placement| placement.members().any(|node| node == cluster.me.0);
     let placements: Vec<&Placement> = view.directory.placements().filter(is_own).collect();
     let reads = placements.iter().map(|placement| async {

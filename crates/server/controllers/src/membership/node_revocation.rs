@@ -2,20 +2,16 @@
 //!
 //! A directory voter is authoritative for the cluster, so anyone who can start one needs no key.
 
-use tidegate_base::Timeout;
 use tidegate_cluster::{Cluster, config::NodeConfig};
 use tidegate_model::{Command, Envelope, membership::SetIssuing};
 use tidegate_replica::GroupId;
 use tidegate_service::View;
 
 use crate::{
-    bootstrap::system_envelope,
     error::ControllerError,
+    proposal::{propose, system_envelope},
     runner::{Controller, Requeue},
 };
-
-/// The timeout of one proposal.
-const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 
 fn command(node: u64) -> Envelope {
     let command = SetIssuing { node, revoke: true, ..SetIssuing::default() };
@@ -42,13 +38,9 @@ impl Controller for NodeRevocation {
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         if let Some(node) = cluster.config.revoke_node {
-            cluster.propose(GroupId::DIRECTORY, &command(node), STEP_TIMEOUT.get()).await?;
+            propose(cluster, GroupId::DIRECTORY, &command(node)).await?;
             tracing::warn!(node, "node revoked");
         }
         Ok(Requeue::Done)
-    }
-
-    fn log_error(&self, error: &ControllerError) {
-        tracing::warn!(%error, "failed to revoke node; will retry");
     }
 }

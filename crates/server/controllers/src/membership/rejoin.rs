@@ -9,26 +9,23 @@ use std::time::Duration;
 
 use tidegate_base::Timeout;
 use tidegate_cluster::{
-    Cluster, ClusterHandle, NodeStatus, StopReason,
+    Cluster, ClusterHandle, NodeStatus,
     gossip::GossipInput,
     peer_authz,
     peers::PeerCallError,
     state_machine::generations,
     trust::{Cause, Untrusted},
 };
-use tidegate_model::{
-    CallerRef, Envelope,
-    command::caller_kind,
-    membership::{MembershipChange, ReadmitNode},
-};
+use tidegate_model::membership::{MembershipChange, ReadmitNode};
 use tidegate_proto::peer::v1::{MembershipStatus, OriginPosition, RejoinRequest, RejoinResponse};
 use tidegate_replica::{Clock, Frame, GroupId, Message, NodeId, Origin};
-use tidegate_service::ServiceError;
+use tidegate_service::{NotServing, ServiceError};
 use tidegate_store::{NodeStore, StoreError};
 use tonic::Status;
 
 use crate::{
     error::ControllerError,
+    proposal::{confirmed_view, node_envelope},
     runner::{Controller, Requeue},
 };
 
@@ -77,7 +74,7 @@ impl Controller for Rejoin {
         let result = step(cluster, cluster.store()).await;
         if matches!(
             cluster.status(),
-            NodeStatus::RestartRequired(_) | NodeStatus::Excluded(StopReason::Removed)
+            NodeStatus::RestartRequired(_) | NodeStatus::Excluded(NotServing::Removed)
         ) {
             return Ok(Requeue::Done);
         }
@@ -86,10 +83,6 @@ impl Controller for Rejoin {
             result.map_err(|error| ControllerError::Other(error.into()))?;
         }
         Ok(Requeue::After(CHECK_INTERVAL))
-    }
-
-    fn log_error(&self, error: &ControllerError) {
-        tracing::warn!(%error, "failed to confirm this node's membership");
     }
 }
 
@@ -144,7 +137,7 @@ async fn step(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
             // A decommissioned node already rejects all requests, and expects its removal.
             MembershipStatus::Removed if cluster.status() == NodeStatus::Leaving => Ok(()),
             MembershipStatus::Removed => {
-                cluster.set_status(NodeStatus::Excluded(StopReason::Removed));
+                cluster.set_status(NodeStatus::Excluded(NotServing::Removed));
                 return Err(RejoinError::Removed);
             }
             MembershipStatus::Evicted => resync(cluster, store, peer, &response.positions).await,
@@ -237,7 +230,7 @@ async fn resync(
     // The first response waited for every other peer's. If the cluster has lost its quorum since,
     // a recovery may need this store.
     send_request(cluster, peer, base_request(cluster)).await?;
-    cluster.set_status(NodeStatus::Excluded(StopReason::Untrusted));
+    cluster.set_status(NodeStatus::Excluded(NotServing::ReplacingStore));
     tracing::error!(%peer, "this node was evicted while offline; uploading its node-local records");
     // This waits for any local write in progress.
     cluster.local_log().incarnation().await;
@@ -266,12 +259,8 @@ pub async fn handle(
     cluster: &Cluster,
     base_request: RejoinRequest,
 ) -> Result<RejoinResponse, Status> {
-    let confirmed = cluster.read_index(GroupId::DIRECTORY, RESPONSE_TIMEOUT.get()).await;
-    let confirmed = confirmed.map_err(|e| unavailable(&e))?;
-    let view = cluster.views.wait_for(&confirmed, RESPONSE_TIMEOUT.get()).await;
-    let view = view.ok_or_else(|| {
-        Status::unavailable("the directory has not been replicated to this node yet")
-    })?;
+    let view = confirmed_view(cluster, GroupId::DIRECTORY, RESPONSE_TIMEOUT.get()).await;
+    let view = view.map_err(|e| unavailable(&e))?;
     let directory = &view.directory;
     let mut membership =
         match (directory.node(base_request.node), directory.departed(base_request.node)) {
@@ -331,11 +320,7 @@ async fn merge_frames(
 }
 
 async fn readmit(cluster: &Cluster, node: u64) -> Result<(), ServiceError> {
-    let envelope = Envelope {
-        caller: Some(CallerRef { kind: caller_kind::NODE, ..CallerRef::default() }),
-        command: Some(MembershipChange::Readmit(ReadmitNode { node }).into()),
-        ..Envelope::default()
-    };
+    let envelope = node_envelope(MembershipChange::Readmit(ReadmitNode { node }));
     let (index, _) = cluster.propose(GroupId::DIRECTORY, &envelope, RESPONSE_TIMEOUT.get()).await?;
     let _best_effort =
         cluster.wait_for_entry(GroupId::DIRECTORY, index, RESPONSE_TIMEOUT.get()).await;

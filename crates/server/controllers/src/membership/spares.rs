@@ -17,8 +17,8 @@ use tidegate_service::View;
 
 use self::plan::{Observation, Planner, Statuses, Step};
 use crate::{
-    bootstrap::system_envelope,
     error::ControllerError,
+    proposal::{propose_and_wait, system_envelope},
     runner::{Controller, Requeue},
     sealing_keys::can_decrypt_secrets,
 };
@@ -27,8 +27,6 @@ use crate::{
 const PASS_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for a node's status.
 const RESPONSE_TIMEOUT: Timeout = Timeout::from_secs(3);
-/// The timeout of one proposal.
-const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 
 /// Replaces dead voters with spares.
 pub(crate) struct Spares {
@@ -112,13 +110,11 @@ impl Spares {
                 MembershipChange::EndSwap(EndSwap { spare, voter, evict: false })
             }
         };
-        let envelope = system_envelope(0, change);
-        let (index, _) = cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT.get()).await?;
+        propose_and_wait(cluster, &system_envelope(0, change)).await?;
         tracing::info!(?step, "committed a step of a swap");
         if let Step::Cancel { spare, voter } = step {
             self.raise(format!("the spare n{spare} failed before it had replaced n{voter}"));
         }
-        cluster.wait_for_entry(GroupId::DIRECTORY, index, STEP_TIMEOUT.get()).await;
         Ok(())
     }
 }

@@ -6,7 +6,6 @@ mod plan;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tidegate_base::Timeout;
 use tidegate_cluster::{Cluster, rosters};
 use tidegate_consensus::Group;
 use tidegate_model::{
@@ -18,19 +17,16 @@ use tidegate_net::platform::InjectedBug;
 use tidegate_replica::GroupId;
 
 use self::plan::{Goal, Step};
-use super::admission::confirm_directory;
 use crate::{
-    bootstrap::system_envelope,
     error::ControllerError,
     leaders,
+    proposal::{STEP_TIMEOUT, confirmed_view, propose, system_envelope},
     runner::{Controller, RECHECK_INTERVAL, Requeue},
     sealing_keys::can_decrypt_secrets,
 };
 
 /// The longest delay between passes during a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The timeout of one step.
-const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 
 type StepResult = Result<(), Box<dyn core::error::Error + Send + Sync>>;
 
@@ -71,15 +67,10 @@ fn has_work(cluster: &Cluster, group: &Group) -> bool {
     })
 }
 
-async fn propose(cluster: &Cluster, command: Command) -> StepResult {
-    cluster.propose(GroupId::DIRECTORY, &system_envelope(0, command), STEP_TIMEOUT.get()).await?;
-    Ok(())
-}
-
 async fn step(cluster: &Cluster, group: &Group) -> StepResult {
     // In this order, no other leader can have acted on a later placement than this one.
     let observed = group.confirm_members().await?;
-    let view = confirm_directory(cluster).await?;
+    let view = confirmed_view(cluster, GroupId::DIRECTORY, STEP_TIMEOUT.get()).await?;
     let placement = view.directory.placement(group.id()).filter(|p| describes(p, group));
     let placement = placement.ok_or("the Raft group has been recovered")?;
     let (members, goal, me) = (&observed.members, Goal::of(placement), group.identity().id());
@@ -88,7 +79,9 @@ async fn step(cluster: &Cluster, group: &Group) -> StepResult {
     if group.id() == GroupId::DIRECTORY && members.voters.len() == 1 && !rosters::is_recorded(&view)
     {
         let Some(roster) = rosters::sign(cluster) else { return Ok(()) };
-        return propose(cluster, Command::RecordRoster(Box::new(RecordRoster { roster }))).await;
+        let record = Command::RecordRoster(Box::new(RecordRoster { roster }));
+        propose(cluster, GroupId::DIRECTORY, &system_envelope(0, record)).await?;
+        return Ok(());
     }
     let mut next = goal.next_step(members, me, &[me].into());
     if next == Step::Wait {
@@ -117,7 +110,8 @@ async fn step(cluster: &Cluster, group: &Group) -> StepResult {
         // The report retires IDs, so this node must still have led after it read the placement.
         Step::Done if placement.is_changing() && group.confirm_members().await? == observed => {
             let report = VotersChanged { group: placement.group, change: placement.changes };
-            propose(cluster, Command::VotersChanged(report)).await?;
+            let envelope = system_envelope(0, Command::VotersChanged(report));
+            propose(cluster, GroupId::DIRECTORY, &envelope).await?;
         }
         Step::Done | Step::Wait => {}
     }

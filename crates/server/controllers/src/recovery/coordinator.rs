@@ -347,10 +347,9 @@ fn check_signed_plan(
 ) -> Result<(), ServiceError> {
     let Some(key) = &cluster.recovery_key() else { return Ok(()) };
     let view = cluster.views.load();
-    let cluster_id = Cluster::cluster_id(&view);
     let allowed = signed_plan::verify_unexpired(
         key,
-        &cluster_id,
+        view.cluster_id(),
         cluster.platform.real_wall(),
         &request.signed,
     );

@@ -51,6 +51,7 @@ impl Controller for HaltRelease {
                 }
                 cluster.recoveries().delete(cluster.store(), group, batch).await?;
                 cluster.request_reconcile();
+                cluster.note_group_change();
                 tracing::warn!(%group, "the Raft group has a quorum again; leaving the recovery");
             }
         }

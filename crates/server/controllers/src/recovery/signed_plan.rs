@@ -20,20 +20,13 @@ pub struct SignedPlan {
     pub signature: Bytes,
 }
 
-impl SignedPlan {
-    /// Returns true if a command is present.
-    pub fn is_present(&self) -> bool {
-        !self.signature.is_empty()
-    }
-}
-
 /// Verifies the signature and cluster of a command, but not its expiry.
 fn verify(
     key: &[u8; PUBLIC_KEY_BYTES],
     cluster: &str,
     signed: &SignedPlan,
 ) -> Result<RecoveryPlan, String> {
-    if !signed.is_present() {
+    if signed.signature.is_empty() {
         return Err(
             "recovery requires a plan signed with the recovery key; pass --recovery-key".to_owned()
         );

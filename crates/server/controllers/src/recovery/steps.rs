@@ -131,7 +131,7 @@ fn authorize(
     };
     let plan = signed_plan::verify_unexpired(
         key,
-        &Cluster::cluster_id(&view),
+        view.cluster_id(),
         cluster.platform.real_wall(),
         signed,
     )?;

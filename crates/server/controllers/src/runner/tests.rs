@@ -46,7 +46,6 @@ impl Controller<TestNode> for Scripted {
     const NAME: &'static str = "scripted";
     const VOTERS_ONLY: bool = true;
     const DEBOUNCE: Duration = ms(20);
-    const INITIAL_DELAY: Duration = ms(10);
     const RETRY_DELAY: Duration = ms(100);
 
     async fn reconcile(&mut self, node: &TestNode) -> Result<Requeue, ControllerError> {
@@ -111,23 +110,23 @@ async fn check(
 #[tokio::test(start_paused = true)]
 async fn done_ends_the_controller() {
     let script = vec![Some(Requeue::Done), Some(Requeue::NOW)];
-    check(voter(), script, &[(50, Event::View)], &[10]).await;
+    check(voter(), script, &[(50, Event::View)], &[0]).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn fixed_delays_ignore_events() {
     let script = vec![Some(Requeue::After(ms(500))), Some(Requeue::NOW)];
-    check(voter(), script, &[(50, Event::View)], &[10, 510, 510]).await;
+    check(voter(), script, &[(50, Event::View)], &[0, 500, 500]).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_the_chosen_events_wake_a_controller() {
     let events = [(100, Event::View), (200, Event::Leader), (300, Event::Peers)];
     let cases: [(bool, bool, &[u128]); 4] = [
-        (false, false, &[10]),
-        (true, false, &[10, 120, 220]),
-        (false, true, &[10, 320]),
-        (true, true, &[10, 120, 220, 320]),
+        (false, false, &[0]),
+        (true, false, &[0, 120, 220]),
+        (false, true, &[0, 320]),
+        (true, true, &[0, 120, 220, 320]),
     ];
     for (view, peers, expected) in cases {
         let script = vec![Some(Requeue::On { view, peers, within: None }); 9];
@@ -139,13 +138,13 @@ async fn only_the_chosen_events_wake_a_controller() {
 async fn the_debounce_merges_events_and_never_delays_a_deadline() {
     let script = vec![Some(Requeue::on_view(Some(ms(500)))); 3];
     let events = [(50, Event::View), (60, Event::View), (560, Event::View)];
-    check(voter(), script, &events, &[10, 70, 570, 1_070]).await;
+    check(voter(), script, &events, &[0, 70, 570, 1_070]).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_event_during_a_pass_causes_another() {
     let node = TestNode { pass_duration: ms(100), ..voter() };
-    check(node, vec![Some(Requeue::on_view(None)); 9], &[(50, Event::View)], &[10, 130]).await;
+    check(node, vec![Some(Requeue::on_view(None)); 9], &[(50, Event::View)], &[0, 120]).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -160,7 +159,7 @@ async fn a_voters_controller_runs_only_while_the_node_has_a_log() {
 #[tokio::test(start_paused = true)]
 async fn backoff_doubles_up_to_a_limit_and_resets_on_success() {
     let script = vec![None, None, None, None, Some(Requeue::NOW), None];
-    let metrics = check(voter(), script, &[], &[10, 110, 310, 710, 1110, 1110, 1210]).await;
+    let metrics = check(voter(), script, &[], &[0, 100, 300, 700, 1100, 1100, 1200]).await;
     for line in [
         "tidegate_controller_errors_total{controller=\"scripted\"} 5",
         "tidegate_controller_last_success_timestamp_seconds{controller=\"scripted\"} 1",

@@ -8,7 +8,7 @@ use tidegate_model::{
 };
 
 use super::*;
-use crate::bootstrap::system_envelope;
+use crate::proposal::system_envelope;
 
 // RFC 8410, sections 10.1 and 10.3.
 const PRIVATE: &str = "-----BEGIN PRIVATE KEY-----\n\
