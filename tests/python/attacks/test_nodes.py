@@ -65,18 +65,18 @@ def gossip_as_n5(env, message: bytes):
     with open_link(env, {"cluster": "dev", "node": 1, "region": "eu-central-1"}, 5) as (n5, _, _):
         hello = {"cluster": "dev", "node": 5, "region": n5.region, "run": n5.run}
 
-    def fragments(lane, **kind):
-        return [{"lane": lane, "data": messages.LinkMessage(**kind).SerializeToString()}]
+    def fragments(channel, **kind):
+        return [{"channel": channel, "data": messages.LinkMessage(**kind).SerializeToString()}]
 
     with open_link(env, hello, 1) as (_, send, packets):
-        send(fragments=fragments(messages.LANE_URGENT, gossip=message))
+        send(fragments=fragments(messages.LINK_CHANNEL_URGENT, gossip=message))
         heartbeat = {"sent_micros": 1, "wants_answer": True}
-        send(fragments=fragments(messages.LANE_CONTROL, heartbeat=heartbeat))
+        send(fragments=fragments(messages.LINK_CHANNEL_CONTROL, heartbeat=heartbeat))
         assert any(
             messages.LinkMessage.FromString(fragment.data).heartbeat.echo_micros == 1
             for packet in packets
             for fragment in packet.fragments
-            if fragment.lane == messages.LANE_CONTROL
+            if fragment.channel == messages.LINK_CHANNEL_CONTROL
         ), "n1 ignored the link"
 
 

@@ -97,7 +97,7 @@ impl core::fmt::Debug for gateway::v1::SignedString {
 
 impl core::fmt::Debug for peer::v1::Fragment {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("Fragment").field("lane", &self.lane()).finish_non_exhaustive()
+        f.debug_struct("Fragment").field("channel", &self.channel()).finish_non_exhaustive()
     }
 }
 

@@ -34,15 +34,17 @@ use tidegate_net::{
     log_throttle::LogThrottle,
     platform::{BoxFuture, Platform as _},
 };
-use tidegate_proto::peer::v1::{Announcement, Answer, Heartbeat, Lane, MethodCall, RaftRequest};
+use tidegate_proto::peer::v1::{
+    Announcement, Answer, Heartbeat, LinkChannel, MethodCall, RaftRequest,
+};
 use tidegate_replica::{Channel, NodeId, RegionName};
 use tokio::sync::{Notify, watch};
 
 pub use self::{
     calls::PeerCallError,
     link::{
+        channels::PEER_MESSAGE_MAX,
         heartbeat::{HEARTBEAT_INTERVAL, SILENCE_MAX},
-        lanes::PEER_MESSAGE_MAX,
     },
     rpc::PeerClient,
     table::{Contact, Liveness, PeerAddress},
@@ -274,16 +276,16 @@ impl Peers {
 impl Peers {
     /// Sends a gossip message, or drops it if it cannot go soon. Anti-entropy repairs the loss.
     pub(crate) fn send(self: &Arc<Self>, to: NodeId, channel: Channel, message: Bytes) {
-        let lane = match channel {
-            Channel::Urgent => Lane::Urgent,
-            Channel::Bulk => Lane::Bulk,
+        let channel = match channel {
+            Channel::Urgent => LinkChannel::Urgent,
+            Channel::Bulk => LinkChannel::Bulk,
         };
-        self.send_in(to, lane, message);
+        self.send_in(to, channel, message);
     }
 
     /// Like [`Self::send`], for a digest. It is sent as a part of a heartbeat.
     pub(crate) fn send_digest(self: &Arc<Self>, to: NodeId, digest: Bytes) {
-        self.send_in(to, Lane::Control, digest);
+        self.send_in(to, LinkChannel::Control, digest);
     }
 
     /// Sends a heartbeat on every link now, for an announcement that cannot wait a second.
@@ -309,20 +311,20 @@ impl Peers {
         }
     }
 
-    fn send_in(self: &Arc<Self>, to: NodeId, lane: Lane, message: Bytes) {
+    fn send_in(self: &Arc<Self>, to: NodeId, channel: LinkChannel, message: Bytes) {
         let mut table = self.table.lock();
         let Some(peer) = table.rows.get_mut(&to).filter(|peer| peer.address.is_some()) else {
             return;
         };
         let Some(link) = peer.current().map(|open| Arc::clone(&open.link)) else {
-            peer.queue(lane, message);
+            peer.queue(channel, message);
             return self.start_dialing(to, peer);
         };
         drop(table);
-        if lane == Lane::Control {
+        if channel == LinkChannel::Control {
             self.send_heartbeat(to, &link, message, false);
         } else {
-            link.send_gossip(lane, message);
+            link.send_gossip(channel, message);
         }
     }
 

@@ -15,7 +15,7 @@ use tidegate_model::{
     record::User,
 };
 use tidegate_net::platform::{Platform as _, TokioPlatform};
-use tidegate_proto::peer::v1::Lane;
+use tidegate_proto::peer::v1::LinkChannel;
 use tidegate_replica::{Dot, Frame, GroupId, Message, NodeId, Origin, Record, Stamp};
 use tonic::Code;
 
@@ -93,13 +93,13 @@ fn forged_empty_range(incarnation: u32) -> Message {
 }
 
 /// Sends gossip to a node as the compromised node, which must be stopped.
-async fn send_gossip(cluster: &Cluster, to: u64, lane: Lane, messages: &[Message]) {
+async fn send_gossip(cluster: &Cluster, to: u64, channel: LinkChannel, messages: &[Message]) {
     // The certificate prevents it from claiming another node's ID.
     let error = RawLink::claiming(cluster, COMPROMISED, 2, to).await.map(drop).unwrap_err();
     assert_eq!(error.code(), Code::PermissionDenied);
     let mut link = RawLink::open(cluster, COMPROMISED, to).await;
     for message in messages {
-        link.gossip(lane, message).await;
+        link.gossip(channel, message).await;
     }
 }
 
@@ -170,9 +170,9 @@ async fn compromised_replica_cannot_forge_data() {
         let alarms = cluster.metric(node, ALARMS);
         let next = forged_user(account, group, published);
         let bulk = [next.clone(), forged_user(account, group, 0)];
-        send_gossip(&cluster, node, Lane::Bulk, &bulk).await;
+        send_gossip(&cluster, node, LinkChannel::Bulk, &bulk).await;
         let urgent = [forged_quarantine(account), forged_empty_range(1), forged_empty_range(2)];
-        send_gossip(&cluster, node, Lane::Urgent, &urgent).await;
+        send_gossip(&cluster, node, LinkChannel::Urgent, &urgent).await;
         eventually("each forgery raises an alarm", async || {
             cluster.metric(node, ALARMS) >= alarms + 5
         })
@@ -181,7 +181,7 @@ async fn compromised_replica_cannot_forge_data() {
         assert!(log.contains("n5 sent a forgery of n2.77:1"), "the log names the sender");
         // This one is reported only while the node's directory is fresh.
         eventually("a signature of a non-voter raises an alarm", async || {
-            send_gossip(&cluster, node, Lane::Bulk, &[self_signed(next.clone())]).await;
+            send_gossip(&cluster, node, LinkChannel::Bulk, &[self_signed(next.clone())]).await;
             let log = fs::read_to_string(cluster.log(node)).unwrap();
             log.contains("signed by n5, which is not a voter of g1")
         })

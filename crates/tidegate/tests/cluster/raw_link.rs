@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures::channel::mpsc;
 use prost::Message as _;
 use tidegate_proto::peer::v1::{
-    Answer, Call, Fragment, Heartbeat, Hello, Lane, LinkMessage, LinkRequest, LinkResponse, Packet,
-    call::Request, link_message::Kind,
+    Answer, Call, Fragment, Heartbeat, Hello, LinkChannel, LinkMessage, LinkRequest, LinkResponse,
+    Packet, call::Request, link_message::Kind,
 };
 use tidegate_replica::Message;
 use tokio::time::timeout;
@@ -58,8 +58,8 @@ impl RawLink {
     }
 
     /// Sends a gossip message, and waits until the target has read it.
-    pub(crate) async fn gossip(&mut self, lane: Lane, message: &Message) {
-        self.send(lane, Kind::Gossip(message.encode()));
+    pub(crate) async fn gossip(&mut self, channel: LinkChannel, message: &Message) {
+        self.send(channel, Kind::Gossip(message.encode()));
         self.flush().await;
     }
 
@@ -67,7 +67,7 @@ impl RawLink {
     pub(crate) async fn call(&mut self, request: Request) -> Answer {
         self.sequence += 1;
         let number = self.sequence;
-        self.send(Lane::Control, Kind::Call(Call { number, request: Some(request) }));
+        self.send(LinkChannel::Control, Kind::Call(Call { number, request: Some(request) }));
         let answer = self.receive(|message| match message {
             Kind::Answer(answer) if answer.number == number => Some(answer),
             _ => None,
@@ -81,7 +81,7 @@ impl RawLink {
         let sent_micros = self.sequence;
         eventually("the node answers a heartbeat", async || {
             let heartbeat = Heartbeat { sent_micros, wants_answer: true, ..Heartbeat::default() };
-            self.send(Lane::Control, Kind::Heartbeat(heartbeat));
+            self.send(LinkChannel::Control, Kind::Heartbeat(heartbeat));
             let echo = self.receive(|message| match message {
                 Kind::Heartbeat(heartbeat) => heartbeat.echo_micros.filter(|at| *at == sent_micros),
                 _ => None,
@@ -91,20 +91,20 @@ impl RawLink {
         .await;
     }
 
-    fn send(&self, lane: Lane, kind: Kind) {
+    fn send(&self, channel: LinkChannel, kind: Kind) {
         let data = LinkMessage { kind: Some(kind) }.encode_to_vec().into();
-        let fragments = vec![Fragment { lane: lane.into(), data, is_partial: false }];
+        let fragments = vec![Fragment { channel: channel.into(), data, is_partial: false }];
         let packet = Packet { fragments, ..Packet::default() };
         self.requests.unbounded_send(LinkRequest { packet: Some(packet) }).unwrap();
     }
 
-    /// Reads the control lane, whose messages are never split, until `select` accepts one.
+    /// Reads the control channel, whose messages are never split, until `select` accepts one.
     async fn receive<T>(&mut self, select: impl Fn(Kind) -> Option<T>) -> T {
         loop {
             let response = self.responses.message().await.unwrap().expect("the link stays open");
             let fragments = response.packet.unwrap_or_default().fragments.into_iter();
             let selected = fragments
-                .filter(|fragment| fragment.lane() == Lane::Control)
+                .filter(|fragment| fragment.channel() == LinkChannel::Control)
                 .find_map(|fragment| select(LinkMessage::decode(fragment.data).unwrap().kind?));
             if let Some(selected) = selected {
                 return selected;

@@ -96,7 +96,8 @@ pub fn members(is_victim_hub: bool) -> Members {
         _ => Vec::new(),
     };
     let member = |node| Member { node, region: region(), voter_of: voter_of(node) };
-    Members::from_iter(NODES.map(member)).with_hubs(is_victim_hub.then_some(VICTIM).into_iter().collect())
+    Members::from_iter(NODES.map(member))
+        .with_hubs(is_victim_hub.then_some(VICTIM).into_iter().collect())
 }
 
 fn directory() -> Log {
@@ -190,7 +191,12 @@ fn first_nonce(store: &NodeStore) -> u64 {
 /// Returns the digest of a node that has an origin's writes up to `position`.
 pub fn digest(origin: Origin, position: u64) -> Message {
     let merged = Clock::from_iter([(origin, position)]);
-    Message::Digest { published: merged.clone(), merged, digests: Vec::new(), exchange: Box::default() }
+    Message::Digest {
+        published: merged.clone(),
+        merged,
+        digests: Vec::new(),
+        exchange: Box::default(),
+    }
 }
 
 pub struct History {

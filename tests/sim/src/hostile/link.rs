@@ -10,7 +10,7 @@ use prost::Message as _;
 use rand::RngExt;
 use tidegate_cluster::peers::rpc;
 use tidegate_proto::peer::v1::{
-    Answer, Call, Fragment, Hello, Lane, LinkMessage, LinkRequest, Packet, call::Request,
+    Answer, Call, Fragment, Hello, LinkChannel, LinkMessage, LinkRequest, Packet, call::Request,
     link_message::Kind, peer_service_server::PeerServiceServer,
 };
 use tidegate_replica::NodeId;
@@ -37,12 +37,12 @@ struct Session {
     node: u64,
     sender: LinkSender,
     withholds_credits: bool,
-    /// The lane whose first message never ends.
-    endless: Option<Lane>,
+    /// The channel whose first message never ends.
+    endless: Option<LinkChannel>,
     /// The `sent_micros` of the node's latest heartbeat.
     echo: u64,
-    partial: BTreeMap<Lane, Vec<u8>>,
-    /// The total bytes received outside the control lane.
+    partial: BTreeMap<LinkChannel, Vec<u8>>,
+    /// The total bytes received outside the control channel.
     received: u64,
 }
 
@@ -50,20 +50,20 @@ impl Session {
     /// Sends the next forged messages.
     fn attack(&self) {
         let mut state = self.adversary.0.lock();
-        let lane = match self.endless {
-            Some(Lane::Bulk) => Lane::Urgent,
-            _ => state.pick(&[Lane::Urgent, Lane::Bulk]),
+        let channel = match self.endless {
+            Some(LinkChannel::Bulk) => LinkChannel::Urgent,
+            _ => state.pick(&[LinkChannel::Urgent, LinkChannel::Bulk]),
         };
         for message in state.gossip(self.node) {
-            self.sender.send(lane, Kind::Gossip(message));
+            self.sender.send(channel, Kind::Gossip(message));
         }
         if state.random.random_bool(0.25) {
-            self.sender.send(Lane::Control, Kind::Heartbeat(state.heartbeat(self.echo)));
+            self.sender.send(LinkChannel::Control, Kind::Heartbeat(state.heartbeat(self.echo)));
         }
-        if let Some(lane) = self.endless {
+        if let Some(channel) = self.endless {
             state.counts.add("hostile fragments of endless messages", 1);
             let data = state.noise();
-            self.sender.send_fragment(Fragment { lane: lane.into(), data, is_partial: true });
+            self.sender.send_fragment(Fragment { channel: channel.into(), data, is_partial: true });
         }
         if state.random.random_bool(0.05) {
             self.send_unsolicited(&mut state);
@@ -77,19 +77,19 @@ impl Session {
             self.sender.send_packet(Packet { credit, wants_credit: true, ..Packet::default() });
         }
         let answer = Answer { number: state.near(1), body: state.noise(), ..Answer::default() };
-        self.sender.send(Lane::Control, Kind::Answer(answer));
-        self.sender.send(Lane::Control, Kind::Cancel(state.near(1)));
+        self.sender.send(LinkChannel::Control, Kind::Answer(answer));
+        self.sender.send(LinkChannel::Control, Kind::Cancel(state.near(1)));
     }
 
     async fn receive(&mut self, packet: Packet) {
         for fragment in packet.fragments {
-            let lane = fragment.lane();
-            if lane != Lane::Control {
+            let channel = fragment.channel();
+            if channel != LinkChannel::Control {
                 self.received += fragment.data.len() as u64;
             }
-            self.partial.entry(lane).or_default().extend_from_slice(&fragment.data);
+            self.partial.entry(channel).or_default().extend_from_slice(&fragment.data);
             if !fragment.is_partial {
-                let message = self.partial.remove(&lane).unwrap_or_default();
+                let message = self.partial.remove(&channel).unwrap_or_default();
                 self.handle(LinkMessage::decode(message.as_slice()).unwrap_or_default()).await;
             }
         }
@@ -112,11 +112,11 @@ impl Session {
             Some(Kind::Gossip(message)) => self.adversary.0.lock().observe(self.node, message),
             Some(Kind::Answer(answer)) => self.sender.complete(answer),
             // The endless message passes for the answer.
-            Some(Kind::Call(_)) if self.endless == Some(Lane::Large) => {}
+            Some(Kind::Call(_)) if self.endless == Some(LinkChannel::Large) => {}
             Some(Kind::Call(Call { number, request: Some(Request::Method(call)) })) => {
                 let service = PeerServiceServer::new(self.adversary.clone());
                 let answer = rpc::serve(service, NodeId(self.node), call).await;
-                self.sender.send(Lane::Control, Kind::Answer(Answer { number, ..answer }));
+                self.sender.send(LinkChannel::Control, Kind::Answer(Answer { number, ..answer }));
             }
             Some(Kind::Call(_) | Kind::Cancel(_)) | None => {}
         }
@@ -147,7 +147,8 @@ impl Adversary {
         let (withholds_credits, endless, mut steps) = {
             let mut state = self.0.lock();
             state.links.insert(node, sender.clone());
-            let endless = state.pick(&[None, None, None, Some(Lane::Bulk), Some(Lane::Large)]);
+            let endless =
+                state.pick(&[None, None, None, Some(LinkChannel::Bulk), Some(LinkChannel::Large)]);
             // A stall must outlast the checks.
             let steps = if state.stalls && endless.is_some() { u32::MAX } else { 80 };
             (state.random.random_bool(0.2), endless, steps)

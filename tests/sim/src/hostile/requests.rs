@@ -318,7 +318,11 @@ impl Adversary {
             }
             4 => {
                 let request = pb::LinkRequest { packet: Some(hello(other)) };
-                ("Link", peer.link(stream::iter([request])).await.is_ok() && other != me)
+                // On a link, the refusal is the first item of the response.
+                let open = async {
+                    peer.link(stream::iter([request])).await?.into_inner().message().await
+                };
+                ("Link", open.await.is_ok() && other != me)
             }
             5 => {
                 let name = self.draw(AdversaryState::noise);

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tidegate_net::platform::BoxFuture;
 use tidegate_proto::peer::v1::{
-    Answer, Call, Fragment, Header, Lane, LinkMessage, MethodCall, Packet, call::Request,
+    Answer, Call, Fragment, Header, LinkChannel, LinkMessage, MethodCall, Packet, call::Request,
     link_message::Kind, peer_service_client::PeerServiceClient,
 };
 use tonic::{
@@ -60,9 +60,9 @@ impl LinkSender {
         self.send_packet(Packet { fragments: vec![fragment], ..Packet::default() });
     }
 
-    pub(super) fn send(&self, lane: Lane, kind: Kind) {
+    pub(super) fn send(&self, channel: LinkChannel, kind: Kind) {
         let data = LinkMessage { kind: Some(kind) }.encode_to_vec().into();
-        self.send_fragment(Fragment { lane: lane.into(), data, is_partial: false });
+        self.send_fragment(Fragment { channel: channel.into(), data, is_partial: false });
     }
 
     /// Sends a request. Returns `None` if the link closes before the answer arrives.
@@ -78,7 +78,7 @@ impl LinkSender {
             calls.waiting.insert(number, sender);
             number
         };
-        self.send(Lane::Control, Kind::Call(Call { number, request: Some(request) }));
+        self.send(LinkChannel::Control, Kind::Call(Call { number, request: Some(request) }));
         answer.await.ok()
     }
 

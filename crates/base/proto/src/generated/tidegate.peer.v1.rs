@@ -25,7 +25,7 @@ pub struct Packet {
     /// True if the receiver should send a credit at once.
     #[prost(bool, tag = "3")]
     pub wants_credit: bool,
-    /// If not 0, the total bytes that the sender has received outside the control lane.
+    /// If not 0, the total bytes that the sender has received outside the control channel.
     #[prost(uint64, tag = "4")]
     pub credit: u64,
 }
@@ -55,13 +55,13 @@ pub struct Hello {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct Fragment {
-    /// The message's lane.
-    #[prost(enumeration = "Lane", tag = "1")]
-    pub lane: i32,
+    /// The message's channel.
+    #[prost(enumeration = "LinkChannel", tag = "1")]
+    pub channel: i32,
     /// The next bytes of the message.
     #[prost(bytes = "bytes", tag = "2")]
     pub data: ::prost::bytes::Bytes,
-    /// True if the lane's next fragment continues the message.
+    /// True if the channel's next fragment continues the message.
     #[prost(bool, tag = "3")]
     pub is_partial: bool,
 }
@@ -984,10 +984,10 @@ pub struct FollowerStream {
     #[prost(bool, tag = "3")]
     pub closed: bool,
 }
-/// A queue of a link. The messages of one lane arrive in order.
+/// A queue of a link. The messages of one channel arrive in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
-pub enum Lane {
+pub enum LinkChannel {
     /// Never sent.
     Unspecified = 0,
     /// Heartbeats, and small calls and answers. They are sent at once.
@@ -996,31 +996,35 @@ pub enum Lane {
     Urgent = 2,
     /// Pushes and catch-up pages of Raft groups.
     Bulk = 3,
-    /// Large calls and answers, such as Raft entries and audit log blocks.
+    /// Large calls, such as Raft entries.
     Large = 4,
+    /// Large answers, such as audit log blocks.
+    LargeAnswers = 5,
 }
-impl Lane {
+impl LinkChannel {
     /// String value of the enum field names used in the ProtoBuf definition.
     ///
     /// The values are not transformed in any way and thus are considered stable
     /// (if the ProtoBuf definition does not change) and safe for programmatic use.
     pub fn as_str_name(&self) -> &'static str {
         match self {
-            Self::Unspecified => "LANE_UNSPECIFIED",
-            Self::Control => "LANE_CONTROL",
-            Self::Urgent => "LANE_URGENT",
-            Self::Bulk => "LANE_BULK",
-            Self::Large => "LANE_LARGE",
+            Self::Unspecified => "LINK_CHANNEL_UNSPECIFIED",
+            Self::Control => "LINK_CHANNEL_CONTROL",
+            Self::Urgent => "LINK_CHANNEL_URGENT",
+            Self::Bulk => "LINK_CHANNEL_BULK",
+            Self::Large => "LINK_CHANNEL_LARGE",
+            Self::LargeAnswers => "LINK_CHANNEL_LARGE_ANSWERS",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {
-            "LANE_UNSPECIFIED" => Some(Self::Unspecified),
-            "LANE_CONTROL" => Some(Self::Control),
-            "LANE_URGENT" => Some(Self::Urgent),
-            "LANE_BULK" => Some(Self::Bulk),
-            "LANE_LARGE" => Some(Self::Large),
+            "LINK_CHANNEL_UNSPECIFIED" => Some(Self::Unspecified),
+            "LINK_CHANNEL_CONTROL" => Some(Self::Control),
+            "LINK_CHANNEL_URGENT" => Some(Self::Urgent),
+            "LINK_CHANNEL_BULK" => Some(Self::Bulk),
+            "LINK_CHANNEL_LARGE" => Some(Self::Large),
+            "LINK_CHANNEL_LARGE_ANSWERS" => Some(Self::LargeAnswers),
             _ => None,
         }
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::{Clock, Dot, GroupId, Message, NodeId, Origin, PropagationEvent, Record};
 
-/// One of the two lanes for gossip on the link to a peer.
+/// One of the two channels for gossip on the link to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Channel {
     /// Latency-sensitive traffic: acknowledgments, digests, requests and node-local records.
@@ -181,7 +181,7 @@ pub enum Output {
     Send {
         /// The recipient.
         to: NodeId,
-        /// The lane to use.
+        /// The channel to use.
         channel: Channel,
         /// The message.
         message: Message,

@@ -4,7 +4,7 @@ use tidegate_replica::GroupId;
 
 use super::Cluster;
 
-/// The circumstances of an operator's transfer. It holds until either of them changes.
+/// The conditions of an operator's transfer. It holds until either of them changes.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct OperatorChoice {
     term: u64,

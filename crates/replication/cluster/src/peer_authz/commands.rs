@@ -99,7 +99,7 @@ pub(super) fn check_origin(
     let view = cluster.views.load();
     check_trusted(&view, origin)?;
     check_member(cluster, &view, origin)?;
-    // Only its sender's certificate vouches for such a command, and it uses up their rate limit.
+    // Only its sender's certificate attests such a command, and it uses up their rate limit.
     let is_open_to_all = match Envelope::from_bytes(envelope).unwrap_or_default().command {
         Some(Command::AnnounceNode(_) | Command::AddSigningKey(_) | Command::ClaimLogs(_)) => true,
         Some(Command::ChangeMembership(c)) => {

@@ -1,7 +1,7 @@
 //! One open link: the sending side, which any task can use. [`super::session`] receives.
 
+pub(super) mod channels;
 pub(super) mod heartbeat;
-pub(super) mod lanes;
 mod window;
 
 use std::{
@@ -22,7 +22,7 @@ use tidegate_net::fault_injection::{
     shaper::{LinkEnds, delay_bytes, shape},
 };
 use tidegate_proto::peer::v1::{
-    Announcement, Answer, Call, Heartbeat, Hello, Lane, LinkMessage, Packet, call::Request,
+    Announcement, Answer, Call, Heartbeat, Hello, LinkChannel, LinkMessage, Packet, call::Request,
     link_message::Kind,
 };
 use tokio::{
@@ -31,11 +31,11 @@ use tokio::{
 };
 
 use self::{
+    channels::Outbox,
     heartbeat::{Heard, Heartbeats},
-    lanes::Outbox,
 };
 
-/// A call or answer up to this size goes in the control lane.
+/// A call or answer up to this size goes in the control channel.
 const CONTROL_BYTES_MAX: usize = 4 << 10;
 /// The capacity of the queue for messages that are subject to injected faults.
 const FAULTY_MAX: usize = 8_192;
@@ -55,15 +55,15 @@ pub(super) struct Link {
     outbox: Mutex<Outbox>,
     heartbeats: Mutex<Heartbeats>,
     calls: Mutex<Calls>,
-    faulty: mpsc::Sender<(Lane, Bytes)>,
-    /// The total bytes received in the lane for large messages.
-    large_received: AtomicU64,
+    faulty: mpsc::Sender<(LinkChannel, Bytes)>,
+    /// The total bytes received in the channel for large answers.
+    answer_bytes: AtomicU64,
     /// True if the link has carried more than heartbeats since the last check.
     is_used: AtomicBool,
 }
 
 /// The messages that wait for [`Link::inject_faults`].
-pub(super) type FaultyMessages = mpsc::Receiver<(Lane, Bytes)>;
+pub(super) type FaultyMessages = mpsc::Receiver<(LinkChannel, Bytes)>;
 
 impl Link {
     pub(super) fn new(model: Arc<LinkModel>, ends: LinkEnds) -> (Arc<Self>, FaultyMessages) {
@@ -75,7 +75,7 @@ impl Link {
             heartbeats: Mutex::default(),
             calls: Mutex::default(),
             faulty,
-            large_received: AtomicU64::new(0),
+            answer_bytes: AtomicU64::new(0),
             is_used: AtomicBool::new(true),
         };
         (Arc::new(link), messages)
@@ -97,24 +97,27 @@ impl Link {
 
     /// Delays, drops and duplicates gossip and heartbeats while faults are injected. Never returns.
     pub(super) async fn inject_faults(&self, messages: FaultyMessages) {
-        let output = |(lane, message)| self.push_or_drop(lane, message);
+        let output = |(channel, message)| self.push_or_drop(channel, message);
         shape(Arc::clone(&self.model), self.ends.clone(), messages, output).await;
     }
 
-    fn push_or_drop(&self, lane: Lane, message: Bytes) {
-        if self.outbox.lock().push(lane, message).is_none() {
-            tracing::debug!(?lane, "dropped a message: the link is closed or its lane is full");
+    fn push_or_drop(&self, channel: LinkChannel, message: Bytes) {
+        if self.outbox.lock().push(channel, message).is_none() {
+            tracing::debug!(
+                ?channel,
+                "dropped a message: the link is closed or its channel is full"
+            );
         }
     }
 
-    /// Sends a gossip message. If the lane is full, drops it; anti-entropy repairs the loss.
-    pub(super) fn send_gossip(&self, lane: Lane, message: Bytes) {
+    /// Sends a gossip message. If the channel is full, drops it; anti-entropy repairs the loss.
+    pub(super) fn send_gossip(&self, channel: LinkChannel, message: Bytes) {
         self.mark_used();
         let message = encode(Kind::Gossip(message));
         if self.model.faults(&self.ends).is_some() {
-            let _lost_if_full = self.faulty.try_send((lane, message));
+            let _lost_if_full = self.faulty.try_send((channel, message));
         } else {
-            self.push_or_drop(lane, message);
+            self.push_or_drop(channel, message);
         }
     }
 
@@ -135,19 +138,19 @@ impl Link {
         heartbeats.complete(&mut heartbeat, now(), &own, is_reliable);
         let message = encode(Kind::Heartbeat(heartbeat));
         if is_reliable {
-            if self.outbox.lock().push(Lane::Control, message).is_none() {
+            if self.outbox.lock().push(LinkChannel::Control, message).is_none() {
                 heartbeats.forget_sent();
             }
         } else {
-            let _lost_if_full = self.faulty.try_send((Lane::Control, message));
+            let _lost_if_full = self.faulty.try_send((LinkChannel::Control, message));
             // The link outlasts an injected partition, so that the console can heal it.
             self.keep_alive();
         }
     }
 
-    /// Returns true unless digests provide the heartbeats.
-    pub(super) fn is_heartbeat_due(&self, now: Duration) -> bool {
-        self.heartbeats.lock().is_due(now)
+    /// Returns the time until the next heartbeat without a digest, or `None` if it is due.
+    pub(super) fn until_heartbeat(&self, now: Duration) -> Option<Duration> {
+        self.heartbeats.lock().due_at.checked_sub(now).filter(|delay| !delay.is_zero())
     }
 
     /// Records a peer's heartbeat. Returns `None` if a later one has overtaken it.
@@ -178,9 +181,9 @@ impl Link {
         let is_method = matches!(request, Request::Method(_));
         let mut call = PendingCall { link: Arc::clone(self), number, is_method, end: 0, answer };
         let message = encode(Kind::Call(Call { number, request: Some(request) }));
-        let lane = lane_of(&message);
-        let end = self.outbox.lock().push(lane, message)?;
-        if lane == Lane::Large {
+        let channel = channel_of(&message, LinkChannel::Large);
+        let end = self.outbox.lock().push(channel, message)?;
+        if channel == LinkChannel::Large {
             call.end = end;
         }
         Some(call)
@@ -189,7 +192,7 @@ impl Link {
     /// Responds to a peer's call.
     pub(super) fn answer(&self, answer: Answer) {
         let message = encode(Kind::Answer(answer));
-        self.push_or_drop(lane_of(&message), message);
+        self.push_or_drop(channel_of(&message, LinkChannel::LargeAnswers), message);
     }
 
     /// Passes a peer's answer to its caller, unless that has given up.
@@ -210,9 +213,9 @@ impl Link {
         }
     }
 
-    /// Counts received bytes of large messages, which show that an answer may be on its way.
-    pub(super) fn record_large(&self, bytes: usize) {
-        self.large_received.fetch_add(bytes as u64, Ordering::Relaxed);
+    /// Counts received bytes of large answers, which any other one may be waiting behind.
+    pub(super) fn record_answer_bytes(&self, bytes: usize) {
+        self.answer_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     pub(super) fn mark_used(&self) {
@@ -240,8 +243,8 @@ fn encode(kind: Kind) -> Bytes {
     LinkMessage { kind: Some(kind) }.encode_to_vec().into()
 }
 
-fn lane_of(call_or_answer: &Bytes) -> Lane {
-    if call_or_answer.len() <= CONTROL_BYTES_MAX { Lane::Control } else { Lane::Large }
+fn channel_of(message: &Bytes, if_large: LinkChannel) -> LinkChannel {
+    if message.len() <= CONTROL_BYTES_MAX { LinkChannel::Control } else { if_large }
 }
 
 /// A call that was sent. Dropping it cancels a method, but not a Raft message.
@@ -250,7 +253,7 @@ pub(super) struct PendingCall {
     link: Arc<Link>,
     number: u64,
     is_method: bool,
-    /// The end of the request in the lane for large messages, or 0 for a small one.
+    /// The end of the request in the channel for large calls, or 0 for a small one.
     end: u64,
     answer: oneshot::Receiver<Answer>,
 }
@@ -266,7 +269,7 @@ impl PendingCall {
         let delivered = self.link.outbox.lock().large_delivered().min(self.end);
         // Raft's answers are always small.
         if self.is_method {
-            delivered + self.link.large_received.load(Ordering::Relaxed)
+            delivered + self.link.answer_bytes.load(Ordering::Relaxed)
         } else {
             delivered
         }
@@ -278,8 +281,8 @@ impl Drop for PendingCall {
         let is_unanswered = self.link.calls.lock().waiting.remove(&self.number).is_some();
         if is_unanswered && self.is_method {
             // It must not overtake the request.
-            let lane = if self.end > 0 { Lane::Large } else { Lane::Control };
-            self.link.push_or_drop(lane, encode(Kind::Cancel(self.number)));
+            let channel = if self.end > 0 { LinkChannel::Large } else { LinkChannel::Control };
+            self.link.push_or_drop(channel, encode(Kind::Cancel(self.number)));
         }
     }
 }

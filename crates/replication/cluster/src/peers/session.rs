@@ -7,6 +7,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     pin::pin,
     sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -14,7 +15,8 @@ use futures::{TryStreamExt as _, stream::BoxStream};
 use prost::Message as _;
 use tidegate_net::platform::BoxFuture;
 use tidegate_proto::peer::v1::{
-    Answer, Call, Heartbeat, Hello, Lane, LinkMessage, Packet, call::Request, link_message::Kind,
+    Answer, Call, Heartbeat, Hello, LinkChannel, LinkMessage, Packet, call::Request,
+    link_message::Kind,
 };
 use tidegate_replica::{Channel, GroupId, NodeId};
 use tokio::{
@@ -25,13 +27,13 @@ use tonic::Status;
 
 use super::{
     HEARTBEAT_INTERVAL, Peers, SILENCE_MAX,
-    link::{FaultyMessages, Link, lanes::Reassembly},
+    link::{FaultyMessages, Link, channels::Reassembly},
     open::check_peer,
     table::OpenLink,
 };
 
-/// A link that was opened on demand is closed after this many heartbeat intervals without use.
-const IDLE_TICKS_MAX: u64 = 5;
+/// A link that was opened on demand is closed after this long without use.
+const IDLE_MAX: Duration = Duration::from_secs(5);
 /// The limit on a peer's calls in progress. The methods have lower limits of their own.
 const CALLS_MAX: usize = 16_384;
 /// The limit on the Raft messages among them. They cannot be canceled, so they pile up while the
@@ -96,9 +98,10 @@ pub(super) struct Session {
     /// The peer's calls in progress. Each task returns the number of its call.
     handlers: JoinSet<u64>,
     cancelable: BTreeMap<u64, AbortHandle>,
-    /// Silence and idleness are counted in ticks, so that a pause of this node closes no link.
-    silent_ticks: u64,
-    idle_ticks: u64,
+    received_at: Instant,
+    /// These count only the planned sleeps, so that a pause of this node closes no link.
+    silent_for: Duration,
+    idle_for: Duration,
 }
 
 impl Session {
@@ -121,13 +124,14 @@ impl Session {
             bulk: Deliveries::new(Channel::Bulk),
             handlers: JoinSet::new(),
             cancelable: BTreeMap::new(),
-            silent_ticks: 0,
-            idle_ticks: 0,
+            received_at: Instant::now(),
+            silent_for: Duration::ZERO,
+            idle_for: Duration::ZERO,
         };
         // If this is not the current link, the heartbeat shows whether that one still works.
         peers.greet(node);
-        for (lane, message) in queued {
-            peers.send_in(node, lane, message);
+        for (channel, message) in queued {
+            peers.send_in(node, channel, message);
         }
         peers.route_changed.notify_waiters();
         peers.table_changed();
@@ -142,9 +146,8 @@ impl Session {
     ) -> Result<(), Status> {
         let (peers, link) = (Arc::clone(&self.peers), Arc::clone(&self.link));
         let mut faults = pin!(link.inject_faults(faulty));
-        // All links of a node tick together.
-        let until_tick = || peers.dialer.platform.until_next(HEARTBEAT_INTERVAL);
-        let mut tick = pin!(sleep(until_tick()));
+        let mut delay = HEARTBEAT_INTERVAL;
+        let mut tick = pin!(sleep(delay));
         loop {
             tokio::select! {
                 biased;
@@ -152,14 +155,11 @@ impl Session {
                 () = self.bulk.run(&peers, self.node) => {}
                 () = &mut faults => {}
                 () = &mut tick => {
-                    // The two clocks may differ slightly, which must not repeat the tick.
-                    let delay = until_tick();
-                    let is_early = delay < HEARTBEAT_INTERVAL / 4;
-                    let delay = if is_early { delay + HEARTBEAT_INTERVAL } else { delay };
-                    tick.as_mut().reset(Instant::now() + delay);
-                    if !self.tick()? {
+                    if !self.tick(delay)? {
                         return Ok(());
                     }
+                    delay = link.until_heartbeat(peers.clock.running_time()).unwrap_or(HEARTBEAT_INTERVAL);
+                    tick.as_mut().reset(Instant::now() + delay);
                 }
                 packet = packets.try_next() => {
                     let closed = || Status::unavailable("the peer closed the link");
@@ -178,11 +178,12 @@ impl Session {
         }
     }
 
-    /// Sends a heartbeat if one is due. Returns false if the link is no longer needed.
-    fn tick(&mut self) -> Result<bool, Status> {
+    /// Sends a heartbeat if one is due, after a sleep of `delay`. Returns false if the link is no
+    /// longer needed.
+    fn tick(&mut self, delay: Duration) -> Result<bool, Status> {
         check_peer(&self.peers.dialer.views.load(), &self.hello)?;
-        self.silent_ticks += 1;
-        if self.silent_ticks > SILENCE_MAX.get().as_secs() {
+        self.silent_for = (self.silent_for + delay).min(self.received_at.elapsed());
+        if self.silent_for >= SILENCE_MAX.get() {
             return Err(Status::unavailable("the peer has fallen silent"));
         }
         self.reap_handlers();
@@ -202,22 +203,24 @@ impl Session {
         if has_fallen_silent {
             self.peers.table_changed();
         }
-        if self.link.is_heartbeat_due(now.running) {
+        if self.link.until_heartbeat(now.running).is_none() {
             self.peers.send_heartbeat(self.node, &self.link, Bytes::new(), !answers);
         }
         let is_used = self.link.take_used() || is_serving_calls || is_linked;
-        self.idle_ticks = if is_used { 0 } else { self.idle_ticks + 1 };
-        Ok(!self.is_dialed || self.idle_ticks < IDLE_TICKS_MAX)
+        self.idle_for = if is_used { Duration::ZERO } else { self.idle_for + delay };
+        Ok(!self.is_dialed || self.idle_for < IDLE_MAX)
     }
 
     fn receive(&mut self, mut packet: Packet) -> Result<(), Status> {
         check_peer(&self.peers.dialer.views.load(), &self.hello)?;
-        self.silent_ticks = 0;
+        self.received_at = Instant::now();
         for fragment in core::mem::take(&mut packet.fragments) {
-            let lane = fragment.lane();
-            match lane {
-                Lane::Large => self.link.record_large(fragment.data.len()),
-                Lane::Urgent | Lane::Bulk if fragment.is_partial && !fragment.data.is_empty() => {
+            let channel = fragment.channel();
+            match channel {
+                LinkChannel::LargeAnswers => self.link.record_answer_bytes(fragment.data.len()),
+                LinkChannel::Urgent | LinkChannel::Bulk
+                    if fragment.is_partial && !fragment.data.is_empty() =>
+                {
                     let now = self.peers.now();
                     self.peers.table.lock().row(self.node, now).transferred_at =
                         Some(now.monotonic);
@@ -226,19 +229,20 @@ impl Session {
             }
             if let Some(message) = self.reassembly.add(fragment)? {
                 let malformed = |error| Status::invalid_argument(format!("malformed: {error}"));
-                self.handle(lane, LinkMessage::decode(message).map_err(malformed)?);
+                self.handle(channel, LinkMessage::decode(message).map_err(malformed)?);
             }
         }
         self.link.exchange_credits(&packet, self.reassembly.received);
         Ok(())
     }
 
-    fn handle(&mut self, lane: Lane, message: LinkMessage) {
+    fn handle(&mut self, channel: LinkChannel, message: LinkMessage) {
         match message.kind {
             Some(Kind::Heartbeat(heartbeat)) => self.handle_heartbeat(heartbeat),
             Some(Kind::Gossip(message)) if self.role() != Role::Duplicate => {
                 self.link.mark_used();
-                let deliveries = if lane == Lane::Bulk { &mut self.bulk } else { &mut self.urgent };
+                let deliveries =
+                    if channel == LinkChannel::Bulk { &mut self.bulk } else { &mut self.urgent };
                 deliveries.push(message);
             }
             Some(Kind::Call(call)) => self.handle_call(call),

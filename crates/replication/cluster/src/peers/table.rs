@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use tidegate_proto::peer::v1::{Announcement, Lane, Reach};
+use tidegate_proto::peer::v1::{Announcement, LinkChannel, Reach};
 use tidegate_replica::{NodeId, RegionName};
 use tonic::Status;
 
@@ -122,11 +122,13 @@ pub(super) struct Peer {
     pub(super) is_dialing: bool,
     /// Why the last attempt failed, until the next one begins.
     pub(super) failure: Option<Status>,
-    /// The gossip that waits for a link. Digests have the control lane.
-    queued: Vec<(Lane, Bytes)>,
+    /// The gossip that waits for a link. Digests have the control channel.
+    queued: Vec<(LinkChannel, Bytes)>,
     is_answering: bool,
     /// The monotonic time at which the row was added, or the peer was last known to be alive.
     alive_at: Duration,
+    /// The monotonic time since which this node has been sending heartbeats to the peer.
+    asked_since: Duration,
     /// The running time at which this node noticed that the peer does not answer.
     failing_since: Option<Duration>,
     /// The monotonic time at which a part of an unfinished gossip message last arrived.
@@ -148,14 +150,14 @@ impl Peer {
     }
 
     /// Keeps a message until a link opens, unless the last attempt has failed.
-    pub(super) fn queue(&mut self, lane: Lane, message: Bytes) {
+    pub(super) fn queue(&mut self, channel: LinkChannel, message: Bytes) {
         if self.failure.is_none() && self.queued.len() < QUEUED_MAX {
-            self.queued.push((lane, message));
+            self.queued.push((channel, message));
         }
     }
 
     /// Adds a link, and returns the messages that have waited for one.
-    pub(super) fn add_link(&mut self, link: OpenLink) -> Vec<(Lane, Bytes)> {
+    pub(super) fn add_link(&mut self, link: OpenLink) -> Vec<(LinkChannel, Bytes)> {
         if self.links.is_empty() {
             self.run = link.run;
         }
@@ -198,21 +200,25 @@ impl Peer {
 
     /// Records a heartbeat. Returns true if the peer's liveness or announcement has changed.
     pub(super) fn record_heartbeat(&mut self, heard: Heard, now: Now) -> bool {
-        let is_changed = self.is_answering != heard.reading.is_some()
-            || !Arc::ptr_eq(&self.announcement, &heard.announcement);
+        let was_answering = self.is_answering;
+        let is_news = !Arc::ptr_eq(&self.announcement, &heard.announcement);
         self.announcement = heard.announcement;
-        let Some(reading) = heard.reading else {
+        if let Some(reading) = heard.reading {
+            self.record_answer(reading.received.saturating_sub(reading.sent), now);
+        } else if heard.is_deaf {
             self.record_no_answer(now);
-            return is_changed;
-        };
+        }
+        is_news || was_answering != self.is_answering
+    }
+
+    fn record_answer(&mut self, round_trip: Duration, now: Now) {
         self.is_answering = true;
         self.alive_at = now.monotonic;
         self.failing_since = None;
         if self.round_trips.len() == ROUND_TRIPS {
             self.round_trips.pop_front();
         }
-        self.round_trips.push_back(reading.received.saturating_sub(reading.sent));
-        is_changed
+        self.round_trips.push_back(round_trip);
     }
 
     pub(super) fn answers(&self, now: Now) -> bool {
@@ -246,18 +252,21 @@ impl Table {
         }
         for (node, peer) in &mut self.rows {
             peer.address = addresses.get(node).cloned();
+            let was_linked = peer.is_linked;
             peer.is_linked = peer.address.is_some() && is_linked(*node);
-            if !peer.is_linked {
+            if peer.is_linked && !was_linked {
+                peer.asked_since = now.monotonic;
+            } else if !peer.is_linked {
                 peer.failing_since = None;
             }
         }
         self.remove_unused();
     }
 
-    /// Starts all silences anew. No peer could answer before this node sent heartbeats.
+    /// Resets all silences. No peer could answer before this node sent heartbeats.
     pub(super) fn start_asking(&mut self, now: Now) {
         for peer in self.rows.values_mut() {
-            peer.alive_at = now.monotonic;
+            peer.asked_since = now.monotonic;
         }
     }
 
@@ -298,7 +307,9 @@ impl Table {
         let silence = now.monotonic.saturating_sub(peer.alive_at);
         let liveness = if peer.answers(now) || is_reported {
             Liveness::Alive
-        } else if is_asked && silence >= SILENCE_MAX.get() {
+        } else if is_asked
+            && now.monotonic >= peer.alive_at.max(peer.asked_since) + SILENCE_MAX.get()
+        {
             Liveness::Silent
         } else {
             Liveness::Unknown

@@ -112,7 +112,7 @@ async fn cannot_block_session_revocation(cluster: &Cluster, ada: &Credentials) {
     send_gossip(
         cluster,
         1,
-        Lane::Urgent,
+        LinkChannel::Urgent,
         &[write(
             COMPROMISED,
             1,
@@ -134,7 +134,7 @@ async fn cannot_forge_quarantine_issuer(cluster: &Cluster, ada: &Credentials) {
         quarantine(COMPROMISED, 2, &ada.access_key_id, "arn:aws:iam::000000000009:root"),
         quarantine(COMPROMISED, 3, &cluster.profile.access_key_id, ROOT),
     ];
-    send_gossip(cluster, 1, Lane::Urgent, &forged).await;
+    send_gossip(cluster, 1, LinkChannel::Urgent, &forged).await;
     store_counters::rounds(cluster, &[1, 2, 3], 2).await;
     assert_eq!(rejection_reason(cluster, 1, ada).await, "");
     create_user(&cluster.client(1).await, "still-the-operator").await;
@@ -142,7 +142,7 @@ async fn cannot_forge_quarantine_issuer(cluster: &Cluster, ada: &Credentials) {
 
 async fn cannot_bloat_version_vector(cluster: &mut Cluster) {
     let many: Vec<_> = (100..400).map(|n| quarantine(COMPROMISED, n, "AKIA", ROOT)).collect();
-    send_gossip(cluster, 3, Lane::Urgent, &many).await;
+    send_gossip(cluster, 3, LinkChannel::Urgent, &many).await;
     store_counters::persisted(cluster, &[1, 2, 3]).await;
     cluster.kill_nine(3);
     let any = std::ops::Bound::Unbounded;

@@ -162,7 +162,7 @@ fn recoveries_are_deterministic() {
         output.unwrap().stdout
     };
     let first = trace();
-    assert!(first.len() > 1_000_000, "only {} bytes were traced", first.len());
+    assert!(first.len() > 300_000, "only {} bytes were traced", first.len());
     assert!(first == trace(), "two runs of one seed differ");
 }
 

@@ -21,14 +21,16 @@ const LIST_ITEMS_MAX: usize = 16_384;
 pub(in crate::peers) struct Heard {
     /// The peer's clock, if it has recently received a heartbeat from this node.
     pub(in crate::peers) reading: Option<Reading>,
+    /// True if the last one that it received is too old. A new link has had none yet.
+    pub(in crate::peers) is_deaf: bool,
     pub(in crate::peers) announcement: Arc<Announcement>,
 }
 
 /// The state of both directions.
 #[derive(Debug, Default)]
 pub(super) struct Heartbeats {
-    /// When the last heartbeat was sent, if it had a digest.
-    digest_sent_at: Option<Duration>,
+    /// When a heartbeat without a digest is due.
+    pub(super) due_at: Duration,
     /// The announcement that the peer has received on this link.
     sent: Arc<Announcement>,
     /// The `sent_micros` of the peer's latest heartbeat, and when it arrived.
@@ -37,11 +39,6 @@ pub(super) struct Heartbeats {
 }
 
 impl Heartbeats {
-    /// Returns true unless digests provide the heartbeats.
-    pub(super) fn is_due(&self, now: Duration) -> bool {
-        self.digest_sent_at.is_none_or(|at| now >= at + HEARTBEAT_INTERVAL + DIGEST_GRACE)
-    }
-
     /// Adds the times and the changes of `own` to a heartbeat. Unless `is_reliable`, heartbeats may
     /// be lost or overtaken, so this one and the next contain the whole announcement.
     pub(super) fn complete(
@@ -51,7 +48,8 @@ impl Heartbeats {
         own: &Arc<Announcement>,
         is_reliable: bool,
     ) {
-        self.digest_sent_at = (!heartbeat.digest.is_empty()).then_some(now);
+        let grace = if heartbeat.digest.is_empty() { Duration::ZERO } else { DIGEST_GRACE };
+        self.due_at = now + HEARTBEAT_INTERVAL + grace;
         heartbeat.sent_micros = to_micros(now);
         if let Some((sent_micros, arrived_at)) = self.latest {
             heartbeat.echo_micros = Some(sent_micros);
@@ -84,14 +82,15 @@ impl Heartbeats {
             }
         }
         let held = Duration::from_micros(heartbeat.held_micros);
-        let echo = if held < SILENCE_MAX.get() { heartbeat.echo_micros } else { None };
+        let is_deaf = held >= SILENCE_MAX.get();
+        let echo = if is_deaf { None } else { heartbeat.echo_micros };
         // The peer read its clock after it had held the echoed heartbeat.
         let reading = echo.map(|echo| Reading {
             time: UnixMillis(heartbeat.time),
             sent: (Duration::from_micros(echo) + held).min(now),
             received: now,
         });
-        Some(Heard { reading, announcement: Arc::clone(&self.received) })
+        Some(Heard { reading, is_deaf, announcement: Arc::clone(&self.received) })
     }
 }
 
@@ -201,6 +200,6 @@ mod tests {
         let Reading { sent, received, .. } = answer.reading.unwrap();
         assert_eq!(received.checked_sub(sent), Some(Duration::from_millis(40)));
         let deaf = receive(&mut a, 3_040, send(&mut b, 10_000, &own, true)).unwrap();
-        assert!(deaf.reading.is_none());
+        assert!(deaf.is_deaf && deaf.reading.is_none());
     }
 }

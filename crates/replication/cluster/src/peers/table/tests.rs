@@ -35,6 +35,7 @@ fn answer(table: &mut Table, node: NodeId, reach: &[NodeId], now: Now) {
     let reach = Some(Reach { nodes: reach.iter().map(|node| node.0).collect() });
     let heard = Heard {
         reading: Some(Reading { time: UnixMillis(0), sent: now.running, received: now.running }),
+        is_deaf: false,
         announcement: Arc::new(Announcement { reach, ..Announcement::default() }),
     };
     table.row(node, now).record_heartbeat(heard, now);
@@ -100,4 +101,24 @@ fn the_first_process_keeps_its_id_and_uses_the_newest_preferred_link() {
         peer.remove_link(id, at(0));
     }
     assert_eq!(peer.current().unwrap().id, 2);
+}
+
+#[test]
+fn a_newly_linked_peer_has_time_to_answer() {
+    let mut table = table();
+    let address = PeerAddress { region: region(), address: "host:1".to_owned() };
+    table.set(&[(REPLICA, address)].into(), |_| true, at(60));
+    assert_eq!(liveness(&table, REPLICA, 62), Liveness::Unknown);
+    assert_eq!(liveness(&table, REPLICA, 63), Liveness::Silent);
+}
+
+#[test]
+fn the_first_heartbeat_of_a_second_link_does_not_end_the_answers() {
+    let mut table = table();
+    answer(&mut table, VOTER, &[], at(1));
+    for (is_deaf, expected) in [(false, Liveness::Alive), (true, Liveness::Unknown)] {
+        let heard = Heard { reading: None, is_deaf, announcement: Arc::default() };
+        table.row(VOTER, at(2)).record_heartbeat(heard, at(2));
+        assert_eq!(liveness(&table, VOTER, 2), expected);
+    }
 }

@@ -60,6 +60,8 @@ async fn catch_up(entries: usize, stalls_above: usize) -> (usize, bool) {
     for _ in 0..entries {
         cluster.propose(&"x".repeat(ENTRY_BYTES)).await;
     }
+    // The attempts to send an earlier snapshot end meanwhile.
+    sleep(Duration::from_secs(5)).await;
     *cluster.transport.2.0.lock() = LinkState { to: Some(slow), stalls_above, sent: 0 };
     cluster.start_node(slow).await;
     cluster.stop_node(other).await;

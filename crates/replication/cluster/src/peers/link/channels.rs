@@ -1,7 +1,7 @@
 //! Turns the messages of a link into packets, and back.
 //!
-//! The control lane goes first, and is never held back. The other lanes take turns in fragments,
-//! within the [window](super::window).
+//! The control channel goes first, and is never held back. The other channels take turns in
+//! fragments, within the [window](super::window).
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use tidegate_proto::peer::v1::{Fragment, Lane, Packet};
+use tidegate_proto::peer::v1::{Fragment, LinkChannel, Packet};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -17,14 +17,14 @@ use super::window::Window;
 
 /// The maximum size of a peer message in bytes: a whole Raft batch or one page of a catch-up.
 pub const PEER_MESSAGE_MAX: usize = 16 << 20;
-/// A lane that holds this many bytes accepts no more messages.
-const LANE_BYTES_MAX: u64 = 16 << 20;
-/// The most that one lane sends before it is the next one's turn.
+/// A channel that holds this many bytes accepts no more messages.
+const QUEUE_BYTES_MAX: u64 = 16 << 20;
+/// The most that one channel sends before it is the next one's turn.
 const FRAGMENT_BYTES: usize = 16 << 10;
 /// A packet stops growing at this size.
 const PACKET_BYTES: usize = 32 << 10;
 
-/// The unsent messages of one lane.
+/// The unsent messages of one channel.
 #[derive(Debug, Default)]
 struct Queue {
     messages: VecDeque<Bytes>,
@@ -35,21 +35,21 @@ struct Queue {
 
 impl Queue {
     /// Removes the first message, or its first `bytes_max` bytes.
-    fn take(&mut self, lane: Lane, bytes_max: usize) -> Option<Fragment> {
+    fn take(&mut self, channel: LinkChannel, bytes_max: usize) -> Option<Fragment> {
         let first = self.messages.front_mut()?;
         let is_partial = first.len() > bytes_max;
         let data =
             if is_partial { first.split_to(bytes_max) } else { self.messages.pop_front()? };
         self.taken += data.len() as u64;
-        Some(Fragment { lane: lane.into(), data, is_partial })
+        Some(Fragment { channel: channel.into(), data, is_partial })
     }
 }
 
 /// Everything that a link has yet to send.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    queues: BTreeMap<Lane, Queue>,
-    last_turn: Lane,
+    queues: BTreeMap<LinkChannel, Queue>,
+    last_turn: LinkChannel,
     window: Window,
     /// The credit to send, or 0.
     credit: u64,
@@ -60,10 +60,11 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    /// Queues a message. Returns the offset of its end in the lane, or `None` if there is no room.
-    pub(super) fn push(&mut self, lane: Lane, message: Bytes) -> Option<u64> {
-        let queue = self.queues.entry(lane).or_default();
-        let is_full = queue.pushed - queue.taken >= LANE_BYTES_MAX;
+    /// Queues a message. Returns the offset of its end in the channel, or `None` if there is no
+    /// room.
+    pub(super) fn push(&mut self, channel: LinkChannel, message: Bytes) -> Option<u64> {
+        let queue = self.queues.entry(channel).or_default();
+        let is_full = queue.pushed - queue.taken >= QUEUE_BYTES_MAX;
         if self.is_closed || is_full || message.len() > PEER_MESSAGE_MAX {
             return None;
         }
@@ -92,7 +93,7 @@ impl Outbox {
         self.wake();
     }
 
-    /// Returns the offset up to which the peer has received the lane for large messages.
+    /// Returns the offset up to which the peer has received the channel for large calls.
     pub(super) fn large_delivered(&self) -> u64 {
         self.window.credited_mark()
     }
@@ -126,14 +127,14 @@ impl Outbox {
     fn next_packet(&mut self, now: Instant) -> Option<Packet> {
         let mut packet = Packet { credit: core::mem::take(&mut self.credit), ..Packet::default() };
         let mut room = PACKET_BYTES;
-        let control = self.queues.entry(Lane::Control).or_default();
+        let control = self.queues.entry(LinkChannel::Control).or_default();
         while room > 0
-            && let Some(fragment) = control.take(Lane::Control, usize::MAX)
+            && let Some(fragment) = control.take(LinkChannel::Control, usize::MAX)
         {
             room = room.saturating_sub(fragment.data.len());
             packet.fragments.push(fragment);
         }
-        // Even a busy control lane leaves the others a share.
+        // Even a busy control channel leaves the others a share.
         let room = self.window.room(now).min(room.max(FRAGMENT_BYTES));
         let mut sent = 0;
         while sent < room
@@ -142,43 +143,45 @@ impl Outbox {
             sent += fragment.data.len();
             packet.fragments.push(fragment);
         }
-        let large = self.queues.get(&Lane::Large).map_or(0, |queue| queue.taken);
+        let large = self.queues.get(&LinkChannel::Large).map_or(0, |queue| queue.taken);
         packet.wants_credit = self.window.record_sent(now, sent, large);
         let is_due = core::mem::take(&mut self.is_packet_due);
         (is_due || !packet.fragments.is_empty()).then_some(packet)
     }
 
-    /// Takes a fragment from the next lane that has one, other than the control lane.
+    /// Takes a fragment from the next channel that has one, other than the control channel.
     fn take_turn(&mut self, bytes_max: usize) -> Option<Fragment> {
-        let (lane, queue) = self
+        let (channel, queue) = self
             .queues
             .iter_mut()
-            .filter(|(lane, queue)| **lane != Lane::Control && !queue.messages.is_empty())
-            .min_by_key(|(lane, _)| (**lane <= self.last_turn, **lane))?;
-        self.last_turn = *lane;
-        queue.take(*lane, bytes_max)
+            .filter(|(channel, queue)| {
+                **channel != LinkChannel::Control && !queue.messages.is_empty()
+            })
+            .min_by_key(|(channel, _)| (**channel <= self.last_turn, **channel))?;
+        self.last_turn = *channel;
+        queue.take(*channel, bytes_max)
     }
 }
 
 /// The partly received messages of a link.
 #[derive(Debug, Default)]
 pub(in crate::peers) struct Reassembly {
-    partial: BTreeMap<Lane, BytesMut>,
-    /// The total bytes outside the control lane.
+    partial: BTreeMap<LinkChannel, BytesMut>,
+    /// The total bytes outside the control channel.
     pub(in crate::peers) received: u64,
 }
 
 impl Reassembly {
     /// Adds a fragment, and returns the message that it completes.
     pub(in crate::peers) fn add(&mut self, fragment: Fragment) -> Result<Option<Bytes>, Status> {
-        let lane = fragment.lane();
-        if lane != Lane::Control {
+        let channel = fragment.channel();
+        if channel != LinkChannel::Control {
             self.received += fragment.data.len() as u64;
         }
-        if !fragment.is_partial && !self.partial.contains_key(&lane) {
+        if !fragment.is_partial && !self.partial.contains_key(&channel) {
             return Ok(Some(fragment.data));
         }
-        let message = self.partial.entry(lane).or_default();
+        let message = self.partial.entry(channel).or_default();
         if message.len() + fragment.data.len() > PEER_MESSAGE_MAX {
             return Err(Status::out_of_range("a message exceeds the size limit"));
         }
@@ -186,7 +189,7 @@ impl Reassembly {
         if fragment.is_partial {
             return Ok(None);
         }
-        Ok(self.partial.remove(&lane).map(BytesMut::freeze))
+        Ok(self.partial.remove(&channel).map(BytesMut::freeze))
     }
 }
 
@@ -212,17 +215,17 @@ mod tests {
     }
 
     #[test]
-    fn lanes_keep_their_order_and_do_not_wait_for_each_other() {
+    fn channels_keep_their_order_and_do_not_wait_for_each_other() {
         let mut outbox = Outbox::default();
         let sent = [
-            (Lane::Bulk, message(1, 3 << 20)),
-            (Lane::Bulk, message(2, 1)),
-            (Lane::Large, message(3, 100_000)),
-            (Lane::Urgent, message(4, 10)),
-            (Lane::Control, message(5, 10)),
+            (LinkChannel::Bulk, message(1, 3 << 20)),
+            (LinkChannel::Bulk, message(2, 1)),
+            (LinkChannel::Large, message(3, 100_000)),
+            (LinkChannel::Urgent, message(4, 10)),
+            (LinkChannel::Control, message(5, 10)),
         ];
-        for (lane, message) in &sent {
-            outbox.push(*lane, message.clone()).unwrap();
+        for (channel, message) in &sent {
+            outbox.push(*channel, message.clone()).unwrap();
         }
         let received = deliver(&mut outbox, &mut Reassembly::default());
         assert!(received.iter().eq([4, 3, 2, 0, 1].map(|index| &sent[index].1)));
@@ -230,28 +233,28 @@ mod tests {
     }
 
     #[test]
-    fn a_full_window_holds_back_everything_but_the_control_lane() {
+    fn a_full_window_holds_back_everything_but_the_control_channel() {
         let (mut outbox, now) = (Outbox::default(), Instant::now());
-        outbox.push(Lane::Large, message(1, 2 << 20)).unwrap();
+        outbox.push(LinkChannel::Large, message(1, 2 << 20)).unwrap();
         let packets = core::iter::from_fn(|| outbox.next_packet(now));
         let sent: usize = packets.flat_map(|packet| packet.fragments).map(|f| f.data.len()).sum();
         assert_eq!(sent, 64 << 10);
-        outbox.push(Lane::Control, message(2, 10)).unwrap();
+        outbox.push(LinkChannel::Control, message(2, 10)).unwrap();
         let fragments = outbox.next_packet(now).unwrap().fragments;
-        assert!(fragments.iter().map(Fragment::lane).eq([Lane::Control]));
+        assert!(fragments.iter().map(Fragment::channel).eq([LinkChannel::Control]));
     }
 
     #[test]
-    fn refuses_a_message_or_a_lane_beyond_its_limit() {
+    fn refuses_a_message_or_a_channel_beyond_its_limit() {
         let mut outbox = Outbox::default();
-        assert!(outbox.push(Lane::Bulk, message(0, PEER_MESSAGE_MAX + 1)).is_none());
-        assert!(outbox.push(Lane::Bulk, message(0, PEER_MESSAGE_MAX)).is_some());
-        assert!(outbox.push(Lane::Bulk, message(0, 1)).is_none());
-        assert!(outbox.push(Lane::Control, message(0, 1)).is_some());
+        assert!(outbox.push(LinkChannel::Bulk, message(0, PEER_MESSAGE_MAX + 1)).is_none());
+        assert!(outbox.push(LinkChannel::Bulk, message(0, PEER_MESSAGE_MAX)).is_some());
+        assert!(outbox.push(LinkChannel::Bulk, message(0, 1)).is_none());
+        assert!(outbox.push(LinkChannel::Control, message(0, 1)).is_some());
 
         let mut receiver = Reassembly::default();
         let data = message(0, PEER_MESSAGE_MAX / 2);
-        let half = Fragment { lane: Lane::Bulk.into(), data, is_partial: true };
+        let half = Fragment { channel: LinkChannel::Bulk.into(), data, is_partial: true };
         assert!(receiver.add(half.clone()).is_ok() && receiver.add(half.clone()).is_ok());
         assert!(receiver.add(half).is_err());
     }
