@@ -280,7 +280,7 @@ pub(crate) const SOAK: &[Step] = &[
                    sim 2000 --scenario tests/sim/scenarios/membership.toml $coverage
                    for name in operator-errors majority-store-loss hostile-peer \
                        password-guessing wrong-clocks inactivity power-loss organizations \
-                       damaged-disks region-loss spares restart suspend \
+                       damaged-disks region-loss spares missed-deletion suspend \
                        peers/{slow-link,broken-link,nat,hung-disk,restart,balance}; do
                      sim 500 --scenario tests/sim/scenarios/$name.toml
                    done"#,

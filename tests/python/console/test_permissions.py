@@ -297,6 +297,8 @@ def test_every_user_agent_line_is_tested(cluster, matrix, testers):
     banned = {"StringLike": {"aws:UserAgent": "*banned*"}}
     deny = {"Effect": "Deny", "Action": "iam:CreateGroup", "Condition": banned}
     matrix.grant(tess, {"Action": "iam:*"}, deny)
+    # Unlike the raw requests, this one waits until n5 has the policy.
+    assert tess.send("/groups").status == 200
     for second, is_created in ((b"banned", False), (b"fine", True)):
         lines = b"\r\nuser-agent: first\r\nuser-agent: %s\r\n" % second
         request = tess.browser.encode("/groups", form).replace(b"\r\n", lines, 1)

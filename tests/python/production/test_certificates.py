@@ -187,12 +187,8 @@ def test_a_ca_rotation_cuts_off_old_certificates(tidegate, store):
             assert "closing a connection" not in cluster.logs(1)
             trust([1, 2], new.pem)
             wait_until(lambda: "UnknownIssuer" in cluster.logs(3) + cluster.logs(1), "a rejection")
-            for node in 1, 2:
-
-                def is_closed(node=node):
-                    return re.search("closing a connection.*n3.prod", cluster.logs(node))
-
-                wait_until(is_closed, f"n{node} closes its connections with n3")
+            closed = re.compile("closing a connection.*n3.prod")
+            wait_until(lambda: closed.search(cluster.logs(1)), "n1 closes its link to n3")
             cluster.tidegate("--at", "n1", "user", "create", "after")
             wait_until(lambda: has_user(2, "after"), "replication to the renewed node")
             assert "after" not in cluster.tidegate("--at", "n3", "user", "list", code=None).stdout

@@ -287,6 +287,10 @@ class Store(Server):
         self.wait_for(lambda: self.request(self.admin, "GET", "/").status == 200, self.kind)
         if self.kind == "seaweedfs":
             self._await_uploads()
+        elif self.kind == "minio":
+            # It loads its buckets in the background, and one that is deleted meanwhile can return.
+            health = "/minio/health/cluster"
+            self.wait_for(lambda: self.request(None, "GET", health).status == 200, "its buckets")
 
     def _await_uploads(self) -> None:
         """Just after it starts, SeaweedFS blocks every upload but the first, and can fail

@@ -17,7 +17,9 @@ use tidegate_replica::{GroupId, NodeId};
 
 /// How long an improvement must last. It exceeds the time in which announcements arrive.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
-/// A voter may lead this many more groups than another. Spread leaders cost idle packets.
+/// This many groups are not spread, because every node exchanges heartbeats with each leader.
+const FEW_GROUPS: usize = 8;
+/// A voter may lead this many more groups than another.
 const IMBALANCE_MAX: usize = 2;
 
 /// The reason for a transfer.
@@ -279,7 +281,12 @@ impl GroupState {
     }
 }
 
+/// Returns the number of groups that a voter leads, or 0 if there are too few to spread.
 fn load(voter: &Voter, loads: &Loads) -> usize {
+    let total = loads.values().fold(0_usize, |total, load| total.saturating_add(*load));
+    if total <= FEW_GROUPS {
+        return 0;
+    }
     loads.get(&voter.node).copied().unwrap_or_default()
 }
 

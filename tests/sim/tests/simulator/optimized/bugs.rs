@@ -57,7 +57,7 @@ const INVARIANT_BUGS: [(&str, Bug, u64); NAMES.len()] = [
     ("clocks-never-go-back", Bug::SkipSync, 5),
     ("no-gap-under-the-clock", Bug::NoGapCheck, 3),
     ("equal-clocks-equal-digests", Bug::DigestNotUpdated, 2),
-    ("deleted-stays-deleted", Bug::PublishBeforeDurable, 30),
+    ("deleted-stays-deleted", Bug::PublishBeforeDurable, 80),
     ("token-floor", Bug::FloorIgnored, 2),
     ("response-matches-token", Bug::TokenOfMerged, 5),
     ("staleness-bound", Bug::EchoByLease, 30),

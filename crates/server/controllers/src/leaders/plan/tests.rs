@@ -94,7 +94,7 @@ const N3_SLOW: Change = |w| voter(w, 3).writes = Writes::Slowly;
 const N3_DRAINED: Change = |w| voter(w, 3).role = Role::Drained;
 const N3_BEHIND: Change = |w| voter(w, 3).is_caught_up = false;
 const N3_WRONG_CLOCK: Change = |w| voter(w, 3).is_clock_confirmed = false;
-const OVERLOADED: Change = |w| w.loads = [(NodeId(1), 3)].into();
+const OVERLOADED: Change = |w| w.loads = [(NodeId(1), 9)].into();
 
 #[test]
 fn a_leader_that_cannot_lead_hands_over_at_once() {
@@ -169,7 +169,7 @@ fn improvements_have_an_order() {
         ("balance", &[OVERLOADED], "3 s: n2 Balance"),
         ("an operator before balance", &[OVERLOADED, CHOSEN], "stays"),
         ("home before balance", &[OVERLOADED, HOME_IS_N1], "stays"),
-        ("a small imbalance", &[|w| w.loads = [(NodeId(1), 2)].into()], "stays"),
+        ("few groups", &[|w| w.loads = [(NodeId(1), 8)].into()], "stays"),
     ]);
 }
 
@@ -236,5 +236,6 @@ fn independent_leaders_reach_a_balance_without_moving_groups_back() {
     assert_eq!(balance(&[65, 0, 0]), (vec![23, 21, 21], 42));
     assert_eq!(balance(&[32, 33, 0]), (vec![22, 22, 21], 21));
     assert_eq!(balance(&[20, 20, 20, 0, 0]), (vec![12, 12, 12, 12, 12], 24));
-    assert_eq!(balance(&[2, 0, 0]), (vec![2, 0, 0], 0));
+    assert_eq!(balance(&[5, 0, 0]), (vec![5, 0, 0], 0));
+    assert_eq!(balance(&[6, 4, 4]), (vec![6, 4, 4], 0));
 }
