@@ -12,7 +12,7 @@ use tidegate_client::{CallError, Client};
 use tidegate_doctor::{
     CAUSE_DETAIL, Description, Failure, Finding, Level, NodeInfo, NotServing, Outage, REGION_LOSS,
     Sample, Unreachable, check_identity, check_migration, check_profile, diagnose, explain_outage,
-    find_causes,
+    explain_unselected, find_causes,
 };
 use tidegate_proto::{
     cluster::v1::{DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest},
@@ -295,6 +295,8 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
     }
     if globals.at.is_empty() {
         explain_skipped(&mut findings, profile);
+    } else {
+        explain_unselected(&mut findings);
     }
     let trusted: Vec<&Sample> = nodes.iter().filter(|n| n.is_trusted).map(|n| n.sample).collect();
     let outage = cluster.as_ref().and_then(|c| explain_outage(c, &trusted, &unreachable));

@@ -22,7 +22,7 @@ pub use self::{
     identity::{Description, check_identity},
     migrations::{check_migration, describe_migration, migration_advice},
     outage::{Outage, explain_outage},
-    reachability::check_profile,
+    reachability::{check_profile, explain_unselected},
     regions::REGION_LOSS,
     serve::diagnose_serve,
     voters::{describe_pending_change, serving_voters},
@@ -389,7 +389,7 @@ pub fn diagnose(
     keys::check_sealing_keys(cluster, samples, &mut findings);
     if let Some(cluster) = cluster {
         durability::check(cluster, samples, &mut findings);
-        regions::check(cluster, unreachable, &mut findings);
+        regions::check(cluster, samples, &mut findings);
         keys::check_exposed_secrets(cluster, samples, &mut findings);
         keys::check_standbys(cluster, samples, &mut findings);
         spares::check(cluster, samples, unreachable, &mut findings);

@@ -44,7 +44,9 @@ pub fn explain_outage(
     }
 
     let names = down.iter().map(|id| format!("n{id}")).collect::<Vec<_>>().join(", ");
-    let missing = if surviving.is_empty() && groups.iter().all(|group| group.region == *region) {
+    let is_one_region = groups.iter().all(|group| group.region == *region)
+        && cluster.nodes.iter().all(|node| node.region == *region || !down.contains(&node.id));
+    let missing = if surviving.is_empty() && is_one_region {
         format!("No voter in {} is available ({names})", escape(region))
     } else {
         format!("Too many voters are unavailable ({names})")

@@ -30,6 +30,23 @@ const WRONG_CLUSTER: &str =
     "another cluster is listening on this address; stop it or use different ports";
 const NOT_A_MEMBER: &str = "it is not a member of the cluster; unless it is about to join, \
     remove it with `tidegate cluster decommission N`";
+const ADD: &str = "add it to the profile, with `untrusted = true` if it is a read replica";
+const ADD_OR_REMOVE: &str = "add it to the profile, with `untrusted = true` if it is a read \
+    replica, or remove it with `tidegate cluster decommission N`";
+const COPY_ENDPOINTS: &str = "copy the current `endpoints` from the admin profile";
+
+/// Corrects the findings that blame the profile, for a run that asked only the nodes in `--at`.
+pub fn explain_unselected(findings: &mut [Finding]) {
+    for finding in findings {
+        let message = match finding.advice {
+            ADD | ADD_OR_REMOVE => "not checked, because `--at` does not select it",
+            COPY_ENDPOINTS => "not checked, because `--at` does not select every voter",
+            _ => continue,
+        };
+        message.clone_into(&mut finding.message);
+        finding.advice = "run `tidegate doctor` without `--at` to check every node";
+    }
+}
 
 /// Checks that a majority of voters respond. Voters that have lost their store do not count.
 fn check_quorum(group: &Group, responses: &Responses<'_>, findings: &mut Findings) {
@@ -59,8 +76,7 @@ fn check_quorum(group: &Group, responses: &Responses<'_>, findings: &mut Finding
     let unchecked = select(VoterState::Unchecked).len();
     if unchecked > 0 && !lacks_quorum {
         let message = format!("{unchecked} of {total} voters are not in the profile");
-        let advice = "copy the current `endpoints` from the admin profile";
-        findings.add(Level::Warn, "quorum", &subject, message, advice);
+        findings.add(Level::Warn, "quorum", &subject, message, COPY_ENDPOINTS);
         return;
     }
     if !lost_store.is_empty() && !responses.has_leader(group) {
@@ -182,14 +198,10 @@ pub(super) fn check_reachability(
                 "listed in the directory (region {}) but not in the profile, so it was not checked",
                 node.region
             );
-            findings.add(
-                Level::Warn,
-                "directory",
-                &name,
-                message,
-                "add it to the profile, with `untrusted = true` if it is a read replica, or \
-                 remove it with `tidegate cluster decommission N`",
-            );
+            let mut peers = samples.iter().flat_map(|sample| &sample.status.nodes);
+            let is_alive = peers.any(|peer| peer.node == name && peer.alive);
+            let advice = if is_alive { ADD } else { ADD_OR_REMOVE };
+            findings.add(Level::Warn, "directory", &name, message, advice);
         }
     }
     let samples: Vec<&Sample> = samples.iter().collect();
@@ -197,5 +209,48 @@ pub(super) fn check_reachability(
     for group in &cluster.groups {
         check_quorum(group, &responses, findings);
         check_change(group, &responses, findings);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidegate_proto::{cluster::v1::Node, propagation::v1::NodeStatus};
+
+    use super::*;
+
+    /// Returns the findings about the voters n1 and n2 if only n1 is asked.
+    fn ask_n1(sees_n2: bool) -> Vec<Finding> {
+        let cluster = DescribeClusterResponse {
+            nodes: [1, 2].map(|id| Node { id, ..Node::default() }).into(),
+            groups: vec![Group { voters: vec![1, 2], ..Group::default() }],
+            ..DescribeClusterResponse::default()
+        };
+        let mut sample = Sample { name: "n1".to_owned(), ..Sample::default() };
+        sample.info.node.node.push_str("n1");
+        let peer = NodeStatus { node: "n2".to_owned(), alive: sees_n2, ..NodeStatus::default() };
+        sample.status.nodes.push(peer);
+        let mut findings = Findings::default();
+        check_reachability(Some(&cluster), &[sample], &[], &mut findings);
+        findings.0
+    }
+
+    fn suggests_removal(findings: &[Finding]) -> bool {
+        findings.iter().any(|f| f.advice.contains("decommission"))
+    }
+
+    #[test]
+    fn does_not_suggest_removing_a_node_that_is_alive() {
+        assert!(!suggests_removal(&ask_n1(true)));
+        assert!(suggests_removal(&ask_n1(false)));
+    }
+
+    #[test]
+    fn does_not_blame_the_profile_for_a_node_that_was_not_selected() {
+        for sees_n2 in [true, false] {
+            let mut findings = ask_n1(sees_n2);
+            explain_unselected(&mut findings);
+            assert!(!suggests_removal(&findings), "{findings:?}");
+            assert!(findings.iter().all(|f| !f.message.contains("profile")), "{findings:?}");
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tidegate_base::text::escape;
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, Group};
 
-use super::{Findings, Unreachable, level, serving_voters, voters::group_names};
+use super::{Findings, Sample, level, serving_voters, voters::group_names};
 
 /// The name of the check. Reports show its findings even if they pass.
 pub const REGION_LOSS: &str = "region loss";
@@ -24,15 +24,27 @@ fn survives(cluster: &DescribeClusterResponse, group: &Group, region: &str) -> b
     2 * lost < voters.len()
 }
 
-/// Adds one finding for each region that has voters. While a voter is unreachable, the layout does
-/// not show what would stop, and the quorum check describes the risk instead.
+/// Returns whether every voter has responded, has its logs, and has not lost another voter.
+fn are_voters_healthy(cluster: &DescribeClusterResponse, samples: &[Sample]) -> bool {
+    let ids = cluster.groups.iter().flat_map(serving_voters);
+    let voters: BTreeSet<String> = ids.map(|id| format!("n{id}")).collect();
+    let is_healthy = |sample: &Sample| {
+        let mut peers = sample.status.nodes.iter().filter(|peer| voters.contains(&peer.node));
+        sample.info.node.lost_logs.is_empty() && peers.all(|peer| peer.alive || peer.unknown)
+    };
+    voters.iter().all(|name| {
+        samples.iter().find(|sample| sample.info.node.node == *name).is_some_and(is_healthy)
+    })
+}
+
+/// Adds one finding for each region that has voters. Unless all voters are up and connected, the
+/// layout does not show what would stop, and other checks describe the risk instead.
 pub(super) fn check(
     cluster: &DescribeClusterResponse,
-    unreachable: &[Unreachable],
+    samples: &[Sample],
     findings: &mut Findings,
 ) {
-    let is_down = |id: &u64| unreachable.iter().any(|node| node.name == format!("n{id}"));
-    if cluster.groups.iter().flat_map(serving_voters).any(is_down) {
+    if !are_voters_healthy(cluster, samples) {
         return;
     }
     let groups = || cluster.groups.iter();
@@ -67,16 +79,22 @@ pub(super) fn check(
 
 #[cfg(test)]
 mod tests {
-    use tidegate_proto::cluster::v1::Node;
+    use tidegate_proto::{cluster::v1::Node, propagation::v1::NodeStatus};
 
     use super::*;
 
     /// Checks groups with these voters. Nodes 1 to 3 are in region a, 4 to 6 in b, and 7 in c.
     fn describe(voters: &[[u64; 3]]) -> Vec<String> {
-        describe_without(voters, &[])
+        describe_from(voters, &[1, 2, 3, 4, 5, 6, 7].map(sample))
     }
 
-    fn describe_without(voters: &[[u64; 3]], unreachable: &[Unreachable]) -> Vec<String> {
+    fn sample(id: u64) -> Sample {
+        let mut sample = Sample::default();
+        sample.info.node.node = format!("n{id}");
+        sample
+    }
+
+    fn describe_from(voters: &[[u64; 3]], samples: &[Sample]) -> Vec<String> {
         let node =
             |(id, region): (u64, char)| Node { id, region: region.into(), ..Node::default() };
         let group = |(id, voters): (u32, &[u64; 3])| Group {
@@ -90,7 +108,7 @@ mod tests {
             ..DescribeClusterResponse::default()
         };
         let mut findings = Findings::default();
-        check(&cluster, unreachable, &mut findings);
+        check(&cluster, samples, &mut findings);
         let first_words = |text: &str| text.split(' ').take(2).collect::<Vec<_>>().join(" ");
         let line = |f: &crate::Finding| {
             format!("{} {}: {}", f.level.as_str(), f.subject, first_words(&f.message))
@@ -99,10 +117,20 @@ mod tests {
     }
 
     #[test]
-    fn promises_nothing_while_a_voter_is_down() {
-        let down = |name: &str| [Unreachable::down(name)];
-        assert!(describe_without(&[[1, 4, 7]], &down("n1")).is_empty());
-        assert_eq!(describe_without(&[[1, 4, 7]], &down("n2")).len(), 3);
+    fn promises_nothing_unless_every_voter_has_responded() {
+        assert!(describe_from(&[[1, 4, 7]], &[4, 7].map(sample)).is_empty());
+        assert!(describe_from(&[[1, 4, 7]], &[sample(2)]).is_empty());
+        assert_eq!(describe_from(&[[1, 4, 7]], &[1, 4, 7].map(sample)).len(), 3);
+    }
+
+    #[test]
+    fn promises_nothing_while_a_link_between_voters_is_broken() {
+        for (lost, expected) in [("n4", 0), ("n2", 3)] {
+            let mut samples = [1, 4, 7].map(sample);
+            let peer = NodeStatus { node: lost.to_owned(), ..NodeStatus::default() };
+            samples[0].status.nodes.push(peer);
+            assert_eq!(describe_from(&[[1, 4, 7]], &samples).len(), expected, "{lost}");
+        }
     }
 
     #[test]

@@ -493,6 +493,14 @@ fn outage_names_the_cause_and_a_trusted_node_to_recover_on() {
     assert_eq!(explain(&[1, 2, 3], &[]).unwrap().command, None);
 }
 
+#[test]
+fn outage_names_no_region_if_the_voters_span_several() {
+    let mut cluster = cluster();
+    "b".clone_into(&mut cluster.nodes[1].region);
+    let outage = explain_outage(&cluster, &[], &["n1", "n2"].map(Unreachable::down)).unwrap();
+    assert!(outage.cause.starts_with("Too many voters are unavailable (n1, n2)"), "{outage:?}");
+}
+
 /// Diagnoses a change from n1, n2, n3 to n1, n4, n5 while n4 and n5 are down. Returns whether a
 /// recovery is suggested, and the description of the change.
 fn diagnose_change(has_joined: bool, change: fn(&mut Sample)) -> (bool, String) {
