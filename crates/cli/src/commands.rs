@@ -118,6 +118,7 @@ pub struct GlobalOptions {
         env = "TIDEGATE_LOG",
         hide_default_value = true,
         default_value = "warn,tidegate_commands::commands::node=info,\
+                         tidegate_controllers::leaders=info,\
                          tidegate_controllers::status_log=info,openraft=off"
     )]
     pub log: String,

@@ -106,8 +106,17 @@ async fn run_pass(cluster: &Cluster, planner: &mut Planner) -> bool {
             "leaving Raft groups to the other voters, and rejecting writes until the disk resumes"
         );
     }
+    let describe = |Move { group, to, cause }: &Move| format!("{group} to {to} ({cause:?})");
+    log_moves(&plan.moves.iter().map(describe).collect::<Vec<_>>());
     join_all(plan.moves.iter().map(|next| start_transfer(cluster, *next))).await;
     !plan.moves.is_empty()
+}
+
+/// Logs the transfers that start together in one line, which the default log filter shows.
+fn log_moves(moves: &[String]) {
+    if !moves.is_empty() {
+        tracing::info!(moves = moves.join(", "), "transferring leadership");
+    }
 }
 
 /// Starts a transfer. That stops Raft's heartbeats, so the other voters hold an election if the
@@ -116,7 +125,9 @@ async fn start_transfer(cluster: &Cluster, Move { group, to, cause }: Move) {
     let Some(handle) = cluster.group(group) else { return };
     // If Raft itself is waiting for the disk, it sends no heartbeats either.
     let result = tokio::time::timeout(ACCEPT_TIMEOUT.get(), handle.transfer_leader(to)).await;
-    tracing::info!(%group, successor = %to, ?cause, ?result, "transferring leadership");
+    if !matches!(result, Ok(Ok(()))) {
+        tracing::debug!(%group, successor = %to, ?cause, ?result, "failed to start a transfer");
+    }
 }
 
 /// Transfers a group in which this node is losing its vote to the best of `candidates`.
@@ -129,7 +140,9 @@ pub(crate) async fn hand_over(
     let state = seen.groups.iter().find(|state| state.id == group.id());
     let successor = state.and_then(|state| state.best_of(candidates, &seen.loads));
     let successor = successor.ok_or_else(|| ReadError("no voter can take over".to_owned()))?;
-    group.transfer_leader(successor).await
+    group.transfer_leader(successor).await?;
+    log_moves(&[format!("{} to {successor} (LosingVote)", group.id())]);
+    Ok(())
 }
 
 /// Transfers all groups that this node leads, once it has begun to stop.

@@ -14,6 +14,8 @@ use tidegate_service::{Reason, ServiceError};
 const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// The timeout of a leadership transfer: a few elections.
 const TRANSFER_TIMEOUT: Timeout = Timeout::from_secs(3);
+/// How long the target of a transfer has to respond. It may have only just restarted.
+const PROBE_TIMEOUT: Timeout = Timeout::from_secs(2);
 /// The delay between two checks for a new leader.
 const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -35,8 +37,13 @@ pub async fn wait_for_leadership_transfer(
         }
     });
     tokio::time::timeout(timeout, join_all(waits)).await.map(drop).map_err(|_| {
-        let message = format!("{node} is drained but still leads some Raft groups; retry");
-        ServiceError::new(Reason::NotReady, message)
+        let message = format!(
+            "the drain of {node} is recorded, but it may still lead some Raft groups; repeat the \
+             command to keep waiting, or end the drain with `tidegate cluster drain {} --undo`",
+            node.0
+        );
+        // Any other reason tells the client that nothing was changed.
+        ServiceError::new(Reason::UnknownOutcome, message)
     })
 }
 
@@ -45,7 +52,7 @@ pub async fn wait_for_leadership_transfer(
 ///
 /// # Errors
 ///
-/// Returns a message for the operator if `to` is not a voter or the transfer fails.
+/// Returns a message for the operator if `to` is not a voter or is silent, or the transfer fails.
 pub async fn transfer_leader_here(
     cluster: &Cluster,
     group: GroupId,
@@ -75,7 +82,20 @@ async fn transfer(cluster: &Cluster, handle: &Group, to: NodeId) -> Result<(), S
     if cluster.clock().agreement(to, &voters).is_outvoted() {
         return Err(format!("the clock of {to} is too far from those of the voters of {group}"));
     }
+    // A transfer pauses writes until the successor takes over or an election ends.
+    let has_responded = responds(cluster, group, to).await;
+    if !has_responded && cluster.peers().contact(to).is_silent() {
+        return Err(format!(
+            "{to} is not responding to {}, the leader of {group}; start or reconnect it, and retry",
+            cluster.me
+        ));
+    }
+    if !has_responded || !handle.is_leading() {
+        // The caller asks again until its deadline.
+        return Ok(());
+    }
     handle.transfer_leader(to).await.map_err(|e| e.to_string())?;
+    super::log_moves(&[format!("{group} to {to} (Operator)")]);
     let transfers = async {
         while handle.leader().is_none_or(|leader| leader == cluster.me) {
             tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;
@@ -83,6 +103,25 @@ async fn transfer(cluster: &Cluster, handle: &Group, to: NodeId) -> Result<(), S
     };
     let _in_time = tokio::time::timeout(TRANSFER_TIMEOUT.get(), transfers).await.is_ok();
     Ok(())
+}
+
+/// Returns true if `to` responds in time. The peer table alone lags behind a stop or a restart.
+async fn responds(cluster: &Cluster, group: GroupId, to: NodeId) -> bool {
+    let timeout = PROBE_TIMEOUT.get();
+    let probes = async {
+        loop {
+            // This request has no effect on a target that does not lead the group.
+            let request = TransferLeaderRequest { group: group.0, to: to.0 };
+            let response = cluster
+                .peers()
+                .call(to, timeout, |mut c| async move { c.transfer_leader(request).await });
+            if response.await.is_ok() {
+                return;
+            }
+            tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;
+        }
+    };
+    tokio::time::timeout(timeout, probes).await.is_ok()
 }
 
 /// Runs [`transfer_leader_here`] on `node`. If that does not respond, the leader is unknown.

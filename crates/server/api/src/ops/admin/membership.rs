@@ -256,6 +256,12 @@ pub(crate) async fn transfer_leader(
     if let Some(group) = groups.iter().find(|group| !is_voter(**group)) {
         return Err(ApiError::invalid(format!("n{id} is not a voter of g{group}")));
     }
+    if view.directory.node(id).is_some_and(|node| node.state == node_state::DRAINING) {
+        return Err(ApiError::invalid(format!(
+            "n{id} is drained and cannot lead; end the drain with `tidegate cluster drain {id} \
+             --undo`"
+        )));
+    }
     cx.run_to_completion();
     for group in &groups {
         operator::transfer_leader(cluster, GroupId(*group), NodeId(id), cx.remaining()).await?;
