@@ -43,6 +43,11 @@ def test_the_second_region_does_not_stay_stale(cluster):
     wait_until(lambda: time.monotonic() - written_at > 1 and is_fresh(), "a fresh read at n2")
 
 
+def test_a_wait_learns_of_the_other_end_through_the_third_region(cluster):
+    for node in ("n1", "n2"):
+        cluster.tidegate("--at", node, "--timeout", "60s", "user", "create", node, "--wait=all")
+
+
 def test_doctor_names_the_link_and_blames_no_disk(cluster):
     def names_the_link() -> bool:
         report = json.loads(cluster.tidegate("doctor", "-o", "json", code=None).stdout)

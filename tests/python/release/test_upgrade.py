@@ -5,6 +5,7 @@ Raft group. All voters hold the apply version back, so only the drain keeps the 
 """
 
 import contextlib
+import json
 import pathlib
 
 from support.agent import write_profile
@@ -28,9 +29,6 @@ from support.wait import wait_until
 pytestmark = MARKS
 
 OPERATOR_GROUP = 1
-# `tidegate init` creates four Raft groups for accounts.
-ADDED_GROUP = 5
-CHECKED_GROUPS = (OPERATOR_GROUP, ADDED_GROUP)
 
 SPARE_DELAY = "5s"
 # Long enough that a swap would have begun by the time a wait fails.
@@ -47,12 +45,19 @@ def print_report(name: str, report: dict) -> None:
     print(f"{name}: {checks} checks passed; {succeeded} requests succeeded and {failed} failed")
 
 
-def create_account_in_added_group(operator: Operator, profile: pathlib.Path) -> None:
+def create_account_in_another_group(operator: Operator, profile: pathlib.Path) -> int:
+    """Writes the profile of an account outside the operator's Raft group, and returns its group.
+
+    The account is not migrated there, because 0.2 then reports old revisions for repeated writes.
+    """
     cluster = operator.cluster
-    tenant = Tenant(cluster)
-    cluster.tidegate("cluster", "add-group", ",".join(map(str, VOTERS)))
-    cluster.tidegate("cluster", "migrate-account", tenant.id, ADDED_GROUP, "--timeout", "2m")
-    write_profile(cluster, tenant.root.keys, profile)
+    while True:
+        tenant = Tenant(cluster)
+        accounts = json.loads(cluster.tidegate("account", "list", "--output", "json").stdout)
+        (group,) = (int(a["group"]) for a in accounts["accounts"] if a["id"] == tenant.id)
+        if group != OPERATOR_GROUP:
+            write_profile(cluster, tenant.root.keys, profile)
+            return group
 
 
 def kill_leader(operator: Operator, leader: int, majority: tuple[int, int]) -> None:
@@ -62,7 +67,7 @@ def kill_leader(operator: Operator, leader: int, majority: tuple[int, int]) -> N
     operator.start(leader)
     operator.wait_for(leader, "voter")
     operator.wait_for_leaders(leader, among=majority)
-    operator.wait_for_writes(leader, CHECKED_GROUPS, count=5)
+    operator.wait_for_writes(leader, operator.busy_groups, count=5)
 
 
 def assert_wait_fails_without_a_swap(operator: Operator, node: int, cut_off: int) -> None:
@@ -121,7 +126,7 @@ def test_moving_the_majority(tidegate, previous, tmp_path):
         cluster = operator.cluster
         operator.invite(SPARE, "--spare", HOME)
         profile = tmp_path / "profile.toml"
-        create_account_in_added_group(operator, profile)
+        operator.busy_groups = (OPERATOR_GROUP, create_account_in_another_group(operator, profile))
         application = stack.enter_context(running_application(cluster))
         application.upgrade_agent(tidegate)
         application.verify("upgrade the agent")
@@ -132,7 +137,7 @@ def test_moving_the_majority(tidegate, previous, tmp_path):
         current_checker = stack.enter_context(
             running_checker(tidegate, profile, tmp_path / "current", "--clients=4")
         )
-        operator.wait_for_writes(1, CHECKED_GROUPS, SNAPSHOT_EVERY)
+        operator.wait_for_writes(1, operator.busy_groups, SNAPSHOT_EVERY)
 
         upgrade_the_minority(operator, application)
         move_the_majority(operator, application)

@@ -34,7 +34,9 @@ def replace_a_voter_with_a_spare(operator: Operator, application: Application) -
     cluster.kill(3)
     wait_until(lambda: roles(cluster)[3] == "replica", "the end of the swap")
     assert voters(cluster) == {(1, 2, SPARE)}
-    application.verify("let the spare replace a killed leader")
+    # The replaced voter is still a member, so a wait counts it.
+    waited = cluster.tidegate("user", "create", "swapped", "--wait=all", "--timeout", "5s", code=3)
+    assert "not yet propagated to: n3\n" in waited.stderr
 
     operator.start(3)
     operator.wait_for(3, "ready")

@@ -55,6 +55,8 @@ class Operator:
         self.upgraded: set[int] = set()
         # The voters' `raft.apply_version_max`, if they set it.
         self.held_version: int | None = PREVIOUS_APPLY_VERSION
+        # The Raft groups that a workload keeps writing to.
+        self.busy_groups: tuple[int, ...] = ()
 
     def start(self, node: int) -> None:
         """Starts a node with its version, and does not wait for it."""

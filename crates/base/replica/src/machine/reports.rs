@@ -41,11 +41,8 @@ impl Reports {
 impl Replica {
     /// Returns the next voter to ask for reports, and the version that this node has of them.
     pub(super) fn next_reporter(&mut self) -> Option<(NodeId, u64)> {
-        if self.is_directory_voter() {
-            return None;
-        }
         let mut voters = self.heard_directory_voters();
-        if voters.is_empty() {
+        if voters.is_empty() && !self.is_directory_voter() {
             voters.clone_from(self.members.voters().get(&GroupId::DIRECTORY)?);
         }
         let last = self.reports.last_asked;
@@ -99,9 +96,11 @@ impl Replica {
     /// member were dropped.
     pub(super) fn reset_reports(&mut self) {
         self.reports.invalidate();
+        // A voter asks only during a wait, so it would keep outdated reports.
+        let is_voter = self.is_directory_voter();
         self.reports.received.retain(|voter, reports| {
             reports.version = 0;
-            self.members.votes_in(*voter, GroupId::DIRECTORY)
+            !is_voter && self.members.votes_in(*voter, GroupId::DIRECTORY)
         });
     }
 

@@ -64,7 +64,10 @@ impl Replica {
             return;
         }
         self.visits.next_report_at = now + REPORT_INTERVAL;
-        if let Some((voter, version)) = self.next_reporter() {
+        // A voter hears all members itself, unless a link is broken.
+        let hears = |node: &NodeId| *node == self.config.me || self.is_heard(*node);
+        let needs_reports = !self.is_directory_voter() || !missing.iter().all(hears);
+        if needs_reports && let Some((voter, version)) = self.next_reporter() {
             let wants_reports_after = Some(version);
             let request =
                 Exchange { wants_reply: true, wants_reports_after, ..Exchange::default() };

@@ -23,7 +23,7 @@ use super::{
 use crate::{
     AccountState, ApplyOutput, Command, DirectoryState, ENTITY_BYTES_MAX, Envelope, GroupState,
     Key, LocalPlacement, Outcome, REQUEST_ID_BYTES_MAX, Rejection, RejectionKind, Reply,
-    record::version::{TEST_VERSION, TEST_VERSION_PREFIX},
+    record::version::{SAFE_DEFAULTS_VERSION, TEST_VERSION, TEST_VERSION_PREFIX},
     state::node_local::status::QuarantineSubject,
 };
 
@@ -134,7 +134,10 @@ impl GroupState {
         }
         let result =
             self.execute(LogEntry { index, time, envelope }).and_then(|(records, reply)| {
-                let revision = records.first().map_or(index, |r| r.stamp.revision);
+                let revision = match records.first() {
+                    Some(record) => record.stamp.revision,
+                    None => self.revision_without_change(envelope.account, index),
+                };
                 let outcome = Outcome::new(Ok(VersionedReply { reply: Some(reply), revision }));
                 check_sizes(&records, &outcome)?;
                 self.apply_records(&records)
@@ -145,6 +148,16 @@ impl GroupState {
             result.unwrap_or_else(|rejection| (Vec::new(), Outcome::new(Err(rejection))));
         let local = store_outcome(&mut self.requests, envelope, time, &outcome);
         ApplyOutput { records, local, outcome }
+    }
+
+    /// Returns the revision of a write that changes nothing, which follows all earlier ones.
+    fn revision_without_change(&self, account: u64, index: u64) -> u64 {
+        // The outcome is stored, so an entry of an earlier version must keep its result.
+        if self.version() < SAFE_DEFAULTS_VERSION {
+            return index;
+        }
+        let placement = AccountId::from_u64(account).ok().and_then(|id| self.placement(id));
+        placement.map_or(0, LocalPlacement::base) + index
     }
 
     pub(super) fn execute(&self, entry: LogEntry<'_>) -> GroupResult {

@@ -9,9 +9,10 @@ use crate::{
     CallerRef,
     command::{
         InitAccount, OutcomeResult, UpdateUser,
+        group::version::RaiseVersion,
         tests::{ACCOUNT, create_user},
     },
-    record::{AccessKey, caller::caller_kind},
+    record::{AccessKey, caller::caller_kind, version::SAFE_DEFAULTS_VERSION},
 };
 
 /// A Raft group's state and every record that it has written.
@@ -150,6 +151,21 @@ fn chunks(old: &TestGroup, epoch: u64, chunk_size: usize) -> Vec<AdoptAccount> {
     let last = chunks.last_mut().unwrap();
     (last.is_last, last.requests) = (true, requests);
     chunks
+}
+
+#[test]
+fn a_write_without_a_change_follows_the_migrated_revisions() {
+    let (mut old, mut new) = (source_group(), TestGroup::new(2, 0));
+    old.step(fence(1, 2)).unwrap();
+    for chunk in chunks(&old, 1, 2) {
+        new.step(MigrationStep::Adopt(chunk)).unwrap();
+    }
+    for version in 2..=SAFE_DEFAULTS_VERSION {
+        new.apply(system(), "", RaiseVersion { version }).unwrap();
+    }
+    let changed = new.root("dora", create_user("dora")).unwrap();
+    let unchanged = new.apply(system(), "", RaiseVersion { version: 2 }).unwrap();
+    assert_eq!(unchanged.revision, changed.revision + 1);
 }
 
 #[test]
