@@ -161,10 +161,11 @@ fn a_write_without_a_change_follows_the_migrated_revisions() {
         new.step(MigrationStep::Adopt(chunk)).unwrap();
     }
     for version in 2..=SAFE_DEFAULTS_VERSION {
-        new.apply(system(), "", RaiseVersion { version }).unwrap();
+        new.apply(system(), "", Command::RaiseVersion(RaiseVersion { version })).unwrap();
     }
     let changed = new.root("dora", create_user("dora")).unwrap();
-    let unchanged = new.apply(system(), "", RaiseVersion { version: 2 }).unwrap();
+    let unchanged =
+        new.apply(system(), "", Command::RaiseVersion(RaiseVersion { version: 2 })).unwrap();
     assert_eq!(unchanged.revision, changed.revision + 1);
 }
 
