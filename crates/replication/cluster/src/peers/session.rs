@@ -158,7 +158,8 @@ impl Session {
                     if !self.tick(delay)? {
                         return Ok(());
                     }
-                    delay = link.until_heartbeat(peers.clock.running_time()).unwrap_or(HEARTBEAT_INTERVAL);
+                    let now = peers.clock.running_time();
+                    delay = link.until_heartbeat(now).unwrap_or(HEARTBEAT_INTERVAL);
                     tick.as_mut().reset(Instant::now() + delay);
                 }
                 packet = packets.try_next() => {
