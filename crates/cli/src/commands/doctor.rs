@@ -17,7 +17,7 @@ use tidegate_doctor::{
 use tidegate_proto::{
     cluster::v1::{DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest},
     membership::v1::DescribeMembershipRequest,
-    propagation::v1::GetReplicationStatusRequest,
+    propagation::v1::{GetReplicationStatusRequest, GetReplicationStatusResponse},
 };
 
 use super::{
@@ -230,6 +230,20 @@ async fn check_migrations(client: &Client) -> Vec<Finding> {
     }
 }
 
+/// Samples the positions again, to distinguish a lagging node from a stalled one.
+async fn sample_again(
+    clients: &[(&Endpoint, Client)],
+) -> Vec<(String, GetReplicationStatusResponse)> {
+    tokio::time::sleep(SAMPLE_INTERVAL).await;
+    let mut samples = Vec::new();
+    for (endpoint, client) in clients {
+        if let Ok(status) = client.send(&GetReplicationStatusRequest {}).await {
+            samples.push((endpoint.node.clone(), status));
+        }
+    }
+    samples
+}
+
 /// Runs the checks. Exits with 5 if any check fails.
 pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let profile = refresh::read_profile(&globals.profile).await?;
@@ -274,14 +288,7 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
     let rank = |node: &Description<'_>| (!node.is_trusted, node.sample.directory_age());
     let best = nodes.iter().zip(&clients).min_by_key(|(node, _)| rank(node));
     let cluster = best.map(|(node, _)| node.cluster.clone());
-    // Sample the positions again to distinguish a lagging node from a stalled one.
-    tokio::time::sleep(SAMPLE_INTERVAL).await;
-    let mut later_samples = Vec::new();
-    for (endpoint, client) in &clients {
-        if let Ok(status) = client.send(&GetReplicationStatusRequest {}).await {
-            later_samples.push((endpoint.node.clone(), status));
-        }
-    }
+    let later_samples = sample_again(&clients).await;
     let (mut findings, split) = check_identity(&nodes);
     findings.extend(diagnose(
         cluster.as_ref(),
