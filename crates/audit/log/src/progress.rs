@@ -63,7 +63,7 @@ pub(crate) struct Cursor {
     pub(crate) batch: usize,
 }
 
-/// What this node needs from a peer besides the peer's own blocks.
+/// The reasons to pull from a peer, besides the peer's own blocks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Needs {
     /// The blocks of other nodes, without a delay.

@@ -280,7 +280,6 @@ fn secret_holders(cluster: &Cluster, group: GroupId) -> Vec<NodeId> {
 }
 
 fn is_partitioned(cluster: &Cluster, group: GroupId, nodes: &[NodeId]) -> bool {
-    // In a large cluster, a group's updates may arrive only through relays.
     let age = cluster.gossip().staleness(cluster.platform.monotonic(), &[group]);
     age.is_none_or(|age| age > PARTITIONED_AFTER.get())
         && nodes.iter().all(|node| cluster.peers().contact(*node).is_silent())

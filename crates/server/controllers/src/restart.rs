@@ -48,7 +48,7 @@ struct Peer<'a> {
     published: &'a Clock,
 }
 
-/// Who has confirmed the state of the Raft groups since the start.
+/// The source that has confirmed the state of the Raft groups since the start.
 #[derive(Clone, Copy)]
 enum Confirmation {
     /// At least one group is unconfirmed.
