@@ -15,7 +15,7 @@ const HEARTBEAT_GAP_MILLIS: u64 = 2_000;
 /// A voter's report says nothing about this much of the time before the heartbeat that carried it.
 pub(crate) const REPORT_LAG_MILLIS: u64 = GAP_MILLIS + HEARTBEAT_GAP_MILLIS;
 /// The shortest time between two pulls from one peer, unless the first ended with a full page.
-const PULL_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const PULL_INTERVAL: Duration = Duration::from_secs(1);
 /// The same for a peer that has only stored other nodes' blocks, which a voter normally provides.
 const LAZY_INTERVAL: Duration = Duration::from_secs(10);
 

@@ -36,12 +36,14 @@ use crate::{
     backlog::INDEX_BYTES,
     blocks,
     log::{AuditLog, internal},
-    progress::{Announced, Cursor, Needs, PeerProgress, REPORT_LAG_MILLIS},
+    progress::{Announced, Cursor, Needs, PULL_INTERVAL, PeerProgress, REPORT_LAG_MILLIS},
     shares::Allowance,
 };
 
 /// The shortest time between two passes over the peers.
 const PASS_INTERVAL: Duration = Duration::from_millis(50);
+/// The same for each peer in a large cluster, so that the passes' cost per second stays constant.
+const PASS_INTERVAL_PER_PEER: Duration = Duration::from_millis(4);
 /// How often a voter updates its report while a node in it is falling behind.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a listing of block ids may make no progress.
@@ -74,14 +76,17 @@ fn heard_at(log: &AuditLog, contact: &Contact) -> u64 {
 /// Updates and locks the progress with each trusted peer.
 pub(crate) fn progress(log: &AuditLog) -> MutexGuard<'_, BTreeMap<u64, PeerProgress>> {
     let (view, mut peers) = (log.cluster.views.load(), log.peers.lock());
-    peers.retain(|node, peer| peer.is_pulling || is_trusted_peer(log, *node));
+    let mut trusted: Vec<u64> = view.directory.nodes().map(|node| node.id).collect();
+    let has_revoked = view.directory.has_revoked_nodes();
+    trusted.retain(|id| *id != log.cluster.me.0 && !(has_revoked && view.directory.is_revoked(*id)));
+    peers.retain(|node, peer| peer.is_pulling || trusted.binary_search(node).is_ok());
     let mut reported = Vec::new();
-    for node in view.directory.nodes().filter(|node| is_trusted_peer(log, node.id)) {
-        let contact = log.cluster.peers().contact(NodeId(node.id));
+    for node in trusted {
+        let contact = log.cluster.peers().contact(NodeId(node));
         let current = announced(&contact);
-        let peer = peers.entry(node.id).or_default();
+        let peer = peers.entry(node).or_default();
         peer.observe(current.as_ref(), heard_at(log, &contact));
-        if !is_voter(log, NodeId(node.id)) {
+        if !view.directory.is_trusted_voter(node, GroupId::DIRECTORY) {
             peer.report.clear();
             continue;
         }
@@ -480,11 +485,12 @@ pub fn run(log: Arc<AuditLog>) -> BoxFuture<'static, ()> {
         let mut archive = log.archive_changed.subscribe();
         let mut pulls = FuturesUnordered::new();
         loop {
-            let wait = {
+            let (wait, peer_count) = {
                 let mut peers = progress(&log);
                 let (due, next_pull) = plan(&log, &mut peers);
                 pulls.extend(due.into_iter().map(|pull| pull.run(&log)));
-                next_pull.into_iter().chain(report(&log, &peers)).min()
+                let wait = next_pull.into_iter().chain(report(&log, &peers)).min();
+                (wait, u32::try_from(peers.len()).unwrap_or(u32::MAX))
             };
             tokio::select! {
                 biased;
@@ -495,7 +501,8 @@ pub fn run(log: Arc<AuditLog>) -> BoxFuture<'static, ()> {
                 () = sleep(wait.unwrap_or_default()), if wait.is_some() => {}
                 else => return,
             }
-            let mut pause = pin!(sleep(PASS_INTERVAL));
+            let interval = PASS_INTERVAL_PER_PEER.saturating_mul(peer_count);
+            let mut pause = pin!(sleep(interval.clamp(PASS_INTERVAL, PULL_INTERVAL)));
             loop {
                 tokio::select! {
                     biased;

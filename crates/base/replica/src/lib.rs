@@ -124,7 +124,7 @@ pub use exchange::{Echo, Exchange, LocalHash, PeerReport, Probe};
 pub use id::{Dot, GroupId, NodeId, Origin, RaftId, RegionName, RegionNameError};
 pub use machine::{
     Alarm, CaughtUp, Channel, ConfirmId, MergeBatch, MergeId, Output, PullResponse, Replacement,
-    Replica, ReplicaConfig, ReplicaCounters,
+    Replica, ReplicaConfig, ReplicaCounters, search_interval,
 };
 pub use members::{Member, Members};
 pub use message::{Continuation, DecodeError, Message};

@@ -28,6 +28,7 @@ pub use output::{
     Alarm, CaughtUp, Channel, ConfirmId, MergeBatch, MergeId, Output, PullResponse, Replacement,
     ReplicaCounters,
 };
+pub use visits::search_interval;
 
 use crate::{
     Clock, Dot, Frame, GroupId, LocalHash, Member, Members, Message, NodeId, Origin, Record,
@@ -319,6 +320,7 @@ impl Replica {
                 self.propagation.record_commit(started_at, change);
             }
         }
+        self.measure_early_acks(dot.origin);
         // Voters get the change from the Raft log.
         let votes = |node| dot.origin.group().is_some_and(|g| self.members.votes_in(node, g));
         let targets = self.peer_ids().into_iter().filter(|node| !votes(*node)).collect();

@@ -9,6 +9,10 @@ use crate::{Clock, Dot, Exchange, GroupId, NodeId, Origin, exchange::local_posit
 
 /// How long a visit lasts. It covers the time to open a link.
 const VISIT_DURATION: Duration = Duration::from_secs(2);
+/// How long a replica visits at the full rate after it has merged something that others may lack.
+const SPREAD_DURATION: Duration = Duration::from_secs(20);
+/// The average time between two searches in a large cluster, by any of its members.
+const CLUSTER_SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 /// The limit on concurrent visits.
 const VISITS_MAX: usize = 16;
 /// The number of replicas that a writer visits at once with a record that no voter has taken.
@@ -17,6 +21,13 @@ const URGENT_VISITS: usize = 4;
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The shortest interval between the extra requests for reports during a wait.
 const REPORT_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Returns how often a node may open a link to another read replica in case that has something new.
+/// Overloaded voters look like dead ones, so the cluster's rate must not grow with its size.
+pub fn search_interval(members: usize) -> Duration {
+    let members = u32::try_from(members).unwrap_or(u32::MAX);
+    CLUSTER_SEARCH_INTERVAL.saturating_mul(members).max(VISIT_DURATION)
+}
 
 /// The current visits, and the state that decides on the next ones.
 #[derive(Debug, Default)]
@@ -28,8 +39,11 @@ pub(super) struct Visits {
     /// The last member that was visited for a wait.
     last_awaited: Option<NodeId>,
     next_visit_at: Duration,
-    /// The node-local positions that this node had merged when the last visit was due.
-    local_at_last_visit: Clock,
+    /// The earliest time of a visit while this node has nothing to spread.
+    next_search_at: Duration,
+    spreads_until: Duration,
+    /// The positions that this node had merged when the last visit was due.
+    merged_at_last_visit: Clock,
     /// True if a voter of the directory was heard when the last visit was due.
     had_voter: bool,
     /// The time of the first request to a voter of the directory since any of them was heard.
@@ -131,8 +145,8 @@ impl Replica {
         }
         let has_voter = !self.heard_directory_voters().is_empty();
         if now >= self.visits.next_visit_at || (self.visits.had_voter && !has_voter) {
-            self.visits.had_voter = has_voter;
             self.visit_next_replica(now, has_voter);
+            self.visits.had_voter = has_voter;
         }
     }
 
@@ -150,15 +164,26 @@ impl Replica {
     fn visit_next_replica(&mut self, now: Duration, has_voter: bool) {
         let is_first = self.visits.next_visit_at.is_zero();
         self.visits.next_visit_at = now + VISIT_DURATION;
-        let local = local_positions(&self.merged).collect();
-        let earlier = core::mem::replace(&mut self.visits.local_at_last_visit, local);
+        let merged = self.merged.clone();
+        let earlier = core::mem::replace(&mut self.visits.merged_at_last_visit, merged);
         // A node that has just started has not heard from any voter yet.
         if is_first {
             return;
         }
+        let is_from_replica = !has_voter && !self.visits.had_voter && earlier != self.merged;
+        if is_from_replica || local_positions(&earlier).ne(local_positions(&self.merged)) {
+            self.visits.spreads_until = now + SPREAD_DURATION;
+        }
+        if now >= self.visits.spreads_until && now < self.visits.next_search_at {
+            return;
+        }
         let mut replicas = self.replica_ids();
-        if has_voter && earlier.iter().all(|(origin, at)| self.is_at_voter(origin, at)) {
+        let interval = search_interval(replicas.len());
+        if has_voter && local_positions(&earlier).all(|(origin, at)| self.is_at_voter(origin, at)) {
             replicas.retain(|node| !self.reports.is_empty() && !self.is_heard_by_voter(*node));
+        }
+        if !replicas.is_empty() {
+            self.visits.next_search_at = now + interval;
         }
         self.visit_in_turn(now, &replicas);
     }

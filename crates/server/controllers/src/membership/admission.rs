@@ -31,6 +31,8 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The delay between passes while the node is waiting for something.
 const WAIT_INTERVAL: Duration = Duration::from_millis(100);
+/// The same after a wait of [`WARN_INTERVAL`], so that many new nodes do not overload the voters.
+const LONG_WAIT_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout of a read or a peer request.
 const RESPONSE_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// A view at most this stale counts as caught up.
@@ -48,13 +50,15 @@ pub(crate) struct Admission {
     counters: Arc<StoreCounters>,
     /// The monotonic time of the last warning, or at which the wait began.
     waiting_since: Option<Duration>,
+    /// True if the current wait has been logged.
+    has_warned: bool,
     /// True once a permit that was left in the data directory has been deleted.
     is_permit_deleted: bool,
 }
 
 impl Admission {
     pub(crate) fn new(counters: Arc<StoreCounters>) -> Self {
-        Self { counters, waiting_since: None, is_permit_deleted: false }
+        Self { counters, waiting_since: None, has_warned: false, is_permit_deleted: false }
     }
 }
 
@@ -75,10 +79,12 @@ impl Controller for Admission {
         };
         let now = cluster.platform.monotonic();
         self.waiting_since = waiting.as_ref().and(self.waiting_since.or(Some(now)));
+        self.has_warned &= waiting.is_some();
         if let Some(reason) = &waiting
             && self.waiting_since.take_if(|since| now >= *since + WARN_INTERVAL).is_some()
         {
             tracing::warn!(%reason, "this node cannot vote yet");
+            self.has_warned = true;
             // The peers may have been down or slow during the check at startup.
             if !has_cluster && check_key(cluster, RESPONSE_TIMEOUT.get()).await.is_err() {
                 // The next start fails with the reason.
@@ -86,7 +92,8 @@ impl Controller for Admission {
             }
         }
         if waiting.is_some() {
-            return Ok(Requeue::on_view(Some(WAIT_INTERVAL)));
+            let interval = if self.has_warned { LONG_WAIT_INTERVAL } else { WAIT_INTERVAL };
+            return Ok(Requeue::on_view(Some(interval)));
         }
         // The deletion of a log is no event.
         Ok(Requeue::on_view(has_stopped_group(cluster).then_some(POLL_INTERVAL)))

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use tidegate_cluster::{Cluster, rosters};
 use tidegate_model::record::Node;
-use tidegate_replica::{GroupId, NodeId};
+use tidegate_replica::{GroupId, NodeId, search_interval};
 
 use crate::{
     error::ControllerError,
@@ -19,13 +19,15 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 const DEBOUNCE: Duration = Duration::from_millis(250);
 
 /// Exchanges rosters when an announcement calls for it. While this node cannot reach the
-/// directory's leader, it also tries one unlinked peer in each round, because all voters that it
-/// knows may have been replaced.
+/// directory's leader, it also tries the unlinked peers in turn, because all voters that it knows
+/// may have been replaced.
 #[derive(Default)]
 pub(crate) struct RosterExchange {
     leader_loss: LeaderLoss,
     /// The monotonic time before which no round starts.
     next_round: Duration,
+    /// The monotonic time before which no round includes a peer without a link.
+    next_search: Duration,
     /// The peer without a link that was contacted last.
     last_unlinked: Option<NodeId>,
 }
@@ -57,15 +59,19 @@ impl Controller for RosterExchange {
         rosters::announce(cluster);
         let may_lose_leader = self.leader_loss.is_possible(cluster);
         let has_leader = rosters::has_leader(cluster, GroupId::DIRECTORY);
-        let unlinked = if has_leader { None } else { self.next_unlinked(cluster) };
+        let now = cluster.platform.monotonic();
+        let is_searching = !has_leader && now >= self.next_search;
+        let unlinked = is_searching.then(|| self.next_unlinked(cluster)).flatten();
         let mut peers = rosters::peers_out_of_step(cluster);
         peers.extend(unlinked);
         let evicted = evicted_nodes(cluster);
         let has_work = !peers.is_empty() || !evicted.is_empty();
-        let now = cluster.platform.monotonic();
         if has_work && now >= self.next_round {
             self.next_round = now + ROUND_INTERVAL;
-            self.last_unlinked = unlinked.or(self.last_unlinked);
+            if unlinked.is_some() {
+                self.last_unlinked = unlinked;
+                self.next_search = now + search_interval(cluster.peers().known().len());
+            }
             let exchanges = peers.iter().map(|peer| rosters::exchange(cluster, *peer));
             let notices = evicted.iter().map(|node| rosters::notify_evicted(cluster, node));
             join(join_all(exchanges), join_all(notices)).await;
@@ -73,7 +79,7 @@ impl Controller for RosterExchange {
         let within = if has_work {
             Some(self.next_round.saturating_sub(cluster.platform.monotonic()).max(DEBOUNCE))
         } else {
-            may_lose_leader.then_some(ROUND_INTERVAL)
+            (may_lose_leader || !has_leader).then_some(ROUND_INTERVAL)
         };
         Ok(Requeue::On { view: true, peers: true, within })
     }

@@ -9,7 +9,7 @@ use std::{
 use super::{SECOND, memory::MemoryStore, rules::frame};
 use crate::{
     Clock, CoverageScope, Exchange, GroupId, Member, Members, Message, NodeId, Origin, Output,
-    PeerReport, RegionName, Replica, ReplicaConfig,
+    PeerReport, PropagationEvent, RegionName, Replica, ReplicaConfig,
 };
 
 const VOTERS: u64 = 3;
@@ -32,6 +32,8 @@ struct Network {
     leader: u64,
     /// The node of each tick.
     ticks: Vec<u64>,
+    /// The measurements of all nodes.
+    events: Vec<PropagationEvent>,
 }
 
 impl Network {
@@ -61,6 +63,7 @@ impl Network {
             sent: Vec::new(),
             leader: 2,
             ticks: Vec::new(),
+            events: Vec::new(),
         };
         network.run(SECOND);
         network
@@ -117,6 +120,7 @@ impl Network {
                         let led = if node == self.leader { vec![(DIRECTORY, 0)] } else { vec![] };
                         replica.confirmed(self.now, id, led);
                     }
+                    Output::Propagated(event) => self.events.push(event),
                     _ => {}
                 }
             }
@@ -255,6 +259,40 @@ fn a_wait_at_a_replica_names_exactly_the_missing_members() {
 }
 
 #[test]
+fn a_replica_measures_the_arrival_at_every_other_member() {
+    for delay in [Duration::ZERO, 5 * SECOND] {
+        let mut network = Network::new(6);
+        // The voters acknowledge the record long before n6 has it.
+        network.is_connected = |_, high| high != 6;
+        let position = network.append(4);
+        network.run(delay);
+        network.is_connected = |_, _| true;
+        assert_eq!(network.wait(4, &position, 10 * SECOND), [0; 0]);
+        network.events.sort_by_key(|event| event.node);
+        let nodes: Vec<u64> = network.events.iter().map(|event| event.node.0).collect();
+        assert_eq!(nodes, [1, 2, 3, 5, 6], "after {delay:?}");
+        assert!(network.events[4].upper >= delay);
+    }
+}
+
+#[test]
+fn a_leader_measures_an_acknowledgment_that_overtakes_its_commit() {
+    let mut network = Network::new(3);
+    let started_at = network.now;
+    let (leader, store) = network.nodes.get_mut(&2).unwrap();
+    let ack = Message::Ack { published: Clock::from_iter([(DIRECTORY, 2)]), digests: Vec::new() };
+    leader.receive(started_at + STEP, NodeId(1), ack, store);
+    for after in [0, 1] {
+        leader.committed(started_at, frame(DIRECTORY, after, after + 1), true);
+    }
+    let measured = core::iter::from_fn(|| leader.poll()).filter_map(|output| match output {
+        Output::Propagated(event) => Some((event.node.0, event.dot.sequence, event.upper)),
+        _ => None,
+    });
+    assert_eq!(measured.collect::<Vec<_>>(), [(1, 1, STEP), (1, 2, STEP)]);
+}
+
+#[test]
 fn only_a_voter_of_the_directory_can_report_on_others() {
     let mut network = Network::new(6);
     let published = Clock::from_iter([(log_of(5), 1)]);
@@ -297,4 +335,16 @@ fn a_record_reaches_everyone_from_a_writer_that_reaches_one_replica() {
     network.append(8);
     network.run(30 * SECOND);
     assert_eq!(network.holders(8).len(), 8);
+}
+
+#[test]
+fn visits_without_news_do_not_grow_with_the_cluster() {
+    let mut network = Network::new(100);
+    network.is_connected = |lower, _| lower > VOTERS;
+    network.run(6 * SECOND);
+    network.sent.clear();
+    network.run(10 * SECOND);
+    let between_replicas = network.sent.iter().filter(|(from, to, _)| *from.min(to) > VOTERS);
+    let pairs: BTreeSet<_> = between_replicas.map(|(a, b, _)| (a.min(b), a.max(b))).collect();
+    assert!((50..=200).contains(&pairs.len()), "{} links in 10 s", pairs.len());
 }
