@@ -20,6 +20,7 @@
 //! - Every log starts after a purged entry, so a new member always starts from a snapshot.
 //! - A request to a peer times out when it stops advancing, and only then.
 
+mod compaction;
 mod durability;
 #[cfg(test)]
 mod golden;
@@ -29,6 +30,7 @@ mod identity;
 mod log;
 mod machine;
 mod network;
+mod piggyback;
 mod receive;
 mod recovery;
 mod row;
