@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use prost::Message as _;
 use tidegate_archive::{Archive, ArchiveError};
 use tidegate_audit::{
-    Attribute, Block, BlockContents, BlockKind, DecodedBlock, Event, Filter, UnsealedEvents,
+    Attribute, Block, BlockContents, BlockKind, DecodedBlock, Event, Filter, Pool, UnsealedEvents,
     alarms::{Alarm, DORMANT, NEW_NETWORK, Rule, network},
 };
 
@@ -56,37 +57,54 @@ fn flag_new_network(archive: &Archive, event: &mut Event) {
     }
 }
 
-/// Adds the other account's copy of each cross-account event, and runs the alarm rules.
-pub(crate) fn prepare(log: &AuditLog, events: impl Iterator<Item = Event>) -> UnsealedEvents {
+/// Adds the other account's copy of each cross-account event, and runs the alarm rules. Each event
+/// is encoded, and comes with the pool that pays for it.
+pub(crate) fn prepare(
+    log: &AuditLog,
+    events: impl IntoIterator<Item = (Vec<u8>, Pool)>,
+) -> UnsealedEvents {
     let now = log.now();
     let (mut unsealed, mut dormant_keys) = (UnsealedEvents::default(), BTreeSet::new());
-    for mut event in events {
-        if event.facts.contains_key(DORMANT)
-            && dormant_keys.insert(event.identity.access_key.clone())
-        {
-            flag_new_network(&log.archive, &mut event);
-        }
-        let copy = event.split_cross_account().filter(|copy| log.account_exists(copy.account));
-        for event in core::iter::once(event).chain(copy) {
-            unsealed.push(&event);
-            let alarms = log.alarm_detector.lock().observe(&event, true, now);
-            let (pool, payer) = (event.pool(), event.paying_account());
-            for alarm in alarms {
-                // The operator owns the recovery key and must be notified of every use.
-                if alarm.rule == Rule::RootRecovery && alarm.account != log.operator() {
-                    log.raise(Alarm { account: log.operator(), ..alarm.clone() });
-                }
-                if event.read_only || event.is_report {
-                    log.raise_for(alarm, pool, payer);
-                } else {
-                    // Written with the change, so that a crash cannot lose only the alarm.
-                    log.count_and_log(&alarm);
-                    unsealed.push(&Event { pool: pool.into(), payer, ..log.alarm_event(alarm) });
-                }
+    for (encoded, pool) in events {
+        let Ok(mut event) = Event::decode(&encoded[..]) else { continue };
+        let is_dormant = event.facts.contains_key(DORMANT);
+        let mut copy = None;
+        if event.pool == i32::from(pool) && !is_dormant && event.shared_with == 0 {
+            unsealed.push_encoded(&event, encoded.into());
+        } else {
+            event.set_pool(pool);
+            if is_dormant && dormant_keys.insert(event.identity.access_key.clone()) {
+                flag_new_network(&log.archive, &mut event);
             }
+            copy = event.split_cross_account().filter(|copy| log.account_exists(copy.account));
+            unsealed.push(&event);
+        }
+        run_alarm_rules(log, &event, now, &mut unsealed);
+        if let Some(copy) = copy {
+            unsealed.push(&copy);
+            run_alarm_rules(log, &copy, now, &mut unsealed);
         }
     }
     unsealed
+}
+
+/// Raises the alarms that `event` causes. Those of a change are added to `unsealed`.
+fn run_alarm_rules(log: &AuditLog, event: &Event, now: u64, unsealed: &mut UnsealedEvents) {
+    let alarms = log.alarm_detector.lock().observe(event, true, now);
+    let (pool, payer) = (event.pool(), event.paying_account());
+    for alarm in alarms {
+        // The operator owns the recovery key and must be notified of every use.
+        if alarm.rule == Rule::RootRecovery && alarm.account != log.operator() {
+            log.raise(Alarm { account: log.operator(), ..alarm.clone() });
+        }
+        if event.read_only || event.is_report {
+            log.raise_for(alarm, pool, payer);
+        } else {
+            // Written with the change, so that a crash cannot lose only the alarm.
+            log.count_and_log(&alarm);
+            unsealed.push(&Event { pool: pool.into(), payer, ..log.alarm_event(alarm) });
+        }
+    }
 }
 
 /// Writes events that bypass the backlog.
@@ -95,6 +113,7 @@ pub(crate) fn write_now(
     kind: BlockKind,
     events: impl Iterator<Item = Event>,
 ) -> Result<(), ArchiveError> {
+    let events = events.map(|event| (event.encode_to_vec(), event.pool()));
     write(log, kind, &prepare(log, events))
 }
 

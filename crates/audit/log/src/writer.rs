@@ -9,7 +9,6 @@ use std::{
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use prost::Message as _;
 use tidegate_archive::ArchiveError;
 use tidegate_audit::{
     BlockKind, Event, Pool, UnsealedEvents,
@@ -99,9 +98,6 @@ impl State {
         let (events, gap, bytes) = log.backlog.lock().take();
         *log.sequence.lock() += gap;
         log.cluster.metrics.audit_dropped.inc_by(gap);
-        let events = events.into_iter().filter_map(|(encoded, pool)| {
-            Some(Event { pool: pool.into(), ..Event::decode(&encoded[..]).ok()? })
-        });
         self.unwritten = (prepare(log, events), bytes);
         self.write_unwritten(log)?;
         if bytes > 0 || is_retry {

@@ -137,13 +137,18 @@ pub struct UnsealedEvents(Vec<EventBatch>);
 impl UnsealedEvents {
     /// Adds an event.
     pub fn push(&mut self, event: &Event) {
+        self.push_encoded(event, event.encode_to_vec().into());
+    }
+
+    /// Like [`Self::push`], for a caller that has the event's encoding.
+    pub fn push_encoded(&mut self, event: &Event, encoded: Bytes) {
+        debug_assert_eq!(encoded, event.encode_to_vec(), "the event changed after it was encoded");
         let has_room =
             |batch: &EventBatch| batch.events.len() < Block::ITEMS_MAX && batch.bytes < FULL_BYTES;
         if !self.0.last().is_some_and(has_room) {
             self.0.push(EventBatch::default());
         }
         if let Some(batch) = self.0.last_mut() {
-            let encoded = Bytes::from(event.encode_to_vec());
             batch.index.add(event);
             batch.bytes += encoded.len();
             batch.events.push(encoded);
