@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, future::BoxFuture, stream};
-use prost::Message as _;
 use prost_reflect::{DynamicMessage, Value};
 use tidegate_api::{
     ApiError, ClusterContext, Context, Flag, Kind,
@@ -156,9 +155,10 @@ async fn dispatch(
         }
         Input::Transcoded(handler, input) => {
             let output = handler(cx, &input).await?;
-            let response = transcode::response(cx, &method.descriptor.output(), &output)?;
+            let response = transcode::to_message(&method.descriptor.output(), &output)?;
+            let encoded = transcode::encode_response(cx, &response)?;
             audit::record_response(cx, &response);
-            ResponseBody::unary(&response.encode_to_vec())
+            ResponseBody::unary(&encoded)
         }
     }
 }

@@ -47,10 +47,8 @@ fn defaults(operation: &str) -> Fields {
 
 /// Looks up a field in one of the tables above.
 fn lookup(table: &[(&str, &'static str)], field: &FieldDescriptor) -> Option<&'static str> {
-    let is_match = |key: &str| match key.split_once('.') {
-        Some((message, name)) => name == field.name() && message == field.parent_message().name(),
-        None => key == field.name(),
-    };
+    let is_match =
+        |key: &str| field.full_name().strip_suffix(key).is_some_and(|scope| scope.ends_with('.'));
     table.iter().find(|(key, _)| is_match(key)).map(|(_, value)| *value)
 }
 
@@ -108,27 +106,31 @@ fn to_member(field: &FieldDescriptor, value: &ProtoValue) -> Result<Value, ApiEr
     })
 }
 
-/// Converts a handler's output, and adds the consistency metadata of its read or write.
-pub(super) fn response(
+/// Encodes a response, and adds the consistency metadata of its read or write.
+pub(super) fn encode_response(
     cx: &Context,
-    descriptor: &MessageDescriptor,
-    output: &Fields,
-) -> Result<DynamicMessage, ApiError> {
-    let mut response = to_message(descriptor, output)?;
+    response: &DynamicMessage,
+) -> Result<Vec<u8>, ApiError> {
+    let descriptor = response.descriptor();
+    let mut encoded = response.encode_to_vec();
     if let Some(field) = descriptor.get_field_by_name("metadata")
         && let Some(metadata) = wire::last_write_metadata(cx)?
     {
-        set(&mut response, &field, from_typed(&field, &metadata)?)?;
+        prost::encoding::message::encode(field.number(), &metadata, &mut encoded);
     }
     if let Some(field) = descriptor.get_field_by_name("consistency_metadata")
         && let Some(metadata) = wire::read_metadata(cx)?
     {
-        set(&mut response, &field, from_typed(&field, &metadata)?)?;
+        prost::encoding::message::encode(field.number(), &metadata, &mut encoded);
     }
-    Ok(response)
+    Ok(encoded)
 }
 
-fn to_message(descriptor: &MessageDescriptor, fields: &Fields) -> Result<DynamicMessage, ApiError> {
+/// Converts a handler's output, or a structure in it.
+pub(super) fn to_message(
+    descriptor: &MessageDescriptor,
+    fields: &Fields,
+) -> Result<DynamicMessage, ApiError> {
     let mut message = DynamicMessage::new(descriptor.clone());
     for field in descriptor.fields() {
         let path = member_path(&field);
@@ -139,7 +141,7 @@ fn to_message(descriptor: &MessageDescriptor, fields: &Fields) -> Result<Dynamic
         } else {
             continue;
         };
-        set(&mut message, &field, value)?;
+        message.try_set_field(&field, value).map_err(|_| mismatch(&field))?;
     }
     Ok(message)
 }
@@ -176,14 +178,6 @@ fn from_typed(field: &FieldDescriptor, typed: &impl Message) -> Result<ProtoValu
     let mut message = DynamicMessage::new(descriptor);
     message.transcode_from(typed).map_err(|_| mismatch(field))?;
     Ok(ProtoValue::Message(message))
-}
-
-fn set(
-    message: &mut DynamicMessage,
-    field: &FieldDescriptor,
-    value: ProtoValue,
-) -> Result<(), ApiError> {
-    message.try_set_field(field, value).map_err(|_| mismatch(field))
 }
 
 #[cfg(test)]
