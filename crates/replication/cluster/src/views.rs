@@ -34,6 +34,11 @@ fn version_of(view: &View) -> DirectoryVersion {
     (generation, view.positions.get(view.origin(GroupId::DIRECTORY))).max(last.unwrap_or_default())
 }
 
+fn has_other_directory(old: &View, new: &View) -> bool {
+    let position = |view: &View| view.positions.latest_of_group(GroupId::DIRECTORY);
+    position(old) != position(new) || !old.directory.shares_members_with(&new.directory)
+}
+
 /// The published view. Readers load a pointer; writers replace the whole view, one at a time.
 #[derive(Debug)]
 pub struct Views {
@@ -42,6 +47,7 @@ pub struct Views {
     /// Also serializes the writers.
     overlay: Mutex<Option<Overlay>>,
     version: watch::Sender<u64>,
+    directory_changed: watch::Sender<()>,
 }
 
 impl Views {
@@ -52,6 +58,7 @@ impl Views {
             current: ArcSwap::from_pointee(view),
             overlay: Mutex::default(),
             version: watch::Sender::new(0),
+            directory_changed: watch::Sender::new(()),
         }
     }
 
@@ -101,7 +108,10 @@ impl Views {
                 next.directory.overlay(&overlay.roster);
             }
             next.published_at = self.platform.monotonic();
-            self.current.store(Arc::new(next));
+            let next = Arc::new(next);
+            if has_other_directory(&self.current.swap(Arc::clone(&next)), &next) {
+                self.directory_changed.send_replace(());
+            }
             result
         };
         self.version.send_modify(|v| *v += 1);
@@ -111,6 +121,11 @@ impl Views {
     /// Returns a receiver that is notified of every publication.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.version.subscribe()
+    }
+
+    /// Returns a receiver that is notified of the publications that change the directory.
+    pub fn directory_changes(&self) -> watch::Receiver<()> {
+        self.directory_changed.subscribe()
     }
 
     /// Waits until the published view satisfies `condition`, and returns that view.

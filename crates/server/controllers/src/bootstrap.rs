@@ -18,6 +18,7 @@ use tidegate_model::{
 };
 use tidegate_replica::GroupId;
 use tidegate_service::View;
+use tokio::sync::watch;
 
 use crate::{
     error::ControllerError,
@@ -32,7 +33,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const RESCAN_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Creates the cluster, and completes the creation and closure of accounts.
-pub(crate) struct Bootstrap;
+pub(crate) struct Bootstrap {
+    directory: watch::Receiver<()>,
+    /// The result of [`next_work`], which reads all accounts. Most views have the same directory.
+    due: Option<UnixMillis>,
+}
+
+impl Bootstrap {
+    pub(crate) fn new(cluster: &Cluster) -> Self {
+        let directory = cluster.views.directory_changes();
+        Self { directory, due: next_work(&cluster.views.load()) }
+    }
+}
 
 impl Controller for Bootstrap {
     const NAME: &'static str = "bootstrap";
@@ -42,7 +54,11 @@ impl Controller for Bootstrap {
         if !cluster.leads(GroupId::DIRECTORY) {
             return Ok(Requeue::on_view(Some(RECHECK_INTERVAL)));
         }
-        let due = next_work(&cluster.views.load());
+        if self.directory.has_changed().unwrap_or(true) {
+            self.directory.mark_unchanged();
+            self.due = next_work(&cluster.views.load());
+        }
+        let due = self.due;
         if due.is_some_and(|due| due <= cluster.platform.wall()) {
             step(cluster).await;
             return Ok(Requeue::on_view(Some(POLL_INTERVAL)));

@@ -82,8 +82,8 @@ struct AppliedTopology {
 pub struct TopologyController {
     cluster: Arc<Cluster>,
     recovery_lock: Arc<RecoveryLock>,
-    /// Subscribed before the first pass, so that no view is missed.
-    changes: watch::Receiver<u64>,
+    /// Subscribed before the first pass, so that no change of the directory is missed.
+    changes: watch::Receiver<()>,
     /// True if the last pass failed, so that the retry does not wait for a trigger.
     is_retrying: bool,
     /// True if the last pass began while the node was learning the directory. That ends without an
@@ -163,7 +163,7 @@ impl TopologyController {
         recovery_lock: Arc<RecoveryLock>,
         links: Vec<(RegionName, RegionName, Link)>,
     ) -> Result<Self, ControllerError> {
-        let changes = cluster.views.changes();
+        let changes = cluster.views.directory_changes();
         let mut controller = Self {
             cluster,
             recovery_lock,
