@@ -22,9 +22,11 @@ use_release() {
   export TIDEGATE=$TARGET/dist/tidegate TIDEGATE_PROGRAM=$TARGET/dist/tidegate
 }
 
-# Builds the benchmark driver, and the binary that it measures.
+# Builds the benchmark driver, and the shipped binary that it measures. The builds are separate, so
+# that the driver adds no features to the product's dependencies.
 use_bench() {
-  cargo build --quiet --profile dist --package tidegate --package tidegate-bench
+  use_release
+  cargo build --quiet --profile dist --package tidegate-bench
   BENCH=$TARGET/dist/bench
 }
 

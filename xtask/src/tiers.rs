@@ -201,6 +201,15 @@ pub(crate) const RELEASE: &[Step] = &[
         requires: &[Requirement { description: "ss from iproute2", probe: "hash ss" }],
     },
     Step {
+        name: "churn",
+        // An unoptimized driver would limit the rate. With a test target, it shares their build.
+        script: "use_release
+                 xtask/optimized cargo build --quiet --profile test --workspace --bin bench \
+                   --test demo
+                 $TARGET/debug/bench churn --binary $TIDEGATE --check",
+        requires: &[],
+    },
+    Step {
         name: "instructions",
         script: "use_release; cd tests/python; pytest -s release/test_instruction_counts.py",
         requires: &[
@@ -310,7 +319,7 @@ pub(crate) const SOAK: &[Step] = &[
     Step {
         name: "python-benchmarks",
         script: "use_release; cd tests/python
-                 for name in reset console-viewer; do
+                 for name in reset console-viewer scaling; do
                    each python -m benchmarks $name $TIDEGATE
                  done",
         requires: &[TEST_TOOLS],
@@ -319,8 +328,8 @@ pub(crate) const SOAK: &[Step] = &[
         name: "comparison",
         script: "tests/bench/run --no-update $([ $SOAK_PERCENT -ge 100 ] || echo --quick)",
         requires: &[Requirement {
-            description: "micromamba, npm and strace",
-            probe: "hash micromamba npm strace",
+            description: "Debian, micromamba, npm and strace",
+            probe: "hash apt-get micromamba npm strace",
         }],
     },
     Step {

@@ -14,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use tidegate_client::{Client, Credentials};
 use tidegate_proto::{
@@ -29,9 +30,9 @@ pub type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Number of voters in the generated configuration.
 const VOTERS: u64 = 3;
-/// Interval between readiness checks.
+/// Interval between checks of whether a node is ready, or has stopped.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum number of readiness checks (five minutes).
+/// Maximum number of those checks (five minutes).
 const MAX_POLLS: u32 = 15_000;
 /// Number of trailing bytes of a node's log to include in an error.
 const LOG_BYTES: usize = 2_000;
@@ -99,6 +100,13 @@ impl Cluster {
         &self.dir
     }
 
+    /// Returns a node's data directory.
+    pub fn data_dir(&self, node: u64) -> Result<PathBuf, BoxError> {
+        let config: toml::Table = toml::from_str(&fs::read_to_string(self.config_path(node))?)?;
+        let data = config.get("data").and_then(toml::Value::as_str);
+        Ok(data.ok_or("the configuration has no data directory")?.into())
+    }
+
     /// Returns a CLI command that runs in the cluster's directory and connects only to `node`.
     pub fn command(&self, profile: &str, node: u64) -> Command {
         let mut command = Command::new(&self.binary);
@@ -162,6 +170,23 @@ impl Cluster {
         let child = command.stderr(log).stdout(Stdio::null()).spawn()?;
         self.processes.insert(node, child);
         Ok(())
+    }
+
+    /// Stops a node with SIGTERM, and fails unless it exits successfully.
+    pub async fn stop(&mut self, node: u64) -> Result<(), BoxError> {
+        let child = self.processes.get_mut(&node).ok_or("the node is not running")?;
+        kill_process(Pid::from_child(child), Signal::TERM)?;
+        for _ in 0..MAX_POLLS {
+            if let Some(status) = child.try_wait()? {
+                self.processes.remove(&node);
+                if status.success() {
+                    return Ok(());
+                }
+                return Err(format!("n{node} stopped with {status}").into());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Err(format!("n{node} did not stop").into())
     }
 
     /// Kills a node.

@@ -5,7 +5,7 @@ import pytest
 from support.recipes import RELEASE_TIMEOUT_SECONDS, pages, run_page
 
 # These pages build and run the simulator.
-SOAK_PAGES = {"docs/concepts/scale.md"}
+SOAK_PAGES = {"docs/reference/performance.md"}
 PAGES = [
     pytest.param(page, marks=[pytest.mark.soak] if page in SOAK_PAGES else [])
     for page in pages(release=True)

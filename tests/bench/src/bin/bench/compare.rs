@@ -13,7 +13,9 @@ mod gateway;
 mod idle;
 mod opa;
 mod scale;
+mod stream;
 mod tidegate;
+mod vault;
 mod workload;
 pub(crate) mod writes;
 
@@ -25,6 +27,8 @@ use std::{
 
 use clap::ValueEnum;
 use tidegate_bench::BoxError;
+
+use crate::process::version;
 
 /// Options for the comparison.
 #[derive(Debug, clap::Args)]
@@ -59,11 +63,11 @@ pub(crate) struct Args {
 enum Section {
     /// Decisions, compared with an echo server, OPA and Cerbos
     Decisions,
-    /// S3 GETs through the gateway, compared with nginx and with the store alone
+    /// S3 GETs through the gateway, compared with the store alone, nginx, and nginx with OPA
     Gateway,
     /// S3 GETs through gateways outside the home region
     Regions,
-    /// Durable writes, compared with etcd
+    /// Durable writes, compared with etcd and Vault
     Writes,
     /// CPU time and staleness of an idle cluster, compared with etcd
     Idle,
@@ -124,7 +128,8 @@ async fn run_section(
             (scale::run(&run, args.users.get(), fill_time).await?, None)
         }
     };
-    let mut results = format!("{table}Machine: {}.\n", machine()?);
+    let release = version(binary, "--version")?;
+    let mut results = format!("{table}Tidegate {release}. Machine: {}.\n", machine()?);
     println!("## {name}\n\n{results}");
     let Some(docs) = &args.docs else { return Ok(()) };
     if let Some(chart) = chart {

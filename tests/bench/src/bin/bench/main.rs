@@ -1,13 +1,13 @@
 //! Benchmarks that need a running cluster.
 //!
-//! `cargo xtask bench` runs `compare`, and `cargo xtask bench nodes` runs `nodes`. For the others,
-//! run `cargo build --release -p tidegate -p tidegate-bench`, then
-//! `target/release/bench <benchmark>`. Each prints Markdown tables. Baselines are measured in the
-//! same run, in alternating rounds.
+//! `cargo xtask bench` runs `compare`, or `nodes` or `churn` if you name them. For the others, run
+//! `cargo build --release -p tidegate -p tidegate-bench`, then `target/release/bench <benchmark>`.
+//! Each prints Markdown tables. Baselines are measured in the same run, in alternating rounds.
 
 mod audit;
 mod aws;
 mod backup;
+mod churn;
 mod compare;
 mod nodes;
 mod process;
@@ -37,6 +37,8 @@ enum Benchmark {
     Compare(compare::Args),
     /// Measure the cost of a read replica in clusters of different sizes
     Nodes(nodes::Args),
+    /// Measure disk use, memory and start time while a constant number of users is replaced
+    Churn(churn::Args),
     /// Measure end-to-end `GetUser` latency on the AWS endpoint
     Aws(aws::Args),
     /// Compare actual and reported propagation times
@@ -58,6 +60,7 @@ async fn run(cli: Cli) -> Result<(), BoxError> {
     match cli.benchmark {
         Benchmark::Compare(args) => compare::run(&binary, &args).await,
         Benchmark::Nodes(args) => nodes::run(&binary, &args).await,
+        Benchmark::Churn(args) => churn::run(&binary, &args).await,
         Benchmark::Aws(args) => aws::run(&binary, &args).await,
         Benchmark::Propagation(args) => propagation::run(&binary, &args).await,
         Benchmark::Urgent(args) => urgent::run(&binary, &args).await,

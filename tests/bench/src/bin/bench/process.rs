@@ -112,14 +112,17 @@ pub(crate) fn free_ports<const N: usize>() -> Result<[u16; N], BoxError> {
 }
 
 /// Returns the first version number that `program argument` prints.
-pub(crate) fn version(program: &str, argument: &str) -> Result<String, BoxError> {
-    let output = Command::new(program)
+pub(crate) fn version(program: impl AsRef<Path>, argument: &str) -> Result<String, BoxError> {
+    let mut command = Command::new(program.as_ref());
+    let program = program.as_ref().display();
+    let output = command
         .arg(argument)
         .output()
         .map_err(|e| format!("failed to run `{program}` ({e}); `cargo xtask bench` installs it"))?;
     let output = String::from_utf8([output.stdout, output.stderr].concat())?;
     let word = output.trim_start_matches(|c: char| !c.is_ascii_digit()).split_whitespace().next();
-    Ok(word.ok_or_else(|| format!("`{program} {argument}` printed no version"))?.to_owned())
+    let word = word.ok_or_else(|| format!("`{program} {argument}` printed no version"))?;
+    Ok(word.trim_end_matches(',').to_owned())
 }
 
 /// Returns the user and system time that a process has used.

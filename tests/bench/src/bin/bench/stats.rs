@@ -115,16 +115,3 @@ pub(crate) fn latency(rounds: &[Round]) -> String {
         (p50, p99) => format!("{:.1} / {:.1} ms", p50 / 1e3, p99 / 1e3),
     }
 }
-
-/// Returns a table row that compares two systems: throughput, per-round ratio and latency.
-pub(crate) fn compare(label: &str, ours: &[Round], theirs: &[Round]) -> String {
-    let rate = |rounds: &[Round]| median_and_range(rounds.iter().map(|r| r.rate), 0);
-    let (min, median, max) = min_median_max(ours.iter().zip(theirs).map(|(o, t)| o.rate / t.rate));
-    format!(
-        "| {label} | {} | {} | **{median:.2}** ({min:.2} to {max:.2}) | {} | {} |",
-        rate(ours),
-        rate(theirs),
-        latency(ours),
-        latency(theirs),
-    )
-}

@@ -19,6 +19,8 @@ use super::workload::{TEAMS, project_name, team_name, user_name};
 
 /// The default quota of users, to which each account adds its application's user.
 pub(super) const USERS_PER_ACCOUNT: usize = 5_000;
+/// The name of each user's inline policy.
+pub(crate) const POLICY_NAME: &str = "access";
 /// Concurrent writes. A node admits 256 requests per account.
 const WRITERS: usize = 240;
 /// Number of users between progress messages.
@@ -31,9 +33,9 @@ const APPLICATION_POLICY: &str = concat!(
 /// An account, and the IAM user that manages it and requests its decisions.
 #[derive(Clone)]
 pub(crate) struct Account {
-    pub(super) id: String,
+    pub(crate) id: String,
     pub(super) group: u32,
-    pub(super) credentials: Credentials,
+    pub(crate) credentials: Credentials,
 }
 
 /// Generates the configuration of a production-mode cluster and starts it. Nodes 1 to 3 are voters
@@ -48,8 +50,8 @@ pub(super) fn start_cluster(run: &super::Run<'_>, nodes: &[u64]) -> Result<Clust
     Ok(cluster)
 }
 
-/// Sends a write with retries, without recording its token in the client's session.
-pub(super) async fn write<O: Operation>(
+/// Sends a request with retries, without recording its token in the client's session.
+pub(crate) async fn write<O: Operation>(
     client: &Client,
     mut request: O,
 ) -> Result<O::Response, BoxError> {
@@ -61,7 +63,7 @@ pub(super) async fn write<O: Operation>(
 
 /// Returns a write of a user's inline policy.
 pub(super) fn put_policy(user_name: String, policy_document: String) -> PutUserPolicyRequest {
-    let policy_name = "access".to_owned();
+    let policy_name = POLICY_NAME.to_owned();
     PutUserPolicyRequest { user_name, policy_name, policy_document, ..Default::default() }
 }
 
@@ -107,7 +109,7 @@ fn credentials(key: Option<CreatedAccessKey>) -> Result<Credentials, BoxError> {
 }
 
 /// Creates a user with a policy and an access key.
-async fn create_user(
+pub(crate) async fn create_user(
     client: &Client,
     user_name: String,
     policy: String,
@@ -118,7 +120,8 @@ async fn create_user(
     credentials(created.access_key)
 }
 
-async fn create_account(operator: &Client, n: usize) -> Result<Account, BoxError> {
+/// Creates the `n`th account, with its application's user.
+pub(crate) async fn create_account(operator: &Client, n: usize) -> Result<Account, BoxError> {
     // The session's tokens make each step wait for the previous one on a node that lags.
     let operator = operator.session();
     let (name, email) = (format!("account {n}"), format!("root{n}@example.com"));
@@ -139,7 +142,7 @@ async fn create_account(operator: &Client, n: usize) -> Result<Account, BoxError
 
 /// Calls `work` concurrently for `0..count`, or for a prefix of it if `time` runs out. Returns the
 /// number of calls.
-async fn for_each(
+pub(crate) async fn for_each(
     count: usize,
     time: Duration,
     work: impl AsyncFn(usize) -> Result<(), BoxError>,

@@ -20,6 +20,7 @@ use super::{
     chart::{self, Bar, micros},
     engine::{CONNECTIONS, Engine, Requests, WRITES_PER_SECOND, request_numbers, with_writes},
     opa::Opa,
+    stream::Streams,
     tidegate::{HealthCheck, Server, Tidegate, request},
     workload::Workload,
 };
@@ -192,7 +193,7 @@ fn table(in_process: &Samples, systems: &[System]) -> String {
         format!("| {name} | {} | {} |\n", unary.cells(), batch.cells())
     });
     format!(
-        "| | unary: CPU per decision | unary: p50 / p99 | batch: CPU per decision | \
+        "| | single: CPU per decision | single: p50 / p99 | batch: CPU per decision | \
          batch of {BATCH}: p50 / p99 |\n|---|---|---|---|---|\n\
          | {IN_PROCESS} | {} | | |\n{}",
         in_process.cells(),
@@ -207,7 +208,7 @@ fn chart(in_process: &Samples, systems: &[System]) -> String {
         batch_bars.extend(batch.bar(name));
     }
     chart::render(&[
-        ("CPU time per unary decision (lower is better)".to_owned(), unary_bars),
+        ("CPU time per single decision (lower is better)".to_owned(), unary_bars),
         (format!("CPU time per decision in batches of {BATCH}"), batch_bars),
     ])
 }
@@ -225,9 +226,11 @@ pub(super) async fn run(run: &Run<'_>, users: usize) -> Result<(String, String),
     let (echo_process, echo) = start_echo(run, &cluster, &node, workload).await?;
     let (opa_process, opa) = Opa::start(run.dir, users).await?;
     let (cerbos_process, cerbos) = Cerbos::start(run.dir, BATCH).await?;
+    let streams = Streams::open(&node).await?;
     let mut systems = [
         System::new("Tidegate agent, Unix socket", agent_process.id(), agent),
-        System::new("Tidegate node, gRPC with TLS", cluster.pid(NODE)?, node.clone()),
+        System::new("Tidegate node, AuthorizeStream", cluster.pid(NODE)?, streams),
+        System::new("Tidegate node, unary gRPC", cluster.pid(NODE)?, node.clone()),
         System::new("the node's health check", cluster.pid(NODE)?, HealthCheck(node.clone())),
         System::new("tonic echo, gRPC with TLS", echo_process.id(), echo),
         System::new("OPA, HTTP", opa_process.id(), opa),
@@ -245,7 +248,7 @@ pub(super) async fn run(run: &Run<'_>, users: usize) -> Result<(String, String),
         in_process.cpu.push(1e6 / result.rate);
         in_process.latency.push(result);
     }
-    let [_, decision, health, ..] = systems.each_ref().map(|system| &system.samples[0].cpu);
+    let [_, _, decision, health, ..] = systems.each_ref().map(|system| &system.samples[0].cpu);
     let ratio = median_and_range(decision.iter().zip(health).map(|(a, b)| a / b), 2);
     let results = format!(
         "{}\nThe node's CPU time per unary decision, relative to its health check: {ratio}.\n\

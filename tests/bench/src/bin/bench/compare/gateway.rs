@@ -1,8 +1,10 @@
-//! Compares GETs from MinIO alone, through nginx, through a gateway and through `tidegate serve`.
+//! Compares GETs from MinIO alone, and through nginx, nginx with OPA, a gateway and
+//! `tidegate serve`.
 
 #![allow(clippy::doc_markdown, reason = "MinIO is not an identifier")]
 
 mod client;
+mod nginx;
 pub(super) mod regions;
 mod servers;
 
@@ -12,7 +14,7 @@ use tidegate_bench::BoxError;
 
 use self::{
     client::{Endpoint, Readers},
-    servers::{create_identities, start_gateway, start_minio, start_nginx, start_serve},
+    servers::{create_identities, start_gateway, start_minio, start_serve},
 };
 use super::{Run, accounts::start_cluster};
 use crate::{
@@ -35,7 +37,7 @@ struct Sample {
     concurrent: Round,
     /// The proxy's CPU time for each of those, in microseconds.
     proxy_cpu: f64,
-    /// The node's CPU time for each of those, in microseconds.
+    /// The CPU time of the node or of OPA for each of those, in microseconds.
     node_cpu: f64,
     /// Small GETs, one at a time.
     single: Round,
@@ -95,24 +97,28 @@ impl Route {
     }
 }
 
-fn table(routes: &[Route; 4]) -> String {
-    let [store, nginx, ..] = routes;
+fn table(routes: &[Route; 5]) -> String {
+    let [store, nginx, with_opa, ..] = routes;
     let row = |label: &str, cell: &dyn Fn(&Route) -> Option<String>| {
         let cells = routes.each_ref().map(|route| cell(route).unwrap_or_default());
         format!("| {label} | {} |\n", cells.join(" | "))
     };
     [
         row("", &|r| Some(r.name.to_owned())),
-        "|---|---|---|---|---|\n".to_owned(),
+        "|---|---|---|---|---|---|\n".to_owned(),
         row("small GETs per second", &|r| Some(r.cell(0, |s| s.concurrent.rate))),
         row("**rate relative to MinIO alone**", &|r| {
             r.proxy.map(|_| r.versus(store, |a, b| a.concurrent.rate / b.concurrent.rate))
         }),
         row("proxy's CPU per small GET, µs", &|r| r.proxy.map(|_| r.cell(0, |s| s.proxy_cpu))),
-        row("node's CPU per small GET, µs", &|r| r.node.map(|_| r.cell(0, |s| s.node_cpu))),
+        row("node's or OPA's CPU per small GET, µs", &|r| {
+            r.node.map(|_| r.cell(0, |s| s.node_cpu))
+        }),
         row("**total CPU relative to nginx**", &|r| {
-            let is_tidegate = r.proxy.is_some() && r.proxy != nginx.proxy;
-            is_tidegate.then(|| r.versus(nginx, |a, b| a.cpu() / b.cpu()))
+            r.proxy.map(|_| r.versus(nginx, |a, b| a.cpu() / b.cpu()))
+        }),
+        row("**total CPU relative to nginx with OPA**", &|r| {
+            r.proxy.map(|_| r.versus(with_opa, |a, b| a.cpu() / b.cpu()))
         }),
         row("one small GET, p50 / p99", &|r| {
             Some(latency(&r.samples.iter().map(|s| s.single).collect::<Vec<_>>()))
@@ -128,9 +134,11 @@ fn table(routes: &[Route; 4]) -> String {
 /// Measures the routes in alternating rounds and returns the results.
 pub(super) async fn run(run: &Run<'_>) -> Result<String, BoxError> {
     let (minio_version, nginx_version) = (version("minio", "--version")?, version("nginx", "-v")?);
+    let opa_version = version("opa", "version")?;
     let cluster = start_cluster(run, &[NODE])?;
     let (_minio, store) = start_minio(run.dir).await?;
-    let (nginx_process, nginx) = start_nginx(run.dir, &store).await?;
+    let (nginx_process, nginx) = nginx::start(run.dir, &store).await?;
+    let (pair, with_opa) = nginx::start_with_opa(run.dir, &store).await?;
     let credentials = create_identities(&cluster, &[NODE]).await?.access_key;
     let (gateway_process, address) = start_gateway(&cluster, NODE, &store).await?;
     let gateway = Endpoint { address, credentials };
@@ -148,6 +156,7 @@ pub(super) async fn run(run: &Run<'_>) -> Result<String, BoxError> {
     let mut routes = [
         Route::new("MinIO alone", store, None, None),
         Route::new("nginx", nginx, Some(nginx_process.id()), None),
+        Route::new("nginx with OPA", with_opa, Some(pair.nginx.id()), Some(pair.opa.id())),
         Route::new("Tidegate", gateway, Some(gateway_process.id()), Some(cluster.pid(NODE)?)),
         Route::new("`tidegate serve`", serve, Some(serve_process.id()), None),
     ];
@@ -161,7 +170,7 @@ pub(super) async fn run(run: &Run<'_>) -> Result<String, BoxError> {
     Ok(format!(
         "{}\nThe gateway's peak memory is {memory_before} MiB before an upload of \
          {UPLOAD_MEBIBYTES} MiB, and {memory_after} MiB after it.\n\
-         MinIO {minio_version}, nginx {nginx_version}.\n",
+         MinIO {minio_version}, nginx {nginx_version}, OPA {opa_version}.\n",
         table(&routes),
     ))
 }

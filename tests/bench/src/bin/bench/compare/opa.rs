@@ -79,19 +79,29 @@ fn input(case: &Case) -> Value {
     })
 }
 
+/// Starts OPA in `dir` with one policy and its data, without waiting until it is ready.
+pub(super) fn serve(
+    dir: &Path,
+    address: &str,
+    policy: &str,
+    data: &Value,
+) -> Result<Process, BoxError> {
+    fs::write(dir.join("policy.rego"), policy)?;
+    fs::write(dir.join("data.json"), data.to_string())?;
+    let mut command = Command::new("opa");
+    command.current_dir(dir).args(["run", "--server", "--addr", address]);
+    // At the default level, OPA logs every request.
+    command.args(["--skip-version-check", "--log-level", "error", "policy.rego", "data.json"]);
+    Process::start(&mut command, &dir.join("opa.log"))
+}
+
 impl Opa {
     /// Starts OPA with the data of `users` users.
     pub(super) async fn start(dir: &Path, users: usize) -> Result<(Process, Self), BoxError> {
         let users: Map<_, _> = (0..users).map(|n| (user_name(n), user_data(n, 0))).collect();
-        fs::write(dir.join("data.json"), json!({ "users": users }).to_string())?;
-        fs::write(dir.join("docs.rego"), POLICY)?;
         let [port] = free_ports()?;
         let address = format!("127.0.0.1:{port}");
-        let mut command = Command::new("opa");
-        command.current_dir(dir).args(["run", "--server", "--addr", &address]);
-        // At the default level, OPA logs every request.
-        command.args(["--skip-version-check", "--log-level", "error", "docs.rego", "data.json"]);
-        let mut process = Process::start(&mut command, &dir.join("opa.log"))?;
+        let mut process = serve(dir, &address, POLICY, &json!({ "users": users }))?;
         let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
         let opa = Self { client: Client::builder(TokioExecutor::new()).build(connector), address };

@@ -14,7 +14,10 @@ use super::{
     tidegate::{Tidegate, is_allowed, request},
     workload::Workload,
 };
-use crate::{process::poll, stats::latency};
+use crate::{
+    process::{cpu_time, poll},
+    stats::latency,
+};
 
 const VOTER: u64 = 1;
 const REPLICA: u64 = 4;
@@ -90,6 +93,7 @@ pub(super) async fn run(
         cluster.start(node)?;
         wait_for_node(&cluster, node, &operator, &accounts, workload).await?;
         let (startup, restarted) = (start.elapsed().as_secs_f64(), cluster.resident_bytes(node)?);
+        let cpu = cpu_time(cluster.pid(node)?)?.as_secs_f64();
         eprintln!("{name}: {} after {startup:.1} s", memory(restarted));
         let engine = Tidegate::connect(&cluster, node, &accounts).await?;
         let mut rounds = Vec::new();
@@ -99,11 +103,13 @@ pub(super) async fn run(
         }
         let (filled, restarted, latency) = (memory(filled), memory(restarted), latency(&rounds));
         eprintln!("{name}: decisions take {latency}");
-        rows.push(format!("| {name} | {filled} | {restarted} | {startup:.1} s | {latency} |\n"));
+        rows.push(format!(
+            "| {name} | {filled} | {restarted} | {startup:.1} s | {cpu:.1} s | {latency} |\n"
+        ));
     }
     Ok(format!(
         "| node | memory after the writes | memory after a restart | time to start | \
-         unary decision, p50 / p99 |\n|---|---|---|---|---|\n{}\n\
+         CPU to start | unary decision, p50 / p99 |\n|---|---|---|---|---|---|\n{}\n\
          Users: {users}, created in {filled_in} s. Accounts: {}. Policy size: {} bytes.\n",
         rows.concat(),
         accounts.len(),

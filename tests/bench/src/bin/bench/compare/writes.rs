@@ -1,6 +1,6 @@
-//! Compares durable writes on three Tidegate nodes and three etcd nodes.
+//! Compares durable writes on three nodes each of Tidegate, etcd and Vault.
 //!
-//! Both systems use the same file system and values of the same size, and all clients are connected
+//! All systems use the same file system and values of the same size, and all clients are connected
 //! to the leader.
 
 use std::{
@@ -20,17 +20,18 @@ use super::{
     accounts::{Account, fill, put_policy, start_cluster, write},
     engine::for_task,
     etcd::{Etcd, Put, put},
+    vault::{self, Vault},
     workload::user_name,
 };
 use crate::{
     process::{Process, poll, version},
-    stats::{Round, compare, load},
+    stats::{Round, latency, load, median_and_range},
 };
 
 const NODES: [u64; 3] = [1, 2, 3];
 /// Numbers of concurrent clients.
 const CLIENTS: [usize; 3] = [1, 64, 256];
-/// Number of distinct users (Tidegate) or keys (etcd) written.
+/// Number of distinct users (Tidegate), keys (etcd) or policies (Vault) written.
 const ENTITIES: usize = 256;
 /// Size of each value.
 const VALUE_BYTES: usize = 256;
@@ -49,31 +50,41 @@ pub(crate) fn document(n: u64) -> String {
     text + tail
 }
 
-/// A connection to the leader of one of the two systems.
+/// A connection to the leader of one of the systems.
 #[derive(Clone)]
 enum Leader {
     Tidegate(Box<Client>),
     Etcd(Channel),
+    Vault(vault::Connection),
 }
 
 impl Leader {
     async fn write(self) -> Result<(), BoxError> {
         static WRITES: AtomicUsize = AtomicUsize::new(0);
         let n = WRITES.fetch_add(1, Ordering::Relaxed);
-        let (key, value) = (user_name(n % ENTITIES), document(n as u64));
+        let key = user_name(n % ENTITIES);
         match self {
-            Self::Tidegate(client) => write(&client, put_policy(key, value)).await.map(drop),
-            Self::Etcd(channel) => put(channel, Put { key: key.into(), value: value.into() }).await,
+            Self::Tidegate(client) => {
+                write(&client, put_policy(key, document(n as u64))).await.map(drop)
+            }
+            Self::Etcd(channel) => {
+                put(channel, Put { key: key.into(), value: document(n as u64).into() }).await
+            }
+            Self::Vault(vault) => vault.put_policy(&key, &vault::policy(n, VALUE_BYTES)).await,
         }
     }
 }
 
-/// Returns connections to the current leaders of the account's Raft group and of etcd.
-async fn connect(
-    cluster: &Cluster,
-    account: &Account,
-    etcd: &Etcd,
-) -> Result<(Vec<Leader>, Vec<Leader>), BoxError> {
+/// A running cluster of one of the systems.
+#[derive(Clone, Copy)]
+enum System<'a> {
+    Tidegate(&'a Cluster, &'a Account),
+    Etcd(&'a Etcd),
+    Vault(&'a Vault),
+}
+
+/// Returns a connection to the current leader of the account's Raft group.
+async fn account_leader(cluster: &Cluster, account: &Account) -> Result<Client, BoxError> {
     let operator = cluster.client(1).await?;
     let node = poll(ELECTION_TIMEOUT, async || {
         let groups = status(&operator).await?.groups;
@@ -82,13 +93,40 @@ async fn connect(
         Ok(number.ok_or("the account's Raft group has no leader")?.parse()?)
     })
     .await?;
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-    for _ in 0..CONNECTIONS {
-        let client = cluster.client(node).await?.with_credentials(account.credentials.clone());
-        ours.push(Leader::Tidegate(Box::new(client)));
-        theirs.push(Leader::Etcd(etcd.leader().await?));
+    Ok(cluster.client(node).await?.with_credentials(account.credentials.clone()))
+}
+
+impl System<'_> {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Tidegate(..) => "Tidegate",
+            Self::Etcd(_) => "etcd",
+            Self::Vault(_) => "Vault",
+        }
     }
-    Ok((ours, theirs))
+
+    fn pids(self) -> Result<Vec<u32>, BoxError> {
+        match self {
+            Self::Tidegate(cluster, _) => NODES.iter().map(|node| cluster.pid(*node)).collect(),
+            Self::Etcd(etcd) => Ok(etcd.processes.iter().map(Process::id).collect()),
+            Self::Vault(vault) => Ok(vault.processes.iter().map(Process::id).collect()),
+        }
+    }
+
+    /// Returns new connections to the current leader.
+    async fn connect(self) -> Result<Vec<Leader>, BoxError> {
+        let mut connections = Vec::new();
+        for _ in 0..CONNECTIONS {
+            connections.push(match self {
+                Self::Tidegate(cluster, account) => {
+                    Leader::Tidegate(Box::new(account_leader(cluster, account).await?))
+                }
+                Self::Etcd(etcd) => Leader::Etcd(etcd.leader().await?),
+                Self::Vault(vault) => Leader::Vault(vault.leader().await?),
+            });
+        }
+        Ok(connections)
+    }
 }
 
 async fn measure(leader: &[Leader], clients: usize, time: Duration) -> Result<Round, BoxError> {
@@ -102,15 +140,11 @@ async fn measure(leader: &[Leader], clients: usize, time: Duration) -> Result<Ro
     .await
 }
 
-/// Returns the syncs that the processes `pids` make per write of a single client, as `strace`
-/// counts them.
-async fn syncs_per_write(
-    leader: &[Leader],
-    pids: &[u32],
-    time: Duration,
-    dir: &Path,
-) -> Result<f64, BoxError> {
-    let trace = dir.join(format!("syncs{pids:?}"));
+/// Returns the syncs that a system makes per write of a single client, as `strace` counts them.
+async fn syncs_per_write(system: System<'_>, time: Duration, dir: &Path) -> Result<f64, BoxError> {
+    let leader = system.connect().await?;
+    let pids = system.pids()?;
+    let trace = dir.join(format!("syncs-{}", system.name()));
     let mut command = Command::new("strace");
     command.args(["-f", "-e", "trace=fsync,fdatasync", "-o"]).arg(&trace);
     command.args(pids.iter().map(|pid| format!("-p{pid}")));
@@ -120,46 +154,70 @@ async fn syncs_per_write(
     }
     let syncs = || fs::read_to_string(&trace).map(|text| text.matches("sync(").count());
     let before = syncs()?;
-    let round = measure(leader, 1, time).await?;
+    let round = measure(&leader, 1, time).await?;
     Ok((syncs()? - before) as f64 / round.items)
 }
 
-/// Measures both systems in alternating rounds and returns the results.
+/// Measures the systems in alternating rounds, and returns a row for each. Tidegate is the first.
+async fn compare(
+    run: &Run<'_>,
+    systems: [System<'_>; 3],
+    clients: usize,
+) -> Result<Vec<String>, BoxError> {
+    let mut results: [Vec<Round>; 3] = Default::default();
+    for _ in 0..run.rounds {
+        for (system, rounds) in systems.into_iter().zip(&mut results) {
+            let round = measure(&system.connect().await?, clients, run.time).await;
+            rounds.push(round.map_err(|error| format!("{}: {error}", system.name()))?);
+            // Let the system finish its background work before the next one is measured.
+            tokio::time::sleep(run.time / 2).await;
+        }
+    }
+    let [ours, ..] = &results;
+    let rows = systems.into_iter().zip(&results).map(|(system, rounds)| {
+        let rate = median_and_range(rounds.iter().map(|round| round.rate), 0);
+        let ratio = if matches!(system, System::Tidegate(..)) {
+            String::new()
+        } else {
+            median_and_range(ours.iter().zip(rounds).map(|(a, b)| a.rate / b.rate), 2)
+        };
+        format!("| {clients} | {} | {rate} | {ratio} | {} |", system.name(), latency(rounds))
+    });
+    Ok(rows.collect())
+}
+
+/// Measures all systems and returns the results.
 pub(super) async fn run(run: &Run<'_>) -> Result<String, BoxError> {
     let etcd_version = version("etcd", "--version")?;
-    let (cluster, etcd) = (start_cluster(run, &NODES)?, Etcd::start(run.dir, NODES.len())?);
+    let vault_version = version("vault", "version")?;
+    let cluster = start_cluster(run, &NODES)?;
+    let etcd = Etcd::start(run.dir, NODES.len())?;
+    let vault = Box::pin(Vault::start(run.dir, &cluster)).await?;
     let (accounts, _) = fill(&cluster.client(1).await?, ENTITIES, Duration::MAX).await?;
     let account = accounts.first().ok_or("no account")?;
+    let systems = [System::Tidegate(&cluster, account), System::Etcd(&etcd), System::Vault(&vault)];
+
     let mut rows = Vec::new();
     for clients in CLIENTS {
-        let (mut our_rounds, mut etcd_rounds) = (Vec::new(), Vec::new());
-        for _ in 0..run.rounds {
-            let (ours, theirs) = connect(&cluster, account, &etcd).await?;
-            for (leader, rounds) in [(theirs, &mut etcd_rounds), (ours, &mut our_rounds)] {
-                rounds.push(measure(&leader, clients, run.time).await?);
-                // Let the system finish its background work before the other one is measured.
-                tokio::time::sleep(run.time / 2).await;
-            }
-        }
-        rows.push(compare(&clients.to_string(), &our_rounds, &etcd_rounds));
+        rows.extend(compare(run, systems, clients).await?);
     }
-
-    let (ours, theirs) = connect(&cluster, account, &etcd).await?;
-    let our_pids = NODES.iter().map(|node| cluster.pid(*node)).collect::<Result<Vec<_>, _>>()?;
-    let etcd_pids: Vec<u32> = etcd.processes.iter().map(Process::id).collect();
-    let syncs = async {
-        let theirs = syncs_per_write(&theirs, &etcd_pids, run.time, run.dir).await?;
-        let ours = syncs_per_write(&ours, &our_pids, run.time, run.dir).await?;
-        Ok::<_, BoxError>(format!("Tidegate {ours:.1}, etcd {theirs:.1}"))
-    };
-    let syncs = syncs.await.unwrap_or_else(|error| {
-        eprintln!("failed to count fsyncs, which needs strace and the right to trace: {error}");
-        "not measured".to_owned()
-    });
+    let mut syncs = Vec::new();
+    for system in systems {
+        let count = match syncs_per_write(system, run.time, run.dir).await {
+            Ok(count) => format!("{count:.1}"),
+            Err(error) => {
+                eprintln!("counting fsyncs needs strace and the right to trace: {error}");
+                "not measured".to_owned()
+            }
+        };
+        syncs.push(format!("{} {count}", system.name()));
+    }
     Ok(format!(
-        "| clients | Tidegate, writes/s | etcd {etcd_version}, writes/s | ratio | \
-         Tidegate, p50 / p99 | etcd, p50 / p99 |\n|---|---|---|---|---|---|\n{}\n\n\
-         Fsyncs per lone write, on all three nodes together: {syncs}.\n",
-        rows.join("\n")
+        "| clients | system | writes/s | Tidegate's rate relative to it | p50 / p99 |\n\
+         |---|---|---|---|---|\n{}\n\n\
+         Fsyncs per lone write, on all three nodes together: {}.\n\
+         etcd {etcd_version}, Vault {vault_version}.\n",
+        rows.join("\n"),
+        syncs.join(", "),
     ))
 }

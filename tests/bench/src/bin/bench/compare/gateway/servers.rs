@@ -1,4 +1,4 @@
-//! MinIO, nginx and the gateway as child processes, and the identities that the gateway needs.
+//! MinIO and the gateway as child processes, and the identities that the gateway needs.
 
 use std::{fs, path::Path, process::Command};
 
@@ -35,57 +35,6 @@ pub(super) async fn start_minio(dir: &Path) -> Result<(Process, Endpoint), BoxEr
         .env("MINIO_API_ODIRECT", "off");
     let mut process = Process::start(&mut command, &dir.join("minio.log"))?;
     let endpoint = Endpoint { address, credentials };
-    process.wait_for(async |_| endpoint.check().await).await?;
-    Ok((process, endpoint))
-}
-
-/// Starts nginx as one process that passes requests to `store` over persistent connections.
-pub(super) async fn start_nginx(
-    dir: &Path,
-    store: &Endpoint,
-) -> Result<(Process, Endpoint), BoxError> {
-    let [port] = free_ports()?;
-    let (address, upstream) = (format!("127.0.0.1:{port}"), &store.address);
-    let temp_paths = ["client_body", "proxy", "fastcgi", "scgi", "uwsgi"]
-        .map(|module| format!("{module}_temp_path nginx-temp;"))
-        .concat();
-    let config = format!(
-        r#"
-        daemon off;
-        master_process off;
-        # A single process never changes its user, but the default group may not exist.
-        user root;
-        pid nginx.pid;
-        events {{}}
-        http {{
-            {temp_paths}
-            access_log nginx-access.log combined buffer=64k;
-            keepalive_requests 1000000000;
-            upstream store {{
-                server {upstream};
-                keepalive 64;
-                keepalive_requests 1000000000;
-            }}
-            server {{
-                listen {address};
-                location / {{
-                    proxy_pass http://store;
-                    proxy_http_version 1.1;
-                    proxy_set_header Connection "";
-                    proxy_set_header Host $http_host;
-                    proxy_buffer_size 64k;
-                    proxy_buffers 8 64k;
-                    proxy_max_temp_file_size 0;
-                }}
-            }}
-        }}
-        "#
-    );
-    fs::write(dir.join("nginx.conf"), config)?;
-    let mut command = Command::new("nginx");
-    command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(dir);
-    let mut process = Process::start(&mut command, &dir.join("nginx.log"))?;
-    let endpoint = Endpoint { address, credentials: store.credentials.clone() };
     process.wait_for(async |_| endpoint.check().await).await?;
     Ok((process, endpoint))
 }
