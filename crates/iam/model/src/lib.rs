@@ -75,6 +75,8 @@ pub use state::{
         registry::RegisteredResource,
     },
     group::{GroupState, LocalPlacement},
+    idempotency::IdempotencyStore,
+    tenant_cache::TenantCache,
 };
 pub use validate::DUPLICATE_TAG_KEYS;
 

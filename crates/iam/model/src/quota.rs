@@ -46,13 +46,15 @@ pub const TAGS_MAX: usize = 50;
 pub const ENTITY_BYTES_MAX: usize = 52 << 10;
 /// Maximum length of a request ID, in bytes.
 pub const REQUEST_ID_BYTES_MAX: usize = 128;
+/// An idempotency record counts as one more for each multiple of this size, in bytes.
+pub const REQUEST_WEIGHT_BYTES: usize = 2 << 10;
 /// Maximum number of idempotency records per account.
 pub const REQUESTS_MAX: usize = 10_000;
 /// Maximum number of idempotency records per Raft group.
 ///
 /// At the limit, the account with the most records loses its oldest one, so a busy account cannot
 /// evict the records of a quieter one.
-pub const REQUESTS_PER_GROUP_MAX: usize = 200_000;
+pub const REQUESTS_PER_GROUP_MAX: usize = 100_000;
 /// Retention of an idempotency record in milliseconds, measured by log entry timestamps.
 pub const REQUEST_RETENTION_MILLIS: u64 = 24 * 3_600_000;
 /// How long a retry can obtain the secret that its first attempt created, in milliseconds. This

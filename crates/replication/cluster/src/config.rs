@@ -280,7 +280,8 @@ pub struct GossipConfig {
     /// Milliseconds between probes of a Raft group's home region. The staleness bound cannot be
     /// lower than this.
     pub probe_ms: u64,
-    /// How long to keep tombstones after every member has them, in milliseconds.
+    /// How long to keep tombstones after every member has them, in milliseconds. A busy Raft group
+    /// drops them sooner.
     pub tombstone_grace_ms: u64,
 }
 

@@ -1,5 +1,6 @@
 //! The node-local log: records that this node writes without consensus.
 
+mod deleted;
 mod ledger;
 
 use std::{
@@ -18,7 +19,10 @@ use tidegate_service::{Reason, ServiceError, awaits_import, is_spent_quarantine}
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 use tokio::sync::{Mutex, MutexGuard};
 
-use self::ledger::Ledger;
+use self::{
+    deleted::{DeletedUses, Subject},
+    ledger::Ledger,
+};
 use crate::{
     gossip::{Gossip, GossipInput},
     signing::{Attestation, proof},
@@ -30,6 +34,8 @@ use tidegate_net::platform::Platform;
 const INCARNATION_KEY: &str = "incarnation";
 /// The store key of the time by which the last sweep expired records.
 const SWEEP_TIME_KEY: &str = "sweep-time";
+/// The store key of the number of records whose subject existed at the last sweep.
+const LIVE_RECORDS_KEY: &str = "sweep-live-records";
 
 /// The write position of the current incarnation.
 #[derive(Debug)]
@@ -52,6 +58,7 @@ pub struct LocalLog {
     platform: Arc<dyn Platform>,
     writer: Mutex<WriterState>,
     ledger: parking_lot::Mutex<Ledger>,
+    deleted: parking_lot::Mutex<DeletedUses>,
     /// Signs appended records.
     attestation: OnceLock<Arc<Attestation>>,
     is_read_only: bool,
@@ -141,8 +148,21 @@ impl LocalLog {
             ledger.count(record);
             false
         })?;
-        let (ledger, is_read_only) = (ledger.into(), false);
-        Ok(Self { me, store, views, gossip, platform, writer, ledger, attestation, is_read_only })
+        let live = store.get_array(Tree::Store, LIVE_RECORDS_KEY.as_bytes())?;
+        let live = live.map_or(0, u64::from_be_bytes);
+        let deleted = DeletedUses::new(live, platform.monotonic(), store.clock()?);
+        Ok(Self {
+            me,
+            store,
+            views,
+            gossip,
+            platform,
+            writer,
+            ledger: ledger.into(),
+            deleted: deleted.into(),
+            attestation,
+            is_read_only: false,
+        })
     }
 
     /// Rejects all appends. Records of a temporary store would supersede those of the real one.
@@ -312,8 +332,16 @@ impl LocalLog {
         Ok(read_sweep_time(&self.store)?.unwrap_or_default().min(self.platform.wall().0))
     }
 
+    /// Returns true if so many records were added that a sweep should drop the uses of deleted
+    /// credentials. See [`Self::sweep`] for `fresh_since`.
+    pub(crate) fn has_excess(&self, fresh_since: Option<Duration>) -> bool {
+        let records = self.ledger.lock().records;
+        self.deleted.lock().has_excess(records, fresh_since)
+    }
+
     /// Removes the `obsolete` origins and all expired records from the store and the view.
-    /// `elapsed` is the real time since the last sweep.
+    /// `elapsed` is the real time since the last sweep, and `fresh_since` the monotonic time at
+    /// which the view of every Raft group was last known to be current.
     ///
     /// A revoked node's quarantines and session revocations stay until they have been imported.
     pub(crate) fn sweep(
@@ -321,6 +349,7 @@ impl LocalLog {
         _paused: &WriterState,
         obsolete: &BTreeSet<Origin>,
         elapsed: Duration,
+        fresh_since: Option<Duration>,
     ) -> Result<(), StoreError> {
         let apply = |batch: &Batch| self.store.apply_buffered(batch);
         let (wall, view) = (self.platform.wall(), self.views.load());
@@ -337,18 +366,18 @@ impl LocalLog {
         let sweep_time = next_sweep_time(read_sweep_time(&self.store)?, wall.0, elapsed);
         apply(&write_sweep_time(sweep_time))?;
         let now = sweep_time.min(wall.0);
-        let credential_exists = |account: u64, cell: &str| {
-            let account = tidegate_base::AccountId::from_u64(account).ok();
-            // An account that has not been replicated yet may have any credential.
-            account.and_then(|a| view.account(a).ok()).is_none_or(|a| a.has_credential(cell))
-        };
+        let has_excess = self.has_excess(fresh_since);
         // Rebuild the view from the remaining records, so that it never exceeds what the ledger
         // counts.
         let (mut region, mut ledger) = (NodeLocalState::default(), self.ledger.lock());
+        let (mut deleted, mut live) = (self.deleted.lock(), 0_u64);
         ledger.clear();
         let batch = self.store.sweep(KEY_RANGE.0, KEY_RANGE.1, |record| {
             let is_from_revoked = is_revoked(record.dot.origin);
-            if NodeLocalState::is_obsolete(record, now, credential_exists)
+            let subject = deleted.subject(&view, record, fresh_since);
+            let exists = matches!(subject, Subject::Live | Subject::UnknownAccount);
+            if NodeLocalState::is_obsolete(record, now, |_, _| exists)
+                || (has_excess && subject == Subject::Deleted)
                 || is_spent_quarantine(&view, record, wall)
                 || (is_from_revoked && !awaits_import(&view, record, wall))
             {
@@ -357,10 +386,13 @@ impl LocalLog {
             // A revoked node writes no more, and its origin in the ledger would repeat the sweep.
             if !is_from_revoked {
                 ledger.count(record);
+                live += u64::from(subject == Subject::Live);
             }
             let _logged_on_arrival = region.apply_record(record);
             false
         })?;
+        deleted.end_sweep(live, fresh_since, self.platform.monotonic(), &view.positions);
+        apply(&Batch::of(Tree::Store, LIVE_RECORDS_KEY, live.to_be_bytes().to_vec()))?;
         if batch.is_empty() && obsolete.is_empty() {
             return Ok(());
         }

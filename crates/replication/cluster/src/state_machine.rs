@@ -34,6 +34,7 @@ pub(crate) mod local_rows;
 pub use crate::recovery::generations;
 pub use any_state::AnyGroupState;
 pub use digests::StateHashes;
+pub use local_rows::fetch_request;
 
 /// The output of one apply step, kept until it is published.
 #[derive(Debug)]
@@ -129,7 +130,7 @@ pub struct GroupMachine {
     initial_position: u64,
 }
 
-/// Maximum tombstones collected per write.
+/// Tombstones that a step collects at most, beyond twice as many as it adds.
 const COLLECT_BATCH_SIZE: usize = 256;
 
 /// Maximum announcements kept until their entries are applied, which takes milliseconds.
@@ -189,7 +190,7 @@ impl GroupMachine {
     /// gossip delivered then stays in the store and the view until the leader's snapshot replaces
     /// it.
     pub fn open(group: GroupId, applied: u64, context: MachineContext) -> io::Result<Self> {
-        let MachineContext { store, views, digests, platform, attestation, .. } = &context;
+        let MachineContext { store, views, digests, attestation, .. } = &context;
         let (past, origin) = generations(group, &context.ended);
         let view = views.load();
         let position = stored_position(store, group, applied, &past, origin)?;
@@ -202,7 +203,7 @@ impl GroupMachine {
             let state = view.groups.get(&group.0).cloned();
             state.map_or_else(|| AnyGroupState::new(group), AnyGroupState::Accounts)
         };
-        local_rows::load(store, group, &mut state, platform.has_threads())?;
+        *state.requests_mut() = local_rows::load(store, group)?;
         let inner = Mutex::new(Inner { state, step: None, collected: Clock::default() });
         attestation.clear_state_hashes(group);
         if applied == position {
@@ -221,13 +222,13 @@ impl GroupMachine {
         batch: &mut Batch,
     ) -> io::Result<()> {
         let collectable = self.context.gossip.collectable.load();
+        let limit = COLLECT_BATCH_SIZE + 2 * records.iter().filter(|r| r.value.is_none()).count();
         for origin in self.past.iter().map(|(origin, _)| *origin).chain([self.origin]) {
             let upto = collectable.get(origin);
             if upto > inner.collected.get(origin) {
                 let written = records.iter().map(|r| r.key.clone()).collect();
-                let found =
-                    self.context.store.collect(origin, upto, COLLECT_BATCH_SIZE, &written, batch);
-                if found.map_err(io_error)? < COLLECT_BATCH_SIZE {
+                let found = self.context.store.collect(origin, upto, limit, &written, batch);
+                if found.map_err(io_error)? < limit {
                     inner.collected.advance(origin, upto);
                 }
             }
@@ -268,11 +269,13 @@ impl GroupMachine {
             );
             return Err(io::Error::other(message));
         }
+        let (store, requests) = (&self.context.store, state.requests_mut());
+        fetch_request(store, self.group, requests, envelope.account, &envelope.request_id)
+            .map_err(io_error)?;
         let mut applied = state.apply(at, envelope);
         for record in &mut applied.records {
             record.dot.origin = self.origin;
             if let Some(new) = record.value.take() {
-                let store = &self.context.store;
                 let old = match written.get(&record.key) {
                     Some(old) => old.clone(),
                     None => store.record(&record.key).map_err(io_error)?.and_then(|r| r.value),
@@ -306,7 +309,7 @@ impl StateMachine for GroupMachine {
         let origin = self.origin;
         let mut responses = Vec::with_capacity(entries.len());
         let (mut frames, mut written) = (FrameBuilder::default(), StepWrites::new());
-        let (mut records, mut local) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
         let mut events = ChangeEvents::default();
         for CommittedEntry { position: at, payload } in entries {
             let envelope = payload.as_ref().map(Envelope::from_bytes).transpose();
@@ -322,7 +325,6 @@ impl StateMachine for GroupMachine {
             let trace = (!envelope.trace.is_empty()).then_some(envelope.trace);
             frames.push(origin, at.index, &applied.records, trace);
             records.extend(applied.records);
-            local.extend(applied.local);
         }
         let frames = frames.frames;
         let clock: Clock = entries.last().map(|e| (origin, e.position.index)).into_iter().collect();
@@ -331,7 +333,7 @@ impl StateMachine for GroupMachine {
         let states = self.context.digests.apply_step(self.group, &frames, &changes);
         self.context.attestation.record_state_hashes(self.group, states);
         self.collect_tombstones(&mut inner, &records, &mut batch)?;
-        local_rows::write(&self.context.store, self.group, local, &mut batch)?;
+        local_rows::write(self.group, inner.state.requests_mut(), &mut batch);
         events.write(&mut batch, self.context.platform.real_wall().0);
         self.context.metrics.committed_records.inc_by(records.len() as u64);
         let digest = self.context.digests.current([self.group]);
@@ -399,7 +401,7 @@ impl StateMachine for GroupMachine {
         let origins = self.past.iter().map(|(origin, _)| *origin).chain([self.origin]);
         let page = |origin| Ok((origin, self.context.store.page(origin, 0, usize::MAX)?.records));
         let records = origins.map(page).collect::<Result<_, StoreError>>().map_err(io_error)?;
-        let local = self.inner.lock().state.local_rows();
+        let local = local_rows::read(&self.context.store, self.group).map_err(io_error)?;
         Ok(Arc::new(GroupSnapshot { origin: self.origin, records, local }))
     }
 
@@ -409,9 +411,9 @@ impl StateMachine for GroupMachine {
         for record in &records {
             state.apply_record(record).map_err(io_error)?;
         }
-        for row in &local {
-            state.apply_local(&row.key, row.value.as_deref()).map_err(io_error)?;
-        }
+        let mut local_batch = Batch::default();
+        *state.requests_mut() =
+            local_rows::replace(&self.context.store, self.group, local, &mut local_batch)?;
         let positions = self.positions(index);
         if !records.iter().all(|record| positions.covers(record.dot)) {
             return Err(io::Error::other("the snapshot has a record from outside its log"));
@@ -430,9 +432,7 @@ impl StateMachine for GroupMachine {
         let states = current.into_iter().map(|(_, digest)| (index, digest));
         self.context.attestation.clear_state_hashes(self.group);
         self.context.attestation.record_state_hashes(self.group, states);
-        // A restart must not bring back idempotency records that the other voters have evicted.
-        local_rows::replace(&self.context.store, self.group, local, &mut batch)
-            .map_err(io_error)?;
+        batch.append(local_batch);
         self.inner.lock().state = state;
         Ok(batch)
     }

@@ -47,7 +47,8 @@ pub struct Timings {
     pub election_min: Duration,
     /// Longest election timeout.
     pub election_max: Duration,
-    /// Number of applied commands that the log keeps at most. It keeps at least half as many.
+    /// Number of applied commands that the log keeps at most. It keeps at least half as many,
+    /// unless they are large or old.
     pub snapshot_every: u64,
 }
 
@@ -211,11 +212,11 @@ impl RaftControl for OnceLock<Raft<Types, StateMachineDriver>> {
         self.get().is_some_and(Raft::is_leader)
     }
 
-    fn compact(&self) {
+    fn compact(&self, upto: u64) {
         let Some(raft) = self.get().cloned() else { return };
         // Both fail only if the Raft group has stopped.
         tokio::spawn(async move {
-            raft.trigger().purge_log(u64::MAX).await?;
+            raft.trigger().purge_log(upto).await?;
             raft.trigger().snapshot().await
         });
     }

@@ -9,6 +9,7 @@ use tidegate_replica::{GroupId, RaftId};
 use tidegate_store::{Batch, NodeStore, Tree};
 
 use crate::{
+    compaction::MARK_KEY,
     durability::CHECKPOINT_KEY,
     row,
     stored::{delete_rows, read_applied},
@@ -114,7 +115,7 @@ pub async fn delete_log(group: GroupId, store: &NodeStore) -> io::Result<()> {
     let key = |name: &[u8]| NodeStore::group_key(group, name);
     let mut batch = Batch::default();
     identity.abandoned().write(group, &mut batch);
-    for name in [&b"purged"[..], b"committed", b"applied", CHECKPOINT_KEY] {
+    for name in [&b"purged"[..], b"committed", b"applied", CHECKPOINT_KEY, MARK_KEY] {
         batch.delete(Tree::Meta, key(name));
     }
     store.committer().commit(&batch).await.map_err(io::Error::other)?;

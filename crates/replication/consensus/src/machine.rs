@@ -13,6 +13,7 @@ use tidegate_store::{Batch, NodeStore, Tree};
 use tokio::sync::watch;
 
 use crate::{
+    compaction::{Compaction, Mark},
     durability::Durability,
     history::{History, SharedHistory},
     row,
@@ -144,8 +145,8 @@ pub(crate) trait RaftControl: Send + Sync {
     /// Returns `false` while the instance is loading its state.
     fn has_started(&self) -> bool;
     fn is_leader(&self) -> bool;
-    /// Purges the log up to the last snapshot, and takes the next one.
-    fn compact(&self);
+    /// Purges the log up to a log index, but not beyond the last snapshot, and takes the next one.
+    fn compact(&self, upto: u64);
 }
 
 /// The connection of a [`StateMachineDriver`] to its running Raft group.
@@ -168,8 +169,7 @@ pub(crate) struct StateMachineDriver {
     membership: StoredMembership,
     pub(crate) history: SharedHistory,
     time: u64,
-    /// The position at the last compaction, or at startup.
-    compacted_at: u64,
+    compaction: Compaction,
     /// `None` in a recovery, where this node acts as the leader and syncs every step.
     running: Option<Running>,
 }
@@ -188,8 +188,9 @@ impl StateMachineDriver {
         let mut history = history.unwrap_or_default();
         // A recovered Raft group starts with an empty history.
         history.index = history.position(last.map_or(0, |id| id.index));
-        let (compacted_at, history) = (history.index, Arc::new(history.into()));
-        Ok(Self { group, store, machine, last, membership, history, time, compacted_at, running })
+        let compaction = Compaction::open(group, &store)?;
+        let history = Arc::new(history.into());
+        Ok(Self { group, store, machine, last, membership, history, time, compaction, running })
     }
 
     fn write_position(&self, batch: &mut Batch) {
@@ -244,18 +245,22 @@ impl StateMachineDriver {
     pub(crate) async fn apply_step(&mut self, step: Vec<EntryResponder<Types>>) -> io::Result<()> {
         let (mut commands, mut responders) = (Vec::new(), Vec::new());
         for (entry, responder) in step {
+            self.compaction.add_bytes(size(&entry));
             responders.push((responder, position_count(&entry)));
             self.advance(entry, &mut commands);
         }
         let ApplyResult { responses, mut batch } = self.machine.apply(&commands)?;
         self.write_position(&mut batch);
+        let last = self.position();
+        let mark = Mark { log_index: self.log_index(), position: last.index, time: last.time };
+        let every = self.running.as_ref().map(|running| running.compact_every);
+        let purge = every.and_then(|every| self.compaction.advance(mark, every, &mut batch));
         let committer = self.store.committer();
         committer.commit_lazily(&batch).map_err(io::Error::other)?;
         match &self.running {
             Some(running) => running.durability.wait_until_publishable(self.log_index()).await?,
             None => committer.sync().await.map_err(io::Error::other)?,
         }
-        let last = self.position();
         self.machine.on_persisted(last, self.running.as_ref().is_none_or(|r| r.raft.is_leader()));
         let mut responses = responses.into_iter();
         let mut outcomes = commands.iter().map(|command| Proposed {
@@ -269,10 +274,9 @@ impl StateMachineDriver {
             }
         }
         if let Some(running) = &self.running
-            && last.index.saturating_sub(self.compacted_at) >= running.compact_every
+            && let Some(upto) = purge
         {
-            self.compacted_at = last.index;
-            running.raft.compact();
+            running.raft.compact(upto);
         }
         Ok(())
     }

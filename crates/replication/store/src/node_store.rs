@@ -320,9 +320,8 @@ impl NodeStore {
     /// Adds the deletion of up to `limit` of an origin's tombstones, through `upto`, to `batch`.
     /// Returns how many were found. Keys in `written`, which the same batch rewrites, are skipped.
     ///
-    /// Only tombstones that every member has merged may be collected, or a member with an older
-    /// record would resurrect the key. A peer that is behind [`Records::floor`] receives a full
-    /// state instead.
+    /// A peer that has missed one would keep the deleted key. It is then behind
+    /// [`Records::floor`], and receives a full state instead.
     pub fn collect(
         &self,
         origin: Origin,

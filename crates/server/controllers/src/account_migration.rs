@@ -9,7 +9,7 @@ use std::{
 };
 
 use tidegate_base::{AccountId, Timeout};
-use tidegate_cluster::Cluster;
+use tidegate_cluster::{Cluster, state_machine::fetch_request};
 use tidegate_model::{
     Command, GroupState, Key, LocalPlacement,
     membership::{
@@ -217,15 +217,20 @@ impl Migration<'_> {
                 part.rows.push(MigratedRow { key, value, revision: record.stamp.revision });
             }
         }
-        let id =
-            part.upto.get(1..).and_then(|id| core::str::from_utf8(id).ok()).unwrap_or_default();
-        let id = (!id.is_empty()).then(|| id.to_owned());
-        for (id, row) in old.requests_after(self.account, id.as_deref()) {
+        let cursor = part.upto.get(1..).and_then(|id| core::str::from_utf8(id).ok());
+        let ids = old.requests().ids_after(self.account.as_u64(), cursor.unwrap_or_default());
+        let (account, mut requests) = (self.account.as_u64(), old.requests().clone());
+        for id in ids {
+            // This fails if the record was evicted after the view was published. The next pass has
+            // a newer view.
+            fetch_request(store, self.old, &mut requests, account, id)
+                .map_err(|error| read_error(&error))?;
+            let Some(row) = requests.row(account, id) else { continue };
             if !part.try_reserve(row.len() + 16) {
                 return Ok(part);
             }
             part.upto = [&[IDEMPOTENCY_PREFIX], id.as_bytes()].concat();
-            part.requests.push(row);
+            part.requests.push(row.to_vec());
         }
         part.last = true;
         Ok(part)

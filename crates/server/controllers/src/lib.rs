@@ -21,6 +21,7 @@ mod clock_monitor;
 pub mod consistency_check;
 mod control_minimum;
 mod error;
+mod expiry;
 #[cfg(test)]
 mod golden;
 mod inactivity;

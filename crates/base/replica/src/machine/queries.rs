@@ -69,9 +69,22 @@ impl Replica {
     ///
     /// Empty until every member has reported its positions.
     pub fn stable_clock(&self) -> Clock {
+        self.published_by(&self.members.nodes().collect::<Vec<_>>())
+    }
+
+    /// Like [`Self::stable_clock`], but ignores the members that neither this node nor a voter
+    /// hears. If tombstones up to these positions are collected, such a member needs a full state.
+    /// It is heard while it pulls that, so the transfer does not have to start over.
+    pub fn stable_clock_of_heard(&self) -> Clock {
+        let is_heard = |node: &NodeId| {
+            *node == self.config.me || self.is_heard(*node) || self.is_heard_by_voter(*node)
+        };
+        self.published_by(&self.members.nodes().filter(is_heard).collect::<Vec<_>>())
+    }
+
+    fn published_by(&self, nodes: &[NodeId]) -> Clock {
         let min_position = |origin| {
-            let members = self.members.nodes();
-            members.map(|node| self.published_position(node, origin)).min().unwrap_or(0)
+            nodes.iter().map(|node| self.published_position(*node, origin)).min().unwrap_or(0)
         };
         let origins = self.published.iter();
         origins.map(|(origin, _)| (origin, min_position(origin))).filter(|(_, n)| *n > 0).collect()

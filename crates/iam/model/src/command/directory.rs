@@ -76,7 +76,7 @@ impl DirectoryState {
     /// The proposer must already have authorized it with a fresh read of the caller's Raft group.
     pub fn apply(&mut self, index: u64, time: u64, envelope: &Envelope) -> ApplyOutput {
         if let Some(outcome) = stored_outcome(&self.requests, envelope, time) {
-            return ApplyOutput { records: Vec::new(), local: Vec::new(), outcome };
+            return ApplyOutput { records: Vec::new(), outcome };
         }
         let before = self.clone();
         let result = check_request_id(envelope)
@@ -95,8 +95,9 @@ impl DirectoryState {
             *self = before;
             (Vec::new(), Outcome::new(Err(rejection)))
         });
-        let local = store_outcome(&mut self.requests, envelope, time, &outcome);
-        ApplyOutput { records, local, outcome }
+        let version = self.version();
+        store_outcome(&mut self.requests, envelope, time, version, &outcome);
+        ApplyOutput { records, outcome }
     }
 }
 

@@ -127,10 +127,10 @@ impl GroupState {
         // them too.
         if let Some(rejection) = self.migration_rejection(envelope.account) {
             let outcome = Outcome::new(Err(rejection));
-            return ApplyOutput { records: Vec::new(), local: Vec::new(), outcome };
+            return ApplyOutput { records: Vec::new(), outcome };
         }
         if let Some(outcome) = stored_outcome(&self.requests, envelope, time) {
-            return ApplyOutput { records: Vec::new(), local: Vec::new(), outcome };
+            return ApplyOutput { records: Vec::new(), outcome };
         }
         let result =
             self.execute(LogEntry { index, time, envelope }).and_then(|(records, reply)| {
@@ -146,8 +146,9 @@ impl GroupState {
             });
         let (records, outcome) =
             result.unwrap_or_else(|rejection| (Vec::new(), Outcome::new(Err(rejection))));
-        let local = store_outcome(&mut self.requests, envelope, time, &outcome);
-        ApplyOutput { records, local, outcome }
+        let version = self.version();
+        store_outcome(&mut self.requests, envelope, time, version, &outcome);
+        ApplyOutput { records, outcome }
     }
 
     /// Returns the revision of a write that changes nothing, which follows all earlier ones.

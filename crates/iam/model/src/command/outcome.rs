@@ -5,7 +5,7 @@ use tidegate_replica::Record;
 
 use super::CreatedAccount;
 use crate::{
-    LocalRow, Rejection,
+    Rejection,
     record::{
         self, AccessKey, Account, AccountPlacement, Group, Node, Placement, Policy, Role, User,
         federation::Outbound,
@@ -106,8 +106,6 @@ messages! {
 pub struct ApplyOutput {
     /// Changed records, which are replicated to all nodes.
     pub records: Vec<Record>,
-    /// Changed rows that are private to the Raft group.
-    pub local: Vec<LocalRow>,
     /// The result for the caller.
     pub outcome: Outcome,
 }

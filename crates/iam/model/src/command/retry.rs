@@ -5,9 +5,9 @@ use tidegate_replica::sha256;
 
 use super::OutcomeResult;
 use crate::{
-    CallerRef, Envelope, LocalRow, Outcome, Rejection, RejectionKind, SECRET_RETRY_MILLIS,
+    CallerRef, Envelope, Outcome, Rejection, RejectionKind, SECRET_RETRY_MILLIS,
     record::caller::caller_kind,
-    state::idempotency::{Entry, IdempotencyStore},
+    state::idempotency::{IdempotencyRecord, IdempotencyStore},
 };
 
 /// Identifies a role session by its role and name, because an SDK may refresh its credentials
@@ -57,11 +57,12 @@ pub(crate) fn stored_outcome(
         return None;
     }
     let original = requests.get(envelope.account, &envelope.request_id)?;
-    if original.fingerprint == fingerprint(envelope)
+    if let Ok(original) = original
+        && original.fingerprint == fingerprint(envelope)
         && let Ok(outcome) = Outcome::decode(&*original.outcome)
     {
         // The group's time moves backward if an operator resets it.
-        let withholds_secrets = *original.access_key != *access_key(envelope)
+        let withholds_secrets = original.access_key != access_key(envelope)
             || time.abs_diff(original.time) > SECRET_RETRY_MILLIS;
         return Some(Outcome { is_replay: true, withholds_secrets, ..outcome });
     }
@@ -72,7 +73,7 @@ pub(crate) fn stored_outcome(
     Some(Outcome::new(Err(Rejection::new(RejectionKind::IdempotencyMismatch, message))))
 }
 
-/// Stores an outcome for retries, if the request has an ID. Returns the rows to write.
+/// Stores an outcome for retries, if the request has an ID. `version` is the apply version.
 ///
 /// A success is stored even if it changed nothing, because a delayed attempt of the same request
 /// could otherwise undo a later change. A rejection is not stored, because a retry may succeed.
@@ -80,18 +81,21 @@ pub(crate) fn store_outcome(
     requests: &mut IdempotencyStore,
     envelope: &Envelope,
     time: u64,
+    version: u32,
     outcome: &Outcome,
-) -> Vec<LocalRow> {
+) {
     if envelope.request_id.is_empty() || matches!(outcome.result, Some(OutcomeResult::Rejection(_)))
     {
-        return Vec::new();
+        return;
     }
-    let entry = Entry {
+    let record = IdempotencyRecord {
+        account: envelope.account,
+        request_id: envelope.request_id.clone(),
         time,
-        request_id: envelope.request_id.as_str().into(),
-        access_key: access_key(envelope).into(),
-        fingerprint: fingerprint(envelope),
-        outcome: outcome.encode_to_vec().into(),
+        fingerprint: fingerprint(envelope).into(),
+        outcome: outcome.encode_to_vec(),
+        access_key: access_key(envelope).to_owned(),
+        extra_weight: 0,
     };
-    requests.record(envelope.account, entry)
+    requests.record(record, version);
 }

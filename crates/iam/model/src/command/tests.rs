@@ -265,13 +265,7 @@ fn replays_retry_and_rejects_reused_request_id() {
         kind(world.apply_as(root(), "r1", Command::CreateUser(retry))),
         RejectionKind::IdempotencyMismatch
     );
-    let mut restored = GroupState::new(GroupId(1));
-    world.records.iter().for_each(|r| restored.apply_record(r).unwrap());
-    world
-        .state
-        .local_rows()
-        .for_each(|r| restored.apply_local_row(&r.key, r.value.as_deref()).unwrap());
-    assert_eq!(restored, world.state, "a snapshot includes the idempotency records");
+    world.assert_replay_matches();
 }
 
 #[test]

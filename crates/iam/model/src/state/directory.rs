@@ -18,7 +18,7 @@ use self::{
 };
 use super::{decode, idempotency::IdempotencyStore, records::apply_entry};
 use crate::{
-    BadRecord, Key, LocalRow, Rejection, ids,
+    BadRecord, Key, Rejection, ids,
     record::{
         AccountPlacement, ApplyVersion, Cluster, ControlMinimum, DepartedNode, EmailOwner,
         KeyOwner, Node, Placement, SignedRoster, SigningKey, version::SPANNING_VERSION,
@@ -247,14 +247,9 @@ impl DirectoryState {
         Ok(())
     }
 
-    /// Restores a row that was previously returned in `ApplyOutput::local`.
-    pub fn apply_local_row(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BadRecord> {
-        self.requests.apply_row(key, value)
-    }
-
-    /// Returns the directory's local rows, which contain its idempotency records.
-    pub fn local_rows(&self) -> impl Iterator<Item = LocalRow> + '_ {
-        self.requests.rows()
+    /// Returns the directory's idempotency records, to load or store them.
+    pub fn requests_mut(&mut self) -> &mut IdempotencyStore {
+        &mut self.requests
     }
 
     pub(crate) fn require_node(&self, node: u64) -> Result<&Node, Rejection> {

@@ -10,7 +10,7 @@ use tidegate_replica::{GroupId, Record};
 
 use super::{decode, idempotency::IdempotencyStore};
 use crate::{
-    AccountState, BadRecord, Key, LocalRow,
+    AccountState, BadRecord, Key,
     record::{ApplyVersion, Fence, MigrationSource},
 };
 
@@ -128,14 +128,14 @@ impl GroupState {
         result
     }
 
-    /// Restores a row that was previously returned in `ApplyOutput::local`.
-    pub fn apply_local_row(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BadRecord> {
-        self.requests.apply_row(key, value)
+    /// Returns the Raft group's idempotency records.
+    pub fn requests(&self) -> &IdempotencyStore {
+        &self.requests
     }
 
-    /// Returns the Raft group's local rows, which contain its idempotency records.
-    pub fn local_rows(&self) -> impl Iterator<Item = LocalRow> + '_ {
-        self.requests.rows()
+    /// Returns the Raft group's idempotency records, to load or store them.
+    pub fn requests_mut(&mut self) -> &mut IdempotencyStore {
+        &mut self.requests
     }
 
     /// Returns a copy for the read view.
@@ -160,16 +160,6 @@ impl GroupState {
     pub fn is_installed_in_epoch(&self, id: AccountId, epoch: u64) -> bool {
         self.placement(id)
             .is_some_and(|placement| placement.epoch == epoch && placement.is_installed())
-    }
-
-    /// Returns an account's idempotency records with request IDs greater than `after`, each as its
-    /// ID and its encoding for [`crate::membership::AdoptAccount`].
-    pub fn requests_after<'a>(
-        &'a self,
-        id: AccountId,
-        after: Option<&str>,
-    ) -> impl Iterator<Item = (Arc<str>, Vec<u8>)> + use<'a> {
-        self.requests.export_after(id.as_u64(), after)
     }
 }
 

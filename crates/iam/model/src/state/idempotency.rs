@@ -1,142 +1,103 @@
 //! Idempotency records, which let a retried request return its original outcome.
+//!
+//! Few requests are ever retried, so only an index stays in memory: each record's request ID, time
+//! and weight. It alone decides whether a request is a retry, and which records are evicted. A
+//! voter moves the records to its store ([`IdempotencyStore::take_changes`]), and reads one back
+//! before it applies a retry ([`IdempotencyStore::fetch`]). Other callers leave them in memory.
 
-use std::{borrow::Borrow, cmp::Ordering, sync::Arc};
+mod slots;
+
+use core::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use prost::Message;
 
+use self::slots::{Slot, Slots};
 use crate::{
-    BadRecord, LocalRow, REQUEST_RETENTION_MILLIS, REQUESTS_MAX, REQUESTS_PER_GROUP_MAX,
-    record::node_local::CLOCK_SKEW_MAX_MILLIS,
+    BadRecord, LocalRow, REQUEST_RETENTION_MILLIS, REQUEST_WEIGHT_BYTES, REQUESTS_MAX,
+    REQUESTS_PER_GROUP_MAX,
+    record::{node_local::CLOCK_SKEW_MAX_MILLIS, version::SAFE_DEFAULTS_VERSION},
 };
+
+/// The limit per Raft group before [`SAFE_DEFAULTS_VERSION`].
+const EARLIER_REQUESTS_PER_GROUP_MAX: usize = 200_000;
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct IdempotencyRecord {
     #[prost(uint64, tag = "1")]
-    account: u64,
+    pub(crate) account: u64,
     #[prost(string, tag = "2")]
-    request_id: String,
+    pub(crate) request_id: String,
     #[prost(uint64, tag = "3")]
-    time: u64,
+    pub(crate) time: u64,
     #[prost(bytes = "vec", tag = "4")]
-    fingerprint: Vec<u8>,
+    pub(crate) fingerprint: Vec<u8>,
     /// An encoded `Outcome`.
     #[prost(bytes = "vec", tag = "5")]
-    outcome: Vec<u8>,
-    #[prost(string, tag = "6")]
-    access_key: String,
-}
-
-/// A record in memory. The outcome stays encoded, since few requests are ever retried. Records are
-/// ordered by age.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Entry {
-    pub(crate) time: u64,
-    pub(crate) request_id: Box<str>,
+    pub(crate) outcome: Vec<u8>,
     /// The ID of the credentials that signed the request.
-    pub(crate) access_key: Box<str>,
-    pub(crate) fingerprint: [u8; 32],
-    pub(crate) outcome: Box<[u8]>,
+    #[prost(string, tag = "6")]
+    pub(crate) access_key: String,
+    /// The number of further records that this one counts as, because of its size.
+    #[prost(uint32, tag = "7")]
+    pub(crate) extra_weight: u32,
 }
 
-impl Entry {
-    /// Decodes a row into its account and entry.
-    pub(crate) fn decode(row: &[u8]) -> Result<(u64, Self), BadRecord> {
-        let row = IdempotencyRecord::decode(row).map_err(|_| invalid_row())?;
-        let entry = Self {
-            time: row.time,
-            request_id: row.request_id.into(),
-            access_key: row.access_key.into(),
-            fingerprint: row.fingerprint.try_into().map_err(|_| invalid_row())?,
-            outcome: row.outcome.into(),
-        };
-        Ok((row.account, entry))
-    }
-
-    fn encode(&self, account: u64) -> Vec<u8> {
-        let row = IdempotencyRecord {
-            account,
-            request_id: self.request_id.to_string(),
-            time: self.time,
-            fingerprint: self.fingerprint.to_vec(),
-            outcome: self.outcome.to_vec(),
-            access_key: self.access_key.to_string(),
-        };
-        row.encode_to_vec()
-    }
-
-    /// Returns the account, time and request ID. In this order, an account's rows are added at one
-    /// end and evicted at the other, so random request IDs do not fragment the store's pages.
-    fn row_key(&self, account: u64) -> Bytes {
-        let request_id = self.request_id.as_bytes();
-        [&account.to_be_bytes()[..], &self.time.to_be_bytes(), request_id].concat().into()
-    }
-
-    fn to_row(&self, account: u64) -> LocalRow {
-        LocalRow { key: self.row_key(account), value: Some(self.encode(account).into()) }
-    }
-
-    fn to_deletion(&self, account: u64) -> LocalRow {
-        LocalRow { key: self.row_key(account), value: None }
+impl IdempotencyRecord {
+    fn from_row(row: &[u8]) -> Result<Self, BadRecord> {
+        let is_valid = |r: &Self| r.fingerprint.len() == 32 && !r.request_id.is_empty();
+        Self::decode(row).ok().filter(is_valid).ok_or_else(invalid_row)
     }
 }
 
-/// An entry that is compared and looked up by its request ID.
-#[derive(Clone, Debug)]
-struct ById(Arc<Entry>);
-
-impl Borrow<str> for ById {
-    fn borrow(&self) -> &str {
-        &self.0.request_id
-    }
+/// The index entry of a record.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Entry {
+    time: u64,
+    /// The number of records that this one counts as.
+    weight: usize,
+    /// `None` only while the record is being added.
+    slot: Option<Slot>,
 }
 
-impl Ord for ById {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.0.request_id.cmp(&other.0.request_id)
-    }
-}
-
-impl PartialOrd for ById {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for ById {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other).is_eq()
-    }
-}
-
-impl Eq for ById {}
-
-/// One account's entries. Each index costs one pointer per entry.
+/// One account's entries.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct AccountEntries {
-    by_id: OrdSet<ById>,
-    by_age: OrdSet<Arc<Entry>>,
+    by_id: OrdMap<Arc<str>, Entry>,
+    by_age: OrdSet<(u64, Arc<str>)>,
+    /// The sum of the entries' weights.
+    weight: usize,
 }
 
 impl AccountEntries {
-    fn remove(&mut self, request_id: &str) {
-        if let Some(ById(entry)) = self.by_id.remove(request_id) {
-            self.by_age.remove(&entry);
-        }
+    fn remove(&mut self, request_id: &str) -> Option<Entry> {
+        let (request_id, entry) = self.by_id.remove_with_key(request_id)?;
+        self.by_age.remove(&(entry.time, request_id));
+        self.weight -= entry.weight;
+        Some(entry)
+    }
+
+    /// Adds an entry for a request ID that has none.
+    fn insert(&mut self, request_id: Arc<str>, entry: Entry) {
+        self.by_age.insert((entry.time, Arc::clone(&request_id)));
+        self.by_id.insert(request_id, entry);
+        self.weight += entry.weight;
     }
 }
 
-/// Idempotency records by account, with the accounts indexed for eviction.
+/// A Raft group's idempotency records, indexed by account and request ID.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct IdempotencyStore {
+pub struct IdempotencyStore {
     accounts: OrdMap<u64, AccountEntries>,
     /// Accounts ordered by the time of their oldest record.
     oldest: OrdSet<(u64, u64)>,
-    /// Accounts ordered by their number of records.
-    counts: OrdSet<(usize, u64)>,
-    /// The number of records of all accounts.
-    len: usize,
+    /// Accounts ordered by the weight of their records.
+    weights: OrdSet<(usize, u64)>,
+    /// The weight of all accounts' records.
+    weight: usize,
+    slots: Slots,
 }
 
 fn invalid_row() -> BadRecord {
@@ -144,126 +105,185 @@ fn invalid_row() -> BadRecord {
 }
 
 impl IdempotencyStore {
-    /// Returns the record of a request.
-    pub(crate) fn get(&self, account: u64, request_id: &str) -> Option<&Entry> {
-        let ById(entry) = self.accounts.get(&account)?.by_id.get(request_id)?;
-        Some(entry)
+    fn slot(&self, account: u64, request_id: &str) -> Option<Slot> {
+        self.accounts.get(&account)?.by_id.get(request_id)?.slot
     }
 
-    /// Stores a record and evicts expired or excess records. Returns the rows to write.
-    pub(crate) fn record(&mut self, account: u64, entry: Entry) -> Vec<LocalRow> {
-        let time = entry.time;
-        let mut rows = self.write(account, entry);
-        while let Some((account, entry)) = self.next_eviction(account, time) {
-            self.update_account(account, |entries| entries.remove(&entry.request_id));
-            rows.push(entry.to_deletion(account));
+    /// Returns the record of a request, or an error if it has one that was not fetched.
+    pub(crate) fn get(
+        &self,
+        account: u64,
+        request_id: &str,
+    ) -> Option<Result<IdempotencyRecord, BadRecord>> {
+        let row = self.slots.get(self.slot(account, request_id)?);
+        Some(row.ok_or_else(invalid_row).and_then(|row| IdempotencyRecord::from_row(row)))
+    }
+
+    /// Returns the encoded record of a request, if it is in memory or was just fetched.
+    pub fn row(&self, account: u64, request_id: &str) -> Option<&Bytes> {
+        self.slots.get(self.slot(account, request_id)?)
+    }
+
+    /// Makes a request's record available, if it has one. `read` returns the stored row with a key,
+    /// and is called only for a retry. Returns `false` if that row is not the request's record.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error of `read`.
+    pub fn fetch<E>(
+        &mut self,
+        account: u64,
+        request_id: &str,
+        read: impl FnOnce(&[u8]) -> Result<Option<Bytes>, E>,
+    ) -> Result<bool, E> {
+        let slot = self.slot(account, request_id);
+        let Some(slot) = slot.filter(|slot| self.slots.get(*slot).is_none()) else {
+            return Ok(true);
+        };
+        let is_expected = |row: &Bytes| {
+            IdempotencyRecord::from_row(row)
+                .is_ok_and(|record| record.account == account && record.request_id == request_id)
+        };
+        let Some(row) = read(&slot.to_be_bytes())?.filter(is_expected) else { return Ok(false) };
+        self.slots.set_fetched(slot, row);
+        Ok(true)
+    }
+
+    /// Adds a record, and evicts expired or excess ones by the rules of an apply version.
+    pub(crate) fn record(&mut self, mut record: IdempotencyRecord, version: u32) {
+        let group_max = if version >= SAFE_DEFAULTS_VERSION {
+            let extra_weight = record.encoded_len() / REQUEST_WEIGHT_BYTES;
+            record.extra_weight = u32::try_from(extra_weight).unwrap_or(u32::MAX);
+            REQUESTS_PER_GROUP_MAX
+        } else {
+            EARLIER_REQUESTS_PER_GROUP_MAX
+        };
+        self.index(&record, None);
+        while let Some((owner, id)) = self.next_eviction(record.account, record.time, group_max) {
+            self.remove(owner, &id);
         }
-        rows
+        // The slot is chosen last, so that the record overwrites one that it has evicted.
+        let entries = self.accounts.get_mut(&record.account);
+        if let Some(entry) = entries.and_then(|e| e.by_id.get_mut(record.request_id.as_str())) {
+            entry.slot = Some(self.slots.add(record.encode_to_vec().into()));
+        }
     }
 
     /// Returns a record to evict because it has expired, or because `account` or the Raft group is
     /// over its limit.
-    fn next_eviction(&self, account: u64, time: u64) -> Option<(u64, Arc<Entry>)> {
+    fn next_eviction(&self, account: u64, time: u64, group_max: usize) -> Option<(u64, Arc<str>)> {
         let &(oldest, owner) = self.oldest.get_min()?;
         if time.saturating_sub(oldest) > REQUEST_RETENTION_MILLIS {
-            return Some((owner, Arc::clone(self.accounts.get(&owner)?.by_age.get_min()?)));
+            return Some((owner, Arc::clone(&self.accounts.get(&owner)?.by_age.get_min()?.1)));
         }
-        let owner = if self.accounts.get(&account).is_some_and(|e| e.by_id.len() > REQUESTS_MAX) {
+        let owner = if self.accounts.get(&account).is_some_and(|e| e.weight > REQUESTS_MAX) {
             account
-        } else if self.len > REQUESTS_PER_GROUP_MAX {
-            self.counts.get_max()?.1
+        } else if self.weight > group_max {
+            self.weights.get_max()?.1
         } else {
             return None;
         };
         let entries = &self.accounts.get(&owner)?.by_age;
         // Records from before a time reset would otherwise displace every new one.
         let postdated =
-            entries.get_max().filter(|e| e.time.saturating_sub(time) > CLOCK_SKEW_MAX_MILLIS);
-        Some((owner, Arc::clone(postdated.or(entries.get_min())?)))
+            entries.get_max().filter(|(at, _)| at.saturating_sub(time) > CLOCK_SKEW_MAX_MILLIS);
+        Some((owner, Arc::clone(&postdated.or(entries.get_min())?.1)))
     }
 
-    /// Modifies one account's entries and keeps the indexes of accounts in sync.
-    fn update_account(&mut self, account: u64, change: impl FnOnce(&mut AccountEntries)) {
-        let summary = |e: &AccountEntries| (e.by_age.get_min().map(|e| e.time), e.by_id.len());
+    /// Modifies one account's entries and keeps the indexes of accounts in sync. `change` returns
+    /// the entry that it has removed.
+    fn update_account(
+        &mut self,
+        account: u64,
+        change: impl FnOnce(&mut AccountEntries) -> Option<Entry>,
+    ) {
+        let summary = |e: &AccountEntries| (e.by_age.get_min().map(|(time, _)| *time), e.weight);
         let entries = self.accounts.entry(account).or_default();
-        let (old_time, old_len) = summary(entries);
-        change(entries);
-        let (time, len) = summary(entries);
+        let (old_time, old_weight) = summary(entries);
+        if let Some(slot) = change(entries).and_then(|removed| removed.slot) {
+            self.slots.release(slot);
+        }
+        let (time, weight) = summary(entries);
         if time != old_time {
             if let Some(old_time) = old_time {
                 self.oldest.remove(&(old_time, account));
             }
             self.oldest.extend(time.map(|time| (time, account)));
         }
-        self.len = self.len - old_len + len;
-        self.counts.remove(&(old_len, account));
-        if len == 0 {
+        self.weight = self.weight - old_weight + weight;
+        self.weights.remove(&(old_weight, account));
+        if weight == 0 {
             self.accounts.remove(&account);
         } else {
-            self.counts.insert((len, account));
+            self.weights.insert((weight, account));
         }
     }
 
-    /// Adds an entry, and returns the one with the same request ID that it replaces.
-    fn insert(&mut self, account: u64, entry: Entry) -> Option<Arc<Entry>> {
-        let (entry, mut replaced) = (Arc::new(entry), None);
-        self.update_account(account, |entries| {
-            if let Some(ById(old)) = entries.by_id.insert(ById(Arc::clone(&entry))) {
-                replaced = entries.by_age.remove(&old);
-            }
-            entries.by_age.insert(entry);
+    fn remove(&mut self, account: u64, request_id: &str) {
+        self.update_account(account, |entries| entries.remove(request_id));
+    }
+
+    /// Adds a record to the index, in place of any with the same request ID.
+    fn index(&mut self, record: &IdempotencyRecord, slot: Option<Slot>) {
+        let weight = (record.extra_weight as usize).saturating_add(1);
+        self.update_account(record.account, |entries| {
+            let replaced = entries.remove(&record.request_id);
+            let entry = Entry { time: record.time, weight, slot };
+            entries.insert(record.request_id.as_str().into(), entry);
+            replaced
         });
-        replaced
     }
 
-    /// Adds an entry, and returns the rows to write.
-    fn write(&mut self, account: u64, entry: Entry) -> Vec<LocalRow> {
-        let row = entry.to_row(account);
-        let deletion = self.insert(account, entry).map(|old| old.to_deletion(account));
-        deletion.into_iter().chain([row]).collect()
-    }
-
-    /// Returns an account's records with IDs greater than `after`, encoded for
-    /// [`IdempotencyStore::import`].
-    pub(super) fn export_after(
-        &self,
+    /// Returns the request IDs of an account's records that are greater than `after`, in order.
+    pub fn ids_after<'a>(
+        &'a self,
         account: u64,
-        after: Option<&str>,
-    ) -> impl Iterator<Item = (Arc<str>, Vec<u8>)> + use<'_> {
-        let cursor = after.map(Box::<str>::from);
-        // An account has few enough records to skip through.
-        let entries = self.accounts.get(&account).into_iter().flat_map(|entries| &entries.by_id);
-        entries
-            .skip_while(move |ById(entry)| cursor.as_ref().is_some_and(|c| entry.request_id <= *c))
-            .map(move |ById(entry)| (Arc::from(&*entry.request_id), entry.encode(account)))
+        after: &str,
+    ) -> impl Iterator<Item = &'a str> + use<'a> {
+        let range = (Bound::Excluded(Arc::<str>::from(after)), Bound::Unbounded);
+        let entries = self.accounts.get(&account).map(|entries| entries.by_id.range(range));
+        entries.into_iter().flatten().map(|(request_id, _)| &**request_id)
     }
 
-    /// Imports a record of a migrating account from its source Raft group.
-    pub(crate) fn import(&mut self, account: u64, row: &[u8]) -> Result<Vec<LocalRow>, BadRecord> {
-        let (owner, entry) = Entry::decode(row)?;
-        if owner != account || entry.request_id.is_empty() {
+    /// Adds an encoded record that is not in the store yet, without evicting any other. Returns its
+    /// account.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the record is invalid.
+    pub fn import(&mut self, row: Bytes) -> Result<u64, BadRecord> {
+        let record = IdempotencyRecord::from_row(&row)?;
+        let slot = self.slots.add(row);
+        self.index(&record, Some(slot));
+        Ok(record.account)
+    }
+
+    /// Returns `true` if a key has the form of those that [`Self::take_changes`] returns.
+    pub fn is_row_key(key: &[u8]) -> bool {
+        key.len() == size_of::<Slot>()
+    }
+
+    /// Indexes a stored row. Rows are loaded in key order, before any record is added.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the row is invalid or out of order.
+    pub fn load(&mut self, key: &[u8], row: &[u8]) -> Result<(), BadRecord> {
+        let record = IdempotencyRecord::from_row(row)?;
+        let slot = key.try_into().map(Slot::from_be_bytes).map_err(|_| invalid_row())?;
+        if !self.slots.occupy(slot) {
             return Err(invalid_row());
         }
-        Ok(self.write(account, entry))
-    }
-
-    pub(super) fn apply_row(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BadRecord> {
-        if let Some(value) = value {
-            let (account, entry) = Entry::decode(value)?;
-            self.insert(account, entry);
-        } else {
-            let (account, rest) = key.split_first_chunk().ok_or_else(invalid_row)?;
-            let (_time, id) = rest.split_first_chunk::<8>().ok_or_else(invalid_row)?;
-            let id = core::str::from_utf8(id).map_err(|_| invalid_row())?;
-            self.update_account(u64::from_be_bytes(*account), |entries| entries.remove(id));
-        }
+        self.index(&record, Some(slot));
         Ok(())
     }
 
-    pub(crate) fn rows(&self) -> impl Iterator<Item = LocalRow> + '_ {
-        self.accounts.iter().flat_map(|(account, entries)| {
-            entries.by_id.iter().map(|ById(entry)| entry.to_row(*account))
-        })
+    /// Drops all records from memory, and returns the rows that have changed since the last call.
+    /// The caller must store them, and [fetch](Self::fetch) them when needed.
+    pub fn take_changes(&mut self) -> impl Iterator<Item = LocalRow> + use<> {
+        let to_key = |slot: Slot| Bytes::copy_from_slice(&slot.to_be_bytes());
+        let changes = self.slots.take_changes().into_iter();
+        changes.map(move |(slot, value)| LocalRow { key: to_key(slot), value })
     }
 }
 

@@ -107,7 +107,12 @@ impl GossipDriver {
         let own = self.local_log.origin(writer);
         let obsolete =
             self.local_log.obsolete_origins(|origin| origin == own || self.replica.tracks(origin));
-        if obsolete.is_empty() && now < self.last_sweep + SWEEP_INTERVAL {
+        // `None`, for a group that was never known to be current, is the minimum.
+        let groups = self.replica.groups().chain([GroupId::DIRECTORY]);
+        let fresh_since = groups.map(|group| self.replica.fresh_since(group)).min().flatten();
+        let is_due =
+            now >= self.last_sweep + SWEEP_INTERVAL || self.local_log.has_excess(fresh_since);
+        if obsolete.is_empty() && !is_due {
             return Ok(());
         }
         let elapsed = now.saturating_sub(core::mem::replace(&mut self.last_sweep, now));
@@ -115,7 +120,7 @@ impl GossipDriver {
         for origin in obsolete.iter().filter(|origin| origin.node() == Some(me)) {
             self.rewrite(self.local_log.inherited_writes(writer, *origin)?);
         }
-        self.local_log.sweep(writer, &obsolete, elapsed)
+        self.local_log.sweep(writer, &obsolete, elapsed, fresh_since)
     }
 
     /// Starts a new incarnation and rewrites its denials, because peers may have different records

@@ -1,4 +1,8 @@
-//! Collects tombstones that every member has published for at least the grace period.
+//! Collects the tombstones that every member has published, after the grace period or after
+//! [`POSITIONS_KEPT`] further positions of their Raft group, whichever comes first.
+//!
+//! A member that does not respond holds them back only up to [`TOMBSTONES_KEPT`]. When it returns,
+//! it is behind the store's floor and receives a full state, which replaces its records.
 
 use core::time::Duration;
 use std::{
@@ -15,7 +19,11 @@ use super::GossipDriver;
 const SAMPLES_PER_GRACE: u32 = 4;
 const MIN_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum tombstones collected per tick.
-const COLLECT_BATCH_SIZE: usize = 256;
+const COLLECT_BATCH_SIZE: usize = 1_024;
+/// The positions for which a tombstone is kept at most once every member has it.
+const POSITIONS_KEPT: u64 = 20_000;
+/// The number of tombstones above which none is kept for members that do not respond.
+const TOMBSTONES_KEPT: usize = 20_000;
 
 /// Tracks which positions have been stable for the grace period.
 #[derive(Debug)]
@@ -23,12 +31,34 @@ pub(crate) struct TombstoneGc {
     grace: Duration,
     /// The monotonic time and the positions that every member had published, oldest first.
     samples: VecDeque<(Duration, Clock)>,
+    /// The time of the last check for excess tombstones, and the most that it could have allowed.
+    checked: (Duration, Clock),
+}
+
+/// Returns the positions of Raft groups that are [`POSITIONS_KEPT`] before those in `clock`.
+fn before_kept(clock: &Clock) -> Clock {
+    let groups =
+        clock.iter().filter(|(origin, at)| origin.group().is_some() && *at > POSITIONS_KEPT);
+    groups.map(|(origin, at)| (origin, at - POSITIONS_KEPT)).collect()
+}
+
+/// Returns the positions up to which tombstones are collected even within the grace period. All
+/// members have published `stable`, and those that respond have published `heard`.
+fn excess<E>(
+    stable: &Clock,
+    heard: &Clock,
+    count_tombstones: impl FnOnce() -> Result<usize, E>,
+) -> Result<Clock, E> {
+    let beyond_silent = before_kept(heard);
+    let is_held_back =
+        !stable.covers_clock(&beyond_silent) && count_tombstones()? > TOMBSTONES_KEPT;
+    Ok(if is_held_back { beyond_silent } else { before_kept(stable) })
 }
 
 impl TombstoneGc {
     /// `grace` is how long a position must be stable before tombstones up to it are collected.
     pub(crate) fn new(grace: Duration) -> Self {
-        Self { grace, samples: VecDeque::new() }
+        Self { grace, samples: VecDeque::new(), checked: (Duration::ZERO, Clock::default()) }
     }
 
     /// Returns true if the next sample is due.
@@ -47,6 +77,15 @@ impl TombstoneGc {
         }
         collectable.map(|(_, clock)| clock)
     }
+
+    /// Returns true if it is time to check for excess tombstones, and records the check.
+    fn begin_check(&mut self, now: Duration, published: &Clock) -> bool {
+        if now < self.checked.0 + MIN_SAMPLE_INTERVAL {
+            return false;
+        }
+        let (_, before) = core::mem::replace(&mut self.checked, (now, before_kept(published)));
+        before != self.checked.1
+    }
 }
 
 impl GossipDriver {
@@ -56,16 +95,30 @@ impl GossipDriver {
         self.collecting.iter().find(|(origin, _)| !is_voter(origin))
     }
 
+    /// Adds `positions` to those up to which tombstones are collected.
+    fn allow_collection(&mut self, positions: &Clock) {
+        self.collecting.join(positions);
+        let mut collectable = Clock::clone(&self.gossip.collectable.load());
+        collectable.join(positions);
+        collectable.retain(|origin| origin.group().is_some());
+        self.gossip.collectable.store(Arc::new(collectable));
+    }
+
     /// Collects a batch of tombstones that no member needs. Groups in which this node votes are
     /// skipped: their next write collects them, so that only the log changes their rows.
     pub(crate) fn collect_tombstones(&mut self, now: Duration) -> Result<(), StoreError> {
         if self.tombstone_gc.is_due(now) {
             if let Some(collectable) = self.tombstone_gc.sample(now, self.replica.stable_clock()) {
-                self.collecting = collectable.clone();
-                self.gossip.collectable.store(Arc::new(collectable));
+                self.allow_collection(&collectable);
             }
             let remaining = i64::try_from(self.store.tombstones()?).unwrap_or(i64::MAX);
             self.metrics.tombstones.set(remaining);
+        }
+        if self.tombstone_gc.begin_check(now, self.replica.published_clock()) {
+            let (stable, heard) =
+                (self.replica.stable_clock(), self.replica.stable_clock_of_heard());
+            let excess = excess(&stable, &heard, || self.store.tombstones())?;
+            self.allow_collection(&excess);
         }
         let Some((origin, upto)) = self.next_to_collect() else { return Ok(()) };
         let mut batch = Batch::default();
@@ -84,6 +137,38 @@ mod tests {
     use tidegate_replica::GroupId;
 
     use super::*;
+
+    fn clock(position: u64) -> Clock {
+        Clock::from_iter([(Origin::Group { group: GroupId(1), generation: 0 }, position)])
+    }
+
+    #[test]
+    fn a_busy_group_collects_within_the_grace_period() {
+        let uncounted = || Err("no member is silent, so the store is not scanned");
+        let (few, many) = (clock(POSITIONS_KEPT), clock(POSITIONS_KEPT + 7));
+        assert_eq!(excess(&few, &few, uncounted), Ok(Clock::default()));
+        assert_eq!(excess(&many, &many, uncounted), Ok(clock(7)));
+    }
+
+    #[test]
+    fn a_silent_member_holds_back_a_limited_number() {
+        let (stable, heard) = (clock(POSITIONS_KEPT + 7), clock(5 * POSITIONS_KEPT));
+        let with = |count| excess(&stable, &heard, || Ok::<_, ()>(count));
+        assert_eq!(with(TOMBSTONES_KEPT), Ok(clock(7)));
+        assert_eq!(with(TOMBSTONES_KEPT + 1), Ok(clock(4 * POSITIONS_KEPT)));
+    }
+
+    #[test]
+    fn checks_once_a_second_and_only_after_writes() {
+        let mut collection = TombstoneGc::new(Duration::from_mins(10));
+        let mut check = |millis, position| {
+            collection.begin_check(Duration::from_millis(millis), &clock(POSITIONS_KEPT + position))
+        };
+        assert!(check(1_000, 1));
+        assert!(!check(1_500, 2));
+        assert!(check(2_000, 2));
+        assert!(!check(9_000, 2));
+    }
 
     #[test]
     fn collects_only_after_grace_period() {

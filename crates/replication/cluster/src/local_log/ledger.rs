@@ -30,6 +30,8 @@ pub(crate) struct Ledger {
     used: BTreeMap<(Origin, Category), usize>,
     /// The bytes of session revocations, by writer and account.
     revocations: BTreeMap<(NodeId, u64), usize>,
+    /// The number of records.
+    pub(super) records: u64,
 }
 
 /// Returns the writer and the account of a session revocation.
@@ -48,7 +50,7 @@ fn size(record: &Record) -> usize {
 
 impl Ledger {
     pub(super) fn new(max_bytes: usize) -> Self {
-        Self { max_bytes, used: BTreeMap::new(), revocations: BTreeMap::new() }
+        Self { max_bytes, used: BTreeMap::new(), revocations: BTreeMap::new(), records: 0 }
     }
 
     fn cost(&self, record: &Record) -> (Category, usize) {
@@ -77,6 +79,7 @@ impl Ledger {
     pub(super) fn count(&mut self, record: &Record) {
         let (category, bytes) = self.cost(record);
         self.add(record, category, bytes);
+        self.records += 1;
     }
 
     fn add(&mut self, record: &Record, category: Category, bytes: usize) {
@@ -107,6 +110,7 @@ impl Ledger {
             && (growth == 0 || self.used_by(writer, category) + growth + kept_free <= limit);
         if fits {
             self.add(record, category, growth);
+            self.records += u64::from(old.is_none());
         }
         fits
     }
@@ -119,6 +123,7 @@ impl Ledger {
     pub(super) fn clear(&mut self) {
         self.used.clear();
         self.revocations.clear();
+        self.records = 0;
     }
 }
 

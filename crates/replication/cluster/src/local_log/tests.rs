@@ -141,7 +141,10 @@ async fn sweep_removes_expired_records() {
         ])
         .await
         .unwrap();
-    fixture.log.sweep(&fixture.log.try_pause().unwrap(), &BTreeSet::new(), SWEEP_INTERVAL).unwrap();
+    fixture
+        .log
+        .sweep(&fixture.log.try_pause().unwrap(), &BTreeSet::new(), SWEEP_INTERVAL, None)
+        .unwrap();
     assert_eq!(ids(&fixture.views.load()), ["ended"]);
     assert!(fixture.views.load().region.usage(u64::MAX).last_used(ACCOUNT, "AKIAOLD").is_none());
     assert!(fixture.views.load().region.usage(u64::MAX).last_used(ACCOUNT, "AKIANEW").is_some());
@@ -177,7 +180,10 @@ async fn revoked_nodes_quarantine_survives_sweeps_and_a_restart_until_it_is_impo
         }
     });
     for obsolete in [BTreeSet::from([revoked]), BTreeSet::new()] {
-        fixture.log.sweep(&fixture.log.try_pause().unwrap(), &obsolete, SWEEP_INTERVAL).unwrap();
+        fixture
+            .log
+            .sweep(&fixture.log.try_pause().unwrap(), &obsolete, SWEEP_INTERVAL, None)
+            .unwrap();
         assert_eq!(ids(&fixture.views.load()), ["pending"]);
         assert!(fixture.log.obsolete_origins(|origin| origin != revoked).is_empty());
     }
@@ -194,7 +200,10 @@ async fn sweep_does_not_follow_a_clock_that_jumps_ahead() {
     let before_jump = TokioPlatform::new().wall().0 - 365 * 24 * 3_600_000;
     engine.apply(&write_sweep_time(before_jump)).unwrap();
     fixture.log.append(vec![quarantine("active", before_jump + 3_600_000)]).await.unwrap();
-    fixture.log.sweep(&fixture.log.try_pause().unwrap(), &BTreeSet::new(), SWEEP_INTERVAL).unwrap();
+    fixture
+        .log
+        .sweep(&fixture.log.try_pause().unwrap(), &BTreeSet::new(), SWEEP_INTERVAL, None)
+        .unwrap();
     assert_eq!(ids(&fixture.views.load()), ["active"]);
 }
 

@@ -1,7 +1,7 @@
 //! A common interface to the states of the directory group and of account groups.
 
 use tidegate_consensus::EntryPosition;
-use tidegate_model::{DirectoryState, Envelope, GroupState, LocalRow};
+use tidegate_model::{DirectoryState, Envelope, GroupState, IdempotencyStore};
 use tidegate_replica::{GroupId, Record};
 
 /// The state of a group of either kind.
@@ -37,7 +37,11 @@ impl AnyGroupState {
 
     pub(super) fn for_view(&self) -> Self {
         match self {
-            Self::Directory(_) => self.clone(),
+            Self::Directory(state) => {
+                let mut copy = state.clone();
+                *copy.requests_mut() = IdempotencyStore::default();
+                Self::Directory(copy)
+            }
             Self::Accounts(state) => Self::Accounts(state.for_view()),
         }
     }
@@ -58,21 +62,10 @@ impl AnyGroupState {
         }
     }
 
-    pub(super) fn apply_local(
-        &mut self,
-        key: &[u8],
-        value: Option<&[u8]>,
-    ) -> Result<(), tidegate_model::BadRecord> {
+    pub(super) fn requests_mut(&mut self) -> &mut IdempotencyStore {
         match self {
-            Self::Directory(state) => state.apply_local_row(key, value),
-            Self::Accounts(state) => state.apply_local_row(key, value),
-        }
-    }
-
-    pub(super) fn local_rows(&self) -> Vec<LocalRow> {
-        match self {
-            Self::Directory(state) => state.local_rows().collect(),
-            Self::Accounts(state) => state.local_rows().collect(),
+            Self::Directory(state) => state.requests_mut(),
+            Self::Accounts(state) => state.requests_mut(),
         }
     }
 }

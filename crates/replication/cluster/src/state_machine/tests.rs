@@ -1,5 +1,6 @@
 //! Tests of the state machine: emitted frames, snapshots, and taking over a group from gossip.
 
+mod idempotency;
 mod outbox;
 
 use tidegate_base::AccountId;
@@ -188,7 +189,7 @@ fn snapshot_replaces_stored_idempotency_records() {
     leader.apply(1, &init);
     let batch = follower.machine.restore(leader.machine.freeze().unwrap().chunks(), 1).unwrap();
     follower.store.engine().apply(&batch).unwrap();
-    let rows = |fixture: Fixture| fixture.machine.inner.into_inner().state.local_rows();
+    let rows = |fixture: Fixture| local_rows::read(&fixture.store, GROUP).unwrap();
     let restarted = rows(fixture(follower.store, 1));
     assert_eq!(restarted.len(), 1);
     assert_eq!(restarted, rows(leader));

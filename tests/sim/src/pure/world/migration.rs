@@ -223,8 +223,11 @@ impl PureWorld {
             _ => vec![IDEMPOTENCY_CURSOR],
         };
         let source = self.migration.as_ref().and_then(|m| m.account.groups.get(&old));
-        let requests = source.into_iter().flat_map(|g| g.requests_after(account::id(), None));
-        let mut requests: Vec<_> = requests.map(|(_, row)| row).collect();
+        let mut requests = source.map_or_default(|group| {
+            let (records, number) = (group.requests(), account::id().as_u64());
+            let rows = records.ids_after(number, "").filter_map(|id| records.row(number, id));
+            rows.map(|row| row.to_vec()).collect::<Vec<_>>()
+        });
         if !last || self.options.bug == Bug::IdempotencyNotMigrated {
             requests.clear();
         }

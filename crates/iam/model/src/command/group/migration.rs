@@ -29,13 +29,13 @@ use tidegate_replica::{Dot, Record, Stamp};
 pub use self::plan::MigrationAction;
 use super::{ApplyToGroup, GroupResult, LogEntry, account_not_found, check_sizes, origin, records};
 use crate::{
-    ApplyOutput, Command, DirectoryState, Envelope, GroupState, Key, LocalPlacement, LocalRow,
-    Outcome, Rejection, RejectionKind, Reply,
+    ApplyOutput, Command, DirectoryState, Envelope, GroupState, Key, LocalPlacement, Outcome,
+    Rejection, RejectionKind, Reply,
     command::{VersionedReply, directory::not_for_directory},
     record::{Fence, MigrationSource},
 };
 
-type StepResult = Result<(Vec<Record>, Vec<LocalRow>), Rejection>;
+type StepResult = Result<Vec<Record>, Rejection>;
 
 fn account_elsewhere(message: impl Into<String>) -> Rejection {
     Rejection::new(RejectionKind::AccountMigrated, message)
@@ -90,19 +90,19 @@ impl GroupState {
         c: &Migrate,
     ) -> ApplyOutput {
         let before = self.clone();
-        let result = self.run_migration_step(index, envelope, c).and_then(|(records, local)| {
+        let result = self.run_migration_step(index, envelope, c).and_then(|records| {
             let reply = Some(Reply::Done(!records.is_empty()));
             let outcome = Outcome::new(Ok(VersionedReply { reply, revision: index }));
             check_sizes(&records, &outcome)?;
             for record in &records {
                 self.apply_record(record).map_err(|error| Rejection::invalid(error.to_string()))?;
             }
-            Ok(ApplyOutput { records, local, outcome })
+            Ok(ApplyOutput { records, outcome })
         });
         result.unwrap_or_else(|rejection| {
             *self = before;
             let outcome = Outcome::new(Err(rejection));
-            ApplyOutput { records: Vec::new(), local: Vec::new(), outcome }
+            ApplyOutput { records: Vec::new(), outcome }
         })
     }
 
@@ -130,7 +130,7 @@ impl GroupState {
         }
         match &placement.fence {
             // A retry of the same step.
-            Some(fence) if fence.to == c.to => return Ok((Vec::new(), Vec::new())),
+            Some(fence) if fence.to == c.to => return Ok(Vec::new()),
             Some(fence) => {
                 return Err(account_elsewhere(format!(
                     "The account was moved to Raft group g{}.",
@@ -142,7 +142,7 @@ impl GroupState {
         let fence = Fence { to: c.to, index, base: placement.base() + index, epoch: c.epoch };
         let key = Key::Fence(id.as_u64(), placement.epoch);
         let value = Some(fence.encode_to_vec().into());
-        Ok((records(origin(self.group), index, &placement, vec![(key, value)]), Vec::new()))
+        Ok(records(origin(self.group), index, &placement, vec![(key, value)]))
     }
 
     fn adopt(&mut self, index: u64, id: AccountId, c: &AdoptAccount) -> StepResult {
@@ -155,7 +155,7 @@ impl GroupState {
         }
         if placement.is_installed() || upto != c.after {
             // This chunk is a duplicate, or the previous chunk is missing.
-            return Ok((Vec::new(), Vec::new()));
+            return Ok(Vec::new());
         }
         if c.up_to <= c.after && !c.is_last {
             return Err(Rejection::invalid("The migration chunk has an invalid key range."));
@@ -188,12 +188,13 @@ impl GroupState {
         let stamp = Stamp { epoch: c.epoch, revision: c.base + index };
         let key = Key::MigrationSource(id.as_u64(), c.epoch).encode();
         adopted.push(Record { key, value: Some(home.encode_to_vec().into()), stamp, dot });
-        let mut local = Vec::with_capacity(c.requests.len());
         for row in &c.requests {
-            let rows = self.requests.import(id.as_u64(), row);
-            local.extend(rows.map_err(|error| Rejection::invalid(error.to_string()))?);
+            let owner = self.requests.import(Bytes::copy_from_slice(row));
+            if owner.map_err(|error| Rejection::invalid(error.to_string()))? != id.as_u64() {
+                return Err(Rejection::invalid("A migrated row does not belong to the account."));
+            }
         }
-        Ok((adopted, local))
+        Ok(adopted)
     }
 
     fn release(&self, index: u64, id: AccountId, c: &ReleaseAccount) -> StepResult {
@@ -207,7 +208,7 @@ impl GroupState {
         let writes = c.keys.iter().map(tombstone).collect::<Result<Vec<_>, Rejection>>()?;
         // Write tombstones in the ended epoch, even if the account has since migrated back.
         let old_placement = LocalPlacement { epoch: c.epoch, ..placement };
-        Ok((records(origin(self.group), index, &old_placement, writes), Vec::new()))
+        Ok(records(origin(self.group), index, &old_placement, writes))
     }
 }
 

@@ -130,7 +130,9 @@ fn fence(epoch: u64, to: u32) -> MigrationStep {
 fn chunks(old: &TestGroup, epoch: u64, chunk_size: usize) -> Vec<AdoptAccount> {
     let fence = old.state.placement(id()).unwrap().fence.clone().unwrap();
     let rows = old.rows(old.state.placement(id()).unwrap().epoch);
-    let requests: Vec<_> = old.state.requests_after(id(), None).map(|(_, row)| row).collect();
+    let source = old.state.requests();
+    let row = |request_id| source.row(ACCOUNT, request_id).unwrap().to_vec();
+    let requests: Vec<_> = source.ids_after(ACCOUNT, "").map(row).collect();
     let mut after = Vec::new();
     let mut chunks: Vec<_> = rows
         .chunks(chunk_size)
